@@ -57,7 +57,7 @@ fn about(command: &Command) -> String {
     command.get_about().map(|about| about.to_string().trim_end_matches('.').to_owned()).unwrap_or_default()
 }
 
-/// Renders a command, followed by its subcommands one heading level lower. Omits the `inherited` global options.
+/// Renders a command, and then renders each subcommand as a subsection. Omits the global options in `inherited`.
 fn section(command: &Command, parent: &str, heading: &str, inherited: &[&Id]) -> String {
     let path = format!("{parent} {}", command.get_name());
     let mut text = format!("\n{heading} {path}\n\n{}.\n", escape(&about(command)));

@@ -1,5 +1,5 @@
-//! Fuzzes the YARA statement splitter. It must not panic, statements must not overlap, and dropping them all must leave
-//! no rule.
+//! Fuzzes the YARA statement splitter. The splitter must not panic or return overlapping statements. After all
+//! statements are removed from a source, no rule may remain.
 
 #![no_main]
 

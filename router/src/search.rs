@@ -20,9 +20,9 @@ use crate::{
     server::Router,
 };
 
-/// Maximum time that a call waits for a moving tenant to switch cells. After that, the client is told to retry.
+/// Maximum time that a call waits for its tenant to move to another cell. After that, the client is told to retry.
 ///
-/// A move freezes the tenant, with a base time limit of 2 s. This wait is longer than that limit.
+/// The value exceeds the 2 s base timeout of a move's freeze phase.
 pub(crate) const HOLD: Duration = Duration::from_secs(3);
 /// Maximum time to wait for a moving tenant. Applies only to calls that clients do not retry. It is shorter than the
 /// client's 10 s timeout for reading tables.

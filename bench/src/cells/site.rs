@@ -91,7 +91,7 @@ impl Site {
         Ok(Self { router_address, _router: router, controller, cells, programs, _dir: dir })
     }
 
-    /// Creates a tenant with one corpus in a cell, as soon as the site is ready.
+    /// Waits until the site is ready, and then creates a tenant in `cell`. The tenant has one corpus.
     pub(super) async fn place(&self, corpus: v1::Key, cell: &Cell) -> Result<()> {
         let (tenant, deadline) = (&corpus.tenant.clone(), Instant::now() + START_TIMEOUT);
         while let Err(error) = self.dragnet(&["tenant", "pin", tenant, cell.name]).await {

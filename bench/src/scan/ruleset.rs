@@ -98,8 +98,9 @@ impl Ruleset {
     }
 }
 
-/// Calls `compile` and deletes the rule files that it rejects. Repeats until no file is rejected. `compile` also
-/// returns a count, and this function returns the last one.
+/// Deletes invalid rule files until the remaining files compile.
+///
+/// `compile` returns the invalid files and a count. This function returns the count from the final, successful call.
 fn until_all_compile(files: &mut Vec<PathBuf>, compile: impl Fn() -> Result<(Vec<PathBuf>, u64)>) -> Result<u64> {
     loop {
         let (invalid, count) = compile()?;
@@ -114,8 +115,10 @@ fn until_all_compile(files: &mut Vec<PathBuf>, compile: impl Fn() -> Result<(Vec
     }
 }
 
-/// Returns whether rule source appears to use an external variable, by searching its unquoted words. A false positive
-/// only excludes the rule file from the comparison of findings.
+/// Returns whether the rules in `text` appear to use an external variable. Searches for the variable names outside
+/// quotes.
+///
+/// A false positive is harmless. It only excludes the rule file when findings are compared between programs.
 fn uses_variables(text: &str) -> bool {
     let names: Vec<&str> = EXTERNALS.iter().filter_map(|external| Some(external.split_once('=')?.0)).collect();
     text.lines().any(|line| {

@@ -79,7 +79,8 @@ impl Postgres {
         Ok(Some(server))
     }
 
-    /// Runs `clients` clients that claim jobs at a total of `rate` per second, or as fast as possible.
+    /// Measures job claims with the given number of clients. `rate` is the total number of claims per second. If it is
+    /// `None`, the clients run as fast as possible.
     pub(super) fn measure(&self, clients: u32, rate: Option<f64>, time: Duration) -> Result<Measurement> {
         for statement in [
             "DROP TABLE IF EXISTS jobs",

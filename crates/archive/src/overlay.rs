@@ -1,17 +1,19 @@
-//! Finds the data that follows a PE or ELF program, where a self-extractor keeps its archive.
+//! Finds data appended to a PE or ELF program. Self-extracting programs store their archive there.
 
 use memchr::memmem;
 
 use crate::source::{Source, array, le16, le32};
 
-/// Maximum length of the padding and self-extractor configuration to skip between a program and its archive.
+/// Maximum number of bytes to skip between a self-extracting program and its archive. These bytes hold padding and the
+/// extractor's configuration.
 const PREAMBLE_BYTES: usize = 32 << 10;
 /// Maximum number of bytes to read from an executable's table of program headers. Later headers are ignored.
 const MAX_TABLE_BYTES: u64 = 16 << 10;
 const SEVEN_ZIP_CONFIG: &[u8] = b";!@Install@!";
 const SEVEN_ZIP_SIGNATURE: &[u8] = b"7z\xbc\xaf\x27\x1c";
 
-/// Returns the offset at which an archive would start, if the file is a program with appended data.
+/// Returns the offset of the data appended to a PE or ELF program. The data may be an archive. Returns `None` if the
+/// file is not such a program or has no appended data.
 pub(crate) fn find(file: &mut impl Source) -> Option<u64> {
     let header: [u8; 64] = array(file.read(0, 64), 0)?;
     let end = match header {

@@ -2,11 +2,11 @@
 
 /// Maximum number of failed passes over the whole password list for one top-level file.
 const MAX_FAILED_SEARCHES: usize = 8;
-/// Number of extra password attempts. The attempt limit is `MAX_FAILED_SEARCHES` times the length of the password list,
-/// plus this number. With these extra attempts, a short list almost never reaches the limit.
+/// Number of password attempts to allow in addition to `MAX_FAILED_SEARCHES` passes over the password list. This margin
+/// ensures that a short list almost never runs out of attempts.
 const EXTRA_ATTEMPTS: usize = 2_000;
-/// Maximum number of failed passes over the whole password list in one 7z or RAR archive. In these formats, trying one
-/// password takes about 20 ms.
+/// Maximum number of times to try the whole password list without success in one 7z or RAR archive. In these formats,
+/// each password takes about 20 ms to check.
 pub(crate) const MAX_SLOW_SEARCHES: usize = 4;
 
 pub(crate) struct Keyring<'a> {
@@ -21,8 +21,10 @@ impl<'a> Keyring<'a> {
         Self { order: passwords.iter().map(Vec::as_slice).collect(), attempts_left }
     }
 
-    /// Returns the password for attempt number `attempt` on a member, counting from 0. Returns `None` if the passwords
-    /// or the budget of attempts have run out. Attempt 0 does not count against the budget.
+    /// Returns the next password to try on a member. `attempt` counts from 0 for each member.
+    ///
+    /// Returns `None` if no passwords remain or the attempt limit is reached. A member's first attempt does not count
+    /// towards the limit.
     pub(crate) fn candidate(&mut self, attempt: usize) -> Option<&'a [u8]> {
         let password = self.order.get(attempt)?;
         if attempt > 0 {

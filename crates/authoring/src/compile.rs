@@ -49,7 +49,7 @@ pub enum Error {
 pub struct CompileErrors {
     /// At least one error, and any warnings.
     pub problems: Vec<Problem>,
-    /// The number of sources without an error. `None` if [`Mode::SkipInvalid`] would not help.
+    /// The number of sources without errors, or `None` if retrying with [`Mode::SkipInvalid`] would not help.
     pub valid_sources: Option<usize>,
 }
 

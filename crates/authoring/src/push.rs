@@ -20,13 +20,13 @@ pub async fn missing_corpora<'a>(cluster: &Cluster, corpora: &'a [Name]) -> clie
     Ok(corpora.iter().filter(missing).collect())
 }
 
-/// Preserves the deduplication of rules after an edit. `base` is the ruleset version before the edit. Duplicates that
-/// were removed from `base` are also removed from the units of `edited`. A rule is kept if it is no longer an exact
-/// duplicate.
+/// Keeps rules deduplicated after a ruleset is edited.
 ///
-/// When several sources include the same file, each rule in that file is reported only once. But sources are stored
-/// with their includes expanded, so each source has its own copy of the rule. Without this step, every copy would
-/// report its own findings after an edit.
+/// Sources are stored with their includes expanded. If several sources include the same file, each has its own copy of
+/// that file's rules. Only one copy should report findings.
+///
+/// `base` is the ruleset version before the edit. If `base` omitted a copy, this function also removes that copy from
+/// the units of `edited`. The copy is kept if it is no longer an exact duplicate.
 pub fn keep_shared_rules_merged(mut edited: RulesetArtifact, base: &RulesetArtifact) -> RulesetArtifact {
     let namespace = |artifact: &RulesetArtifact, unit: &UnitSource| {
         artifact.sources.get(unit.source as usize).map(|source| source.namespace.clone()).unwrap_or_default()

@@ -65,8 +65,9 @@ pub(crate) fn width(size: u64, percent: u8) -> usize {
 /// Builds signatures, and reuses its scratch space between files.
 #[derive(Debug, Default)]
 pub struct Builder {
-    /// Scratch space with one byte per bit of the bitmap. Each byte records which tiers (groups of 4-grams) set the
-    /// bit. The builder can therefore read the file once and choose the tiers to keep afterwards.
+    /// Scratch space with one byte for each bit of the bitmap. The 4-grams are grouped into tiers, and each byte
+    /// records which tiers would set its bit. This lets the builder choose the tiers after reading the file, without a
+    /// second pass.
     tiers: Vec<u8>,
 }
 
@@ -95,10 +96,10 @@ impl Builder {
     }
 }
 
-/// Records every 4-gram of `content` in `tiers`. Each 4-gram maps to a tier and to positions in the bitmap. The flag
-/// for that tier is set at those positions.
+/// Records every 4-gram of `content` in `tiers`. Each 4-gram belongs to one tier and maps to one or more positions.
+/// This function sets the tier's flag at each of those positions.
 ///
-/// Returns `false` if the deadline passes first.
+/// Returns `false` if the deadline expires.
 fn mark(content: &[u8], tiers: &mut [u8], is_expired: &dyn Fn() -> bool) -> bool {
     let bits = tiers.len();
     for start in (0..content.len()).step_by(STRIDE) {
@@ -125,8 +126,8 @@ fn mark(content: &[u8], tiers: &mut [u8], is_expired: &dyn Fn() -> bool) -> bool
     true
 }
 
-/// Returns the highest tier of 4-grams that the bitmap can include without exceeding `MAX_FILL_PERCENT`. The text tier
-/// is always included, even if it exceeds the limit.
+/// Returns the last tier (group of 4-grams) to include in the bitmap. Tiers are included in order, as long as the share
+/// of set bits stays within `MAX_FILL_PERCENT`. The text tier is always included.
 fn last_tier_that_fits(tiers: &[u8]) -> u8 {
     let set_bits = |last_tier: u8| -> usize {
         let kept = flags_up_to(last_tier);

@@ -38,7 +38,8 @@ fn open_with(path: &Path, flags: OFlags) -> io::Result<File> {
     Ok(descriptor.into())
 }
 
-/// The names in a directory, without `.` and `..`, in the order of the file system. Ends after the first error.
+/// An iterator over the entry names in a directory, excluding `.` and `..`. The order depends on the file system.
+/// Iteration ends after the first error.
 #[derive(Debug)]
 pub struct Names(Dir);
 

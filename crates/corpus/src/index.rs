@@ -184,8 +184,10 @@ impl Diff<'_> {
         self.classify_with_ctime(entry, None)
     }
 
-    /// Classifies a listed file like [`Diff::classify`], and also checks its change time. If a known file's change time
-    /// has moved since its content was last verified, the file is saved for [`Diff::take_touched`].
+    /// Like [`Diff::classify`], but also checks the file's change time (ctime).
+    ///
+    /// For a known file, compares `ctime` with the value recorded when the content was last verified. If they differ,
+    /// [`Diff::take_touched`] will return the file.
     pub fn classify_with_ctime(&mut self, entry: &FileEntry, ctime: Option<Ctime>) -> Change {
         let index = self.index;
         let first = self.by_key.partition_point(|&row| index.key(row) < entry.key.as_slice());
@@ -218,13 +220,13 @@ impl Diff<'_> {
         self.by_key[first..].partition_point(|&row| self.index.key(row).starts_with(&prefix))
     }
 
-    /// Returns the files that are gone, sorted by segment and ordinal.
+    /// Returns the stored files that were deleted or changed, sorted by segment and ordinal.
     ///
-    /// A stored file is gone if the listing did not find it, or found a changed version. Files that were not found are
-    /// exempt if they are below an unreadable or unmounted directory.
+    /// A file counts as deleted if the listing did not find it. This does not apply to files below an unreadable or
+    /// unmounted directory.
     ///
-    /// Requiring a [`ListingSummary`] ensures that the listing completed. An interrupted listing would otherwise report
-    /// the remaining files as gone.
+    /// The [`ListingSummary`] proves that the listing completed. After an interrupted listing, unvisited files would
+    /// wrongly count as deleted.
     pub fn finish(self, listed: &ListingSummary) -> Vec<(SegmentOrdinal, Vec<FileOrdinal>)> {
         let unreadable: HashSet<&[u8]> = listed.unreadable.iter().chain(&listed.unmounted).map(Vec::as_slice).collect();
         let mut gone: BTreeMap<SegmentOrdinal, Vec<FileOrdinal>> = BTreeMap::new();

@@ -20,7 +20,8 @@ use crate::{Error, HashMap, Result, directory::create_private, object::ObjectKey
 
 /// The first bytes of the file, before its checksum. Change the digits whenever the format changes.
 const MAGIC: &[u8; 8] = b"DGRIDX01";
-/// Age at which an index file for another cluster or tenant is deleted from the shared directory.
+/// Maximum age of a file in the index directory. Older files are deleted, including the indexes of other clusters and
+/// tenants.
 const MAX_AGE: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// Records which rules have findings in each findings object, so that a search by rule can skip the other objects.
@@ -42,7 +43,7 @@ pub struct RuleIndex {
 struct Object {
     attempt: Digest,
     rules: Vec<Arc<str>>,
-    /// Whether the leader has listed the object since the index was opened.
+    /// Whether this object has appeared in the leader's list of findings objects since the index was opened.
     is_listed: bool,
 }
 
@@ -64,8 +65,10 @@ impl RuleIndex {
         Self { dir: dir.to_owned(), objects: load(&path).unwrap_or_default(), path, has_changed: false }
     }
 
-    /// Removes the findings objects that no search has encountered since the index was opened. Call this method only
-    /// after a complete search of all rulesets and corpora.
+    /// Removes stale findings objects from the index. An object is stale if no search has seen it since the index was
+    /// opened.
+    ///
+    /// Call this method only after a complete search of all rulesets and corpora.
     pub fn remove_unlisted(&mut self) {
         let known = self.objects.len();
         self.objects.retain(|_, object| object.is_listed);

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Kind, LastError, Millis, VersionId};
 
-/// The manager's part of a [`Status`](crate::Status): the state of object storage and of the manager's work.
+/// The part of a [`Status`](crate::Status) that the version manager reports. It describes the state of object storage
+/// and the manager's progress.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Report {
@@ -20,14 +21,14 @@ pub struct Report {
     /// Time at which the version manager last read the announcement from object storage, or `None` if no read has
     /// succeeded since startup.
     pub announcement_read_at_ms: Option<Millis>,
-    /// The time at which the version manager started. Until the manager first reports, this is the time at which the
-    /// server began waiting for it.
+    /// The time at which the version manager started. If the manager has not sent a report yet, this is the time at
+    /// which the server began waiting for the manager.
     pub managed_since_ms: Option<Millis>,
     /// Progress of the current download.
     pub progress: Option<Progress>,
     /// Time of the next attempt to load a dataset version that failed.
     pub retry_at_ms: Option<Millis>,
-    /// The most recent error. It is cleared once the server serves the dataset version that failed, or a newer version.
+    /// The most recent error. It is cleared when the server starts serving the affected dataset version or a newer one.
     pub last_error: Option<LastError>,
     pub counters: Counters,
 }
@@ -132,8 +133,8 @@ impl Counters {
 }
 
 impl Announcement {
-    /// Returns whether this announcement was recreated after the earlier announcement `known` was lost. If so, the
-    /// epochs of the two announcements are not comparable.
+    /// Returns whether the announcement has been lost and recreated since `known` was read. If so, the epochs of `self`
+    /// and `known` cannot be compared.
     pub fn is_recreated(&self, known: &Self) -> bool {
         // An announcement written by an older release has no lineage and gains one on its next update.
         let is_continuation = known.lineage.is_none() && self.epoch > known.epoch;

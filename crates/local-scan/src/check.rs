@@ -67,8 +67,10 @@ fn complete<S: Clone, R>(
     results.ok_or_else(|| Error::Refused { reason: "the compiler returned too few results".to_owned() })
 }
 
-/// Returns the warnings for each source. An entry is `None` unless the source is known to compile. Rules may use the
-/// built-in variables and those in `definitions`.
+/// Returns one entry per source. The entry holds the source's warnings if the source is known to compile, and is `None`
+/// otherwise.
+///
+/// Rules may use the built-in variables and the variables in `definitions`.
 fn warnings_as_problems(
     analyzer: &Analyzer<'_>,
     sources: &[LoadedSource],

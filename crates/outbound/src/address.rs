@@ -16,7 +16,7 @@ const METADATA_V4: [Ipv4Addr; 3] =
 /// The addresses that a request may go to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Reach {
-    /// Public, private and loopback addresses. For URLs that an administrator has approved.
+    /// Allows public, private and loopback addresses. Use this for URLs that an administrator has approved.
     Internal,
     /// Public addresses only. For URLs that a remote server has chosen.
     Public,

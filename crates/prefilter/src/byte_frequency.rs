@@ -51,9 +51,9 @@ pub(crate) fn fold_byte(byte: u8) -> u8 {
     byte | (byte & 0x40) >> 1
 }
 
-/// Returns how many bits of a literal's byte are unknown after case folding.
+/// Counts the wildcard bits in one byte of a literal, after case folding.
 ///
-/// An unknown case bit (0x20) is ignored only if folding affects the byte. For example, the bit still counts in the hex
+/// The case bit (0x20) is not counted if case folding applies to the byte. It is counted for other bytes, as in the hex
 /// pattern `( 00 | 20 )`.
 pub(crate) fn unknown_bits(byte: u8, mask: u8) -> u32 {
     (!mask & !((byte & 0x40) >> 1)).count_ones()

@@ -9,8 +9,8 @@ use crate::window::{self, Anchor};
 #[derive(Debug)]
 pub(crate) struct Catalog {
     storage: Storage,
-    /// For each literal, the substring that the filter searches for (its anchor). Computed on first use, because most
-    /// literals matter for only one kind of file.
+    /// The anchor of each literal. An anchor is the substring that the filter searches for. Anchors are computed on
+    /// first use, because most literals apply to only one kind of file.
     anchors: Vec<OnceCell<Option<Anchor>>>,
 }
 

@@ -13,13 +13,13 @@ use crate::{
     window::Anchor,
 };
 
-/// Maximum frequency of a rare literal, in occurrences per file position.
+/// Maximum frequency at which a literal counts as rare, in occurrences per file position.
 ///
-/// Rare literals add almost no cost to the multi-literal filter. They are therefore included even if they are not
-/// needed to select (trigger) units.
+/// Rare literals add almost no cost to the multi-literal filter. The filter therefore includes them even if they are
+/// not needed to choose which units to evaluate.
 ///
-/// A literal that is more common or needs many table entries is searched for separately at first. It moves into the
-/// filter if statistics show that the filter would be cheaper.
+/// Common literals start with a separate search, as do literals that need many table entries. They move into the filter
+/// if statistics show that this would be cheaper.
 const RARE_FREQUENCY: f64 = 2e-5;
 const MAX_ENTRIES: usize = 8;
 
@@ -29,7 +29,7 @@ pub(crate) struct Plan {
     /// For each literal, whether the filter finds all its occurrences.
     pub(crate) in_filter: Vec<bool>,
     pub(crate) triggered: UnitsByLiteral,
-    /// Units that are evaluated for every file, because they have no rare literal that could select them.
+    /// Units that must be evaluated for every file. They have no rare literal for the prefilter to search for.
     pub(crate) untriggered: Vec<u32>,
     class: FileClass,
     /// Indexed by unit. See [`Plan::precondition`].
@@ -91,7 +91,7 @@ pub(crate) struct UnitsByLiteral {
 }
 
 impl UnitsByLiteral {
-    /// Builds the index from pairs of literal and unit, by counting sort.
+    /// Builds the index from `(literal, unit)` pairs. Uses a counting sort.
     fn new(literals: usize, pairs: &[(u32, u32)]) -> Self {
         let mut starts = vec![0; literals + 1];
         pairs.iter().for_each(|(literal, _)| starts[*literal as usize] += 1);

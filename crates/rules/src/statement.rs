@@ -28,7 +28,7 @@ pub enum StatementKind<'a> {
     Import {
         module: &'a str,
     },
-    /// A rule, or text that was probably meant as one. The name of an invalid rule need not be an identifier.
+    /// A rule, or invalid text that looks like a rule. In the latter case, `name` may not be a valid identifier.
     Rule {
         name: &'a str,
         is_global: bool,
@@ -67,7 +67,7 @@ impl<'a> Statement<'a> {
     }
 }
 
-/// Returns the statements of any text, in order. Runs in linear time.
+/// Splits `text` into statements, in source order. The text need not be valid YARA. Runs in linear time.
 pub fn statements(text: &str) -> Vec<Statement<'_>> {
     let comment = unclosed(text).filter(|open| &text[open.clone()] == "/*").map(|open| open.start);
     let mut lexer = Lexer::without_comments_from(text, comment.unwrap_or(usize::MAX));

@@ -1,7 +1,7 @@
-//! Converts grants and results to their compact commands.
+//! Encodes job grants and job results as compact Raft commands.
 //!
-//! With 100 rulesets, the long forms take 11 KB of log per job, mostly repetition. The long forms are still used for
-//! members that cannot read the compact forms.
+//! With 100 rulesets, the uncompacted commands add 11 KB to the log per job. Most of that data is repeated. They are
+//! still used if a member cannot read the compact commands.
 
 use crate::{AttemptResult, Command, Grant, Lease, RulesetResult, SegmentGrant, Target, Work};
 

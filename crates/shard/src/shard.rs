@@ -15,12 +15,12 @@ use crate::{
 
 /// Readahead in bytes for full scans. Large enough to keep reads sequential on a spinning or remote disk.
 const SCAN_READAHEAD: usize = 2 << 20;
-/// Minimum size of a large value, in bytes. Large values must be read on a thread that may block. The threshold matches
-/// the range of the 16-bit length field in a locator entry.
+/// Size in bytes at which a value counts as large. Large values must be read on a thread that may block. The length of
+/// any smaller value fits in the 16-bit field of a locator entry.
 const LARGE_VALUE_BYTES: usize = 64 << 10;
-/// Number of keys per call to RocksDB's MultiGet. RocksDB processes at most this many lookups together. Larger batches
-/// would also use more memory, because all values of a call stay in memory until they are read, even beyond the cache
-/// limit.
+/// Number of keys per call to RocksDB's MultiGet. RocksDB processes at most this many lookups together, so larger
+/// batches would only use more memory. A call keeps all its values in memory until they are read, even if they exceed
+/// the cache limit.
 const MULTI_GET_BATCH: usize = 32;
 
 /// A read-only shard. Any number of threads may read it concurrently.
@@ -53,7 +53,8 @@ pub enum InMemory<R> {
 /// A shard's memory use in bytes, excluding the page cache.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemoryUse {
-    /// Indexes and filters. For a [`ReadMode::Mapped`] shard these are mapped pages, but RocksDB still counts them.
+    /// Memory used by indexes and filters. RocksDB counts them even with [`ReadMode::Mapped`], where they are
+    /// memory-mapped pages.
     pub tables: u64,
     /// Memory used by locators (hash tables of record positions).
     pub locators: u64,
@@ -306,7 +307,7 @@ fn record_files<'a>(files: &'a [PathBuf], sizes: &[(u64, u64)]) -> Vec<RecordFil
     files.iter().zip(sizes).map(|(path, &(bytes, keys))| RecordFile { path, bytes, keys }).collect()
 }
 
-/// Converts a locator failure, which must not be `WouldBlock`, to an error.
+/// Converts a locator's `LookupError` to an `Error`. Panics if `failure` is `WouldBlock`.
 fn lookup_error(failure: LookupError) -> Error {
     match failure {
         LookupError::Read { file, source } => Error::File { file, source },

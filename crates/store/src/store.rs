@@ -42,8 +42,8 @@ pub(crate) struct Inner {
     pub(crate) server: Option<String>,
     /// Set once the conditional write probe has passed.
     pub(crate) probe_passed: OnceCell<()>,
-    /// Caches a successful check of the credentials. Until the cached check expires, a denied read counts as a problem
-    /// with that one object, not with the whole storage.
+    /// Caches a successful credential check. While the cache is valid, an access-denied error on a read is assumed to
+    /// affect only that object, not the whole store.
     pub(crate) has_access: CachedCheck,
 }
 

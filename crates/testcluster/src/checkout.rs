@@ -18,7 +18,8 @@ pub struct Checkout {
 }
 
 impl Checkout {
-    /// Finds the checkout that contains the package under test or, outside cargo, the working directory.
+    /// Finds the checkout that contains the directory of the package under test. When not run by cargo, uses the
+    /// working directory instead.
     ///
     /// # Errors
     /// If that directory is not in a checkout.

@@ -71,7 +71,7 @@ impl FromStr for AlertFormat {
     }
 }
 
-/// The configuration of a destination: where alerts go, which ones, and in what form.
+/// The configuration of an alert destination. It specifies the address, the alert filter and the message format.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct DestinationSpec {
     pub format: AlertFormat,

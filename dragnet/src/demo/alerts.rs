@@ -46,7 +46,7 @@ struct Request {
 }
 
 impl Webhook {
-    /// Starts a webhook receiver, and adds an alert destination for it. The destination covers future findings in
+    /// Starts a webhook receiver and registers it as an alert destination. It receives alerts for new findings in
     /// `corpus`.
     pub(super) async fn add(cluster: &Cluster, corpus: &str, out: &mut Out) -> Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("failed to start the receiver")?;

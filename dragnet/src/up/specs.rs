@@ -15,7 +15,8 @@ const KV_SERVER_GRACE_PERIOD: Duration = Duration::from_secs(15);
 /// The display name of the only worker of a cluster or cell.
 pub(crate) const WORKER_NAME: &str = "local";
 
-/// The startup mode of a member without data. A member that already has a node ID ignores the mode.
+/// Specifies whether a new member bootstraps a cluster or joins one. A member that already has a node ID ignores this
+/// setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum StartMode {
     Bootstrap,

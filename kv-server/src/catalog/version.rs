@@ -16,9 +16,10 @@ use shard::{InMemory, OpenOptions, ReadMode, Shard};
 
 use super::MemoryBudget;
 
-/// Minimum fraction of a memory-mapped shard that must be in the page cache before event loops read the shard directly.
+/// Minimum fraction of a memory-mapped shard that must be in the page cache. Below this fraction, event loops do not
+/// read the shard directly.
 ///
-/// At 0.999, 1 read in 1,000 blocks for 0.1 ms, which does not affect the p99 latency.
+/// At the threshold, 0.1% of reads block, each for 0.1 ms. This does not affect the p99 latency.
 const MIN_RESIDENT_FRACTION: f64 = 0.999;
 
 /// Selects the shards of a version that this server holds.
@@ -27,7 +28,7 @@ pub enum ShardSelection {
     #[default]
     All,
     Only(BTreeSet<u32>),
-    /// The shards that overlap these hash slots, whatever the version's shard count.
+    /// Selects every shard that overlaps this range of hash slots. This works for versions with any number of shards.
     Slots(SlotRange),
 }
 

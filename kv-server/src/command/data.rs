@@ -20,8 +20,8 @@ pub(super) enum Fetched<R> {
 }
 
 impl<R> Fetched<R> {
-    /// Converts the lookup result to the command's outcome. Use this when the command has nothing more to add to the
-    /// reply.
+    /// Returns the `Flow` that a command handler should return after this lookup. Use this method when the handler has
+    /// nothing to add to the reply.
     pub(super) fn flow(&self) -> Flow {
         match self {
             Self::Done(_) | Self::Failed => Flow::Done,

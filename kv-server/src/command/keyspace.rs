@@ -18,7 +18,8 @@ use crate::{
 pub(super) const MAX_SCANNED_KEYS: usize = 1_000_000;
 /// Maximum effective `COUNT` of a `SCAN`.
 const MAX_COUNT: usize = 100_000;
-/// Largest `COUNT` for which a `SCAN` is scheduled as an ordinary read, rather than as a long-running scan.
+/// Maximum `COUNT` of a small `SCAN`. A small `SCAN` is scheduled as an ordinary read. A larger one is scheduled as a
+/// long-running scan.
 const SMALL_COUNT: usize = 1000;
 /// Maximum number of steps that `RANDOMKEY` takes to choose a key. Each step picks one more byte of the key at random
 /// and takes about 20 seeks. 30 steps are enough for 1 billion keys, even if the keys contain only the digits 0 and 1.
@@ -42,13 +43,11 @@ pub(super) fn dbsize(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
     Flow::Done
 }
 
-/// Checks whether the datasets' keys can be counted on this thread.
+/// Returns a `Flow` that moves the request to the scan pool, if counting keys requires a scan. Returns `None` if no
+/// scan is needed, or if this thread may run it.
 ///
-/// The count excludes shadowed keys, which match the longer prefix of another dataset. Finding those keys takes a
-/// one-time scan.
-///
-/// Returns `None` if no scan is needed or this thread may run the scan. Otherwise, returns the `Flow` that moves the
-/// request to a suitable thread.
+/// The scan runs only once. It finds the shadowed keys, which must not be counted. A key is shadowed if it matches the
+/// longer prefix of another dataset.
 fn require_key_counts(context: &Context<'_>, views: &[DatasetView<'_>]) -> Option<Flow> {
     let are_counted = |view: &DatasetView<'_>| view.shadowing.is_empty() || view.version.is_shadowed_cached();
     if views.iter().all(are_counted) { None } else { context.require_lane(Lane::ScanPool) }
@@ -71,10 +70,10 @@ struct DatasetView<'a> {
     prefix: &'a [u8],
     dataset: usize,
     version: &'a Version,
-    /// The prefixes under which this dataset's keys are hidden (shadowed) by other datasets, longest first.
+    /// Prefixes of this dataset's hidden (shadowed) keys, longest first.
     ///
-    /// For example, if this dataset has the prefix `a:` and another dataset has `a:b:`, this list contains `b:`.
-    /// Requests for stored keys that start with `b:` go to the other dataset.
+    /// For example, suppose that this dataset has the prefix `a:` and another has `a:b:`. Requests for `a:b:*` go to
+    /// the other dataset. This hides the stored keys that start with `b:`, so the list contains `b:`.
     shadowing: Vec<&'a [u8]>,
 }
 
@@ -101,8 +100,8 @@ impl<'a> DatasetView<'a> {
         self.shadowing.iter().copied().find(|longer| key.starts_with(longer))
     }
 
-    /// Returns the number of keys, excluding keys that another dataset's longer prefix hides. The hidden keys are
-    /// counted by a scan, once per dataset version.
+    /// Returns the number of visible keys. A key is hidden if it matches the longer prefix of another dataset. Counting
+    /// the hidden keys requires one scan per dataset version.
     fn keys(&self) -> Result<u64, shard::Error> {
         let shadowed = if self.shadowing.is_empty() { 0 } else { self.version.shadowed(|| self.count_shadowed())? };
         Ok(self.version.keys().saturating_sub(shadowed)) // the key count may be an underestimate
@@ -386,7 +385,8 @@ fn random_key_in(view: &DatasetView<'_>, shard: &shard::Shard) -> Result<Option<
     Ok(Some(chosen))
 }
 
-/// Returns the first key at or after `from`, skipping keys that another dataset's longer prefix hides.
+/// Returns the first visible key at or after `from`. A key is hidden if it matches the longer prefix of another
+/// dataset.
 fn first_from(view: &DatasetView<'_>, shard: &shard::Shard, from: &[u8]) -> Result<Option<Vec<u8>>, shard::Error> {
     let mut from = from.to_vec();
     loop {

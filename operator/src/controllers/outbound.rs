@@ -1,4 +1,5 @@
-//! Shared parts of reconciling alert destinations and rule feeds: users' Secrets, failures, and drift detection.
+//! Code shared by the controllers for alert destinations and rule feeds. It reads user-supplied Secrets, reports
+//! failures and detects drift.
 
 use std::{
     collections::BTreeMap,
@@ -22,11 +23,11 @@ use crate::{
 /// Interval for polling the cluster and the Secrets. The operator cannot watch Secrets, because it lacks permission to
 /// list them.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(15);
-/// Interval at which a destination or feed is sent to the orchestrator again, even if unchanged. Resending restores a
-/// secret that a user changed with the CLI, or whose encryption key was lost.
+/// Interval for resending an unchanged destination or feed to the orchestrator. Resending restores the secret if a user
+/// has changed it with the CLI, or if its encryption key was lost.
 const RESEND_INTERVAL: Duration = Duration::from_secs(600);
 
-/// The reason why a destination or feed does not work as its spec says.
+/// A problem that prevents an alert destination or rule feed from working as specified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Problem {
     pub(crate) reason: &'static str,
@@ -38,7 +39,7 @@ impl Problem {
         Self { reason, message: message.into() }
     }
 
-    /// Converts the error of a failed call to a problem. `subject` names the feature that the call uses, such as
+    /// Creates a `Problem` from a failed call to `target`. `subject` is the feature name to use in the message, such as
     /// `alerts` or `feeds`.
     pub(super) fn of_call(error: &tenant_watch::Error, target: &Target, subject: &str) -> Self {
         let (reason, message) = match error.transient_reason(target) {

@@ -61,8 +61,10 @@ impl<K: Resource> Resource for Watched<K> {
     }
 }
 
-/// Returns a stand-in for an unparsable object, with only the fields needed for cleanup: the name and the Orchestrator
-/// or Site. Returns `None` if the object is not being deleted or its kind needs no cleanup.
+/// Builds a stub so that an unparsable object can still be cleaned up. The stub holds only the object's name and its
+/// reference to an Orchestrator or Site.
+///
+/// Returns `None` if the object is not being deleted, or if its kind needs no cleanup.
 pub(super) fn cleanup_stub<K: Resource<DynamicType = ()> + DeserializeOwned>(
     kind: Kind,
     stored: &DynamicObject,

@@ -1,4 +1,4 @@
-//! Finds the Orchestrator or Site that a resource refers to, and its client.
+//! Finds the Orchestrator or Site that a resource refers to. Also provides a client for that Orchestrator or Site.
 
 use std::sync::Arc;
 
@@ -24,8 +24,8 @@ pub(crate) struct Reference<'a> {
     pub(crate) site: Option<&'a SiteRef>,
     /// The Orchestrator named in the resource's status. It is used if the spec has no reference.
     pub(crate) previous: Option<&'a str>,
-    /// Whether the resource is registered with a Site and is being deleted. Cleanup is allowed even if the Site no
-    /// longer lists the resource's namespace.
+    /// Whether the resource is being deleted while still registered with a Site. In that case, the operator may
+    /// unregister it even if the Site no longer lists its namespace.
     pub(crate) is_leaving_site: bool,
 }
 
@@ -48,18 +48,20 @@ pub(crate) struct Resolved {
 }
 
 impl Resolved {
-    /// Returns whether this Orchestrator or Site may have a copy of a resource. `registered_with` is the resource's
-    /// `status.orchestrator`.
+    /// Returns whether a resource might be registered with this Orchestrator or Site. Pass the resource's
+    /// `status.orchestrator` as `registered_with`.
     ///
-    /// The result is true if `registered_with` is `None` or names this Orchestrator. It is also true for an
-    /// Orchestrator that was restored from a backup.
+    /// Returns `true` if `registered_with` is `None` or names this Orchestrator. Always returns `true` if the
+    /// Orchestrator was restored from a backup.
     pub(crate) fn may_hold(&self, registered_with: Option<&str>) -> bool {
         self.is_restored || registered_with.is_none_or(|name| self.target.orchestrator().as_deref() == Some(name))
     }
 }
 
-/// Finds the Orchestrator or Site that a resource refers to. The outer error is transient. The caller should report the
-/// inner error in the resource's conditions.
+/// Finds the Orchestrator or Site that a resource refers to.
+///
+/// Returns `Err` for a transient failure. Returns `Ok(Err(_))` if the reference cannot be resolved. The caller should
+/// report the latter in the resource's conditions.
 pub(crate) async fn resolve(
     ctx: &Context,
     clients: &TenantClients,

@@ -33,7 +33,7 @@ pub(crate) async fn transfer_leadership(
     }
 }
 
-/// Completes when this leader has had no recent response from any of `voters`. Never completes on a follower.
+/// Waits until this node is the leader and none of `voters` has responded recently. Never completes on a follower.
 async fn all_voters_unreachable(replica: &Replica, voters: &[u64]) {
     let mut tick = interval(HEARTBEAT);
     loop {

@@ -25,8 +25,10 @@ pub(super) async fn resolve(
     }
 }
 
-/// Prefixes the error message with "cannot `change`" if a member cannot read the required log format. Redirects and
-/// errors other than `FailedPrecondition` are returned unchanged.
+/// Adds the prefix `cannot {change}: ` to a `FailedPrecondition` error. This error occurs when a member cannot read the
+/// required log format.
+///
+/// Redirects and all other errors are returned unchanged.
 pub(super) fn explain(change: &str, status: Status) -> Status {
     let is_redirect = status.metadata().contains_key(protocol::LEADER_METADATA);
     if status.code() != Code::FailedPrecondition || is_redirect {

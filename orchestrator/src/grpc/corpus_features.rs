@@ -67,8 +67,8 @@ fn merge(requested: Requested, before: Option<&CorpusSpec>, spec: &mut CorpusSpe
     Ok(())
 }
 
-/// Checks that `caller` may choose `queue` as a corpus's source of change events. Workers will read and delete the
-/// queue's messages.
+/// Checks that `caller` may configure a corpus to receive change events from `queue`. This is restricted because
+/// workers read and delete the queue's messages.
 fn authorize_queue(state: &State, caller: &Caller, key: &CorpusKey, queue: &EventSource) -> Result<(), Status> {
     if caller.role().is_some_and(|role| role != Role::Admin) {
         return Err(Status::permission_denied(

@@ -252,8 +252,8 @@ fn outdated_listers(state: &State, sessions: &Sessions, corpus: &Corpus) -> Opti
         .then(|| "the workers are too old to list a corpus with key ranges or merged segments; upgrade them".to_owned())
 }
 
-/// Flags the hunts that are blocked by outdated workers. A hunt is blocked if none of its workers can list the corpus,
-/// or if none can open the corpus's archives.
+/// Flags the hunts that need newer workers. A hunt is flagged if all of its workers are too old to list the corpus, or
+/// if all are too old to open archives in it.
 pub(crate) fn flag_outdated_workers(state: &State, sessions: &Sessions, hunts: &mut [v1::Hunt]) {
     let mut by_tenant = BTreeMap::new();
     for hunt in hunts {
@@ -374,11 +374,11 @@ pub(crate) fn findings(state: &State, storage_url: &str, result_id: ResultId) ->
     })
 }
 
-/// Returns the files of a segment that have no scan result. Uses the latest ruleset version that has finished scanning
-/// the segment.
+/// Returns a segment's exceptions, which are the files without a scan result. They come from the latest ruleset version
+/// for which the segment's scan is complete.
 ///
-/// `with_findings` adds archives that matched, and the names of archive members. Set it only for callers who may read
-/// findings.
+/// If `with_findings` is true, the response also includes matching archives and the names of archive members. Set it
+/// only for callers who may read findings.
 pub(crate) fn exceptions(
     state: &State,
     storage_url: &str,

@@ -165,8 +165,8 @@ impl Dispatcher {
         self.lock().workers.values().any(|worker| worker.serves(tenant) && worker.supports(need))
     }
 
-    /// Waits for a suitable free worker and reserves it. Waits up to [`ACQUIRE_TIMEOUT`], or up to `connect_timeout` if
-    /// no suitable worker is connected.
+    /// Waits for a suitable worker to become free, and reserves it. The timeout is normally [`ACQUIRE_TIMEOUT`]. If no
+    /// suitable worker is connected, `connect_timeout` applies instead.
     async fn acquire(
         &self,
         tenant: &Tenant,

@@ -41,7 +41,7 @@ pub(super) struct Sessions {
 }
 
 impl Sessions {
-    /// Builds the sessions for a new leader, giving each a full TTL.
+    /// Loads the sessions from `state` when this node becomes the leader. Each session's timeout restarts at `now`.
     pub(super) fn new(state: &State, now: Instant) -> Self {
         let detached = |(id, _)| (id, LiveSession { last_contact: now, credits: 0, stream: 0, to_worker: None });
         let live = state.sessions().map(detached).collect();
@@ -91,7 +91,7 @@ impl Sessions {
             .collect()
     }
 
-    /// Decrements the number of jobs that a session is waiting for, because a job has been planned for that session.
+    /// Consumes one of a session's outstanding job requests (credits). Call this after planning a job for the session.
     pub(super) fn take_credit(&mut self, session: SessionId) {
         if let Some(live) = self.live.get_mut(&session) {
             live.credits = live.credits.saturating_sub(1);

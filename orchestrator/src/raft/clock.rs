@@ -10,12 +10,11 @@ use super::Instant;
 /// A node's wall clock, which may be wrong and may jump.
 pub(crate) type WallClock = Box<dyn Fn() -> Timestamp + Send + Sync>;
 
-/// The source of cluster time. Follows the leader's wall clock, but never goes back behind a previous leader's
+/// The source of cluster time. It follows the leader's wall clock, but is never earlier than a previous leader's
 /// timestamps.
 ///
-/// A leader with a fast clock may leave cluster time years ahead. Cluster time then advances from there at normal
-/// speed. It must not pause until the wall clock catches up, because no listing would become due and no backoff would
-/// expire.
+/// If a previous leader's clock was wrong, cluster time may be years in the future. It then continues from that point
+/// at normal speed. Waiting for the wall clock to catch up would stall all scheduled listings and backoffs.
 pub(super) struct Clock {
     wall: WallClock,
     from: Timestamp,
@@ -32,7 +31,8 @@ impl Clock {
         self.read((self.wall)(), Instant::now(), latest)
     }
 
-    /// Returns the cluster time at the instant `at`, when the wall clock read `wall`.
+    /// Returns the cluster time at the instant `at`. `wall` is the wall clock time at the same instant. The result is
+    /// never earlier than `latest`.
     fn read(&mut self, wall: Timestamp, at: Instant, latest: Timestamp) -> Timestamp {
         let elapsed = u64::try_from(at.saturating_duration_since(self.since).as_millis()).unwrap_or(u64::MAX);
         let now = wall.max(self.from.plus_ms(elapsed));

@@ -107,7 +107,8 @@ pub struct Applied {
 
 /// Time between a leader's heartbeats.
 pub const HEARTBEAT: Duration = Duration::from_millis(200);
-/// How long the leader skips heartbeats after it replicates entries. The entries already show that the leader is alive.
+/// Minimum delay between replicating log entries and sending the next heartbeat. The entries already show followers
+/// that the leader is alive.
 const HEARTBEAT_AFTER_ENTRIES: Duration = Duration::from_millis(150);
 /// Minimum and maximum election timeout.
 ///

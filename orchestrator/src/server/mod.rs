@@ -68,8 +68,10 @@ impl Server {
         Ok(server)
     }
 
-    /// Makes this node part of a cluster. Depending on how its identity was created, the node bootstraps a cluster,
-    /// requests membership, or waits to be added. Also resumes an attempt that a crash interrupted.
+    /// Makes this node part of a cluster. The node bootstraps a cluster, asks to join one, or waits to be added. The
+    /// choice depends on how the node's identity was created.
+    ///
+    /// If a crash interrupted an earlier attempt, this method resumes it.
     async fn enter_cluster(&mut self, config: &Config) -> Result<(), Error> {
         let Replica { identity, advertise, raft, dialer, .. } = &*self.node.replica;
         let client = |members: &[String]| LeaderClient::new(members.to_vec()).with_dialer(dialer.clone());

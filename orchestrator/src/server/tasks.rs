@@ -44,7 +44,7 @@ impl Tasks {
         });
     }
 
-    /// Spawns the jobs that keep Raft, the membership and the audit log going.
+    /// Spawns the background jobs for Raft, cluster membership and the audit log.
     pub(super) fn spawn_cluster_jobs(&mut self, node: &Arc<Node>, config: &Config) {
         let (replica, stop, config) = (Arc::clone(&node.replica), node.stop.clone(), config.clone());
         self.spawn_fallible(async move {

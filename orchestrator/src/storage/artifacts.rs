@@ -22,8 +22,8 @@ pub(crate) struct Artifacts {
     replica: Arc<Replica>,
     storage: Arc<Storage>,
     rescans: Arc<Rescans>,
-    /// Locks that serialize pushes of identical rule sources, sharded by the sources' digest. Later pushes therefore
-    /// reuse the units that the first push stored.
+    /// Locks that prevent concurrent pushes of identical rule sources. The digest of the sources selects the lock. A
+    /// later push waits for the first push, and then reuses its stored units.
     locks: [Mutex<()>; 16],
 }
 
@@ -32,13 +32,13 @@ impl Artifacts {
         Self { replica, storage, rescans, locks: Default::default() }
     }
 
-    /// Stores a pushed ruleset and returns it. If the same ruleset is already stored, returns the stored copy.
+    /// Stores a pushed ruleset and returns it.
     ///
-    /// If the stored copy's units do not match its sources, replaces the copy and rescans the affected hunts.
-    ///
-    /// Otherwise the stored units are kept, because the units of a ruleset version must not change. For example, a push
-    /// may omit one of two duplicate rules. If a later push added the omitted rule's unit to the same version, the unit
+    /// If the same ruleset is already stored, returns the stored copy, because a version's units must not change. For
+    /// example, suppose that the first push omitted a duplicate rule. If a later push added that rule's unit, the unit
     /// would wrongly count as already scanned.
+    ///
+    /// The stored copy is replaced only if its units do not match its sources. The affected hunts are then rescanned.
     pub(crate) async fn store(&self, mut sent: RulesetArtifact) -> Result<RulesetArtifact, Status> {
         let digest = sent.digest();
         let _guard = self.locks[usize::from(digest.as_bytes()[0]) % self.locks.len()].lock().await;
@@ -81,8 +81,8 @@ impl Artifacts {
         Ok(sent)
     }
 
-    /// Rescans every hunt that has used the rule sources with this digest. Returns false on failure, in which case the
-    /// next push retries the rescan.
+    /// Requests a rescan of every hunt that has used the ruleset identified by `digest`. Returns `false` if the request
+    /// fails. The next push then retries it.
     async fn rescan_hunts_using(&self, digest: Digest) -> bool {
         let hunts = self.replica.view.read(|state| hunts_with(state, digest));
         tracing::warn!(%digest, hunts = hunts.len(), "stored ruleset has incorrect units; rescanning its hunts");

@@ -55,11 +55,10 @@ impl Cells {
         self.by_name.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
     }
 
-    /// Checks that the caller's authentication method is strong enough for every cell.
+    /// Checks that every cell would accept the caller's authentication method.
     ///
-    /// The router itself serves the calls that read or change the tenant placement, so no cell authenticates those
-    /// calls. Without this check, anyone could make such calls through a router with weaker authentication than the
-    /// cells.
+    /// The router handles tenant placement calls itself, so no cell authenticates them. Without this check, a router
+    /// with weaker authentication would let callers bypass the cells' requirements.
     pub(crate) fn check_authentication(&self, caller: &Caller) -> Result<(), Status> {
         let profiles: Vec<_> = self.all().iter().filter_map(|cell| cell.profile.borrow().clone()).collect();
         if profiles.is_empty() && (caller.identity().is_none() || caller.peer().identity().is_none()) {

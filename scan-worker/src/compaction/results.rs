@@ -59,8 +59,8 @@ pub(super) async fn merge(
     Ok(result)
 }
 
-/// Returns the rule failures that count towards receipts. This excludes failures from release 0.1, which stored them
-/// but did not count them.
+/// Returns the rule failures to count in receipts. Failures stored by release 0.1 are excluded, because that release
+/// did not count them.
 fn counted<'f>(failures: &'f [RuleFailureRecord], inputs: &[Input<'_>]) -> Vec<&'f RuleFailureRecord> {
     let sources = inputs.iter().filter(|input| input.has_rule_failures).map(|input| input.source);
     let files: BTreeSet<_> = sources.flat_map(Source::moves).map(|(_, new)| new.0).collect();
@@ -78,10 +78,10 @@ fn summarize(ruleset_id: u32, rows: &[Finding], failures: &[&RuleFailureRecord])
 }
 
 impl Objects<'_> {
-    /// Determines the ruleset version and lease ID under which each source segment's result is stored.
+    /// Locates each source segment's result in storage. A location consists of a ruleset version and a lease ID.
     ///
-    /// The leader records no lease for a result without findings. In that case this function uses the latest scan
-    /// attempt found in storage. Receipts use the same rule.
+    /// If a result has no findings, the leader does not record its lease. This function then uses the latest scan
+    /// attempt in storage, as receipts do.
     async fn locate<'l>(
         &self,
         layout: &'l Layout,

@@ -28,8 +28,8 @@ pub struct Corpus {
     pub id: types::CorpusId,
     pub key: CorpusKey,
     pub url: String,
-    /// The URL prefixes that the corpus must stay within. One is the corpus's allowed prefix. If an analyst added the
-    /// corpus, the location approved for analysts also applies.
+    /// The URL prefixes that the corpus must stay within. The list contains the corpus's allowed prefix. If an analyst
+    /// added the corpus, the list also contains the location approved for analysts.
     pub approved_urls: Vec<String>,
     pub max_file_bytes: u64,
     /// `None` if archives are not opened.
@@ -51,16 +51,16 @@ pub struct Target {
     pub key: RulesetKey,
     pub from: Option<Version>,
     pub to: Version,
-    /// Locates the findings of version `from` in storage. Holds the ruleset version and lease ID that appear in their
-    /// key.
+    /// The ruleset version and lease ID in the storage key of the previous findings. These are the findings for version
+    /// `from`.
     pub prior: Option<(RulesetVersion, LeaseId)>,
     /// Whether the scan that wrote the `prior` findings also wrote a list of failed rules.
     pub prior_has_rule_failures: bool,
     /// Files without a complete result from the previous ruleset version. These files are scanned with all rules, not
     /// just the new rules.
     pub excepted: BTreeSet<FileOrdinal>,
-    /// Files that the previous ruleset version failed to scan, each with its outcome. An outcome carries over to the
-    /// new result unless the file is scanned again.
+    /// The outcomes of files that could not be scanned with the previous ruleset version. Each outcome is copied to the
+    /// new result, unless its file is scanned again.
     pub kept: BTreeMap<FileOrdinal, Exception>,
     /// The segment's archive statistics from the previous version.
     pub archives: SegmentArchives,

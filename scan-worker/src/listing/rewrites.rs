@@ -44,8 +44,8 @@ pub(super) struct Rewritten {
 }
 
 impl Lister {
-    /// Checks which of the `touched` files have new content. A file counts as touched if it has a new change time.
-    /// `segments` describes the segments that contain those files.
+    /// Checks which files in `touched` have new content. `touched` holds the files with a new change time (ctime), and
+    /// `segments` describes their segments.
     pub(super) async fn find_rewrites(
         &self,
         job: &Job<'_>,

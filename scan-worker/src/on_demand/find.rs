@@ -44,8 +44,8 @@ enum SearchKey {
     Sha256(Digest),
 }
 
-/// Finds a file in `corpora`. Returns `None` if no corpus has the file, or if the file has been deleted or changed. An
-/// error means that the environment failed.
+/// Finds a file in `corpora`. Returns `None` if no corpus has the file, or if the file has been deleted or changed.
+/// Returns an error only for an infrastructure failure.
 pub(super) async fn find(
     runner: &Runner,
     leader: &LeaderClient,

@@ -185,7 +185,7 @@ impl Iterator for Listing {
     }
 }
 
-/// Converts a listed object to a corpus file entry. If listings skip the object, counts it in `skipped` instead.
+/// Converts a bucket object to a `FileEntry`. If the object must be skipped, counts it in `skipped` and returns `None`.
 pub(super) fn classify(entry: Entry, storage_prefix: Option<&str>, skipped: &mut Skipped) -> Option<FileEntry> {
     let Entry { key, bytes, etag } = entry;
     // Bucket consoles create empty objects as folder placeholders.

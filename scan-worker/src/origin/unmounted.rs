@@ -24,10 +24,10 @@ impl Unmounted {
     }
 }
 
-/// Fails if the corpus root appears to be unmounted. This runs before a scan, which would otherwise find every file
-/// missing.
+/// Fails if the corpus root appears to be unmounted. Call this before a scan, so that the scan does not report every
+/// file as missing.
 ///
-/// `mounts` lists the mounts that the last complete listing recorded, starting with the root.
+/// `mounts` comes from the last complete listing. Its first entry is the root.
 pub(crate) async fn check_root(mounts: &[Mount], origin: &Origin) -> Result<(), Unmounted> {
     let (Origin::Directory(source), Some(root)) = (origin, mounts.first()) else { return Ok(()) };
     let (source, root) = (source.clone(), root.clone());

@@ -105,7 +105,7 @@ impl Pool {
         self.handle.clone()
     }
 
-    /// Waits until a slot thread exits unexpectedly. Such an exit indicates a bug.
+    /// Waits until one of the threads that feed the scanners exits unexpectedly. Such an exit indicates a bug.
     pub async fn slot_exited(&mut self) {
         self.exited.recv().await;
     }
@@ -150,8 +150,8 @@ impl Handle {
             .find_map(|task| task.offer_steal(state.last_steal_id, weight))
     }
 
-    /// Accepts results from a worker that stole files, and charges `cost` to the job. Returns how many of those files
-    /// still needed a result.
+    /// Records the results for files that another worker stole. Adds `cost` to the job's scan time. Returns the number
+    /// of those files that did not already have a result.
     pub fn complete_steal(
         &self,
         lease: LeaseId,
@@ -184,7 +184,7 @@ struct Queue {
 struct QueueState {
     /// Oldest first.
     tasks: Vec<Arc<Task>>,
-    /// The ID of the most recent set of files offered for work stealing.
+    /// The ID of the latest work stealing offer. An offer is a set of files that another worker may scan.
     last_steal_id: u64,
     stopping: bool,
 }
@@ -246,9 +246,10 @@ impl Queue {
 
 /// Takes a batch of files from the oldest task that has files left.
 ///
-/// Before starting a newer task, this worker reclaims the files that were stolen from older tasks. Otherwise, if the
-/// thief failed, the files would stay unscanned for as long as this worker was busy. If no newer task has queued files,
-/// only an idle scanner thread reclaims stolen files.
+/// Other workers may have stolen files from older tasks. This worker reclaims those files before it starts a newer
+/// task. Otherwise, a failure of the other worker would leave them unscanned until this worker became idle.
+///
+/// If no task has queued files, stolen files are reclaimed only if the calling thread is idle.
 fn next_batch(tasks: &[Arc<Task>], is_idle: bool, weight: u64) -> Option<Batch> {
     let reclaim = |tasks: &[Arc<Task>]| tasks.iter().find_map(|task| task.reclaim_batch(weight));
     for (index, task) in tasks.iter().enumerate().filter(|(_, task)| task.has_queued_files()) {

@@ -14,7 +14,7 @@ pub struct TargetWork {
     pub excepted: BTreeSet<FileOrdinal>,
 }
 
-/// The rules that one ruleset runs on a group of files: either all rules or only the new rules.
+/// Selects a ruleset for a scan pass, and specifies whether to run all of its rules or only the new ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct PassTarget {
     /// The index of the ruleset in the job.

@@ -16,7 +16,7 @@ use crate::{
     origin::{Buckets, Origin},
 };
 
-/// The worker's restrictions on local directories, which apply to watches as they do to listings.
+/// Restricts which local directories the worker may watch. The same restrictions apply to listings.
 #[derive(Clone, Debug)]
 pub(crate) struct Limits {
     pub(crate) buckets_only: bool,

@@ -34,8 +34,8 @@ pub(super) struct RequestScanner {
 enum Mode {
     #[default]
     Decoding,
-    /// The session is partway through a request that is too large to buffer. `framer` finds the end of the request.
-    /// This reply parser works here because requests are encoded like array replies.
+    /// The session is streaming a request that is too large to buffer. `framer` finds the end of the request. `Framer`
+    /// is designed for replies, but requests use the same encoding as array replies.
     Streaming { framer: Framer, is_refused: bool },
     /// A protocol error has occurred. All input is forwarded, so that the `--current` server reports the error.
     Raw,

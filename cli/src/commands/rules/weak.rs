@@ -1,4 +1,4 @@
-//! Prints the warning about rules that pass the prefilter on nearly every file.
+//! Warns about weak rules. A rule is weak if the prefilter can exclude almost no files for it.
 
 use std::path::Path;
 

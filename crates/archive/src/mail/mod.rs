@@ -44,8 +44,10 @@ pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
     Ok(())
 }
 
-/// Splits an mbox file before the next separator line. A `From ` line counts as a separator only if a header field
-/// follows it, because not all programs escape such lines in message bodies.
+/// Splits mbox data into the first message and the rest.
+///
+/// A `From ` line starts a new message only if a header field follows it. This check is needed because some programs do
+/// not escape such lines in message bodies.
 fn split_mbox(bytes: &[u8]) -> (&[u8], &[u8]) {
     let mut starts = memmem::find_iter(bytes, b"\nFrom ").map(|newline| newline + 1);
     let end = starts.find(|&start| headers::field_name(split_line(&bytes[start..]).1).is_some());

@@ -63,8 +63,10 @@ struct Reader<'w, 'a> {
 }
 
 impl Reader<'_, '_> {
-    /// Reads the entries in the central directory, and any unlisted entries in the gap before each entry. Returns false
-    /// if the directory turns out to belong to a nested ZIP file.
+    /// Reads the entries that the central directory lists. Also searches the gap before each entry for unlisted
+    /// entries.
+    ///
+    /// Returns `false` if the directory belongs to a nested ZIP file.
     fn read_listed(&mut self, directory: &Directory) -> Result<bool> {
         let (positions, fault) = directory.list(self.bytes);
         if let Some(fault) = fault {

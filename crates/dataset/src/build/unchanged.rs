@@ -1,8 +1,8 @@
-//! Detects that a build has the same input as an earlier build.
+//! Detects whether a build has the same input as an earlier build.
 //!
-//! Each build records a digest of its input. The digest is stored in the object that reserves the version's sequence
-//! number, rather than in the manifest. Pruning keeps that object, so the input of a rolled-back version is recognized
-//! even after the version's files are gone.
+//! Each build writes an object to reserve its version's sequence number. That object also stores a digest of the input.
+//! Unlike the manifest, it survives pruning. The input of a rolled-back version can therefore be recognized after the
+//! version's files are deleted.
 
 use std::collections::BTreeSet;
 
@@ -18,19 +18,19 @@ pub struct Unchanged {
     /// The newest version that is not marked bad.
     pub manifest: Manifest,
     pub is_announced: bool,
-    /// Set if the build was skipped because a rolled-back version has the same input. Holds that version, which differs
-    /// from the version in `manifest`.
+    /// The rolled-back version that has the same input, if that is why the build was skipped. In that case, `manifest`
+    /// describes a different version.
     pub rolled_back: Option<VersionId>,
 }
 
 impl Build {
-    /// Checks whether this build can be skipped, and returns the existing version if so.
+    /// Returns the existing version if this build can be skipped.
     ///
-    /// A build can be skipped if it has the same options and source listing as the newest good version. A match with a
-    /// rolled-back version also counts, if that version is newer than the announced version.
+    /// The build can be skipped if its options and source listing match those of an earlier version. The candidates are
+    /// the newest version that is not marked bad, and any rolled-back version that is newer than the announced version.
     ///
-    /// Returns `None` if [`Build::announce`] is set and the matching version was never announced. Skipping the build
-    /// would then leave the data unserved.
+    /// Returns `None` if [`Build::announce`] is set and the matching version was never announced. The build must then
+    /// run, or its data would never be served.
     pub async fn find_unchanged(&self, repository: &Repository) -> Result<Option<Unchanged>, Error> {
         let Some(input) = self.input_digest() else { return Ok(None) };
         let announcement = repository.announcement().await?;
@@ -52,11 +52,11 @@ impl Build {
     }
 }
 
-/// Returns whether the version in `manifest` was never announced. Also requires that no newer version was announced,
-/// and that the version to serve is still the manifest's parent.
+/// Returns whether the version in `manifest` is still waiting to be announced. This is true if neither it nor a newer
+/// version was announced, and its parent is still the version to serve.
 ///
-/// Checking the currently announced version is not enough. A user may have announced the version in `manifest` and then
-/// returned to an older version. `announcement.previous` reveals that case.
+/// A user may have announced this version and then rolled back. To detect that case, the function also checks
+/// `announcement.previous`.
 fn was_never_announced(manifest: &Manifest, announcement: &Announcement) -> bool {
     let version = Some(manifest.version);
     announcement.version < version && announcement.previous != version && announcement.target() == manifest.parent

@@ -146,7 +146,8 @@ impl<'w> Tree<'w> {
         }
     }
 
-    /// Forgets a watched directory's key prefix, unless the prefix now belongs to a new directory of the same name.
+    /// Removes the entry for `prefix` if it still refers to `watch`. A new directory with the same name may have
+    /// replaced the entry.
     fn remove_prefix(&mut self, prefix: &[u8], watch: i32) {
         if self.watches.get(prefix) == Some(&watch) {
             self.watches.remove(prefix);
@@ -158,7 +159,8 @@ fn id_of(dir: &Path) -> io::Result<DirId> {
     fs::metadata(dir).map(|metadata| (metadata.dev(), metadata.ino()))
 }
 
-/// Returns a path to an open directory, because inotify accepts only paths.
+/// Returns the `/proc/self/fd` path of an open directory. The path is needed because inotify cannot watch a file
+/// descriptor.
 fn proc_path(dir: &OwnedFd) -> PathBuf {
     format!("/proc/self/fd/{}", dir.as_raw_fd()).into()
 }

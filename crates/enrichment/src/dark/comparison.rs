@@ -45,7 +45,7 @@ pub(super) enum Outcome {
     MissingInCandidate,
     /// At least one source gave no answer.
     Unavailable,
-    /// The answers differ, but the two sources also serve dataset versions with different contents.
+    /// The answers differ, possibly because the two sources serve dataset versions with different contents.
     VersionSkew,
 }
 

@@ -39,8 +39,8 @@ impl Expiry {
         if self.stamped.is_empty() { self.expired.len() < gone.len() } else { self.stamped_at <= before }
     }
 
-    /// Expires the files in `stamped`. For the files in `gone` that have not expired, starts the retention period at
-    /// `now`.
+    /// Marks the files in `stamped` as expired. Then starts a new retention period at `now` for the unexpired files in
+    /// `gone`.
     fn advance(&mut self, gone: &RoaringBitmap, now: Timestamp) {
         self.expired.extend(&self.stamped);
         // Build the bitmap from an iterator, so that its encoding depends only on its contents.
@@ -55,7 +55,7 @@ impl Corpus {
         self.expiry.get(&segment).map_or(0, |expiry| expiry.expired.len())
     }
 
-    /// Returns the number of gone files that have not expired.
+    /// Returns the number of deleted or changed files that have not expired yet.
     pub fn unexpired_gone_files(&self) -> u64 {
         self.gone_files - self.expiry.values().map(|expiry| expiry.expired.len()).sum::<u64>()
     }
@@ -68,8 +68,8 @@ impl Corpus {
 
     /// Returns the segments that [`Self::expire`] would change.
     ///
-    /// Leased segments are left for a later run. A compaction omits expired files, so the set of expired files must not
-    /// change while a compaction runs.
+    /// Leased segments are skipped until a later run, because a compaction may hold the lease. A compaction removes
+    /// expired files, so no more files may expire while it runs.
     pub(crate) fn due_for_expiry(&self, before: Timestamp) -> impl Iterator<Item = SegmentOrdinal> {
         let free = self.gone().filter(|(segment, _)| !self.leased.contains(segment.0));
         let due = free.filter(move |(segment, gone)| self.expiry.get(segment).is_none_or(|it| it.is_due(gone, before)));
@@ -90,8 +90,10 @@ impl Corpus {
         due
     }
 
-    /// Copies the records of gone files from the source segments to the merged segment. The merged segment gets the
-    /// latest retention timestamp of any source, so that no file expires early.
+    /// Copies the records of deleted or changed files from the source segments to the merged segment.
+    ///
+    /// The source segments may have started their retention periods at different times. The merged segment uses the
+    /// latest time, so that no file expires early.
     pub(crate) fn copy_gone(&mut self, layout: &Layout, merged: SegmentOrdinal) {
         let (mut gone, mut expiry) = (Vec::new(), Expiry::default());
         for part in layout.parts() {

@@ -4,7 +4,7 @@ use types::Timestamp;
 
 use crate::Corpus;
 
-/// Multiplier for the adaptive listing interval. The interval is this factor times the total duration of the last
+/// Ratio of the adaptive listing interval to the cost of the last listing. The cost is the total duration of that
 /// listing's jobs.
 ///
 /// Listings therefore use at most 5% of one job slot, or 0.05% with `COST_FACTOR_WITH_EVENTS`.
@@ -46,7 +46,8 @@ impl Corpus {
         }
     }
 
-    /// Adds `files` to the number of files that are in no catalog, and requests a listing if there are too many.
+    /// Adds `files` to the count of files that are not in a catalog yet. Requests a listing if the count exceeds its
+    /// limit.
     pub(crate) fn grow_tail(&mut self, files: u64, now: Timestamp) {
         if !self.discovery.has_ranges() {
             return;

@@ -1,4 +1,4 @@
-//! The reference model's rules for the entries of an outbox.
+//! Implements the alert outbox in the reference model.
 
 use std::collections::BTreeSet;
 
@@ -54,7 +54,8 @@ impl Model {
         }
     }
 
-    /// Remembers a hunt's exceptions before a full rescan discards them.
+    /// Saves the list of files that a hunt could not scan (its exceptions). Call this before a full rescan, which
+    /// discards the list.
     pub(super) fn remember_exceptions(&mut self, corpus: CorpusId, ruleset: RulesetId) {
         if !self.alerts.tenants.contains_key(&self.corpora[&corpus].key.tenant) {
             return;

@@ -9,8 +9,8 @@ use crate::{Corpus, SCALE_FORMAT, Work};
 /// The optional features of a worker. The default has none, like a worker of an older release.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Capabilities {
-    /// Whether the worker can run range listings, look-ups and compactions. Such a worker can also list a corpus from
-    /// which segments were dropped.
+    /// Whether the worker supports key range listings, look-ups and compactions. If so, it also supports listing a
+    /// corpus after some of its segments have been dropped.
     pub incremental: bool,
     /// The content index format that the worker writes, or 0 for none.
     pub index_format: u32,

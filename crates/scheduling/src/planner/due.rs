@@ -10,11 +10,11 @@ use types::{CorpusId, SessionId, Timestamp};
 use super::Reservations;
 use crate::{Corpus, Grant, MAX_RANGES_PER_JOB, MergePlanner, RangeView, State, Work, discovery::contains};
 
-/// Limits how soon a corpus with key ranges may be listed ahead of schedule. The minimum pause is this factor times the
-/// job time of the last listing.
+/// Sets the minimum delay before an unscheduled listing of a corpus with key ranges. The delay is this factor
+/// multiplied by the total duration of the previous listing's jobs.
 const EARLY_COST_FACTOR: u64 = 4;
-/// Maximum number of key ranges to combine into one listing job. The job may split them, so its result may contain more
-/// ranges than this.
+/// Maximum number of key ranges to combine into one listing job. The job may split ranges, so it can return more ranges
+/// than it received.
 const MAX_COALESCED: usize = MAX_RANGES_PER_JOB / 16;
 
 /// The leader's state for scheduling listings, look-ups and compactions.
@@ -25,10 +25,11 @@ pub(super) struct DueJobs {
     /// Corpora that have keys to look up.
     pub(super) look_ups: BTreeSet<CorpusId>,
     merges: MergePlanner,
-    /// Records when each [`kind`] of job was last planned in each corpus. The `grants` counter serves as the clock.
+    /// Records when each [`kind`] of job was last planned in each corpus. Each entry is the value of the `grants`
+    /// counter at that time.
     turns: BTreeMap<CorpusId, [u64; 3]>,
     grants: u64,
-    /// Planned range listings that may not have been applied yet.
+    /// Grants that were planned for range listings. They may not be in the replicated state yet.
     planned: Vec<Grant>,
 }
 
@@ -106,8 +107,8 @@ impl DueJobs {
     }
 }
 
-/// Returns the index of a job's kind in `DueJobs::turns`. Returns `None` for scans and index jobs, which do not take
-/// turns.
+/// Maps a job to its array index in `DueJobs::turns`. Returns `None` for scans and index jobs, which are not part of
+/// that round robin.
 fn kind(work: &Work) -> Option<usize> {
     match work {
         Work::LookUp { .. } => Some(0),
@@ -117,10 +118,10 @@ fn kind(work: &Work) -> Option<usize> {
     }
 }
 
-/// Returns jobs that list the corpus's key ranges. Returns at most one job for each session that can run one.
+/// Plans listing jobs for the corpus's key ranges. Returns at most one job per available worker session.
 ///
-/// Adjacent ranges share a job if together they hold at most half as many files as the largest range ever seen. This
-/// leaves the combined range room to grow. A range of unknown size gets its own job.
+/// Small adjacent ranges are combined into one job. To leave room for growth, their total file count may be at most
+/// half that of the largest range ever seen. A range of unknown size gets its own job.
 fn range_jobs(round: Round<'_>, id: CorpusId, corpus: &Corpus) -> Vec<Work> {
     let discovery = &corpus.discovery;
     let is_reserved = |key: &[u8]| {

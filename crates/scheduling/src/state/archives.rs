@@ -43,11 +43,11 @@ impl State {
         scans.collect()
     }
 
-    /// Ends a hunt's running scans if they have gained archives to rescan. `before` holds each scan's previous set of
-    /// archives.
+    /// Ends each running scan of a hunt if more of its archives now need a rescan. `before` holds the archives that
+    /// each scan was previously due to rescan.
     ///
-    /// The worker does not know about the added archives. Its result would mark the rescan as complete although they
-    /// were never scanned.
+    /// The worker does not know about the added archives. If the scan continued, its result would wrongly mark them as
+    /// rescanned.
     pub(super) fn end_widened_scans(
         &mut self,
         hunt: (CorpusId, RulesetId),
@@ -61,9 +61,9 @@ impl State {
         }
     }
 
-    /// Restarts active hunts after archive scanning was turned on or off for their corpus.
+    /// Restarts the active hunts of each corpus whose archive scanning was turned on or off.
     ///
-    /// A paused or retired hunt keeps its receipt until the hunt becomes active again.
+    /// Paused and retired hunts are not restarted until they become active again. They keep their receipts until then.
     pub(super) fn restart_switched_hunts(&mut self, events: &mut Vec<Event>) {
         let switched = self.corpora().flat_map(|(id, corpus)| {
             let hunts = self.active_hunts(id).filter(|(.., it)| it.opens_archives() != corpus.spec.archives.is_some());
@@ -85,8 +85,10 @@ impl State {
     }
 }
 
-/// Returns whether a result agrees with the setting `opens_archives`. If no file could be scanned, the result may omit
-/// its archive data even when archive scanning is enabled.
+/// Returns whether a scan result is consistent with the corpus's archive setting.
+///
+/// The result must contain archive data if and only if `opens_archives` is true. As an exception, the data may be
+/// missing if no file could be scanned.
 pub(super) fn follows_setting(opens_archives: bool, segment: &SegmentDescriptor, done: &ScanDone) -> bool {
     match done.archives {
         Some(_) => opens_archives,
@@ -94,8 +96,10 @@ pub(super) fn follows_setting(opens_archives: bool, segment: &SegmentDescriptor,
     }
 }
 
-/// Validates the archives in a scan result. Each must be a file of the segment, and an incompletely scanned archive
-/// must not count as clean. `done.excepted` must be sorted.
+/// Validates the archives in a scan result. Every archive must belong to the segment. An archive that was only partly
+/// scanned must not be reported as clean.
+///
+/// `done.excepted` must be sorted.
 pub(super) fn check(segment: &SegmentDescriptor, done: &ScanDone) -> Result<(), &'static str> {
     let Some(archives) = &done.archives else { return Ok(()) };
     let is_outside = archives.listed.last_key_value().is_some_and(|(file, _)| file.0 >= segment.files);

@@ -29,7 +29,8 @@ impl State {
         self.audit.add(record, self.audit_archive.as_mut());
     }
 
-    /// Returns whether there is any audit record. If so, every member supports the log format [`crate::AUDIT_FORMAT`].
+    /// Returns whether the state contains any audit records. A result of `true` implies that every member supports
+    /// [`crate::AUDIT_FORMAT`].
     pub fn has_audit(&self) -> bool {
         !self.audit.is_empty()
     }
@@ -49,8 +50,8 @@ impl State {
         self.audit_archive.as_ref()
     }
 
-    /// Returns the highest log index whose audit record may have been lost, or 0 if no record was lost. A record is
-    /// lost if it was evicted before archiving began.
+    /// Returns the log index up to which audit records may be missing, or 0 if none are missing. Records are missing if
+    /// they were evicted from the state before archiving began.
     pub fn audit_dropped_through(&self) -> u64 {
         self.audit_archive.as_ref().map_or_else(|| self.audit.dropped_through(), |archive| archive.dropped_through)
     }

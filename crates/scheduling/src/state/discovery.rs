@@ -131,7 +131,8 @@ impl State {
         self.corpus_mut(id).map(|corpus| corpus.request_listing(now)).ok_or(Rejection::UnknownCorpus)
     }
 
-    /// Returns a corpus that is not suspended and has no exclusive job.
+    /// Returns the corpus with this ID. Fails if the corpus is unknown or suspended, or if a running job has exclusive
+    /// access to it.
     fn idle_corpus(&mut self, id: CorpusId) -> Result<&mut Corpus, Rejection> {
         if self.is_suspended(id) || self.corpus(id).is_some_and(Corpus::has_exclusive_job) {
             return Err(Rejection::NotPending);

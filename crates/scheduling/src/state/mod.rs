@@ -44,8 +44,8 @@ pub(crate) use cell::conflict;
 
 /// Number of non-transient failures after which a segment is abandoned for a ruleset.
 pub const FAILED_ATTEMPTS_LIMIT: u32 = 3;
-/// Maximum number of worker sessions that may be lost while holding one segment's lease. At the limit, the segment is
-/// assumed to crash workers and is abandoned.
+/// Maximum number of attempts to scan a segment that may end with a lost worker. At the limit, the scheduler assumes
+/// that the segment causes workers to crash, and abandons it.
 ///
 /// This is much higher than [`FAILED_ATTEMPTS_LIMIT`], because workers are usually lost through host or network
 /// failures.
@@ -88,12 +88,12 @@ pub struct State {
     audit: AuditLog,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     audit_archive: Option<AuditArchive>,
-    /// The largest ID of a ruleset that was removed because its tenant moved to another cell.
+    /// The highest ID among removed rulesets. A ruleset is removed when its tenant moves to another cell.
     #[serde(default, skip_serializing_if = "is_zero")]
     last_deleted_ruleset: u32,
     #[serde(default, skip_serializing_if = "prefixes::Prefixes::is_empty")]
     prefixes: prefixes::Prefixes,
-    /// The cluster's state as a cell of a site, or `None` in a standalone cluster.
+    /// State that exists only if this cluster is a cell of a site. `None` in a standalone cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     cell: Option<Arc<cell::Cell>>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -104,7 +104,7 @@ pub struct State {
     /// The destinations and the outbox of each tenant that has a destination.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     alerts: BTreeMap<Tenant, Arc<Alerts>>,
-    /// The feeds of each tenant that has any.
+    /// Rule feeds by tenant. Tenants without feeds have no entry.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     feeds: BTreeMap<Tenant, Arc<Feeds>>,
 }
@@ -245,7 +245,8 @@ impl State {
         self.coverage.get(&(corpus, ruleset)).map(AsRef::as_ref)
     }
 
-    /// Returns the coverage of every ruleset that hunts or has hunted in the corpus, sorted by ruleset.
+    /// Returns each ruleset's coverage of the corpus, sorted by ruleset ID. Includes rulesets that no longer scan the
+    /// corpus.
     pub fn coverage_of(&self, corpus: CorpusId) -> impl Iterator<Item = (RulesetId, &Coverage)> {
         let range = (corpus, RulesetId(0))..=(corpus, RulesetId(u32::MAX));
         self.coverage.range(range).map(|((_, ruleset), coverage)| (*ruleset, coverage.as_ref()))
@@ -360,7 +361,7 @@ impl State {
         }
     }
 
-    /// Creates the missing hunts for all active rulesets and the corpora that they select.
+    /// Ensures that each active ruleset has a hunt in every corpus that the ruleset selects.
     fn open_coverage(&mut self) {
         self.clear_resumed();
         for (ruleset_id, ruleset) in &self.rulesets {

@@ -75,8 +75,8 @@ fn slice_corpus(id: CorpusId, whole: &Corpus, slice: Slice) -> Corpus {
     corpus
 }
 
-/// Returns a corpus's discovery state for one slice. Renumbers the segments that key ranges refer to. Resets the file
-/// counts, because they depend on other slices.
+/// Returns a copy of a corpus's discovery state that covers only the segments in `slice`. Segment references in key
+/// ranges are renumbered. File counts are reset, because they also depend on segments outside the slice.
 fn slice_discovery(id: CorpusId, whole: &Discovery, slice: Slice) -> Discovery {
     let renumber = |through: &mut SegmentOrdinal| through.0 = slice.count_before(id, through.0);
     let mut discovery = Discovery { tail_files: 0, files_from_events: 0, files_missed_by_events: 0, ..whole.clone() };

@@ -71,7 +71,8 @@ pub enum CellKind {
     Shared,
     /// Empty, and reserved for one tenant.
     Spare,
-    /// A spare cell that a tenant occupies or is moving to. It becomes a spare again once the tenant leaves.
+    /// A former spare cell that is now reserved for one tenant. The tenant may still be moving in. The cell becomes a
+    /// spare again once the tenant leaves.
     Dedicated,
 }
 
@@ -113,7 +114,7 @@ impl Placement {
         serde_json::to_vec_pretty(self).expect("all keys are strings")
     }
 
-    /// Returns the cell that serves the tenant, as far as the placement knows.
+    /// Returns the cell that is recorded as serving the tenant. The record may be out of date.
     pub fn cell_of(&self, tenant: &Tenant) -> Option<&Name> {
         self.tenants.get(tenant).map(|placed| &placed.cell)
     }

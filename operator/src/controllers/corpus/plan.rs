@@ -252,8 +252,8 @@ fn listed_condition(inputs: &StatusInputs<'_>) -> ConditionUpdate {
     }
 }
 
-/// Returns a hint about which field to check after listing a corpus has failed. Hints about credentials point to the
-/// ScanWorkers, because workers perform the listing.
+/// Returns a troubleshooting hint for a failed corpus listing. For credential errors, the hint refers to the ScanWorker
+/// resources, because workers perform the listing.
 fn remedy(error: &str) -> &'static str {
     let contains_any = |codes: &[&str]| codes.iter().any(|code| error.contains(code));
     if contains_any(&["RequestTimeTooSkewed"]) {

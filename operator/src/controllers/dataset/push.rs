@@ -19,7 +19,8 @@ enum Request {
     Switch(VersionId),
 }
 
-/// Sends the requests that the servers need, concurrently. Returns the errors by pod name.
+/// Tells the servers which dataset versions to use, skipping servers that need no update. The requests run
+/// concurrently. Returns the errors, keyed by pod name.
 pub(super) async fn push_versions(
     admin: &AdminClient,
     pods: &[Arc<Pod>],
@@ -47,9 +48,10 @@ pub(super) async fn push_versions(
     join_all(requests).await.into_iter().flatten().collect()
 }
 
-/// Returns the request to send to a server, if any. A server that accepts assignments gets its desired state, and a
-/// server from an older release gets a switch request. Both kinds of server can run side by side during a rolling
-/// update.
+/// Returns the request to send to a server, if any.
+///
+/// If the server supports version assignments, the request sets its desired state. Servers from older releases get a
+/// switch request instead. Both kinds of server may be running during a rolling update.
 fn request_for(server: &Server, decision: &Decision, assignment: Option<&Assignment>) -> Option<Request> {
     let report = server.report.as_ref()?;
     if report.is_owned {

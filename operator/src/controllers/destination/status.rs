@@ -25,7 +25,8 @@ pub(super) struct Synced {
     pub(super) problem: Option<Problem>,
 }
 
-/// Records the destination's alert counts, URL origin, and Orchestrator or Site in `status`.
+/// Copies the destination's alert counts and URL origin into `status`. Also records which Orchestrator or Site holds
+/// the destination.
 pub(super) fn record(status: &mut AlertDestinationStatus, destination: &v1::Destination, target: &Target) {
     let v1::DestinationReceipt { due, delivered, pending, held_back, failed, uncounted_results } =
         destination.receipt.unwrap_or_default();

@@ -70,8 +70,10 @@ pub(crate) fn quorum(observed: &Observed) -> Quorum {
     Quorum::Undecided { reason, message }
 }
 
-/// Returns whether a requested recovery may start. The status must first have reported the loss of quorum for
-/// `RECOVERY_DELAY`. See [`Quorum::Lost`] for `confirmed`.
+/// Returns whether a requested recovery may start. At least `RECOVERY_DELAY` must have passed since the resource's
+/// status reported the loss of quorum.
+///
+/// `confirmed` has the same meaning as in [`Quorum::Lost`].
 pub(crate) fn may_recover(observed: &Observed, confirmed: bool) -> bool {
     let conditions = observed.resource.status.iter().flat_map(|status| &status.conditions);
     let mut reported = conditions.filter(|condition| condition.type_ == ConditionType::QuorumHealthy.as_str());
@@ -99,7 +101,7 @@ struct Voters {
     alive: usize,
     /// Number of voters that lost their data: the pod reports an empty volume or a new member ID.
     lost: usize,
-    /// Pod ordinals of the voters that are counted in neither `alive` nor `lost`.
+    /// Pod ordinals of the unresponsive voters. These voters are not counted in `alive` or `lost`.
     unresponsive: Vec<i32>,
 }
 

@@ -45,7 +45,7 @@ impl Program {
         }
     }
 
-    /// Returns the name of the program's Deployment and of its other objects.
+    /// Returns the name shared by this program's Kubernetes objects, such as its Deployment.
     pub(super) fn name(self, site: &Site) -> String {
         stateless::name(site, self.component())
     }

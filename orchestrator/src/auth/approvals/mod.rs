@@ -1,9 +1,8 @@
-//! Checks changes to corpora against the approved locations. Proposes each change in a log format that every member can
-//! read.
+//! Checks that corpus changes use approved locations. Proposes each change in a log format that every member can read.
 //!
-//! The log does not record the authors of corpora until all members are upgraded. It also omits them in standalone
-//! clusters without certificates. In both cases, the leader adds inferred authors to a copy of the state, and checks
-//! changes against that copy.
+//! The check needs the author of each corpus. The log omits authors until all members are upgraded, and in standalone
+//! clusters without certificates. In those cases, the leader infers the authors and adds them to a copy of the state.
+//! It then checks changes against that copy.
 
 mod adoption;
 
@@ -64,10 +63,12 @@ impl Approvals {
         self.choose_command(caller, command, Command::DeleteCorpus { key }).await
     }
 
-    /// Chooses between `command` and `fallback`, which is the equivalent command in an older log format.
+    /// Returns either `command` or its equivalent in an older log format, `fallback`.
     ///
-    /// Returns `command` if every member can read it, and either the cluster uses approvals or the caller has a role.
-    /// For an analyst, first checks that the change is allowed.
+    /// `command` is chosen only if every member can read it. In addition, the cluster must use approvals or the caller
+    /// must have a role.
+    ///
+    /// If the caller is an analyst, this method first checks that the change is allowed.
     async fn choose_command(
         &self,
         caller: &Caller,
@@ -92,11 +93,12 @@ impl Approvals {
         Ok(fallback)
     }
 
-    /// Returns whether this cluster records the authors of corpora.
+    /// Returns whether this cluster records the author of each corpus.
     ///
-    /// A standalone cluster without certificates has no analysts, so it needs no authors. A cell of a multi-cluster
-    /// site always records authors. Inferring them later would need the audit log, which stays behind when a tenant
-    /// moves to another cell.
+    /// A standalone cluster without certificates has no analysts, so it does not need this information.
+    ///
+    /// A cell of a site always records authors, because it might be unable to infer them later. Inference needs the
+    /// audit log, which is not copied when a tenant moves to another cell.
     fn uses_approvals(&self) -> bool {
         self.has_certificates || self.replica.view.read(|state| state.has_approvals() || state.site().is_some())
     }
@@ -131,7 +133,8 @@ impl Approvals {
         events.iter().filter_map(name).collect()
     }
 
-    /// Records missing authors after an upgrade, if the cluster uses approvals. The caller retries periodically.
+    /// Records an author for each corpus that lacks one after an upgrade. Does nothing unless the cluster uses
+    /// approvals. Failures are only logged, because the caller retries periodically.
     pub(crate) async fn migrate(&self) {
         if self.uses_approvals()
             && let Err(status) = self.adopt_corpora().await

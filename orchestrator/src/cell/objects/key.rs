@@ -5,8 +5,8 @@ use store::keys;
 use tonic::Status;
 use types::{Digest, Tenant};
 
-/// An object that may belong to the moving tenant. Only the keys of `Attempt` objects contain the tenant's name. All
-/// other kinds of object can be shared by several tenants.
+/// The parsed storage key of an object that a moving tenant may use. Only `Attempt` keys contain a tenant name. All
+/// other objects can be shared by several tenants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ObjectKey {
     /// The findings or rule failures written by one scan attempt.

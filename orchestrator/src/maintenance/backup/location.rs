@@ -45,8 +45,10 @@ impl Backup {
     }
 }
 
-/// Prefix of the environment variables that configure separate storage or credentials for backups. The prefix is
-/// followed by the name of a variable that configures `--storage`, such as `AWS_ACCESS_KEY_ID`.
+/// Prefix of the environment variables for backup storage. They let backups use separate storage or credentials.
+///
+/// To form a name, add this prefix to a variable that configures `--storage`, as in
+/// `DRAGNET_BACKUP_STORAGE_AWS_ACCESS_KEY_ID`.
 const ENV_PREFIX: &str = "DRAGNET_BACKUP_STORAGE_";
 
 /// A directory or bucket prefix that holds backups.

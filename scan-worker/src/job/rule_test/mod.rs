@@ -35,7 +35,7 @@ use crate::{
     pool::{Meter, SegmentFiles, TaskOwner},
 };
 
-/// An error that stops a rule test, either on all corpora or on one corpus.
+/// An error in a rule test. It stops either the whole test or only the test of one corpus.
 pub(super) enum Failure {
     /// The rules cannot run on any corpus.
     Rules(String),
@@ -51,7 +51,8 @@ impl Failure {
 }
 
 impl Runner {
-    /// Runs a rule test. An error means that the environment failed, not the rules or a corpus.
+    /// Runs a rule test. Returns an error only for an infrastructure failure. Problems with the rules or a corpus are
+    /// reported in the response.
     pub async fn test_rules(&self, order: v1::TestRulesOrder) -> Result<v1::TestRulesResponse, String> {
         let started = Instant::now();
         match self.run_test(order).await {

@@ -61,7 +61,8 @@ impl Indexer {
         _ = self.status.subscribe().wait_for(|status| !status.is_running).await;
     }
 
-    /// Returns a task that indexes all pending findings objects. The task reads them on behalf of the user of `scope`.
+    /// Returns a task that indexes all pending findings objects. `scope` identifies the user on whose behalf the
+    /// objects are read.
     pub(super) fn start(self: Arc<Self>, scope: Scope, retries_unreadable: bool) -> impl Future<Output = ()> {
         self.status.send_modify(|status| status.is_running = true);
         async move {

@@ -25,8 +25,8 @@ const HEADER: &str = "dragnet-cursor 1 since=";
 /// Maximum length of a line in a cursor file. This limit avoids reading much data if the user names an unrelated file
 /// by mistake.
 const MAX_LINE_BYTES: u64 = 64;
-/// Threshold for rewriting a cursor file. The file is rewritten when its obsolete lines exceed both this number and the
-/// number of lines still in use.
+/// Number of obsolete lines that a cursor file may always keep. Above this number, the file is rewritten once most of
+/// its lines are obsolete.
 const MAX_OBSOLETE_LINES: usize = 1_000;
 
 #[derive(Debug, thiserror::Error)]
@@ -41,8 +41,9 @@ pub enum CursorError {
     Damaged { path: PathBuf, line: u64 },
 }
 
-/// Identifies the combination of a findings object and the filter with which the object was read. Wraps a `FindingId`
-/// only to reuse that type's text format.
+/// Identifies a findings object together with the filter used to read it.
+///
+/// This is not the ID of a finding. It wraps `FindingId` only to reuse the text format.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct ObjectId(FindingId);
 
@@ -224,8 +225,9 @@ fn parse_header(line: &str) -> Option<Option<Timestamp>> {
     }
 }
 
-/// Formats the IDs of findings and findings objects as lines of the cursor file. Objects come last. Otherwise a partial
-/// write could mark an object as done without recording its findings.
+/// Formats finding IDs and object IDs as lines of the cursor file.
+///
+/// The object IDs come last. Otherwise, a partial write could mark an object as done without recording its findings.
 fn lines<'a>(
     findings: impl IntoIterator<Item = &'a FindingId>,
     objects: impl IntoIterator<Item = &'a ObjectId>,

@@ -7,7 +7,7 @@ use arrow_schema::{DataType, TimeUnit};
 
 use super::{json, shredded::Variant, time};
 
-/// Type information about a column that its Arrow data type lacks, such as whether 16 bytes are a UUID.
+/// Describes a column's type in more detail than Arrow does. For example, it records whether a 16-byte value is a UUID.
 pub(super) enum Shape {
     /// Encoded according to the Arrow data type.
     Scalar,

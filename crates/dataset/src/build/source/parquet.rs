@@ -94,10 +94,10 @@ enum ValueSource {
     Column(usize),
     /// The value of a partition column, or `None` for null.
     Partition(Option<String>),
-    /// A JSON object built from several columns. Holds the order of the object's fields, and the values of the
-    /// partition columns.
+    /// A JSON object built from several columns.
     ///
-    /// In `FieldOrder`, the file's columns are numbered before the partition columns.
+    /// `FieldOrder` gives the order of the object's fields. It numbers the file's columns first, and then the partition
+    /// columns. The vector holds the values of the partition columns.
     Json(FieldOrder, Vec<Option<String>>),
 }
 

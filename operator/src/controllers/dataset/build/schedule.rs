@@ -10,14 +10,14 @@ use super::cron_field::{DAY, Field, HOUR, MINUTE, MONTH, Values, WEEKDAY};
 
 /// Shortest interval of `@every`, in seconds.
 const MIN_INTERVAL_SECONDS: i64 = 10;
-/// Number of days to search for a match. Leap days are at most 8 years apart.
+/// Number of days to search for the next date that matches a cron expression. The longest gap is for 29 February, which
+/// can take 8 years to recur.
 const SEARCH_DAYS: usize = 8 * 366 + 1;
 
 /// A recurring series of times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Schedule {
-    /// Runs at every multiple of this interval since the Unix epoch. A delayed build therefore does not shift the
-    /// schedule.
+    /// Runs at a fixed interval. Times are aligned to the Unix epoch, so a delayed build does not shift the schedule.
     Every {
         seconds: i64,
     },

@@ -38,8 +38,8 @@ use crate::{
 const COLLECTED: &str = "garbage was deleted";
 pub(super) const EVENTS: &[&str] = &[COLLECTED];
 
-/// The simulator's owner ID for tasks that deliver requests. A separate owner lets a request outlive a crash of its
-/// sender.
+/// The ID of the simulated owner of all request delivery tasks. The sender does not own these tasks, so a request is
+/// delivered even if its sender crashes.
 const IN_TRANSIT: u64 = 90;
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const GC_INTERVAL: Duration = Duration::from_millis(400);

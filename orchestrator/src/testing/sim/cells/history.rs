@@ -149,7 +149,8 @@ impl TenantHistory {
     }
 }
 
-/// Checks that the target cell's copy of a moving tenant's state is never replaced by an older copy.
+/// Checks that staged tenant state is never replaced by older state. Staged state is the copy that the target cell
+/// receives during a move.
 fn check_staging(step: &Step<'_>) {
     let Command::Cell(CellCommand::Stage { tenant, manifest, .. }) = step.command else { return };
     let staged = |state: &State| Some(state.staging(tenant)?.manifest()?.source_index);

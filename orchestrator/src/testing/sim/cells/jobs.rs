@@ -1,4 +1,4 @@
-//! The workload of a cell: jobs that write the same kinds of objects as real ones.
+//! Simulates the jobs that run in a cell. They write the same kinds of objects as real jobs.
 
 use std::{
     collections::BTreeMap,
@@ -26,8 +26,8 @@ pub(super) struct Jobs {
     cell: usize,
     cluster: Arc<Cluster>,
     objects: Arc<Mutex<Objects>>,
-    /// The keys of the objects that each running job will write on completion. A job writes its objects even if its
-    /// lease has ended by then.
+    /// Maps each running job's lease to the storage keys of its output. A job writes its output when it finishes, even
+    /// if its lease has already ended.
     outputs: Mutex<BTreeMap<LeaseId, Vec<String>>>,
     slow_tenant: Mutex<Option<Tenant>>,
 }
@@ -57,7 +57,8 @@ impl Jobs {
         Self { cell, cluster, objects, outputs: Mutex::default(), slow_tenant: Mutex::default() }
     }
 
-    /// Slows down a tenant's new scans, so that they are still running when a move's drain phase ends.
+    /// Slows down a tenant's future scans. When the tenant moves to another cell, these scans will outlast the drain
+    /// phase.
     pub(super) fn slow_down(&self, tenant: Option<Tenant>) {
         *lock(&self.slow_tenant) = tenant;
     }

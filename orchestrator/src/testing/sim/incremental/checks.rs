@@ -88,8 +88,8 @@ impl Contents {
         }
     }
 
-    /// Checks that an acknowledged change event took effect: the state must include `version` of the file at `key`.
-    /// Skips the check if the file has changed again since the event.
+    /// Checks that an acknowledged change event took effect. `key` and `version` identify the file version that the
+    /// state must now contain. Skips the check if the file has changed again since the event.
     pub(super) fn check_acknowledged(&self, state: &State, key: &[u8], version: Option<u64>) {
         if self.files.get(key).copied() != version {
             return;
@@ -116,7 +116,8 @@ impl Contents {
     }
 }
 
-/// Returns the names of the rare cases that this event represents. Each rare case must occur in some simulation run.
+/// Returns the names of the rare scenarios that this event exercises. Each scenario must be covered by at least one
+/// simulation run.
 fn rare_cases(step: &Step<'_>, id: CorpusId, corpus: &Corpus, event: &Event) -> Vec<&'static str> {
     let (discovery, range_jobs) = (&corpus.discovery, corpus.discovery.range_leases().len());
     let cases = match *event {

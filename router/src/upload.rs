@@ -9,8 +9,9 @@ use std::{
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, stream::BoxStream};
 
-/// Maximum number of upload bytes to buffer for resending after a redirect. This is enough because servers redirect
-/// immediately, and flow control admits only about 1 MiB before the redirect arrives.
+/// Maximum number of bytes to buffer so that an upload can be resent after a redirect.
+///
+/// Servers redirect immediately. Flow control lets only about 1 MiB through before the redirect arrives.
 const MAX_REPLAY_BYTES: usize = 4 << 20;
 
 /// The body of a request.
@@ -29,7 +30,7 @@ pub(crate) struct Upload {
     attempt: u64,
 }
 
-/// The request messages for one attempt to send a call to a server.
+/// The messages to send during one attempt to forward a request.
 pub(crate) enum Messages {
     Single(Option<Bytes>),
     Upload { upload: Arc<Mutex<Upload>>, attempt: u64, position: usize },

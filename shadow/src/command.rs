@@ -27,8 +27,8 @@ pub(crate) enum Command {
     Other,
 }
 
-/// A command that changes the connection's state. The change takes effect only if the upstream Redis server accepts the
-/// command.
+/// A change to the connection's state, requested by a command. It takes effect only if the upstream Redis server
+/// accepts the command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
     /// `SELECT`. The number is `None` if it is invalid.

@@ -12,8 +12,8 @@ use crate::{skipped, upgrade};
 /// Arguments shared by all test runs.
 const CARGO_TEST: [&str; 5] = ["test", "--locked", "--release", "--workspace", "--no-fail-fast"];
 
-/// Name filters for `#[ignore]` tests that are not system tests. They match benchmarks, the test that the `upgrade`
-/// step runs, and helpers that other tests run as child processes.
+/// Name filters that exclude some `#[ignore]` tests from the system tests. They exclude benchmarks, helpers that run as
+/// child processes, and the upgrade test, which has its own step.
 const NOT_SYSTEM_TESTS: [&str; 3] = ["child_process_", "throughput::", upgrade::TEST];
 
 /// Maximum number of failed tests to retry. More failures than this are unlikely to be flakiness.

@@ -19,13 +19,14 @@ use crate::report::Row;
 
 /// Number of shards in the speed benchmark.
 const SHARDS: u16 = 8;
-/// A `--memory` limit that forces both benchmark datasets to be sorted on disk. Even 1 million keys exceed it.
+/// A `--memory` limit low enough that both benchmark datasets are sorted on disk, even with only 1 million keys.
 ///
-/// With the default limit, 1 million keys fit in memory, so memory use would still grow with the number of keys.
+/// The default limit would let 1 million keys fit in memory. The measured memory use would then depend on the number of
+/// keys.
 const SMALL_MEMORY: &str = "128MiB";
 
 impl Bench<'_> {
-    /// Measures the bytes that an S3 server sends to all steps of a build, including listings and HTTP headers.
+    /// Measures how many bytes a build downloads from S3 across all of its steps. Includes listings and HTTP headers.
     pub(super) fn source_bytes(&self) -> Result<Vec<Row>> {
         Checkout::find()?.s3_server()?;
         let s3 = S3Server::start_or_skip("bench kv", "sources").context("failed to start the S3 server")?;

@@ -107,11 +107,10 @@ struct RuleStats {
     files: u64,
     members: u64,
     findings: u64,
-    /// The stored file that contains the last finding added. The fields are the corpus, the segment, the index in the
-    /// segment, and the path.
+    /// Identifies the file of the most recently added finding, as `(corpus, segment, file index, path)`.
     last_file: Option<(String, u32, u32, Vec<u8>)>,
-    /// The highest severity among the rule's findings. Severities can differ between versions of the rule. A finding
-    /// can also lose its metadata because of a size limit.
+    /// The highest severity among the rule's findings. Their severities can differ if the rule changed between
+    /// versions, or if a size limit removed a finding's metadata.
     severity: Option<String>,
     /// The time of the earliest finding. `None` if any finding has no timestamp, because such a finding is probably the
     /// oldest.

@@ -1,6 +1,7 @@
-//! Reads the files that a command line names: rules, compiled rules, module data, and a pipe as the target.
+//! Reads the rules, compiled rules and module data given on the command line. Also reads the scan target if it is a
+//! pipe.
 //!
-//! Errors are printed here, with the same messages as `yara`.
+//! This module prints its own errors, using the same messages as `yara`.
 
 use std::{
     ffi::{OsStr, OsString},

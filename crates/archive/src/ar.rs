@@ -10,7 +10,7 @@ use crate::{
 const SIGNATURE: &[u8] = b"!<arch>\n";
 const HEADER_BYTES: usize = 60;
 const HEADER_END: &[u8] = b"`\n";
-/// Maximum number of bytes to search for the end of a member's name in the archive's table of long names.
+/// Maximum number of bytes to read when looking up a member's name in the table of long names.
 const MAX_LONG_NAME_BYTES: u64 = 4096;
 
 pub(crate) fn detect(head: &[u8]) -> bool {

@@ -29,8 +29,8 @@ const SIGNATURE_V5: &[u8] = b"Rar!\x1a\x07\x01\0";
 const MAX_HEADER_BYTES: u64 = 16 << 20;
 /// Maximum size of a member that the RAR decoder holds in memory. Larger members are streamed.
 const MAX_BUFFERED_BYTES: u64 = 16 << 20;
-/// Maximum number of times that extraction resumes after a failed member. Each new pass spends time skipping the
-/// earlier members. By the time this limit is reached, the earlier failures have already been reported.
+/// Maximum number of passes over an archive. A new pass starts after each failed member, and takes time to skip the
+/// earlier members. An archive that reaches this limit has already had failures reported.
 const MAX_PASSES: usize = 1_000;
 
 struct Reader {

@@ -61,7 +61,8 @@ pub enum Error {
 /// The completed step of a CA rotation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RotationStep {
-    /// The new CA is in the trust bundle of newly issued certificates, but the old CA still signs.
+    /// The new CA has been added to the trust bundle that is issued with each certificate. The old CA still signs the
+    /// certificates.
     NewCaTrusted,
     /// The new CA signs, and the old CA is still trusted.
     NewCaSigns,

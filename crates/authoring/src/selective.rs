@@ -85,7 +85,8 @@ fn remove(source: &RulesetSource, removable: &BTreeSet<&str>, deferred: &mut BTr
     RulesetSource { namespace: source.namespace.clone(), text }
 }
 
-/// The rule names and wildcard prefixes that the conditions of the remaining rules refer to.
+/// The dependencies of the rules that stay in the ruleset. A condition can refer to another rule by name or by wildcard
+/// prefix.
 #[derive(Default)]
 struct Dependencies<'a> {
     names: BTreeSet<&'a str>,

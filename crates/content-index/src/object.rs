@@ -54,7 +54,7 @@ pub struct Index {
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Record {
-    /// The offset at which this file's bits start in each index row, in bits.
+    /// The bit offset of this file's data in each index row.
     pub(crate) start: usize,
     pub(crate) width: usize,
     pub(crate) last_tier: u8,

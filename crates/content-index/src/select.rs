@@ -12,13 +12,14 @@ use crate::{
     object::Record,
 };
 
-/// Number of segment bytes that add one step to a query's work budget. A step is one test of one file.
+/// Scales a query's work budget with the size of the segment. The query gets one step per this many bytes. A step is
+/// one test of one file.
 ///
 /// Once the budget is spent, scanning the remaining files is faster than trying to exclude them.
 const BYTES_PER_STEP: u64 = 8;
 /// The fixed cost of scanning a file. It equals the cost of scanning this many bytes.
 const FILE_BYTES: u64 = 16 << 10;
-/// Base work budget of every query, in steps. A step is one test of one file, and this many steps take about 20 ms.
+/// Minimum work budget of a query, in steps. A step is one test of one file. Spending this budget takes about 20 ms.
 const MIN_STEPS: u64 = 4 << 20;
 /// Number of rows that [`Fetch::Few`] asks for per literal.
 const FEW_ROWS: usize = 4;
@@ -123,7 +124,7 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Charges one step per file to the budget. Returns `false` if `files` is 0 or the budget is spent.
+    /// Deducts one step per file from the work budget. Returns `false` if `files` is 0 or no budget remains.
     fn spend(&mut self, files: usize) -> bool {
         self.steps_left = self.steps_left.saturating_sub(files as u64);
         files > 0 && self.steps_left > 0

@@ -44,7 +44,8 @@ impl From<SlotRange> for (u16, u16) {
     }
 }
 
-/// Computes hash slots as clients do, from the dataset's prefix followed by the stored key.
+/// Computes the hash slots of stored keys. Prepends the dataset's prefix to each key, so that the slot is the same one
+/// that clients compute.
 #[derive(Clone, Debug)]
 pub struct SlotHasher {
     /// A buffer that holds the prefix followed by the current key.

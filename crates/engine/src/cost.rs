@@ -44,8 +44,8 @@ impl Costs {
         self.file.set(self.file.get() + 1);
     }
 
-    /// Charges the time since `started` to `units` in equal shares. Call this after every libyara run, even a failed
-    /// one. A unit's file count grows only once per file.
+    /// Divides the time since `started` equally among `units`. Call this after every libyara run, even a failed one. If
+    /// a unit runs several times on the same file, the file is counted once.
     pub(crate) fn add(&self, units: &[usize], started: Instant) {
         let share = started.elapsed() / u32::try_from(units.len().max(1)).unwrap_or(u32::MAX);
         let mut all = self.usage.borrow_mut();

@@ -1,7 +1,8 @@
-//! Detects a file's type from its magic bytes, using the names that Loki and THOR assign to `filetype`.
+//! Detects a file's type from its magic bytes. Type names match the values of the `filetype` variable in the Loki and
+//! THOR scanners.
 //!
-//! Only formats that have such a name and a fixed signature are detected. Rules compare the name exactly, so a more
-//! specific type name would stop those rules from matching.
+//! A format is detected only if those scanners name it and it has a fixed signature. Rules test for exact type names,
+//! so more specific names would stop them from matching.
 
 /// Number of leading bytes examined. The TAR signature starts at offset 257.
 pub(crate) const HEADER_BYTES: usize = 264;

@@ -24,13 +24,13 @@ use crate::{
     self_check::SelfCheck,
 };
 
-/// Maximum number of candidate units to run as small programs once the full program is compiled. With more candidates,
-/// the full program is faster.
+/// Maximum number of candidates for which small programs are faster than the full program. This limit applies only
+/// after the full program is compiled.
 ///
 /// A candidate is a unit that passes the prefilter for a file. Hot units are not counted.
 const MAX_CANDIDATES: usize = 16;
-/// Threshold for running the full program, relative to the total number of units. If more than 1 in `FULL_SCAN_RATIO`
-/// units are candidates, the full program is faster than small programs. Hot units do not count as candidates.
+/// Threshold for running the full program instead of small programs. The full program is faster if more than 1 in
+/// `FULL_SCAN_RATIO` units pass the prefilter. Hot units that pass are not counted.
 const FULL_SCAN_RATIO: usize = 4;
 
 /// The units of one ruleset.
@@ -48,7 +48,7 @@ pub enum PrefilterMode {
     /// the time.
     #[default]
     Paced,
-    /// Use the prefilter. As a self-check, 1 in N files is also scanned with all units, where N is `check_every`.
+    /// Use the prefilter. To check its results, also scan one in `check_every` files with all units.
     On { check_every: u32 },
     /// Scan every file with all units.
     Off,
@@ -126,7 +126,7 @@ impl Program {
         Self { parts, unit_indexes, mode, prefilter, full, cache, groups, hot, self_check: SelfCheck::new(mode) }
     }
 
-    /// Compiles all units up front if `timeout`, the time limit per file, is too short to compile them during a scan.
+    /// Compiles all units now if compiling them during a scan would exceed `timeout`. The timeout applies to each file.
     pub fn prepare_for(&self, timeout: Duration) {
         if !self.full.compiles_within(timeout) {
             self.compile_full();
@@ -174,8 +174,8 @@ impl Program {
         (are_many || is_compiled) && self.mode != PrefilterMode::Strict
     }
 
-    /// Returns whether one of `units` reports the hits of `rule`. Returns `false` for a rule that the units contain
-    /// only as a dependency.
+    /// Returns whether any of `units` is responsible for reporting matches of `rule`. A unit does not report a rule
+    /// that it includes only as a dependency.
     pub(crate) fn owns(&self, units: &[usize], rule: &yara::Rule<'_>) -> bool {
         units.iter().any(|unit| {
             let (number, part, unit) = self.unit(*unit);

@@ -51,8 +51,8 @@ pub(crate) fn of(event: &Event<'_>) -> Map<String, Value> {
     data
 }
 
-/// Returns an event's fields, except the fields named in `mapped`. The caller renders the `mapped` fields in the output
-/// format's own schema.
+/// Returns all fields of an event except those in `mapped`. The caller renders those itself, because the output format
+/// has its own fields for them.
 pub(crate) fn except(event: &Event<'_>, mapped: &[&str]) -> Map<String, Value> {
     let mut data = of(event);
     data.retain(|name, _| !mapped.contains(&name.as_str()));

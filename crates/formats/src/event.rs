@@ -127,8 +127,8 @@ impl<'a> Event<'a> {
         }
     }
 
-    /// Returns the first non-empty string value of the rule's metadata entry `name`, truncated to the event's length
-    /// limit.
+    /// Looks up `name` in the rule's metadata, and returns the first value that is a non-empty string. The value is
+    /// truncated to the event's length limit.
     pub(crate) fn meta(&self, name: &str) -> Option<String> {
         let values = self.metadata.iter().filter(|(candidate, _)| candidate.eq_ignore_ascii_case(name));
         let text = values.filter_map(|(_, value)| value.as_str()).find(|text| !text.trim().is_empty())?;

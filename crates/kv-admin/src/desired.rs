@@ -29,8 +29,8 @@ pub struct Selection {
     /// `serve` is being served.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prepare: Option<VersionId>,
-    /// A dataset version that a restarted server may serve while the version in `serve` is not available on its disk.
-    /// The fallback must already be on disk, because it is never downloaded.
+    /// A dataset version to serve after a restart, until the `serve` version is available on disk. The fallback is
+    /// never downloaded, so it must already be on disk.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fallback: Option<VersionId>,
 }
@@ -77,8 +77,8 @@ impl Assignment {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct SwitchRequest {
-    /// The dataset version to serve. Default: the pinned version, the version that is open and waiting to be served, or
-    /// the announced version.
+    /// The dataset version to serve. If `None`, the server chooses the pinned, prepared or announced version. A
+    /// prepared version is open but not yet served.
     pub version: Option<VersionId>,
 }
 

@@ -21,7 +21,8 @@ use crate::{
 #[repr(C, align(64))] // keeps each vector within one cache line
 pub(crate) struct Scratch {
     folded: Folded,
-    /// Buffers for the positions that pass the bitmap: one for long windows and one for short windows.
+    /// Buffers for the positions at which the Bloom filter reports a possible match. Long and short windows have
+    /// separate buffers.
     candidates: [Candidates; SHAPES.len()],
     /// Number of chunks searched, across all files.
     chunks: u32,
@@ -113,14 +114,14 @@ impl Entry {
         Self { bytes: fold(bytes) & MASKS[usize::from(known)], literal, offset, known, lead }
     }
 
-    /// Returns the literal's byte after its 3-byte window, or `WILDCARD` if that byte is unknown.
+    /// Returns the byte that follows the 3-byte window in the literal. Returns `WILDCARD` if that byte is unknown.
     fn fourth(&self) -> u8 {
         let is_known = self.known >> self.lead >> 3 & 1 == 1;
         if is_known { self.bytes.to_le_bytes()[usize::from(self.lead) + 3] } else { window_bitmap::WILDCARD }
     }
 
-    /// Compares `bytes` with the input, given that the window starts at offset `at` of the chunk. Returns the bits that
-    /// differ. Bytes before the start of the chunk count as equal.
+    /// Returns the bits that differ between `self.bytes` and the input chunk. `at` is the offset of the window in the
+    /// chunk. Ignores bytes that would lie before the start of the chunk.
     #[inline(always)]
     fn differences(&self, folded: &Folded, at: usize) -> u64 {
         let (lead, known) = (usize::from(self.lead), MASKS[usize::from(self.known)]);
@@ -235,11 +236,11 @@ impl Table {
         &candidates[..count]
     }
 
-    /// Checks which literals really occur at the positions in `candidates`, and adds those literals to `found`.
+    /// Verifies each candidate position, and adds the literals that occur there to `found`.
     ///
-    /// `hits` collects statistics. It consists of an output list and a bit mask that covers one window. A literal is
-    /// appended to the list if its window matches, even if the whole literal does not. For a 3-byte window, the next
-    /// byte must match too. The list holds at most `MAX_HITS` entries.
+    /// If `hits` is `Some((list, mask))`, also records filter hits in `list` for statistics, up to `MAX_HITS`. `mask`
+    /// selects the bytes of one window. A hit requires only the literal's window to match, not the whole literal. For a
+    /// 3-byte window, the next byte must match too.
     fn verify(
         &self,
         chunk: &Chunk<'_>,

@@ -54,8 +54,8 @@ pub use weak::weak_kinds;
 ///
 /// Many rules match only small files. The search can omit their literals in larger files.
 const SIZE_CLASSES: [u32; 4] = [0, 1 << 20, 4 << 20, 16 << 20];
-/// Bytes of input per literal that a size class must see before it gets its own search plan. With less input, building
-/// the plan does not pay off.
+/// Threshold for giving a size class its own search plan, in scanned bytes per literal. Below this threshold, building
+/// the plan costs more than it saves.
 const CLASS_BYTES_PER_LITERAL: usize = 512;
 
 /// Internals exported for `examples/learn.rs`.
@@ -80,8 +80,8 @@ pub struct Prefilter {
     catalog: Catalog,
     /// The prefilter state for each combination of [`FileKind`] and size class.
     classes: [[LazyClass; SIZE_CLASSES.len()]; FileKind::ALL.len()],
-    /// For each [`FileKind`], the fast searcher that applies if there are only a few literals. Built when the first
-    /// file of that kind is seen.
+    /// One fast searcher per [`FileKind`], available only if there are few literals to search for. Each is built on
+    /// first use.
     small_sets: [OnceCell<Option<SmallSetSearcher>>; FileKind::ALL.len()],
 }
 
@@ -101,11 +101,11 @@ struct ClassState {
 }
 
 impl Prefilter {
-    /// Creates a prefilter for the units of several rulesets (`parts`). Units are numbered consecutively across the
-    /// parts.
+    /// Creates a prefilter for several rulesets. Each item of `parts` holds the units of one ruleset. Units are
+    /// numbered consecutively across the rulesets.
     ///
-    /// If there is only one part, its units are shared instead of copied. With 10,000 rules, the first file of each
-    /// kind takes about 20 ms to prefilter.
+    /// If there is only one ruleset, its units are shared instead of copied. With 10,000 rules, prefiltering the first
+    /// file of each kind takes about 20 ms.
     pub fn new<'u>(parts: impl Iterator<Item = &'u Arc<Units>>) -> Self {
         let catalog = Catalog::new(&parts.collect::<Vec<_>>());
         Self { catalog, classes: Default::default(), small_sets: Default::default() }
@@ -134,8 +134,8 @@ impl Prefilter {
         self.state(kind, fitting.rev().find(is_worth_a_plan).unwrap_or(0))
     }
 
-    /// Returns a fast search that rules out files of this kind, or `None` if no such search is available. The search
-    /// never rejects a file that a unit matches.
+    /// Returns a fast searcher for files of the given kind, if one is available. The searcher rules out only files that
+    /// no unit can match.
     pub fn small_set(&self, kind: FileKind) -> Option<&SmallSetSearcher> {
         let build = || {
             let plan = self.state(kind, 0).plan.borrow();

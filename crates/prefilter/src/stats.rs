@@ -24,7 +24,7 @@ pub(crate) const SAMPLE_INTERVAL: u32 = 8;
 pub(crate) struct AdaptiveStats {
     files: u32,
     bytes: u64,
-    /// The avoidable search cost accumulated since the search plan was last built.
+    /// The search cost that a better plan could have avoided. It is reset when the plan is rebuilt.
     wasted: u64,
     /// Value of `wasted` above which replanning pays off.
     replan_threshold: u64,
@@ -49,7 +49,7 @@ pub(crate) struct FileSample<'m> {
     pub(crate) units: usize,
     /// Literals found by the filter, and by single-literal searches.
     pub(crate) found: [&'m BitSet; 2],
-    /// One entry for each separate search for a single literal: the literal's number, and the number of bytes searched.
+    /// The searches for individual literals. Each entry holds the literal's ID and the number of bytes searched.
     pub(crate) single_searches: &'m [(u32, usize)],
     /// The literal of each sampled filter hit. See [`SAMPLE_INTERVAL`].
     pub(crate) hits: &'m [u32],
@@ -87,8 +87,9 @@ impl AdaptiveStats {
         should_replan
     }
 
-    /// Returns whether the literal would be cheaper to find with the multi-literal filter than with the separate
-    /// searches made so far. `frequency` is the assumed number of filter hits per file position.
+    /// Returns whether adding the literal to the filter would reduce the search cost. Compares the expected cost in the
+    /// filter with the observed cost of searching for the literal separately. `frequency` is the expected number of
+    /// filter hits per input byte.
     pub(crate) fn is_cheaper_in_filter(&self, literal: u32, frequency: f64) -> bool {
         f64::from(self.counts[literal as usize].single_searches) * 1024.0
             > frequency * self.positions() * to_f64(HIT_COST)
@@ -99,10 +100,9 @@ impl AdaptiveStats {
         f64::from(self.counts[literal as usize].hits) * f64::from(SAMPLE_INTERVAL) / self.positions()
     }
 
-    /// Returns the literal's observed frequency per file position. A frequent literal is expensive to use for selecting
-    /// units.
+    /// Returns how often the literal occurs per byte of input. Selecting units by a frequent literal is expensive.
     ///
-    /// The value reflects both the filter hit rate and the share of files that contain the literal.
+    /// The estimate is based on the filter's hit rate and on the share of files that contain the literal.
     pub(crate) fn frequency(&self, literal: u32) -> f64 {
         let found = f64::from(self.counts[literal as usize].found) / f64::from(self.files.max(1));
         self.hit_rate(literal).max(found * UBIQUITOUS_FREQUENCY)

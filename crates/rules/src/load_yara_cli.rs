@@ -52,15 +52,15 @@ impl YaraCliSource {
         self.files.iter().map(|(index, part)| (*index, &self.source.text[part.clone()]))
     }
 
-    /// Returns the input index of the file that contains the given byte offset.
+    /// Finds the file at offset `byte` of the concatenated text. Returns its index in the list of input files.
     pub fn file_at(&self, byte: usize) -> usize {
         let after = self.files.partition_point(|(_, part)| part.start <= byte);
         self.files.get(after.saturating_sub(1)).map_or(0, |(file, _)| *file)
     }
 }
 
-/// The text of a namespace that is being built. For each file, also holds its index in the input list and its byte
-/// range in the text.
+/// A namespace's source text so far, and the files that it came from. Each file is a pair of its input index and its
+/// byte range in the text.
 type PartialSource = (Expanded, Vec<(usize, Range<usize>)>);
 
 /// Concatenates the files by namespace and resolves includes. The rules are not validated.
@@ -84,7 +84,8 @@ pub fn load_yara_cli(files: Vec<RuleFile>) -> YaraCliSources {
     YaraCliSources { sources: namespaces.into_iter().filter_map(finish).collect(), problems }
 }
 
-/// Appends the last file in the include chain, expanding its includes. Recursion is bounded by [`MAX_INCLUDE_DEPTH`].
+/// Appends `text` to `expanded` and expands its includes. `chain` is the stack of included paths, with the path of
+/// `text` on top. Recursion is bounded by [`MAX_INCLUDE_DEPTH`].
 fn expand(expanded: &mut Expanded, text: &str, chain: &mut Vec<String>, problems: &mut Vec<IncludeProblem>) {
     let path = chain.last().cloned().unwrap_or_default();
     let index = expanded.files.len();
@@ -129,8 +130,8 @@ fn include_path(including: &str, name: &str) -> String {
 /// An unclosed comment is removed. libyara ignores such a comment, but after concatenation the comment would extend
 /// into the next file.
 fn decode(bytes: Vec<u8>) -> String {
-    /// The first code point of a Unicode private use plane. Invalid bytes are temporarily mapped into this plane,
-    /// because their final encoding depends on which part of a rule they are in.
+    /// The first code point of a Unicode private use plane. Its code points serve as placeholders for bytes that are
+    /// not valid UTF-8. The final encoding of such a byte depends on where in the rule it appears.
     const STRAY: u32 = 0xF_0000;
     let mut text = String::from_utf8(bytes).unwrap_or_else(|error| {
         let mut text = String::new();

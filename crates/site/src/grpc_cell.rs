@@ -12,10 +12,10 @@ use tonic::{Code, Status};
 
 use crate::{Cell, Reply};
 
-/// Timeout for a call that commits at most one Raft log entry. It allows time for the leader to first ask each member
-/// which log format the member supports.
+/// Timeout for a call that commits at most one Raft log entry. Includes time for the leader to check which log formats
+/// the members support.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(15);
-/// Time limit of a call that reads or writes objects, or the tenant's whole state.
+/// Timeout for a call that transfers stored objects or a tenant's entire state.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(300);
 
 type Client = TenanciesClient<Channel>;

@@ -62,7 +62,7 @@ fn page_path() -> PathBuf {
     candidates.find(|path| path.is_file()).expect("the package is in a checkout with a metrics reference")
 }
 
-/// Splits `page` into the text before the rows of `program`'s table, the rows, and the text after them.
+/// Splits `page` around the rows of the metrics table for `program`. Returns `(before, rows, after)`.
 fn split_page<'a>(page: &'a str, program: &str) -> (&'a str, &'a str, &'a str) {
     let section = page.find(&format!("\n## {program}\n")).unwrap_or_else(|| panic!("{PAGE} has no `## {program}`"));
     let start = section + page[section..].find(TABLE_HEADER).expect("the section has a table") + TABLE_HEADER.len();

@@ -9,10 +9,10 @@ use crate::{Digest, Exception};
 /// Separates an archive from a member in displayed paths: `a.zip!/b.tar!/c.exe`.
 pub const MEMBER_SEPARATOR: &str = "!/";
 
-/// The version number of Dragnet's support for archive formats.
+/// Identifies the set of archive formats that this release supports.
 ///
-/// Increase this number when a release can open more kinds of archive. Hunts then rescan the archives that were
-/// unsupported.
+/// Increase this number when adding support for more kinds of archive. Hunts then rescan the archives that were
+/// previously unsupported.
 pub const ARCHIVE_FORMATS_VERSION: u32 = 1;
 
 /// A file inside an archive.
@@ -116,9 +116,9 @@ impl ArchiveProblem {
         }
     }
 
-    /// Returns the outcome of an archive that has this problem and no finding.
+    /// Returns the exception to record for an archive with this problem. Applies only if the archive has no findings.
     ///
-    /// If an archive has several problems, the earliest variant of this enum determines the outcome.
+    /// If an archive has several problems, the one declared first in this enum is used.
     pub const fn exception(self) -> Exception {
         match self {
             Self::Encrypted | Self::Unsupported | Self::Damaged => Exception::Unreadable,
@@ -148,7 +148,7 @@ pub struct ArchiveReport {
     pub members: u64,
     /// Number of bytes that unpacking produced.
     pub expanded_bytes: u64,
-    /// The first occurrence of each kind of problem, sorted by problem. Empty if everything was scanned.
+    /// The problems found, sorted by kind. Only the first of each kind is kept. Empty if everything was scanned.
     pub problems: Vec<Unopened>,
 }
 
@@ -170,8 +170,8 @@ impl ArchiveReport {
         }
     }
 
-    /// Returns the exception that the stored file gets if no rule matched it. Returns `None` if the archive was fully
-    /// scanned.
+    /// Returns the exception to record for the archive, or `None` if it was fully scanned. The exception applies only
+    /// if the archive has no findings.
     pub fn exception(&self) -> Option<Exception> {
         self.problems.first().map(|first| first.problem.exception())
     }

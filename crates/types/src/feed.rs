@@ -26,7 +26,7 @@ pub enum FeedSource {
         url: String,
         /// A branch or tag. Empty means the repository's default branch.
         reference: String,
-        /// A directory or file in the repository. Empty means all of it.
+        /// The path of a directory or file in the repository. An empty path selects the whole repository.
         path: String,
     },
     /// A rule file or a ZIP archive of rule files.

@@ -26,7 +26,7 @@ const METRICS_PORT_OFFSET: u16 = 10;
 /// Timeout for reading a dataset's announcement, which is one small object.
 const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Returns the ports needed by the worker and by the given number of key-value servers, as offsets from the first
+/// Returns the ports that the worker and the key-value servers need. Each port is given as an offset from the first
 /// orchestrator's port.
 pub(crate) fn port_offsets(servers: u16) -> Vec<u16> {
     let servers = (0..servers).flat_map(|server| [CLIENT_PORT_OFFSET + server, ADMIN_PORT_OFFSET + server]);

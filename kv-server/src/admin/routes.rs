@@ -31,8 +31,8 @@ const MAX_BODY_BYTES: usize = 1 << 20;
 /// Timeout for a request, including its body. Switch and rollback requests return earlier; see `SWITCH_TIMEOUT`.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Timeout for a request from the version manager in the sidecar. It is long because opening a dataset version may load
-/// all of the data into the page cache.
+/// Timeout for requests from the sidecar that manages dataset versions. Opening a version can be slow, because it may
+/// load all of the data into the page cache.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// Maximum time that a switch or rollback request waits for the dataset version to be served. After this time, the

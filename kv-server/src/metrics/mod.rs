@@ -57,7 +57,7 @@ pub enum CloseReason {
     Output,
     /// A request exceeded the size limit.
     Query,
-    /// The connections together exceeded their memory budget, and this connection used the most memory.
+    /// The memory budget shared by all connections was exceeded, and this connection was the largest consumer.
     Memory,
 }
 

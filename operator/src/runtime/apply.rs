@@ -21,10 +21,10 @@ use super::{Context, Error, labels};
 /// Field manager of everything that the operator applies.
 pub const FIELD_MANAGER: &str = "dragnet-operator";
 
-/// Cache of the last apply of each object, by kind, namespace and name.
+/// Remembers what was last applied to each Kubernetes object. Entries are keyed by kind, namespace and name.
 ///
-/// An object is not sent again if its digest is unchanged and the watch has shown no modification. The cache is empty
-/// after a restart, so everything is applied once.
+/// An apply is skipped if the object's digest is unchanged and no watch event has reported a modification. The cache is
+/// empty after a restart, so every object is then applied once.
 #[derive(Debug, Default)]
 pub struct ApplyCache {
     entries: Mutex<BTreeMap<Key, Entry>>,
@@ -123,8 +123,7 @@ where
         .map(drop)
 }
 
-/// Deletes the object identified by `meta`, unless it has a different owner. This is the object that [`apply`] would
-/// update.
+/// Deletes the object that `meta` identifies. Like [`apply`], leaves the object alone if it belongs to another owner.
 pub async fn delete_owned<K>(ctx: &Context, meta: &ObjectMeta) -> Result<(), Error>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,

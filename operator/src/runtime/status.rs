@@ -148,7 +148,7 @@ fn notable_changes<'a>(before: &[Condition], after: &'a [Condition]) -> Vec<&'a 
     changed
 }
 
-/// Returns whether a condition in a resource's first status deserves an Event.
+/// Returns whether to publish an Event for `condition` when a resource's status is written for the first time.
 fn is_notable_initially(condition: &Condition) -> bool {
     is_unhealthy(condition) || condition.reason != reason::AS_EXPECTED && condition.reason != reason::NOT_CONFIGURED
 }

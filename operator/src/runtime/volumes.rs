@@ -90,7 +90,7 @@ struct Rejection {
 }
 
 impl ResizeRejections {
-    /// Returns the cached rejection if a request to expand the PVC to `size` was recently rejected.
+    /// Returns the cached error if the API server recently refused to expand the PVC to `size`.
     fn get(&self, claim: &(String, String), size: &Quantity, now: Instant) -> Option<Box<Status>> {
         let mut rejections = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         rejections.retain(|_, rejection| now.duration_since(rejection.at) < REJECTION_RETRY_DELAY);
@@ -137,8 +137,10 @@ pub(crate) fn needs_resize(wanted: u128, requested: u128, capacity: u128, templa
 
 const MIB: u128 = 1 << 20;
 
-/// Returns the bytes to request for a volume of `wanted` bytes. When a PVC's request is lowered, Kubernetes requires it
-/// to stay above the volume's current capacity. The result may be rounded up to the next MiB to satisfy that rule.
+/// Returns the size in bytes that a PVC should request, which is normally `wanted`.
+///
+/// Kubernetes allows lowering a request only if it stays above the volume's `capacity`. A lowered request is therefore
+/// at least the next whole MiB above `capacity`.
 pub(crate) fn size_to_request(wanted: u128, requested: u128, capacity: u128) -> u128 {
     if wanted < requested { wanted.max((capacity / MIB + 1) * MIB) } else { wanted }
 }

@@ -89,7 +89,8 @@ impl TenantClients {
         client
     }
 
-    /// Records that a corpus belongs to this Orchestrator or Site and to no other in the namespace.
+    /// Assigns a corpus to the Orchestrator or Site that `client` identifies. Replaces any earlier assignment of the
+    /// corpus in the same namespace.
     pub(crate) fn declare_corpus(&self, client: &TenantKey, name: &str) {
         self.withdraw_corpus(&client.namespace, name);
         let mut declared = self.declared.lock().unwrap_or_else(PoisonError::into_inner);

@@ -30,10 +30,10 @@ impl GapDetector {
         self.last_seen.insert(tenant, position);
     }
 
-    /// Checks that the audit record at position `expected` was read. Returns a gap report if the record is missing and
-    /// lies in the requested range.
+    /// Reports a gap if the audit record at position `expected` has not been read. Ignores records outside the
+    /// requested range.
     ///
-    /// `index` is the log index at which the report appears in the output.
+    /// The report is placed at log index `index` in the output.
     pub(super) fn check(
         &self,
         tenant: &Option<Tenant>,

@@ -47,8 +47,8 @@ struct TemporaryId<'p> {
 }
 
 impl ProbedSegments {
-    /// Handles a `ListSegments` request that names a probe's temporary corpus ID. The response lists only the segment
-    /// being probed. Returns `None` for any other corpus.
+    /// Answers a `ListSegments` request with only the segment being probed. Each probe has a temporary corpus ID.
+    /// Returns `None` if the request is for any other ID.
     pub(crate) fn list(&self, request: &v1::ListSegmentsRequest) -> Option<v1::ListSegmentsResponse> {
         let (owner, segment) = self.lock().get(&request.corpus_id).cloned()?;
         let is_visible = request.tenant.is_empty() || request.tenant == owner.0.as_str();
@@ -81,7 +81,7 @@ pub(crate) struct WorkerProbe<'n> {
 }
 
 enum Outcome {
-    /// The file was read. Holds an error message for each unavailable dataset.
+    /// The worker read the file. Holds one error message for each dataset that the worker could not query.
     Opened(Vec<String>),
     Failed(String),
     NoWorker,

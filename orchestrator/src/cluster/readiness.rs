@@ -13,8 +13,8 @@ use tokio::time::Instant;
 use super::Replica;
 use crate::{leader, raft::HEARTBEAT};
 
-/// Maximum number of committed log entries that a member may have left to apply and still count as ready. A busy leader
-/// has about this many entries in flight between two heartbeats.
+/// Maximum lag of a ready member, measured in log entries that are committed but not yet applied. A busy leader has
+/// about this many entries in flight between two heartbeats.
 const MAX_APPLY_LAG: u64 = 1_000;
 /// Time without leader contact after which a follower is not ready. Several times as long as an election.
 const LEADER_CONTACT_TIMEOUT_MS: u64 = 5_000;
@@ -23,7 +23,7 @@ const LEADER_CONTACT_TIMEOUT_MS: u64 = 5_000;
 #[derive(Debug)]
 struct LastLeaderContact {
     started: Instant,
-    /// Time of the contact in milliseconds since the instant `started`, or 0 before the first contact.
+    /// Milliseconds from `started` to the last contact with a leader. 0 if there has been no contact.
     contact_ms: AtomicU64,
 }
 

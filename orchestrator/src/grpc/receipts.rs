@@ -31,8 +31,7 @@ use crate::{auth::admit, node::Node};
 /// Maximum size of one segment's list of rule failures (gaps), about 150,000 entries. A longer list is truncated and
 /// reported as incomplete.
 const MAX_GAP_BYTES: u64 = 32 << 20;
-/// Limits concurrent segment reads across all callers. At most 2 x 32 MiB of rule failures are therefore decoded at
-/// once.
+/// Allows 2 concurrent segment reads across all callers. Each read decodes at most 32 MiB of rule failures.
 static READ_PERMITS: Semaphore = Semaphore::const_new(2);
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout for listing a hunt's objects. There is one object per segment, and the storage lists 1,000 objects per
@@ -91,8 +90,8 @@ impl receipts_server::Receipts for Service {
 #[derive(Default)]
 struct Listing {
     is_empty: bool,
-    /// The size of each stored list of rule failures, keyed by segment and then by the lease of the job that wrote the
-    /// list.
+    /// The sizes of the stored lists of rule failures. The outer key is the segment. The inner key is the lease of the
+    /// job that wrote the list.
     gaps: BTreeMap<u32, BTreeMap<LeaseId, u64>>,
 }
 
@@ -107,7 +106,8 @@ struct Reader {
 }
 
 impl Reader {
-    /// Returns the details of one segment, or `None` if every file has a result from every rule.
+    /// Returns details about the files in a segment that were not fully scanned. Returns `None` if there are no such
+    /// files.
     async fn segment(&mut self, state: &State, result_id: ResultId) -> Option<v1::ReadExceptionsResponse> {
         let segment = views::exceptions(state, self.store.url(), result_id, self.with_gaps)?;
         let mut message = v1::ReadExceptionsResponse::default();

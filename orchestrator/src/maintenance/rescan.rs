@@ -29,7 +29,7 @@ impl Rescans {
         Self { replica, proposer, log_versions }
     }
 
-    /// Proposes a rescan of `hunts`. Returns the number of completed segments that are pending again.
+    /// Proposes a rescan of `hunts`. Returns the number of segments that will be scanned again.
     pub(crate) async fn request(
         &self,
         hunts: Vec<(CorpusId, RulesetId)>,
@@ -79,11 +79,11 @@ impl Rescans {
         Ok(events)
     }
 
-    /// Returns the rescans that the corpus update `put` will require. Returns `None` if this cluster is not a cell or
+    /// Returns the rescans needed after `put` updates a corpus. Returns `None` if this cluster is not a cell, or if it
     /// would reject `put`.
     ///
-    /// A cell must propose the rescans together with `put`. Between two separate proposals, a move to another cell
-    /// could block the tenant's writes.
+    /// A cell must submit `put` and the rescans in one proposal. Otherwise, a tenant move could block writes after the
+    /// update but before the rescans.
     fn plan_in_cell(&self, put: &Command, is_size_raised: bool) -> Option<Vec<Command>> {
         let (index, mut state) = self.replica.view.freeze();
         state.site()?;
@@ -104,10 +104,10 @@ impl Rescans {
         }
     }
 
-    /// Rescans the archives that hit an extraction limit, after the limit is raised.
+    /// Rescans archives that exceeded an extraction limit. Called after the limit is raised.
     ///
-    /// The leader's event loop would start this rescan on its next tick. Until then, however, the caller would wrongly
-    /// see the hunts as caught up.
+    /// The leader's event loop would otherwise start the rescan on its next tick. In the meantime, the hunts would
+    /// wrongly appear to be caught up.
     async fn rescan_archives(&self, corpus: CorpusId) {
         let (_, state) = self.replica.view.freeze();
         for command in ArchiveRescans::due_by_limits(&state, corpus) {
@@ -118,8 +118,8 @@ impl Rescans {
         }
     }
 
-    /// Retries unreadable and abandoned files while this node is the leader. The first retry is `delay` after the hunt
-    /// caught up, and later ones back off exponentially.
+    /// Retries unreadable and abandoned files while this node is the leader. Once a hunt has caught up, waits for
+    /// `delay` before the first retry. Later retries use exponential backoff.
     pub(crate) async fn retry_failed_files(&self, delay: Duration) {
         let mut tick = interval(delay.min(POLL_INTERVAL));
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -160,8 +160,10 @@ fn too_large_rescan(state: &State, corpus: CorpusId) -> Option<Command> {
     (!hunts.is_empty()).then_some(Command::Rescan { hunts, scope })
 }
 
-/// Returns the hunts of a ruleset in one corpus or in all corpora. Skips ended hunts, whose results would never be
-/// replaced. Fails if the ruleset is unknown or retired, or has no hunt in the given corpus.
+/// Returns a ruleset's hunt in `corpus`, or its hunts in all corpora if `corpus` is `None`. Skips hunts that have
+/// ended, because they would not produce new results.
+///
+/// Fails if the ruleset is unknown or retired, or has no hunt in `corpus`.
 pub(crate) fn select_hunts(
     state: &State,
     ruleset: &RulesetKey,

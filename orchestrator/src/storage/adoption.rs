@@ -15,8 +15,8 @@ use std::{
 use scheduling::State;
 use store::{Error, Store, keys};
 
-/// Name of a file in the member's directory. The file identifies the object storage in which this member has seen the
-/// cluster's marker object.
+/// Name of the local file that records which object storage held the cluster's marker when this member saw it. The file
+/// is in the member's directory.
 const FILE: &str = "storage-marker";
 
 /// Remembers, across restarts, whether this member has seen the cluster's marker object in the object storage.
@@ -57,11 +57,11 @@ pub(super) fn oldest_objects(state: &State) -> Vec<String> {
     ruleset.into_iter().chain(segment.map(|(_, segment)| keys::manifest(&segment.manifest))).collect()
 }
 
-/// Checks whether the storage belongs to this cluster. If it does, the cluster's marker object may be written.
+/// Returns whether the storage belongs to this cluster, so that the marker object may be written.
 ///
-/// `oldest` holds the keys of the cluster's oldest objects. If this member has seen the marker before (`had_marker`),
-/// `oldest` must be non-empty and all of its objects must exist. Otherwise the check passes if `oldest` is empty or any
-/// of its objects exists.
+/// Looks for the cluster's oldest objects, whose keys are in `oldest`. `had_marker` is true if this member has seen the
+/// marker before. In that case, all of the objects must exist. Otherwise, one is enough. If `oldest` is empty, returns
+/// `!had_marker`.
 pub(super) async fn is_adoptable(store: &Store, oldest: &[String], had_marker: bool) -> Result<bool, Error> {
     let unguarded = store.clone().requiring_marker("");
     let mut present = 0;
@@ -82,8 +82,8 @@ mod tests {
         Store::open(&format!("file://{}", dir.display())).unwrap().requiring_marker(&keys::marker(cluster))
     }
 
-    /// Returns whether the marker may be written to a store that holds `objects`. The first result assumes that the
-    /// member has never seen the marker. The second assumes that it has, and that the marker was then lost.
+    /// Returns whether the cluster's marker may be written to a store that holds `objects`. The first result is for a
+    /// member that has never seen the marker. The second is for a member that saw the marker before it was lost.
     async fn adopts(state: &State, objects: &[&String]) -> [bool; 2] {
         let dir = tempfile::tempdir().unwrap();
         let store = store(dir.path(), "blue");

@@ -69,8 +69,10 @@ pub(crate) fn state_with(tenants: &[(&str, u8)]) -> State {
     state
 }
 
-/// Builds a state with two pending alerts for a deleted corpus: one about a finding and one about an unscanned file.
-/// Also returns the sorted keys of the objects that the alerts need.
+/// Builds a state with two pending alerts for a deleted corpus. One reports a finding, and the other reports an
+/// unscanned file.
+///
+/// Also returns the storage keys of the objects that the alerts depend on, sorted.
 pub(crate) fn state_with_alerts(tenant: &str) -> (State, [String; 2]) {
     let (mut state, key) = (state_with(&[(tenant, 2)]), destination_key(tenant));
     let corpus = CorpusKey { tenant: key.tenant.clone(), name: key.name.clone() };

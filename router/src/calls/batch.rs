@@ -118,7 +118,8 @@ fn effect(write: &v1::BatchWrite) -> Effect {
     }
 }
 
-/// Records a cell's results, and keeps only the redirected writes in `pending`. Returns the redirect, if there is one.
+/// Adds the results in a cell's response to `results`. Writes that the cell redirected stay in `pending`, and all
+/// others are removed. Returns the redirect, if any.
 fn take_results(
     response: v1::BatchWriteResponse,
     pending: &mut Numbered<v1::BatchWrite>,

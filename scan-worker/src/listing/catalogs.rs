@@ -13,7 +13,7 @@ use super::{Error, Lister, lock};
 
 /// Size of the first read of a catalog. This covers the whole header of a catalog with about 500,000 typical files.
 const FIRST_READ_BYTES: u64 = 64 << 10;
-/// Memory for cached headers, which is enough for about 100 million files.
+/// Maximum size of the header cache. This fits the catalog headers for about 100 million files.
 const MAX_CACHED_BYTES: usize = 16 << 20;
 
 /// A cache of catalog headers, so that looking up a key takes only one storage read. The whole cache is cleared when

@@ -1,4 +1,5 @@
-//! Builds the index of a corpus's stored segments from the leader's list and the manifests.
+//! Builds an index of a corpus's stored segments. Gets the list of segments from the leader, and then reads their
+//! manifests.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -37,8 +38,8 @@ pub(super) struct CorpusIndex {
     pub(super) manifests: Arc<HashSet<Digest>>,
     /// The segments whose files are in `files`.
     pub(super) segments: BTreeMap<SegmentOrdinal, SegmentDescriptor>,
-    /// The corpus's mount points as this worker last saw them. Used during a rolling upgrade, when the leader may be
-    /// unable to record mount points.
+    /// The mount points that this worker last saw in the corpus. The worker keeps its own copy because the leader may
+    /// be unable to record them during a rolling upgrade.
     pub(super) mounts: Vec<types::Mount>,
     /// Segments whose manifest is missing or corrupt. Excludes segments in which every file is gone.
     pub(super) lost: BTreeMap<SegmentOrdinal, SegmentDescriptor>,
@@ -47,9 +48,10 @@ pub(super) struct CorpusIndex {
 }
 
 impl CorpusIndex {
-    /// Loads the segments stored since the last call, and removes dropped segments and files that are gone.
+    /// Updates the index with the segments that were stored since the last call. Removes dropped segments. Also removes
+    /// files that are marked as gone.
     ///
-    /// Returns `false`, without loading anything, if the index would have more than `max_files` files.
+    /// Returns `false` and loads nothing if the index would exceed `max_files` files.
     pub(super) async fn catch_up(
         &mut self,
         corpus: CorpusId,
@@ -114,8 +116,8 @@ impl CorpusIndex {
         }
     }
 
-    /// Takes the index and replaces it with an empty index, keeping only the mount points. The next
-    /// [`CorpusIndex::catch_up`] then rereads every manifest.
+    /// Empties the index and returns its previous contents. The mount points stay in `self`. The next
+    /// [`CorpusIndex::catch_up`] rereads every manifest.
     pub(super) fn take_segments(&mut self) -> Self {
         let mounts = std::mem::take(&mut self.mounts);
         std::mem::replace(self, Self { mounts, ..Self::default() })
@@ -137,7 +139,7 @@ impl Error {
     }
 }
 
-/// Counts the files in the segments with an ordinal of at least `from`, excluding deleted and changed files.
+/// Counts the files in segment `from` and all later segments. Deleted and changed files are not counted.
 fn live_files(pages: &[v1::ListSegmentsResponse], from: u32) -> usize {
     let segments = pages.iter().flat_map(|page| &page.segments).filter(|segment| segment.ordinal >= from);
     let gone = pages.iter().flat_map(|page| &page.gone).filter(|gone| gone.ordinal >= from);
@@ -171,7 +173,7 @@ pub(crate) async fn list_segments(
     pages(channel, v1::ListSegmentsRequest { corpus_id: corpus.0, from_ordinal: from, ..Default::default() }).await
 }
 
-/// Returns a `ListSegments` request that selects no segments and no deleted or changed files.
+/// Returns a `ListSegments` request that asks for no segments. It also omits the lists of deleted or changed files.
 pub(super) fn empty_request(corpus: CorpusId) -> v1::ListSegmentsRequest {
     v1::ListSegmentsRequest { corpus_id: corpus.0, from_ordinal: u32::MAX, omit_gone: true, ..Default::default() }
 }

@@ -19,7 +19,8 @@ use super::{
 };
 use crate::origin::{Origin, unmounted::Unmounted};
 
-/// The part of a key range that one job listed. Holds both the previously stored files and the newly listed files.
+/// The part of a key range that one job listed. Holds the files that were already known and the files that the listing
+/// found.
 struct Part {
     span: KeySpan,
     known: Vec<CatalogEntry>,
@@ -67,8 +68,9 @@ impl Lister {
         Ok(Outcome::Ranges { ranges: std::iter::once(listed).chain(pending).collect(), mounts })
     }
 
-    /// Lists both the previously stored files and the corpus's current files, from the start of `ranges`. Each list has
-    /// its own size limit. When either list is full, both end at that key.
+    /// Lists the known files and the corpus's current files, starting at the beginning of `ranges`.
+    ///
+    /// Each list has its own size limit. If one list reaches its limit, the other is cut off at the same key.
     async fn read_part_of(&self, job: &Job<'_>, origin: &Origin, ranges: &[Range]) -> Result<Part, Error> {
         let (first, last) = ranges.first().zip(ranges.last()).ok_or_else(ConvertError::missing("ranges"))?;
         let mut span = KeySpan { start: first.span.start.clone(), end: last.span.end.clone() };
@@ -86,10 +88,10 @@ impl Lister {
     }
 }
 
-/// Selects the known files that this job handles. Returns those files and the points at which to split the rest of the
-/// key range (see [`SpanListing::rest`]).
+/// Limits the number of known files that one job handles. Returns the files to handle now, and the keys at which to
+/// split the remaining range (see [`SpanListing::rest`]).
 ///
-/// The range is split if the file count exceeds 75% of `limit`. Each new range gets `limit / 2` files, which leaves it
+/// The range is split if its file count exceeds 75% of `limit`. Each new range gets `limit / 2` files, so that it has
 /// room to grow.
 fn cut_known(selection: Selection<CatalogEntry>, limit: usize) -> (Vec<CatalogEntry>, Vec<Vec<u8>>) {
     let Selection { mut items, samples, stride } = selection;
@@ -120,11 +122,11 @@ fn find_unmounted<'s>(known: &[CatalogEntry], stored: &Stored, summary: &'s List
     })
 }
 
-/// Returns the mounts to record: the root and the mount points in `span`. Returns nothing if the root seems to be
-/// unmounted.
+/// Returns the mounts to record, which are the root and the mount points in `span`. The result is empty if the root
+/// seems to be unmounted.
 ///
-/// A previously recorded mount is kept if it seems to be unmounted, or if its files sort after `span`. Listings of
-/// other key ranges may need that record to distinguish an unmounted volume from deleted files.
+/// Keeps an entry of `recorded` if its volume seems to be unmounted, or if its files lie beyond the end of `span`.
+/// Without the entry, a listing of another key range could mistake an unmounted volume for deleted files.
 fn mounts_to_record(span: &KeySpan, recorded: &[Mount], summary: ListingSummary) -> Vec<Mount> {
     let ListingSummary { mut mounts, unmounted, .. } = summary;
     if unmounted.iter().any(Vec::is_empty) {

@@ -127,7 +127,7 @@ impl Origin {
         }
     }
 
-    /// Returns whether listings are in key order, or can be put in order without listing everything.
+    /// Returns whether files can be listed in key order without first listing the whole corpus.
     pub async fn is_sorted(&self) -> Result<bool, Error> {
         match self {
             Self::Bucket(bucket) => Ok(bucket.is_sorted().await?),
@@ -153,7 +153,8 @@ impl Origin {
         }
     }
 
-    /// Returns an opener for a sequence of files. Bucket objects are fetched concurrently. Blocks.
+    /// Returns a function that opens `files` in order. For a bucket, this call blocks while the objects are fetched
+    /// concurrently.
     pub fn opener<'o>(&'o self, files: Vec<&'o FileEntry>, max_bytes: u64) -> Opener<'o> {
         match self {
             Self::Directory(source) => {

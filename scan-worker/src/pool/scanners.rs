@@ -17,12 +17,12 @@ use super::{
 
 /// Interval at which a busy scanner thread checks for scanner progress and for a stop request.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Maximum total source size of a scanner's loaded programs: 4 times the largest ruleset. Compiled programs are about 3
-/// times as large as their sources.
+/// Maximum total size of the programs loaded in one scanner, in bytes of rule source. This fits 4 rulesets of the
+/// maximum size. Compiling makes a program about 3 times as large.
 const MAX_LOADED_BYTES: usize = 64 << 20;
 const MAX_LOADED: usize = 64;
-/// Maximum number of idle scanner processes that each pool thread keeps. Starting a new scanner and compiling its rules
-/// takes at most 1 s.
+/// Maximum number of idle scanner processes per pool thread. Replacing a stopped scanner takes at most 1 s, including
+/// compiling its rules.
 const MAX_IDLE: usize = 16;
 
 /// One tenant's scanner.
@@ -63,8 +63,10 @@ impl IdleScanners {
         self.0.remove(index)
     }
 
-    /// Adds an idle scanner. Then stops idle scanners, oldest first, while there are more than `MAX_IDLE` or memory is
-    /// low. `needed` is the number of bytes that must be available for the active scanner.
+    /// Adds a scanner to the idle list.
+    ///
+    /// Stops the oldest idle scanners until at most `MAX_IDLE` remain and the active scanner has `needed` bytes of
+    /// memory available.
     pub(super) fn park(&mut self, scanner: Scanner, needed: u64) {
         if scanner.tenant.is_some() {
             self.0.push_back(scanner);

@@ -38,13 +38,15 @@ enum Handling {
     Copy,
     /// Hold the bytes back, because the reply may be replaced.
     Withhold,
-    /// Discard the bytes, because the request was sent only to confirm that the client is still authorized.
+    /// Discard the reply. The proxy sent the request only to check that the client is still authorized.
     Discard { is_accepted: bool },
 }
 
 impl ReplyScanner {
-    /// Starts watching for errors that result from refused writes. The proxy replaces a refused write with a
-    /// nonexistent command, and must recognize the server's error for that command.
+    /// Starts checking replies for errors caused by refused writes.
+    ///
+    /// To refuse a write, the proxy sends a nonexistent command in its place. The server replies with an error, which
+    /// the proxy must recognize.
     pub(super) fn expect_refusals(&mut self) {
         self.has_refused_writes = true;
     }
@@ -80,10 +82,9 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// Moves live reads to the reply queue. A live read is answered by the candidate server alone.
+    /// Moves live reads to the reply queue. A read is live if only the candidate server answers it.
     ///
-    /// To keep replies in order, a read is moved only after all earlier replies from the `--current` server have
-    /// arrived.
+    /// Each read waits until the `--current` server has answered all earlier requests. This keeps the replies in order.
     pub(super) fn release_live_reads(&mut self) {
         // Wait for a reply boundary, so that nothing is inserted into a partly forwarded push message.
         while self.reply_scanner.framer.is_between_replies()
@@ -160,7 +161,8 @@ impl<'a> Session<'a> {
         self.reply_scanner.collected = collected;
     }
 
-    /// Removes and returns the oldest expected reply. Returns `None` if only the candidate server provides that reply.
+    /// Removes and returns the next expected reply. Returns `None` if that reply is for a live read, which only the
+    /// candidate server answers.
     fn pop_expected(&mut self) -> Option<Expected<'a>> {
         match self.expected.front_mut()? {
             Expected::Plain(count @ 2..) => {

@@ -135,8 +135,8 @@ impl<'de> Deserialize<'de> for PatternList {
     }
 }
 
-/// Deserializes one regular expression and checks that it compiles. Checking each expression here gives errors a line
-/// number, which an error from compiling the whole set would lack.
+/// Deserializes one regular expression and checks that it compiles, so that an error includes the line number. Line
+/// numbers are no longer available when the whole set is compiled.
 struct Pattern;
 
 impl<'de> de::DeserializeSeed<'de> for Pattern {

@@ -211,9 +211,10 @@ fn report_response(
     reporter.scanned(response.bytes, &findings)
 }
 
-/// Clears the exceptions caused by the archive problems in `report`. The caller reports those problems separately.
+/// Removes exceptions from `answers` if they result from an archive problem in `report`. The caller reports these
+/// problems separately.
 ///
-/// `answers` holds one answer per ruleset. Only answers without findings can have such an exception.
+/// There is one answer per ruleset. An archive problem causes an exception only if the ruleset produced no findings.
 fn clear_archive_exceptions(answers: &mut [v1::FileAnswer], report: &ArchiveReport) {
     for unopened in &report.problems {
         let v1::ExceptedFile { exception, .. } = (FileOrdinal(0), unopened.problem.exception()).into();
@@ -221,8 +222,8 @@ fn clear_archive_exceptions(answers: &mut [v1::FileAnswer], report: &ArchiveRepo
     }
 }
 
-/// Returns the outcome of an incompletely scanned file and all reasons why its scan is incomplete. Returns `None` if
-/// every rule of every ruleset has a result.
+/// Returns the outcome for a file that was not fully scanned, with a message that lists all reasons. Returns `None` if
+/// every rule produced a result.
 fn incomplete_outcome(results: &[v1::FileAnswer]) -> Option<(Unscanned, String)> {
     if results.is_empty() {
         return Some((Unscanned::RulesetFailed, "no ruleset returned a result".to_owned()));

@@ -28,8 +28,8 @@ pub(super) fn unpack_package(stream: &[u8], prefix: &str, walker: &mut Walker<'_
     }
 }
 
-/// Returns the label and the content of a package. Skips the original and temporary paths, which are stored between the
-/// two.
+/// Returns the label and content of an OLE package. Ignores the embedded file's original and temporary paths, which
+/// follow the label.
 fn parse_package(stream: &[u8]) -> Option<(&[u8], &[u8])> {
     le16(stream, 4).filter(|&kind| kind == PACKAGE)?;
     let mut strings = stream[6..].splitn(3, |&byte| byte == 0);

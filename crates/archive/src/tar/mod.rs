@@ -38,7 +38,7 @@ struct Reader<'w, 'a, R> {
     extensions: Extensions,
 }
 
-/// How to interpret the next tar block if that block is not a header and is not all zeros.
+/// The meaning of a nonzero block that appears where a tar header is expected, but is not a header.
 enum NonHeaderBlock {
     Damage,
     TrailingData,

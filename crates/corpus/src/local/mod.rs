@@ -31,7 +31,7 @@ use crate::{Error, FileEntry, ListedFile, OpenError};
 #[derive(Clone, Debug)]
 pub(crate) struct LocalDir {
     path: PathBuf,
-    /// The approved directories. `path` must resolve to a location inside each of them.
+    /// The directories that access is restricted to. After `path` is resolved, it must be inside all of them.
     approved: Vec<PathBuf>,
     /// Directories that listings skip.
     pub(crate) exclude_dirs: Vec<PathBuf>,
@@ -54,8 +54,8 @@ impl LocalDir {
         self.open_root().map(Root::new).map_err(|error| OpenError::Transient(error.to_string()))
     }
 
-    /// Returns whether the corpus's volume seems to be unmounted. This is the case if the root directory has no files
-    /// and differs from the directory that `recorded` identifies.
+    /// Returns whether the corpus's volume seems to be unmounted. Two conditions must hold: the root directory has no
+    /// files, and its identity does not match `recorded`.
     pub(crate) fn seems_unmounted(&self, recorded: &types::Mount) -> bool {
         self.open_root().is_ok_and(|root| !mounts::is_recorded_root(&root, recorded)) && self.walk().next().is_none()
     }
@@ -177,8 +177,8 @@ impl Etag {
 
     /// Parses the output of the `etag` function. Returns `None` if `text` is malformed.
     ///
-    /// Each scanned file is compared twice with the etag from its listing. Parsing that etag is cheaper than formatting
-    /// the file's current etag.
+    /// A scan checks twice that a file's etag has not changed since the listing. Comparing parsed values is cheaper
+    /// than formatting the current etag as a string.
     fn parse(text: &str) -> Option<Self> {
         let mut numbers = text.split('-').map(parse_hex);
         let (inode, modified_ns, size) = (numbers.next()??, numbers.next()??, numbers.next()??);

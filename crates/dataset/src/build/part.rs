@@ -47,8 +47,8 @@ impl Build {
         Part { entry, rows, source_bytes_read: 0, source: None, attempt, parameters, fingerprint, partition }
     }
 
-    /// Checks that a completed shard was built with the same options as `self`. If the source must stay unchanged
-    /// during the build, also compares the source's file listing.
+    /// Checks that a completed shard was built with the same options as `self`. If the build requires an unchanged
+    /// source, also checks that the list of source files is the same.
     pub(super) fn check_part(&self, id: &BuildId, part: &Part) -> Result<(), Error> {
         let (build, shard) = (id.clone(), part.entry.index);
         match &part.parameters {
@@ -102,8 +102,8 @@ fn check_files_read_once(id: &BuildId, parts: &[Part]) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns the digest of the options and source listing that all shards were built from. Returns `None` if the shards
-/// differ, or did not record this information.
+/// Returns a digest of the build's inputs, which are the options and the list of source files. Returns `None` unless
+/// every shard recorded the same inputs.
 pub(super) fn common_input(parts: &[Part]) -> Option<Digest> {
     let mut inputs = parts.iter().map(|part| Some(part.parameters.as_ref()?.input_digest(part.fingerprint?)));
     let first = inputs.next()?;

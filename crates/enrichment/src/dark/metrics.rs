@@ -38,7 +38,8 @@ pub(super) struct Series {
 }
 
 impl Series {
-    /// Counts a key whose outcome is [`Outcome::VersionSkew`], labelled by how its two values differ.
+    /// Counts a comparison that ended in [`Outcome::VersionSkew`]. `difference` describes how the two sources' values
+    /// differ, and becomes the metric's label.
     pub(super) fn count_skewed(&self, difference: Outcome) {
         if let Some((_, counter)) = self.skewed.iter().find(|(kind, _)| *kind == difference) {
             counter.inc();

@@ -68,8 +68,8 @@ impl Side {
 /// The current and candidate sources of one dataset. The dataset's name is taken from `candidate`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Sources {
-    /// The source that currently serves the dataset. This client uses the source only to check answers from the
-    /// candidate source. With `None`, those comparisons count as unavailable.
+    /// The source that currently serves the dataset. Dark reads query it only to verify the candidate's answers. If it
+    /// is `None`, each such comparison is counted as unavailable.
     pub current: Option<Source>,
     pub candidate: Source,
 }
@@ -114,8 +114,8 @@ impl DarkReads {
         Self::with_lookup_metrics(file, sources, options, &crate::Metrics::default())
     }
 
-    /// Like [`Self::new`], but also exports circuit breaker state to `lookup_metrics`. This covers the connections on
-    /// which candidate sources answer real lookups.
+    /// Like [`Self::new`], but also exports the state of the candidate sources' circuit breakers to `lookup_metrics`.
+    /// This applies to the connections for real lookups, as opposed to comparisons.
     pub(crate) fn with_lookup_metrics(
         file: PathBuf,
         sources: Vec<Sources>,

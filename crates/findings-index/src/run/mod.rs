@@ -5,11 +5,11 @@
 //! ```
 //! Rows are partitioned by the hash of their stored file. A query reads one partition of every run before the next
 //! partition, so grouping by file needs memory for only 1/64 of the files. Within a partition, the rows of a file are
-//! adjacent and newest first. Its hash is stored once for all of them, so grouping reads and looks up one hash per file
-//! and run instead of one per row.
+//! adjacent and newest first. These rows share one copy of the file's hash. Grouping therefore looks up the hash once
+//! per run instead of once per row.
 //!
 //! The footer, each column of a partition and each record has a checksum that is verified on every read. Runs are
-//! therefore not synced to disk: one that a crash has damaged is discarded like any other.
+//! therefore not synced to disk: if a crash damages a run, the checksum fails and the run is discarded.
 
 mod read;
 mod write;

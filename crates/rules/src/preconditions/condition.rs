@@ -113,7 +113,8 @@ fn analyze_term(operand: &[Word<'_>], scope: Scope<'_>) -> Option<Precondition> 
     }
 }
 
-/// Handles count comparisons that are false if the pattern has no match, such as `#a > 0` and `#a in (0..100) >= 2`.
+/// Analyses a comparison of a match count, such as `#a > 0` or `#a in (0..100) >= 2`. Supports only comparisons that
+/// require at least one match.
 fn analyze_count(operand: &[Word<'_>], scope: Scope<'_>) -> Option<Precondition> {
     let (count, comparison) = operand.split_first()?;
     if count.kind != SyntaxKind::PATTERN_COUNT {
@@ -168,7 +169,7 @@ fn analyze_count_sums(operand: &[Word<'_>], scope: Scope<'_>) -> Option<Precondi
     Some(Precondition::all([any, scope.count_comparison(&left, &right).unwrap_or_default()]))
 }
 
-/// Handles terms that use match offsets or lengths, and are therefore undefined without a match.
+/// Analyses a term that uses the offset or length of a match. Such a term is undefined if the pattern does not match.
 fn analyze_match_position(operand: &[Word<'_>], scope: Scope<'_>) -> Option<Precondition> {
     let is_match_position =
         |word: &Word<'_>| matches!(word.kind, SyntaxKind::PATTERN_OFFSET | SyntaxKind::PATTERN_LENGTH);
@@ -404,10 +405,11 @@ impl<'s> Scope<'s> {
         }
     }
 
-    /// Handles a comparison of match counts such as `#a > #b`. Returns `None` if the patterns' literals are unknown.
+    /// Derives a precondition from a comparison of match counts, such as `#a > #b`. Returns `None` if the patterns'
+    /// literals are unknown.
     ///
-    /// Each occurrence of a literal can add to the count on either side. The left side can be greater only if the file
-    /// contains a literal that adds more to the left than to the right.
+    /// The same literal can contribute to both sides. For the comparison to hold, the file must contain a literal that
+    /// contributes more to the left side than to the right.
     fn count_comparison(&self, left: &[String], right: &[String]) -> Option<Precondition> {
         let places = |name: &String| {
             // `$` is ambiguous: it may be the loop's pattern or any anonymous one.

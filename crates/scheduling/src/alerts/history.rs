@@ -1,7 +1,7 @@
-//! Remembers findings and exceptions that were already reported, after they disappear from a segment's current result.
+//! Remembers reported findings and exceptions that are no longer in a segment's scan result.
 //!
-//! A file that times out loses its findings, and a full rescan discards all exceptions. Without this history, a later
-//! scan would treat them as new and send duplicate alerts.
+//! Findings disappear when a file times out. Exceptions disappear when a full rescan starts. Without this history, a
+//! later scan would treat both as new and send duplicate alerts.
 
 use std::collections::BTreeMap;
 
@@ -16,14 +16,14 @@ pub(crate) const MAX_REPLACED: usize = 3;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct SegmentHistory {
-    /// The exceptions that a full rescan discarded. Cleared by the segment's next result.
+    /// The exceptions that the segment had before a full rescan. They are kept until the segment has a new scan result.
     pub(crate) discarded: BTreeMap<FileOrdinal, Exception>,
     /// The segment's earlier findings objects, oldest first.
     pub(crate) replaced: Vec<ReplacedFindings>,
 }
 
-/// A segment's earlier findings object. It is kept because some files have failed every scan since, so it still holds
-/// their last successful result.
+/// A findings object from an earlier scan of a segment. It is kept for the files that have failed all later scans,
+/// because it holds their last successful result.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ReplacedFindings {
     pub(crate) object: FindingsObject,
@@ -40,10 +40,10 @@ impl SegmentHistory {
         self.replaced.iter().map(|replaced| replaced.object)
     }
 
-    /// Returns the updated history when the segment gets a new result. `object` is the findings object being replaced.
+    /// Returns the history after a new scan result replaces the findings in `object`.
     ///
-    /// `excepted` holds the files that still exist but now have no result. `lost` is the subset of those files that had
-    /// a result before.
+    /// `excepted` holds the files that still exist but could not be scanned this time. `lost` holds the files in
+    /// `excepted` whose previous scan succeeded.
     pub(crate) fn after(
         mut self,
         object: Option<FindingsObject>,

@@ -1,4 +1,4 @@
-//! The outbox: a queue of committed results that some destination has not handled yet.
+//! The outbox, which queues committed scan results until every alert destination has handled them.
 
 use serde::{Deserialize, Serialize};
 use types::{DestinationSpec, Digest, Exception, FileOrdinal, Name, RulesetVersion, SegmentOrdinal, Timestamp};
@@ -6,22 +6,22 @@ use types::{DestinationSpec, Digest, Exception, FileOrdinal, Name, RulesetVersio
 use super::Cursor;
 use crate::{FindingsObject, paged::PagedMap};
 
-/// Maximum total [weight](OutboxEntry::weight), or relative size, of the entries in a tenant's outbox. A full outbox
-/// takes about 700 MB encoded, which is within the size limit for moving a tenant to another cell.
+/// Maximum total [weight](OutboxEntry::weight) of a tenant's outbox. The weight of an entry is its relative size.
 ///
-/// This crate's tests use a small value, so that random command sequences reach the limit.
+/// A full outbox encodes to about 700 MB. This is small enough to move the tenant to another cell. This crate's tests
+/// use a low limit so that random command sequences reach it.
 pub(crate) const MAX_OUTBOX_WEIGHT: u64 = if cfg!(test) { 6 } else { 2_000_000 };
 /// Number of bytes that count as one unit of outbox weight. This is about the size of an entry that lists no unscanned
 /// files.
 const BYTES_PER_WEIGHT: usize = 256;
 
-/// A queued scan result of one segment, which may produce alerts.
+/// One segment's scan result, queued for alerting.
 ///
-/// The alerts are the new findings, sorted by ID and deduplicated, followed by the files in `unscanned`. A finding is
-/// new if its ID is in `findings` but in none of the `previous` objects.
+/// The entry first produces an alert for each distinct new finding, in ID order. It then produces an alert for each
+/// file in `unscanned`. A finding is new if its ID is in `findings` but not in `previous`.
 ///
-/// While the entry exists, its findings objects stay in storage, even if the corpus is deleted. If the entry has
-/// unscanned files, the segment's manifest also stays in storage.
+/// The entry keeps its findings objects in storage, even if the corpus is deleted. If it has unscanned files, it also
+/// keeps the segment's manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OutboxEntry {
     pub sequence: u64,
@@ -34,11 +34,11 @@ pub struct OutboxEntry {
     pub manifest: Digest,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub findings: Option<FindingsObject>,
-    /// The segment's earlier findings objects, which determine whether a finding is new. They may be from other ruleset
+    /// The segment's earlier findings objects, used to decide which findings are new. They may come from other ruleset
     /// versions. Empty if `findings` is `None`.
     ///
-    /// Holds the object that this result replaced, plus up to 3 older objects. The older objects cover files whose more
-    /// recent scans failed.
+    /// Includes the most recent object and up to 3 older ones. An older object is needed if it holds a file's last
+    /// successful result.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub previous: Vec<FindingsObject>,
     /// The files to report as unscanned, sorted. A file is reported again only if the user replays alerts.
@@ -47,16 +47,17 @@ pub struct OutboxEntry {
     /// The corpus's location. Paths in the manifest are relative to it. Empty if the entry has no unscanned files.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub corpus_url: String,
-    /// Whether the result is live rather than retroactive. A result is live if it is the segment's first, and the
-    /// segment arrived after the hunt began.
+    /// Whether the result comes from live scanning rather than a retrohunt. True only for the first scan of a segment
+    /// that arrived after the hunt began.
     pub live: bool,
-    /// The destination of the replay, if this entry is part of one. Other destinations skip the entry.
+    /// If this entry replays earlier alerts, the destination to send them to. Other destinations skip the entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replay_for: Option<Name>,
 }
 
 impl OutboxEntry {
-    /// Returns whether the entry can hold alerts for a destination. If not, its objects need not be read.
+    /// Returns whether this entry may produce alerts for the given destination. If not, the caller can skip reading the
+    /// entry's objects from storage.
     pub fn is_for(&self, name: &Name, spec: &DestinationSpec) -> bool {
         self.replay_for.as_ref().is_none_or(|only| only == name)
             && spec.filter.selects_hunt(&self.ruleset, &self.corpus)

@@ -1,8 +1,8 @@
-//! Chooses the segments to merge next. Only the leader runs this policy. The state machine validates each merge
+//! Chooses the segments to merge next. Only the leader makes this choice, but the state machine validates each merge
 //! independently.
 //!
-//! Merges are size-tiered: the largest source segment is at most twice the size of the others together. Every merge
-//! therefore makes a file's segment at least 1.5 times as large, so a file is rewritten O(log n) times.
+//! Merges are size-tiered: the largest input is at most twice as large as the other inputs combined. The output is
+//! therefore at least 1.5 times as large as any input, so each file takes part in O(log n) merges.
 
 use std::collections::BTreeMap;
 
@@ -12,15 +12,15 @@ use types::{CorpusId, MAX_SEGMENT_BYTES, MAX_SEGMENT_FILES, SegmentDescriptor, S
 use super::MAX_MERGE_SOURCES;
 use crate::{Corpus, Coverage, State};
 
-/// Number of small segments that triggers a merge even while new files keep arriving.
+/// Number of small segments that must accumulate before they are merged while new files are still arriving.
 const PILE: usize = 16;
 /// Maximum number of findings per ruleset in one merge. The worker holds them in memory.
 const MAX_FINDINGS: u64 = 50_000;
 /// The [size] of a full segment.
 const FULL: u64 = MAX_SEGMENT_FILES as u64;
 
-/// Returns how full a segment is, on a scale where `FULL` means full. Uses its file count or its bytes, whichever is
-/// closer to the limit.
+/// Returns a segment's size relative to the segment limits. A segment at the limit has size `FULL`. Uses the file count
+/// or the byte count, whichever is closer to its limit.
 fn size(segment: &SegmentDescriptor) -> u64 {
     u64::from(segment.files).max(segment.bytes.div_ceil(MAX_SEGMENT_BYTES / FULL))
 }

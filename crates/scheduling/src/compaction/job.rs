@@ -15,7 +15,7 @@ pub struct CompactionJob {
     pub sources: Vec<MergeSource>,
     /// The rulesets that have findings or rule failures in any source, sorted.
     pub targets: Vec<MergeTarget>,
-    /// The format of the sources' content indexes, if all of them have one in the same format.
+    /// The content index format of the segments to merge. `None` if their formats differ or any segment has no index.
     pub index_format: Option<u32>,
 }
 
@@ -45,8 +45,8 @@ pub struct MergeInput {
     pub findings: Option<FindingsObject>,
     /// Whether the source segment has a stored list of rule failures.
     ///
-    /// The list's storage key contains a lease ID, which the worker takes from `findings`. If there are no findings,
-    /// the state records no lease ID. The worker then uses the stored list with the highest lease ID.
+    /// The worker needs a lease ID to find the list in storage, and normally takes it from `findings`. No lease ID is
+    /// recorded for a segment without findings. In that case, the worker reads the list with the highest lease ID.
     pub has_rule_failures: bool,
 }
 

@@ -1,7 +1,7 @@
-//! Pending segments by corpus and work class.
+//! Tracks pending segments by corpus and work class.
 //!
-//! Finding the pending segments requires every ruleset's coverage of every segment, so the result is cached between
-//! plans. The cache stays valid as long as the only changes are that jobs are granted and completed.
+//! Finding them requires checking every segment against every ruleset, so the result is cached between planning passes.
+//! Granting or completing a job does not invalidate the cache.
 
 use std::cmp::Reverse;
 
@@ -11,10 +11,10 @@ use types::{CorpusId, RulesetId, RulesetVersion, SegmentOrdinal, Timestamp};
 use super::{Reservations, Selectivity};
 use crate::{Corpus, Priority, State, Target, Work, WorkClass};
 
-/// Number of segments that a sweep saves for last. They are the corpus's first segments, and are scanned from largest
-/// to smallest.
+/// Number of segments that a sweep postpones until its end. They are taken from the start of the corpus, and scanned
+/// from largest to smallest.
 ///
-/// A sweep thus ends with small segments, so no worker is left with a large segment while the other workers are idle.
+/// Ending with small segments prevents one worker from scanning a large segment while the others are idle.
 const SWEEP_TAIL_SEGMENTS: u32 = 1_024;
 
 const CLASSES: usize = WorkClass::ALL.len();
@@ -124,8 +124,10 @@ impl CorpusBacklog {
         pending
     }
 
-    /// Adds the segments that weak rulesets still need to sweep. If any other sweep is pending, segments with a content
-    /// index are demoted to the background class.
+    /// Adds the segments that weak rulesets still need to sweep. A ruleset is weak if the content index lets it skip
+    /// only a few files.
+    ///
+    /// If another sweep is pending, indexed segments are added as background work instead.
     fn add_weak_sweep(&mut self, mut segments: RoaringBitmap, corpus: &Corpus) {
         if !segments.is_empty() && !self.class_mut(WorkClass::Sweep).is_empty() {
             let deferred = &segments & corpus.index.at_least(0);
@@ -175,7 +177,7 @@ impl CorpusBacklog {
 /// A plan's cursor within a work class.
 #[derive(Clone, Copy, Debug, Default)]
 struct Cursor {
-    /// The next ordinal to examine among the regular segments.
+    /// The next segment ordinal to examine. Segments in `CorpusBacklog::last` have a separate cursor.
     ordinal: u32,
     /// The next index to examine in `CorpusBacklog::last`, which lists the segments that a sweep scans last.
     last: usize,

@@ -12,11 +12,12 @@ use crate::Work;
 
 #[derive(Debug, Default)]
 pub(super) struct Listings<'a> {
-    /// The due jobs in grant order: corpora with a look-up come first, followed by the most overdue corpora.
+    /// The jobs that are due, in the order in which to assign them. Corpora with a pending look-up come first. The
+    /// others follow, most overdue first.
     due: VecDeque<(Work, &'a Tenant)>,
-    /// Due listings of tenants that have used up their share.
+    /// Listings that are due, but whose tenants have used up their share of the workers.
     over_share: VecDeque<Work>,
-    /// Number of additional listings that fit in each tenant's share.
+    /// How many more listings each tenant may start without exceeding its share of the workers.
     remaining: BTreeMap<&'a Tenant, u64>,
     /// The session and corpus of each running range listing. A worker runs one range listing per corpus at a time. This
     /// bounds the worker's memory and leaves slots for other jobs.
@@ -67,7 +68,7 @@ impl<'a> Listings<'a> {
         }
     }
 
-    /// Takes the tenant's listing that has been due for longest. Must be called before [`Self::next`].
+    /// Takes the tenant's most overdue listing. Must be called before [`Self::next`].
     pub(super) fn next_of(
         &mut self,
         tenant: &Tenant,

@@ -128,7 +128,7 @@ impl State {
         Ok(())
     }
 
-    /// Returns a feed, provided that it is approved and has not changed since the poll began.
+    /// Returns the feed that was polled. Fails if the feed is not approved, or if it changed after the poll began.
     fn polled_feed(&mut self, key: &RulesetKey, generation: u64) -> Result<&mut Feed, Rejection> {
         let feed = self.feed_mut(key)?;
         if feed.generation == generation && feed.is_approved() { Ok(feed) } else { Err(Rejection::StalePoll) }

@@ -40,8 +40,8 @@ pub(crate) struct Contents {
     pub(crate) tenant: Tenant,
     pub(crate) share: Share,
     pub(crate) allowed_prefixes: Option<Vec<String>>,
-    /// The tenant's approvals, keyed by location and corpus name. The name is set only if the approval was created by
-    /// adding that corpus.
+    /// The tenant's approved locations, keyed by `(location, corpus name)`. The name is `None` unless the location was
+    /// approved as part of adding a corpus.
     pub(crate) approvals: BTreeMap<(String, Option<Name>), Approval>,
     /// The tenant's rulesets, in order of creation.
     pub(crate) rulesets: Vec<Arc<Ruleset>>,

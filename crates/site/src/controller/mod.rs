@@ -1,5 +1,5 @@
-//! The site controller. Watches the placement (the map of tenants to cells), reconciles the placement with the cells,
-//! and carries out tenant moves.
+//! The site controller, which moves tenants between cells. It also watches the placement and reconciles it with the
+//! cells. The placement maps each tenant to its cell.
 
 mod health;
 mod isolation;
@@ -41,8 +41,7 @@ pub struct Settings {
     pub round: Duration,
     /// How long a moving tenant's jobs may keep running after draining starts. Jobs that take longer are revoked.
     pub revoke_after: Duration,
-    /// How long the controller that runs a move may go without reporting progress. After that, another controller takes
-    /// over.
+    /// Timeout for progress reports during a tenant move. If it expires, another controller takes over the move.
     pub takeover_after: Duration,
 }
 

@@ -21,7 +21,8 @@ use crate::{Placement, Site, cell::is_race, survey::Survey};
 /// Maximum number of corrective requests to send to cells in one reconciliation pass. The requests are sent
 /// concurrently, and the next pass follows soon.
 const MAX_CORRECTIONS: usize = 64;
-/// Grace period before a failure to create the placement is reported as a problem, because cells may still be starting.
+/// Grace period that gives cells time to start. During this period, a failure to create the tenant placement is not
+/// reported.
 const STARTUP_GRACE: Duration = Duration::from_secs(30);
 
 pub(super) struct Reconciler {
@@ -124,8 +125,8 @@ impl Reconciler {
     }
 }
 
-/// Returns whether a call succeeded. If it failed, records the error in `diagnosis`. Races and outages are not
-/// recorded, because the next reconciliation pass observes them directly.
+/// Returns whether `result` is `Ok`, and otherwise adds the error to `diagnosis`. Omits errors caused by races or
+/// outages, because the next reconciliation pass detects those itself.
 fn note(result: Result<(), Status>, context: impl Fn() -> String, diagnosis: &mut Diagnosis) -> bool {
     let Err(status) = result else { return true };
     if !is_race(&status) && status.code() != Code::Unavailable {

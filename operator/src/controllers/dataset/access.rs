@@ -50,8 +50,8 @@ pub(super) fn configure_server(
     (flags, volumes)
 }
 
-/// Mounts a dataset's credentials into a scan worker's pod. `source` is the value of the worker's `--kv` flag for the
-/// dataset. Returns that value with the options for these credentials appended.
+/// Mounts a dataset's credentials into a scan worker's pod. Returns the value for the worker's `--kv` flag, which is
+/// `source` followed by the credential options.
 pub(crate) fn configure_worker(
     container: &mut Container,
     volumes: &mut Vec<Volume>,

@@ -29,8 +29,7 @@ const FINALIZER: &str = "dragnet.dev/stop-alerts";
 /// Requeue delay while waiting for the Orchestrator.
 const PENDING_REQUEUE_DELAY: Duration = Duration::from_secs(5);
 
-/// The fields of a destination that the cluster reports: its settings, the origin of its URL, and whether it is
-/// approved.
+/// A destination as reported by the cluster: `(settings, URL origin, is approved)`.
 type Visible = (Option<v1::DestinationSettings>, String, bool);
 type Sent = SentRequests<v1::PutDestinationRequest, Visible>;
 
@@ -91,8 +90,8 @@ async fn reconcile(
     Ok(Outcome::After(if status::is_transient(&synced) { PENDING_REQUEUE_DELAY } else { POLL_INTERVAL }))
 }
 
-/// Applies the spec unless it is already in effect. Stores the orchestrator's copy of the destination in `existing`,
-/// even if applying the spec fails.
+/// Applies the spec if it is not already in effect. Sets `existing` to the destination that the orchestrator reports,
+/// even if the update fails.
 async fn sync(
     resource: &AlertDestination,
     key: &Key,

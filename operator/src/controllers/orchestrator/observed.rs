@@ -21,7 +21,7 @@ pub(crate) struct Observed {
     pub(crate) claims: BTreeMap<i32, Claim>,
     /// Digest of the desired pod template.
     pub(crate) template: String,
-    /// Digest of the pod template inputs that come from the Orchestrator resource.
+    /// Digest of the Orchestrator's settings that affect the pod template.
     pub(crate) requested: String,
     /// Progress towards the authentication mode in `spec.access`.
     pub(crate) stage: Stage,
@@ -44,13 +44,13 @@ pub(crate) struct Set {
     pub(crate) replicas: i32,
     /// Authentication mode of the StatefulSet's pod template.
     pub(crate) access: Access,
-    /// Digest of the pod template that was last applied to the StatefulSet. `requested` is the digest of that
-    /// template's inputs.
+    /// Digest of the pod template that was last applied to the StatefulSet. The `requested` field covers only the
+    /// settings from which the template was built.
     pub(crate) template: String,
     pub(crate) requested: String,
     /// Generation of the resource when the StatefulSet was applied.
     pub(crate) generation: Option<i64>,
-    /// Value of the restart annotation of the StatefulSet's pods, or empty if the annotation is not set.
+    /// The restart annotation that the StatefulSet sets on its pods. Empty if there is none.
     pub(crate) restarted: String,
     /// Size in the claim template, in bytes.
     pub(crate) claim_bytes: u128,
@@ -129,8 +129,8 @@ impl Observed {
             .max_by_key(|(_, report)| report.term)
     }
 
-    /// Returns whether there is any sign of a working cluster: a member in contact with a leader, or a ready pod that
-    /// the operator cannot reach.
+    /// Returns whether the cluster may have a quorum. This is true if any member is in contact with a leader. If the
+    /// operator cannot reach a member, it relies on the pod's readiness instead.
     pub(crate) fn shows_quorum(&self) -> bool {
         let is_alive = |pod: &Pod| match &pod.report {
             Some(report) => report.node_id != 0 && report.ready,

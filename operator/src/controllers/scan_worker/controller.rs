@@ -49,7 +49,7 @@ const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(15);
 /// Poll interval while pods are starting or stopping.
 const ACTIVE_POLL_INTERVAL: Duration = Duration::from_secs(3);
 
-/// The field manager that set `spec.replicas`, cached for one generation of the resource.
+/// The cached name of the field manager that set `spec.replicas`. It is valid until the resource's generation changes.
 #[derive(Clone)]
 struct Scaler {
     generation: Option<i64>,

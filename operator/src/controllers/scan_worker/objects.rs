@@ -26,7 +26,7 @@ use crate::{
 };
 
 const HTTP_PORT: i32 = 7691;
-/// Time that a worker gets to finish shutting down after the drain timeout.
+/// Extra time for a worker to shut down after its drain timeout expires.
 const GRACE_SECONDS: u64 = 15;
 /// Directory of the worker's certificate.
 const IDENTITY_DIR: &str = "/etc/dragnet/identity";

@@ -25,14 +25,15 @@ pub(crate) struct StatusInputs<'a> {
     pub(crate) sessions: Option<(i32, i64)>,
     pub(crate) backlog: Option<i64>,
     pub(crate) recommendation: Option<Recommendation>,
-    /// The field manager that manually set the replica count. Set only while the autoscaler preserves that count.
+    /// The Kubernetes field manager that scaled the pool manually. `None` unless the autoscaler is keeping the pool at
+    /// that size.
     pub(crate) scaled_by: Option<&'a str>,
     /// References that could not be resolved.
     pub(crate) unresolved: Vec<Unresolved>,
     pub(crate) problem: Option<String>,
     /// An operator upgrade changed the pod template, and the update is queued.
     pub(crate) staged: bool,
-    /// The cached Deployment predates the last change, so its counts do not describe the desired pods.
+    /// Whether the cached Deployment is older than the last change. If so, its replica counts are stale.
     pub(crate) outdated: bool,
     pub(crate) failed: Option<&'a Error>,
     pub(crate) now: Timestamp,

@@ -43,8 +43,9 @@ async fn in_cluster(
     roles::identity(namespace, name, role, user(spec)).map(Ok)
 }
 
-/// Returns the identity to grant a user in a Site, or the reason for a denial. `name` and `home` are the Site's name
-/// and namespace. `namespace` is the user's namespace.
+/// Decides which identity a user gets in a Site. Returns the reason if access is denied.
+///
+/// The Site is called `name` and is in the namespace `home`. The user is in `namespace`.
 async fn in_site(
     ctx: &Context,
     spec: &CertificateSigningRequestSpec,

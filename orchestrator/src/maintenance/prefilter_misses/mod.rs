@@ -41,28 +41,28 @@ struct PrefilterMiss {
 /// record per unit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Detection {
-    /// Detection time by the worker's clock.
+    /// The time at which the worker found the false negative, according to its own clock.
     ///
-    /// Used only to tell reports apart. A changed value means that the workers' list of false negatives was cleared and
-    /// the unit was reported again.
+    /// The value serves only to identify the report. It changes if the list of false negatives is cleared and a worker
+    /// then reports the unit again.
     found_at_ms: u64,
     /// Cluster time at which the leader saw the false negative. Earlier results may lack the unit's findings.
     noticed_at: Timestamp,
-    /// For tenants that moved here, the time at which their previous cell saw the false negative. Holds only times
-    /// later than `noticed_at`.
+    /// Overrides `noticed_at` for tenants that moved to this cell. Each value is the detection time in the tenant's
+    /// previous cell. It is stored only if it is later than `noticed_at`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     imported: BTreeMap<Tenant, Timestamp>,
 }
 
 impl Detection {
-    /// Returns the false negative's detection time for this tenant. The tenant's earlier scan results may lack the
-    /// affected rule's findings.
+    /// Returns when the false negative was detected for `tenant`. Scans before that time may have missed matches of the
+    /// affected rule.
     fn noticed_for(&self, tenant: &Tenant) -> Timestamp {
         self.imported.get(tenant).copied().unwrap_or(self.noticed_at)
     }
 
-    /// Records when the source cell of a tenant move noticed the false negative. The time applies to every tenant that
-    /// is currently moving to this cell.
+    /// Records that another cell detected the false negative at `noticed_at`. That cell is the source of a tenant move.
+    /// The time is recorded for every tenant that this cell is importing.
     fn record_at_source(&mut self, state: &State, noticed_at: Timestamp) {
         for (tenant, _) in state.tenancies().filter(|(_, tenancy)| tenancy.phase.is_importing()) {
             if noticed_at > self.noticed_for(tenant) {
@@ -121,8 +121,8 @@ impl MissTracker {
 
     /// Requests the rescans that are due.
     ///
-    /// During a tenant move, `at_source` maps each affected unit to the time when the source cell noticed its false
-    /// negative.
+    /// `at_source` is used during a tenant move. It holds the times at which the source cell detected false negatives,
+    /// keyed by unit.
     async fn poll(&self, at_source: &BTreeMap<Digest, Timestamp>) -> Result<Detections, Error> {
         let _polling = self.polling.lock().await;
         let Some(misses) = self.store.get_optional(keys::PREFILTER_MISSES).await? else { return Ok(Detections::new()) };
@@ -174,11 +174,11 @@ async fn record_detections(
     Ok(detections)
 }
 
-/// Returns the hunts that need a rescan because of a false negative. Their results may be older than its detection.
-/// Hunts are grouped by the time of the latest detection that affects them.
+/// Returns the hunts that need a rescan because their results may predate the detection of a false negative. Groups the
+/// hunts by detection time. If several detections affect a hunt, uses the latest.
 ///
-/// Skips hunts that have ended, because a rescan would not replace their results until they resume. Also skips tenants
-/// for which this cell does not accept writes.
+/// Skips hunts that have ended, because they produce no new results until they resume. Also skips a tenant if this cell
+/// does not accept its writes.
 fn stale_hunts(state: &State, detections: &Detections) -> BTreeMap<Timestamp, Vec<(CorpusId, RulesetId)>> {
     let mut latest: BTreeMap<(CorpusId, RulesetId), Timestamp> = BTreeMap::new();
     for (unit, detection) in detections {
@@ -198,8 +198,8 @@ fn stale_hunts(state: &State, detections: &Detections) -> BTreeMap<Timestamp, Ve
     stale
 }
 
-/// Returns the hunts whose current ruleset version contains `unit`. Each hunt is paired with a lower bound on the time
-/// of its oldest result.
+/// Returns the hunts whose current ruleset version contains `unit`, each with a timestamp. None of the hunt's results
+/// is older than that timestamp.
 fn hunts_with(state: &State, unit: Digest) -> Vec<((CorpusId, RulesetId), Timestamp)> {
     let has_unit = |id: RulesetId| state.ruleset(id).is_some_and(|it| it.units().binary_search(&unit).is_ok());
     let mut hunts = Vec::new();

@@ -86,7 +86,7 @@ pub(super) fn run<T>(seed: u64, main: impl Future<Output = T>, inspect: impl FnM
     done
 }
 
-/// Spawns a task that belongs to `owner`, as do all tasks that it spawns.
+/// Spawns a task that belongs to `owner`. Its child tasks inherit that owner.
 pub(super) fn spawn_for(owner: u64, task: impl Future<Output = ()> + Send + 'static) {
     let before = with(|executor| mem::replace(&mut executor.owner, owner));
     drop(Runtime::spawn(task));

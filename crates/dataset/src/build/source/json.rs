@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 /// The columns of a JSON object, sorted by name.
 pub(super) struct FieldOrder {
-    /// Each column's index, and its name as a JSON string followed by a colon.
+    /// The index and the encoded JSON key of each column. A key has the form `"name":`.
     columns: Vec<(usize, Vec<u8>)>,
 }
 

@@ -39,8 +39,8 @@ pub(crate) use assignment::{initial_assignment, next_assignment};
 pub(crate) const ACTIVE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Poll interval while nothing changes.
 pub(crate) const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(20);
-/// Time for which a server may be unready before the rollout fails. This time allows for two failed probes or a briefly
-/// busy node, and spans 15 polls at [`ACTIVE_POLL_INTERVAL`].
+/// How long a server may be unready before the rollout fails. This is long enough to tolerate two failed probes or a
+/// briefly overloaded node. It equals 15 times [`ACTIVE_POLL_INTERVAL`].
 const UNREADY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of failed versions that are remembered.
 const MAX_BAD_VERSIONS: usize = 20;
@@ -68,8 +68,8 @@ pub(crate) struct RolloutInputs<'a> {
 pub(crate) struct Decision {
     /// Names of the pods that should serve the version being rolled out.
     pub(crate) updated: BTreeSet<String>,
-    /// Switch requests for servers from older releases, as a map from pod name to version. Other servers get an
-    /// assignment instead.
+    /// The switch requests to send, as a map from pod name to dataset version. Only servers from older releases need
+    /// them. Newer servers get their version from an assignment.
     pub(crate) switch: BTreeMap<String, String>,
     pub(crate) serving: Option<String>,
     pub(crate) previous: Option<String>,
@@ -149,8 +149,8 @@ fn majority_version(servers: &[Server]) -> Option<String> {
     most.map(|(version, _)| version.to_owned())
 }
 
-/// Returns the version to roll out. In order of precedence, that is `spec.version`, the version pinned in storage, or
-/// the announced version. If that version was rejected, the served version stays.
+/// Returns the version to roll out. Prefers `spec.version`, then the version pinned in storage, then the announced
+/// version. Returns `serving` instead if the chosen version is in `bad`.
 fn target(inputs: &RolloutInputs<'_>, bad: &[BadVersion], serving: Option<&str>) -> Option<String> {
     // If no server responds, the announcement is unknown, so keep the target of the running rollout. The new version
     // may have crashed all servers.
@@ -174,8 +174,8 @@ fn start(inputs: &RolloutInputs<'_>, version: &str, from: &str) -> RolloutStatus
     }
 }
 
-/// Decides what to do when no rollout is running. A server is switched to the current dataset version if it serves
-/// another version, or is about to load one at startup.
+/// Keeps all servers on the current dataset version when no rollout is running. Switches any server that serves a
+/// different version or is about to start with one.
 fn steady_state(inputs: &RolloutInputs<'_>, decision: Decision) -> Decision {
     let Some(version) = decision.serving.clone() else { return decision };
     let is_bad = |version: &str| decision.bad.iter().any(|it| it.version == version);
@@ -315,8 +315,8 @@ fn elapsed_since(inputs: &RolloutInputs<'_>, since: &str) -> Duration {
     Duration::try_from(elapsed).unwrap_or_default()
 }
 
-/// Returns whether the server serves nothing yet and sees `version` as the announced version. A server from an older
-/// release would then load `version` by default.
+/// Returns whether a starting server would load `version` by default. Servers from older releases load the announced
+/// version at startup. Returns `false` if the server is already serving a version.
 fn would_start_with(server: &Server, version: &str) -> bool {
     let report = server.report.as_ref().filter(|report| report.serving.is_none());
     report.is_some_and(|report| report.announced.as_deref() == Some(version))
@@ -346,12 +346,12 @@ fn valid_baseline<'a>(rollout: &'a RolloutStatus, server: &Server) -> Option<&'a
     rollout.before.get(&server.pod).filter(|before| before.ready && !server.terminating)
 }
 
-/// Records which servers are unresponsive or terminating. Restarts the rollout phase's deadline if a server has
-/// returned or recovered.
+/// Records which servers are unresponsive or terminating. Resets the deadline of the current phase if a server has come
+/// back or recovered.
 ///
-/// Also refreshes a server's baseline (its recorded state before the switch) in two cases. In the first, the server was
-/// missing or unready at the start and is now ready with the old version. In the second, the server restarted before it
-/// was asked to switch.
+/// Also updates baselines. A baseline is a server's state before it switches versions. A missing or unready server gets
+/// a new baseline once it is ready with the old version. A server also gets a new baseline if it restarts before it is
+/// asked to switch.
 fn update_baselines(inputs: &RolloutInputs<'_>, rollout: &mut RolloutStatus) {
     let is_absent = |server: &&&Server| server.report.is_none() || server.terminating;
     let absent: Vec<_> = awaited(inputs, rollout).iter().filter(is_absent).map(|server| server.pod.clone()).collect();
@@ -385,8 +385,10 @@ fn update_baselines(inputs: &RolloutInputs<'_>, rollout: &mut RolloutStatus) {
     }
 }
 
-/// Returns the unready servers that serve the new version, with the time at which each became unready. Ignores servers
-/// that are terminating, or were not seen ready before the switch.
+/// Finds the servers that are unready after switching to the new version. Returns the time at which each became
+/// unready.
+///
+/// Considers only servers that were known to be ready before the switch and are not terminating.
 fn unready(inputs: &RolloutInputs<'_>, rollout: &RolloutStatus) -> BTreeMap<String, String> {
     let is_unready = |server: &&Server| {
         server.serves(&rollout.version) && !server.ready && valid_baseline(rollout, server).is_some()

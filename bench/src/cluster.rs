@@ -177,8 +177,8 @@ impl Cluster {
         Ok(Sweep { time, receipt, cpu })
     }
 
-    /// Rescans `corpora` with a caught-up ruleset. Returns the time from the start of `dragnet hunt rescan` to the
-    /// commit of the last segment's result.
+    /// Rescans `corpora` with a ruleset that has already scanned them completely. Returns the elapsed time, from
+    /// starting `dragnet hunt rescan` until the last result is committed.
     pub(crate) fn rescan(&self, ruleset: &str, corpora: &Corpora) -> Result<Duration> {
         let started = unix_millis();
         for corpus in &corpora.0 {

@@ -73,7 +73,8 @@ pub fn run(bundle: &Bundle) -> ExitCode {
     }
 }
 
-/// Runs the selected subcommand. It is implemented either by this crate or, through `bundle`, by the multi-call binary.
+/// Runs the selected subcommand. If this crate does not implement the subcommand, delegates to the multi-call binary
+/// through `bundle`.
 async fn dispatch(matches: &ArgMatches, tunnel: Option<Arc<dyn Tunnel>>, bundle: &Bundle) -> Result<()> {
     let Some((_, subcommand)) = matches.subcommand().filter(|(name, _)| !Command::has_subcommand(name)) else {
         return commands::run(Args::from_arg_matches(matches)?, tunnel, bundle).await;

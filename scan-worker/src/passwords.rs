@@ -96,8 +96,8 @@ fn derive_id(passwords: &Passwords, salt: &str) -> u32 {
     u32::from_be_bytes([a, b, c, d]).max(1)
 }
 
-/// Publishes the content of the password file, which may change at any time. Kubernetes updates a mounted Secret in
-/// place.
+/// Reloads the password file and publishes the current passwords. The file may change at any time, because Kubernetes
+/// updates a mounted Secret in place.
 #[derive(Debug)]
 pub(crate) struct Reloader {
     path: Option<PathBuf>,

@@ -1,7 +1,8 @@
-//! Moves bytes between a client's socket, the socket to the `--current` server, and the client's [`Session`].
+//! Relays traffic between a client and the `--current` server, through the client's [`Session`].
 //!
-//! One task polls both sockets and the lookups on the candidate server, so forwarding a request wakes no other task.
-//! The two directions are independent: a client may write a whole pipeline before it reads any reply.
+//! A single task polls the two sockets, and also polls lookups on the candidate server. Forwarding a request therefore
+//! wakes no other task. The two directions are independent: a client may write a whole pipeline before it reads any
+//! reply.
 
 use std::{
     io,
@@ -67,10 +68,10 @@ impl<'a> Relay<'a> {
         Self { client, server, shared, session, requests, is_server_closed: false, lookup: None, stall: None }
     }
 
-    /// Moves data in both directions until no more progress is possible.
+    /// Relays data in both directions until no more progress is possible.
     ///
-    /// Completes when the server has closed the connection and all replies are sent. After `drain` has completed, also
-    /// completes as soon as the connection is idle.
+    /// Returns `Ready` once the server has closed the connection and all replies are sent. If the `drain` future has
+    /// resolved, returns `Ready` as soon as the connection is idle.
     pub(crate) fn poll(
         &mut self,
         cx: &mut Context,

@@ -15,8 +15,8 @@ use crate::metrics::{Count, Tally};
 use crate::pack::{MAX_DATAGRAMS, Packer};
 use crate::shared::{Destination, ResolveTrigger};
 
-/// Maximum time that a send blocks when the metrics agent is slow. Each flush of the outgoing datagrams waits for this
-/// timeout at most once. During the wait, incoming datagrams accumulate in the filter's receive buffer.
+/// Timeout for sending to a slow metrics agent. A flush can time out at most once. While a send is blocked, incoming
+/// datagrams accumulate in the filter's receive buffer.
 const SEND_TIMEOUT: Duration = Duration::from_millis(100);
 
 pub(crate) struct BatchSender {
@@ -44,8 +44,8 @@ impl BatchSender {
         }
     }
 
-    /// Sends all packed datagrams in order and empties `packer`. The return value indicates whether a send error calls
-    /// for a new DNS lookup of the agent.
+    /// Sends all datagrams in `packer` in order, and then clears `packer`. The result tells the caller whether to
+    /// resolve the metrics agent's address again because of a send error.
     pub(crate) fn send(&mut self, packer: &mut Packer, tally: &mut Tally) -> ResolveTrigger {
         let error = self.send_all(packer, tally);
         packer.clear();

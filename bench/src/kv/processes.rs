@@ -17,7 +17,8 @@ use super::data::{KEY_BYTES, VALUE_BYTES, write_key};
 use crate::machine::{pinned_to, server_cores};
 use crate::measure::{Cpu, process_tree};
 
-/// Startup timeout. Allows for loading or fetching and verifying 10 million keys on a busy machine.
+/// Startup timeout, sized for 10 million keys on a busy machine. A server must either load the keys, or download and
+/// verify them.
 const READY_TIMEOUT: Duration = Duration::from_secs(600);
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -41,8 +41,8 @@ pub(super) struct Programs {
 }
 
 impl Programs {
-    /// Builds statsd-filter with the `sidecar` profile unless `ours` is given, and installs statsdproxy in the tools
-    /// cache.
+    /// Prepares the forwarder binaries. `ours` is the path of an existing statsd-filter binary. If it is `None`, builds
+    /// one with the `sidecar` profile. Also installs statsdproxy in the tools cache.
     pub(super) fn find(ours: Option<&Path>) -> Result<Self> {
         let ours = ours.map_or_else(build_filter, |ours| Ok(ours.to_owned()))?;
         let proxy = proxy()?;

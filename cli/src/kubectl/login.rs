@@ -42,7 +42,8 @@ const MIN_VALIDITY: SignedDuration = SignedDuration::from_mins(10);
 /// restarts.
 const SIGNING_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// A short kubectl timeout, because the cluster may not be on Kubernetes at all.
+/// The kubectl option that sets a request timeout. The timeout is short because the Dragnet cluster may not run on
+/// Kubernetes at all.
 const KUBECTL_TIMEOUT_ARG: &str = "--request-timeout=5s";
 /// The signer name to use when requesting a certificate for a Site. The name is hard-coded because the user may lack
 /// permission to read the Site resource. For an Orchestrator, the name is read from the resource's status instead.
@@ -92,7 +93,8 @@ pub fn renew_certificate(kubectl: &Kubectl, target: &Target) -> Result<Option<Cl
     Ok(Some(ClientCertificate { dir, info }))
 }
 
-/// Gets a certificate for a user who gave an address but no identity, as with `kubectl port-forward`.
+/// Gets a client certificate when the user has specified an address but no credentials. This is typical with
+/// `kubectl port-forward`.
 ///
 /// Uses the cluster's trust domain to find the Orchestrator or Site resource. Returns `None` if the cluster requires no
 /// certificate or if kubectl cannot find the resource.

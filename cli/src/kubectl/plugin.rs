@@ -140,8 +140,8 @@ struct Route {
     forwards: PortForwards,
     addresses: Vec<String>,
     tenant: String,
-    /// The name of the pod that the first entry of `addresses` leads to. Set only if the Orchestrator's access mode is
-    /// `both`, in which certificates are optional.
+    /// The name of the pod behind `addresses[0]`. Set only if client certificates are optional, that is, if the
+    /// Orchestrator's access mode is `both`.
     transitional_pod: Option<String>,
 }
 

@@ -132,7 +132,7 @@ mod tests {
         assert_eq!(speed.text(&progress), "10.0 MiB/s  30 s left");
     }
 
-    /// Returns a hunt of a corpus with 100 files of 1 MiB, of which `done` have a result.
+    /// Returns a hunt over 100 files of 1 MiB each. `done` is the number of files that have a result.
     fn hunt(corpus_id: u32, done: u64) -> v1::Hunt {
         v1::Hunt {
             corpus_id,

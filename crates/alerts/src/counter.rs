@@ -15,14 +15,14 @@ use crate::{
     shared::{Context, Observed, Shared},
 };
 
-/// Delay before the counting task reads new outbox entries. Entries that are delivered during the delay need no
-/// counting, so only the delivery task reads them.
+/// Delay before new outbox entries are counted. Entries delivered in the meantime need no counting, which avoids
+/// reading them twice.
 const START_DELAY: Duration = Duration::from_millis(100);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 const CONCURRENT_READS: usize = 4;
 
-/// The total number of a destination's alerts before the outbox position `next`. The total includes both handled and
-/// pending alerts, so it stays the same when an alert is delivered.
+/// A count of a destination's alerts, up to the outbox position `next`. It includes both handled and pending alerts, so
+/// delivering an alert does not change it.
 #[derive(Clone)]
 pub(crate) struct Count {
     due: u64,
@@ -39,8 +39,8 @@ impl Count {
         Self { due: handled(destination), next: *cursor, filter, unscanned, overflowed: *overflowed }
     }
 
-    /// Returns whether this alert count is still usable. The count becomes stale if delivery advances past the outbox
-    /// position `next`, the destination's filter settings change, or the outbox overflows.
+    /// Returns whether this alert count is still valid. It becomes stale once delivery passes the outbox position
+    /// `next`. It also becomes stale if the destination's filter changes or the outbox overflows.
     pub(crate) fn is_valid_for(&self, destination: &Destination) -> bool {
         let Destination { spec, cursor, overflowed, .. } = destination;
         *cursor <= self.next

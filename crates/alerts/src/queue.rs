@@ -4,10 +4,10 @@ use scheduling::Cursor;
 
 use crate::reader::Item;
 
-/// Maximum number of alerts in one delivery round: enough for 4 requests of the largest batch size.
+/// Maximum number of alerts in one delivery round. This fills 4 requests at the largest batch size.
 ///
-/// The queue is refilled only while it is below this size. The queue can therefore exceed the size by at most one read
-/// from the outbox.
+/// Reading from the outbox stops once the queue holds this many alerts. The last read may take the queue over the
+/// limit.
 pub(crate) const WINDOW: usize = 4_000;
 
 #[derive(Default)]
@@ -27,7 +27,8 @@ impl Queue {
         self.end = self.end.max(cursor);
     }
 
-    /// Appends newly read items. They cover the outbox positions between the current [`Self::end`] and the new `end`.
+    /// Appends items read from the outbox. The read must have started at [`Self::end`]. The argument `end` is the
+    /// position where it stopped.
     pub(crate) fn extend(&mut self, items: Vec<Item>, end: Cursor) {
         self.items.extend(items);
         self.end = end;
@@ -46,8 +47,8 @@ impl Queue {
         &self.items[..self.items.len().min(WINDOW)]
     }
 
-    /// Returns the outbox position after the first `handled` queued alerts. The position also skips any filtered-out
-    /// alerts that follow directly.
+    /// Returns the outbox position at which delivery resumes. `handled` is the number of alerts processed from the
+    /// front of the queue. Any filtered-out alerts directly after them are skipped too.
     pub(crate) fn position_after(&self, handled: usize) -> Cursor {
         self.items.get(handled).map_or(self.end, |item| item.position)
     }

@@ -14,8 +14,8 @@ pub struct EtaEstimator {
     /// Throughput of all workers over about the last minute.
     files_per_second: f64,
     workers: usize,
-    /// Number of the tenant's pending files that are not assigned to a worker, keyed by priority rank. Priorities apply
-    /// only within a tenant.
+    /// The number of this tenant's files waiting for a worker, at each priority rank. Priorities apply only within a
+    /// tenant.
     backlog: BTreeMap<u8, u64>,
     /// Number of files in the backlog of all other tenants. Always 0 if the caller may see only its own tenant.
     other_tenants_files: u64,
@@ -248,8 +248,10 @@ mod tests {
         assert_eq!((eta.retrying_segments, eta.last_error.as_deref()), (2, Some("disk full")));
     }
 
-    /// Estimates the time for a sweep of 6,000 files at 10 files/s. `blue_files` is the urgent backlog of another
-    /// tenant, named blue. It is `None` if the caller cannot see other tenants.
+    /// Estimates the time for a sweep of 6,000 files at 10 files/s.
+    ///
+    /// A second tenant, `blue`, has `blue_files` urgent files pending. Pass `None` to simulate a caller that cannot see
+    /// other tenants.
     fn eta_with_other_tenant(blue_files: Option<u64>, worker_share: Option<v1::WorkerShare>) -> HuntEta {
         let blue = blue_files.map(|files| backlog("blue", WorkClass::Urgent, files));
         let status = v1::StatusResponse {

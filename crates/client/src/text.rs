@@ -1,4 +1,4 @@
-//! Conversions to text that the CLI, the SQL tables and other front ends must agree on.
+//! Text formatting shared by the CLI, the SQL tables and other front ends, whose output must be consistent.
 
 use std::borrow::Cow;
 

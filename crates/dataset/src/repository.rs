@@ -142,7 +142,8 @@ impl Repository {
         }
     }
 
-    /// Announces a newly built version. Among concurrent builds, the highest sequence number wins.
+    /// Announces a newly built version. If builds run concurrently, the version with the highest sequence number ends
+    /// up announced.
     pub async fn announce_built(&self, version: VersionId) -> Result<AnnounceOutcome, Error> {
         self.manifest(&version).await?;
         self.update_announcement(|announcement| announcement.announce_built(version)).await

@@ -5,7 +5,7 @@ use std::{io, time::Duration};
 use outbound::{RequestError, UrlError};
 use reqwest::StatusCode;
 
-/// The error for a fetch that should be retried. Its message is complete, and contains no credentials.
+/// A retryable error from fetching a feed. The message is self-contained and never includes credentials.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
     #[error(transparent)]

@@ -102,7 +102,8 @@ impl Index {
         Ok(())
     }
 
-    /// Merges small index files, and removes the rows of findings objects that the leader no longer lists.
+    /// Merges small index files. Also removes obsolete rows. A row is obsolete if the leader no longer lists its
+    /// findings object.
     pub fn compact(&self) -> Result<()> {
         loop {
             let snapshot = self.snapshot();

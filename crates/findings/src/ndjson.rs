@@ -67,8 +67,8 @@ struct Rule<'a, T> {
     extra: T,
 }
 
-/// The lookup result from one dataset. `reason` is set if the dataset was unavailable. `source` is set if the dataset
-/// was being migrated between two sources, and names the source that answered.
+/// The result of a lookup in one dataset. `reason` is set if the dataset was unavailable. During a migration between
+/// two sources, `source` names the one that answered.
 #[derive(Serialize)]
 struct EnrichmentJson<'a> {
     dataset: &'a str,

@@ -34,7 +34,7 @@ const COLUMNS: [&str; 18] = [
     "matches",
 ];
 
-/// Prefixes an apostrophe to a cell that a spreadsheet would evaluate as a formula.
+/// Escapes a cell with a leading apostrophe if a spreadsheet would otherwise evaluate it as a formula.
 pub fn spreadsheet_text(cell: Cow<'_, str>) -> Cow<'_, str> {
     let is_formula = cell.starts_with(['\t', '\r', '\n']) || cell.trim_start().starts_with(['=', '+', '-', '@']);
     if is_formula { format!("'{cell}").into() } else { cell }

@@ -9,14 +9,14 @@ use crate::{integers::compare, kind::FileClass, window};
 /// Frequency above which a literal counts as common, in occurrences per file position. A common literal occurs in most
 /// files of typical size.
 const COMMON: f64 = 1e-4;
-/// Maximum number of known bits for which a literal always counts as common. Such a short literal occurs in most files
-/// of typical size, regardless of its value.
+/// A literal always counts as common if it has at most this many non-wildcard bits. Any literal this short occurs in
+/// most files of typical size.
 const FEW_BITS: u32 = 16;
 /// Typical file sizes. A size test that accepts most of them is not selective.
 const SIZES: [i64; 3] = [4 << 10, 64 << 10, 1 << 20];
 
-/// Returns the file kinds for which almost every file satisfies `precondition`. For these kinds, the prefilter rarely
-/// skips the unit.
+/// Returns the file kinds for which `precondition` is almost always true. The prefilter can rarely skip the rule unit
+/// for such files.
 pub fn weak_kinds(precondition: &Precondition, literals: &[Literal]) -> Vec<FileKind> {
     let is_weak =
         |kind: &FileKind| is_common(&FileClass { kind: *kind, min_bytes: 0 }.assume(precondition, literals), literals);

@@ -16,8 +16,8 @@ pub(crate) struct Shape {
 }
 
 impl Shape {
-    /// Returns how many consecutive known bytes a literal needs in order to be found with this window length and
-    /// stride.
+    /// Returns the minimum literal length for this window length and stride. Only consecutive non-wildcard bytes count
+    /// towards the length.
     const fn required_bytes(self) -> usize {
         self.window + self.stride - 1
     }
@@ -31,11 +31,11 @@ pub(crate) const LONG: usize = 0;
 pub(crate) const SHORT: usize = 1;
 pub(crate) const SHAPES: [Shape; 2] = [Shape { window: 8, stride: 4 }, Shape { window: 3, stride: 2 }];
 
-/// For each window shape, the cost of searching for a literal that never occurs. The cost comes from false positives,
-/// so it is higher for short windows.
+/// The baseline search cost of each window shape. False positives cause this cost even if the literal never occurs.
+/// Short windows have more false positives, so they cost more.
 const BASE_COST: [f64; SHAPES.len()] = [1e-9, 1e-6];
-/// Frequency per file position at which a substring counts as rare enough. Choosing an even rarer substring of the
-/// literal would make no difference.
+/// Frequency at which a substring is rare enough to search for, in occurrences per file position. A rarer substring
+/// would not speed up the search.
 const NEGLIGIBLE_FREQUENCY: f64 = 1e-10;
 /// Probability that a 3-byte window passes the Bloom filter when the fourth byte does not match the literal.
 const FOURTH_BYTE_PASS_RATE: f64 = 0.1;
@@ -52,10 +52,10 @@ const MAX_UNKNOWN_BITS: u32 = 8;
 pub(crate) struct Anchor {
     pub(crate) shape: usize,
     pub(crate) start: usize,
-    /// Expected number of matches per file position, over all of the anchor's windows.
+    /// Expected number of matches per file position, for all of the anchor's windows combined.
     pub(crate) frequency: f64,
-    /// Estimated cost of searching for this part of the literal: `frequency`, plus a fixed cost for false positives
-    /// (`BASE_COST`). The part with the lowest cost is chosen.
+    /// Estimated cost of searching for this anchor. It equals `frequency` plus `BASE_COST`, which accounts for false
+    /// positives. A literal's cheapest anchor is chosen.
     pub(crate) cost: f64,
     /// Number of table entries required.
     pub(crate) entries: usize,
@@ -161,8 +161,8 @@ pub(crate) fn eight_at(bytes: &[u8], offset: usize) -> u64 {
     }
 }
 
-/// Returns the distinct case-folded values that match the literal's window at `offset`. There are several values if the
-/// window has wildcard bits.
+/// Returns every value that can match the window at `offset` in `literal`. The values are case-folded and distinct.
+/// There are several if the window has wildcard bits.
 #[inline]
 pub(crate) fn windows_at(literal: &Literal, shape: usize, offset: usize) -> impl Iterator<Item = u64> {
     const FOLDED: u64 = 0x4040_4040_4040_4040;

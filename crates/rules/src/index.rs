@@ -1,4 +1,4 @@
-//! Indexes a source: its imports and rules, and the earlier statements that each rule depends on.
+//! Indexes the imports and rules in a YARA source file. Records which earlier statements each rule depends on.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,7 +15,7 @@ use crate::{
     syntax::{self, Item, Rule},
 };
 
-/// An index of the imports and rules in one source. It exists only for sources that can be analysed.
+/// An index of the imports and rules in one YARA source file. A file has no index if it cannot be analysed.
 #[derive(Debug, Default)]
 pub(crate) struct SourceIndex {
     /// The byte range of every import and rule, in order.
@@ -156,7 +156,8 @@ impl SourceIndex {
         rule.mentions.iter().all(|name| !file_type::is_module(name) || self.modules.contains_key(name))
     }
 
-    /// Returns the file type constraint of the rule that is being added, based on the statements indexed before it.
+    /// Returns the file types that `rule` can match. Resolves its references against the imports and rules indexed so
+    /// far.
     fn constraint(&self, rule: &str) -> Option<FileTypeConstraint> {
         let constraint = |position: usize| self.rules[position].constraint;
         let scope = file_type::Scope {

@@ -40,8 +40,8 @@ pub struct AppliedRevision {
     pub revision: String,
     /// The feed's generation at the time of the update.
     pub generation: u64,
-    /// The ruleset version that has the revision's rules. If the revision changed no rule, this is a version that
-    /// already existed.
+    /// The ruleset version that contains this revision's rules. If the rules did not change, the existing version is
+    /// reused.
     pub version: RulesetVersion,
     /// The number of rules.
     pub rules: u32,
@@ -85,8 +85,8 @@ pub enum FeedCommand {
     Delete {
         key: RulesetKey,
     },
-    /// Approves a feed. Rejected if the feed's displayed [`FeedSource`] has changed since the administrator reviewed
-    /// the feed.
+    /// Approves a feed. `source` is the [`FeedSource`] as it was displayed to the administrator. The command is
+    /// rejected if the source has changed since then.
     Approve {
         key: RulesetKey,
         source: String,
@@ -108,10 +108,10 @@ pub enum FeedCommand {
     },
 }
 
-/// Pushes a feed revision's rules like [`crate::Command::PutRuleset`], and records the revision.
+/// Pushes the rules from a feed revision and records that revision. Works like [`crate::Command::PutRuleset`].
 ///
-/// The ruleset keeps its priority, and a paused ruleset stays paused. A retired ruleset becomes active again only on
-/// the first update from a source.
+/// The ruleset keeps its priority, and a paused ruleset stays paused. A source's first update reactivates a retired
+/// ruleset. Later updates do not.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FeedUpdate {
     pub key: RulesetKey,

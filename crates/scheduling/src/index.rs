@@ -50,7 +50,7 @@ impl IndexState {
         u32::try_from(self.indexed.values().map(RoaringBitmap::len).sum::<u64>()).unwrap_or(u32::MAX)
     }
 
-    /// Returns the segments whose index has at least this format.
+    /// Returns the segments that have an index in `format` or a newer format.
     pub fn at_least(&self, format: u32) -> RoaringBitmap {
         self.indexed.range(format..).fold(RoaringBitmap::new(), |all, (_, segments)| all | segments)
     }
@@ -83,7 +83,7 @@ impl IndexState {
         }
     }
 
-    /// Forgets all indexes, which garbage collection then deletes.
+    /// Removes the records of all indexes. Garbage collection later deletes the indexes from storage.
     pub(crate) fn clear(&mut self) {
         *self = Self { running: std::mem::take(&mut self.running), ..Self::default() };
     }

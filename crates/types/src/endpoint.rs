@@ -32,7 +32,7 @@ pub(crate) fn check_url<'a>(what: &str, url: &'a str) -> Result<&'a str, String>
     Ok(path)
 }
 
-/// Checks the size of CA certificates, and that they do not include a private key.
+/// Checks that a CA bundle is within the size limit. The bundle must contain a certificate and no private key.
 pub(crate) fn check_ca_pem(pem: Option<&str>) -> Result<(), String> {
     let Some(pem) = pem else { return Ok(()) };
     if pem.len() > MAX_CA_PEM_BYTES {

@@ -22,11 +22,12 @@ use super::packages::Packages;
 use crate::up::{kv::KvConfig, layout::Layout};
 
 pub(super) const NAME: &str = "packages";
-/// Number of shards. Equals the number of servers, so that each server holds only its own keys.
+/// Number of shards. There is one shard per server, so each server stores only the keys that it serves.
 pub(super) const SHARDS: u16 = 2;
 /// Memory limit for the build. A typical machine's package data is tens of megabytes.
 const BUILD_MEMORY: usize = 64 << 20;
-/// Timeout for the servers to fetch and open a version of a few megabytes while all cores are busy.
+/// Timeout for the servers to download and open a dataset version. It is long enough for a few megabytes on a fully
+/// loaded machine.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(60);
 const HTTP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -65,8 +66,10 @@ impl Dataset {
         &self.packages
     }
 
-    /// Builds a dataset version as `dragnet dataset build` does. If `prevalence` is true, each row includes the number
-    /// of packaged files with that content. The demo adds this column in its second dataset version.
+    /// Builds a dataset version, like `dragnet dataset build`.
+    ///
+    /// `prevalence` adds a column that counts how many packaged files have the row's hash. The demo enables this column
+    /// for its second dataset version.
     pub(super) async fn build(&self, prevalence: bool, announce: bool) -> Result<VersionId> {
         let path = self.dir.join(if prevalence { "packages-2.jsonl" } else { "packages-1.jsonl" });
         let (packages, to) = (Arc::clone(&self.packages), path.clone());

@@ -173,8 +173,8 @@ pub(super) async fn wait_ready(addresses: Vec<String>) {
     }
 }
 
-/// Waits until every member is a ready voter. Stops waiting early once a majority has been ready for
-/// `straggler_timeout`. Returns the members that are not ready voters, numbered from 1.
+/// Waits until every member is ready and is a Raft voter. Once a majority is ready, waits at most `straggler_timeout`
+/// for the rest. Returns the members that are still missing, numbered from 1.
 async fn wait_members(addresses: Vec<String>, straggler_timeout: Option<Duration>) -> Vec<u16> {
     let mut last_without_quorum = Instant::now();
     loop {

@@ -36,9 +36,9 @@ pub(super) enum TaskResult {
     Job { number: u64, result: Result<(), Error> },
 }
 
-/// Waits until the current download finishes its transfer and starts verification.
+/// Waits until a download has received all its data and begins verifying it.
 ///
-/// Never completes unless `job` is a download and `reported` is still [`State::Downloading`].
+/// Waits forever if `job` is not a download, or if `reported` is not [`State::Downloading`].
 pub(super) async fn transfer_complete(job: &Option<Job>, reported: State) {
     match job {
         Some(job) if job.work == Work::Download && reported == State::Downloading => job.verifying.cancelled().await,

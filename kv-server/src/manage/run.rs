@@ -1,5 +1,7 @@
-//! Runs the version manager. If the manager is a sidecar, this module also lets the server start from the dataset
-//! versions on disk without waiting for the sidecar.
+//! Runs the version manager.
+//!
+//! If the manager runs as a sidecar, the server need not wait for it at startup. This module lets the server begin with
+//! the dataset versions that are already on disk.
 
 use std::{collections::BTreeMap, io, path::Path, sync::Arc};
 
@@ -117,10 +119,10 @@ pub fn run(
     Ok(())
 }
 
-/// Starts serving the dataset versions on disk without waiting for the sidecar manager, which may be down.
+/// Starts serving datasets from the local disk. Does not wait for the sidecar manager, which may be down.
 ///
-/// Each dataset serves its selected version, or else the best allowed version on disk. No versions are downloaded or
-/// deleted.
+/// Uses each dataset's selected version if possible. Otherwise falls back to the best local version that is allowed. No
+/// versions are downloaded or deleted.
 pub async fn start_without_manager(managed: &Datasets, shards: &ShardSelection, policy: Policy) {
     for open_versions in managed.iter() {
         start(open_versions, shards, policy).await;

@@ -25,8 +25,8 @@ use crate::{
     shared::Shared,
 };
 
-/// A job for the read pool, which holds all buffered requests of one connection. The job starts with the request that
-/// the event loop could not run.
+/// A job for the read pool. It is created when the event loop cannot run a request itself. The job holds that request
+/// and all later requests buffered on the same connection.
 pub(super) struct Job {
     pub(super) token: usize,
     pub(super) state: Box<ConnectionState>,
@@ -156,7 +156,7 @@ impl Pool {
 mod tests {
     use super::*;
 
-    /// Takes jobs from the queue, without finishing any, until no more may start.
+    /// Takes all jobs that the queue allows to start. Does not mark any job as finished.
     fn taken(queue: &mut Queue<u32>) -> Vec<u32> {
         std::iter::from_fn(|| queue.take()).map(|(job, _)| job).collect()
     }

@@ -73,8 +73,8 @@ pub(super) struct TopologyFile {
     path: PathBuf,
     /// Modification time of the file when it was last applied.
     applied: Option<SystemTime>,
-    /// The topology file's modification time when a reload result was last logged. Ensures that each change to the file
-    /// is logged only once, whether or not the reload succeeds.
+    /// The file's modification time as of the last logged reload. Used to log each change only once, whether the reload
+    /// succeeds or fails.
     logged: Option<SystemTime>,
 }
 

@@ -90,7 +90,8 @@ impl Error {
         }
     }
 
-    /// Returns the condition reason and message for a transient error, or `None` if the request is invalid.
+    /// Describes a transient error as the `reason` and `message` of a status condition. Returns `None` for an invalid
+    /// request, which is a permanent error.
     pub(crate) fn transient_reason(&self, target: &Target) -> Option<(&'static str, String)> {
         match self {
             _ if self.is_invalid_request() => None,

@@ -55,7 +55,8 @@ pub(crate) struct AuditLog {
     replica: Arc<Replica>,
     proposer: Arc<Proposer>,
     log_versions: Arc<LogVersions>,
-    /// The log index up to which this process has archived records. Shared with the [`ActionPreparer`].
+    /// This process has archived the audit records up to this Raft log index. The value is shared with the
+    /// [`ActionPreparer`].
     archived_through: Arc<AtomicU64>,
     /// Records that are not delivered to the leader yet.
     backlog: Mutex<Backlog>,
@@ -79,14 +80,15 @@ impl AuditLog {
         }
     }
 
-    /// Writes an audit record as a Raft log entry of its own. Used for actions that propose no command. Leader only.
+    /// Writes an audit record in a separate Raft log entry. Use this for actions that have no Raft command to carry the
+    /// record. Only the leader may call this.
     pub(crate) async fn record(&self, action: AuditAction) -> Result<(), Status> {
         let no_op = Command::EndSessions { sessions: Vec::new() };
         self.proposer.propose(no_op, Some(action)).await.map(drop)
     }
 
-    /// Writes an audit record from any member, even while there is no leader. If the write fails, the record goes to
-    /// this process's log output and the write is retried in the background.
+    /// Writes an audit record. Any member may call this, even while there is no leader. On failure, logs the record
+    /// locally and retries in the background.
     pub(crate) async fn record_eventually(&self, action: AuditAction) {
         if self.deliver(action.clone()).await.is_err() {
             log(&action, "audit record is delayed");
@@ -94,7 +96,8 @@ impl AuditLog {
         }
     }
 
-    /// Writes a record from the backlog of this or another member. Leader only.
+    /// Writes an audit record that a member had queued. Only the leader may call this. The record may come from the
+    /// leader's own queue.
     pub(crate) async fn accept(&self, action: AuditAction) -> Result<(), Status> {
         if action.denied.is_some() {
             // Older log formats cannot represent a denial, so the record must wait until every member is upgraded.

@@ -49,8 +49,8 @@ impl Cell {
     }
 }
 
-/// Returns the storage keys of the objects that `state` requires. The background integrity check (scrubber) would
-/// report any missing object as damage.
+/// Returns the storage keys of the objects required by `state`. These are the objects that the background integrity
+/// check (scrubber) expects to exist.
 fn required_keys(state: &State) -> Vec<String> {
     let segments = state.corpora().flat_map(|(id, corpus)| corpus.segments().map(move |(it, _)| (id, it)));
     let of_segments = segments.flat_map(|(corpus, segment)| Object::of_segment(state, corpus, segment));

@@ -1,13 +1,13 @@
-//! Fills in the error reasons that are missing from the result of a partial rescan. A partial rescan retries only some
-//! of a segment's unscanned files.
+//! Completes the result of a partial rescan. Such a rescan retries only some of a segment's unscanned files. This
+//! module fills in the error reasons for the files that were not retried.
 
 use scheduling::{AttemptResult, Command, State, Work};
 use types::Exception;
 
-/// Preserves the error reasons of unreadable files that a rescan did not retry.
+/// Preserves the recorded errors of unreadable files across a rescan.
 ///
-/// The worker cannot report reasons for files that it skipped, so the reasons are copied from the state into the result
-/// in `command`.
+/// A rescan may skip some unreadable files, so the worker cannot report why they failed. This function copies those
+/// reasons from `state` into `command`.
 pub(super) fn keep_reasons(state: &State, command: &mut Command) -> Option<()> {
     let Command::SettleAttempt { lease, results } = command else { return None };
     let Work::Scan { corpus, segment, targets } = &state.lease(*lease)?.work else { return None };

@@ -59,10 +59,10 @@ impl Planning {
         self.replan = true;
     }
 
-    /// Returns the commands for the archive rescans that are due.
+    /// Returns commands to start the archive rescans that are due.
     ///
-    /// There is no need to check that all members support these commands. An entry in the same log format was already
-    /// written when archive scanning was enabled for the corpus.
+    /// All members are known to support these commands. Enabling archive scanning for the corpus already required the
+    /// same log format.
     pub(super) fn archive_rescans(&mut self, state: &State) -> Vec<Command> {
         self.archive_rescans.take_due(state)
     }
@@ -72,8 +72,8 @@ impl Planning {
         self.planner.want_look_ups(corpora.clone());
     }
 
-    /// Returns commands that assign jobs to free workers, each with its grants. Returns nothing if nothing has changed
-    /// since the last plan.
+    /// Returns commands that assign jobs to free workers. Each command is paired with the assignments that it contains.
+    /// The list is empty if nothing has changed since the last call.
     pub(super) fn plan(&mut self, state: &State, at: Timestamp, sessions: &mut Sessions) -> Vec<(Command, Vec<Grant>)> {
         if !std::mem::take(&mut self.replan) {
             return Vec::new();
@@ -114,8 +114,8 @@ impl Planning {
         Some(Command::Rescan { hunts, scope }).filter(|command| self.format.supports(state, command.format()))
     }
 
-    /// Returns whether the corpus's running listing is restricted to reporting deleted or changed files. New content is
-    /// then left for the next listing.
+    /// Returns whether the current listing of `corpus` may report only deleted or changed files. If so, new content is
+    /// not added until the next listing.
     pub(super) fn is_confirm_only(&self, corpus: CorpusId) -> bool {
         self.rechecks.is_confirm_only(corpus)
     }
@@ -125,11 +125,10 @@ impl Planning {
         self.format.supports(state, SCALE_FORMAT)
     }
 
-    /// Returns whether a worker's job result needs a log format that some member cannot read yet. The leader cannot
-    /// have granted such a job.
+    /// Returns whether a job result uses a log format that not all members support yet. Such a result is invalid,
+    /// because the leader would not have assigned the job.
     ///
-    /// Returns `false` for a result that splits a corpus into key ranges, because an ordinary listing job can produce
-    /// that result.
+    /// Results that split a corpus into key ranges are exempt, because an ordinary listing job can produce them.
     pub(super) fn is_premature(&self, state: &State, command: &Command) -> bool {
         let is_split = matches!(command, Command::SettleListing { result: ListingResult::Split { .. }, .. });
         !is_split && !self.supports_scale(state) && command.format() >= SCALE_FORMAT
@@ -166,7 +165,8 @@ impl Planning {
         self.format.supports(state, COMPACT_FORMAT)
     }
 
-    /// Handles an applied grant. `lease` is `None` if the grant was rejected.
+    /// Updates the planner after the state machine has processed a job assignment. `lease` is `None` if the assignment
+    /// was rejected.
     pub(super) fn on_grant_applied(&mut self, state: &State, grant: &Grant, lease: Option<LeaseId>) {
         self.reservations.release(&grant.work);
         match lease {

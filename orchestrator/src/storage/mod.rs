@@ -1,5 +1,5 @@
-//! Keeps the cluster's object storage usable: checks that it is the right volume, and that it has every object that the
-//! state refers to.
+//! Checks and repairs the cluster's object storage. The storage must be the right volume, and must contain every object
+//! referenced by the replicated state.
 //!
 //! ```text
 //! adoption ──► the storage has the cluster's marker, or nothing is written to it
@@ -41,15 +41,15 @@ pub(crate) struct Storage {
 }
 
 impl Storage {
-    /// Wraps `store`. `dir` is the member's local directory, which records whether the member has seen the cluster's
-    /// marker object in the storage.
+    /// Wraps `store`. The member uses its local directory `dir` to remember whether it has seen the cluster's marker
+    /// object.
     pub(crate) fn new(replica: Arc<Replica>, store: Store, dir: &Path) -> Self {
         let adoption = Adoption::load(dir, &store);
         Self { replica, adoption, store, health: StorageHealth::default(), damage: Damage::default() }
     }
 
-    /// Checks that the storage has the marker object that identifies this cluster. The leader writes a missing marker
-    /// if the storage evidently belongs to this cluster.
+    /// Checks that the storage contains this cluster's marker object. If the marker is missing, the leader writes it,
+    /// but only if the storage clearly belongs to this cluster.
     pub(crate) async fn check(&self) -> Result<(), Error> {
         match self.store.check_marker().await {
             Ok(()) => {}
@@ -71,8 +71,8 @@ impl Storage {
         Ok(())
     }
 
-    /// Ensures that the cluster's marker object exists before a new cluster first writes to the storage. A timeout is
-    /// not an error here, because the caller's next write reports the problem.
+    /// Waits until the storage has the cluster's marker object. A new cluster needs the marker before its first write.
+    /// Returns `Ok` on timeout, because the caller's next write will report the problem.
     pub(crate) async fn await_adoption(&self) -> Result<(), Error> {
         if self.adoption.has_seen_marker() {
             return Ok(());

@@ -43,8 +43,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(25);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Response timeout for polling a feed. It exceeds the cell's own limit of 10 minutes.
 const POLL_TIMEOUT: Duration = Duration::from_secs(11 * 60);
-/// Timeout for a cell's response to an upload. It exceeds the cell's own timeout, which allows the largest file to
-/// arrive at the minimum upload rate.
+/// Timeout for a cell to respond to an upload. It is longer than the cell's own timeout. That timeout is sized for
+/// uploading the largest file at the minimum rate.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3 * 3600);
 
 pub(crate) struct Cell {
@@ -167,8 +167,8 @@ impl Cell {
     }
 }
 
-/// Returns whether `status` means that the contacted orchestrator is unreachable or is not the leader. Errors from the
-/// leader itself are left for clients to retry.
+/// Returns whether `status` indicates that the orchestrator is unreachable or is not the leader. Returns `false` for
+/// the leader's own errors, because clients retry those.
 fn needs_other_leader(status: &Status) -> bool {
     let is_leaders_own = status.metadata().contains_key(FAILING_METADATA)
         || matches!(status.code(), Code::ResourceExhausted | Code::DeadlineExceeded | Code::Aborted);

@@ -37,8 +37,7 @@ pub(super) struct Connection {
     pool: Arc<Pool>,
     pub(super) address: String,
     pub(super) channel: Channel,
-    /// Whether the orchestrator has responded on this connection. A connection returns to the pool only after a
-    /// response.
+    /// Whether the orchestrator has responded on this connection. If not, the connection is not returned to the pool.
     pub(super) is_healthy: bool,
 }
 

@@ -43,8 +43,8 @@ impl Runner {
         transient_failure(job, "the segment's manifest is lost; the next listing will replace it", error)
     }
 
-    /// Loads one ruleset's rules and earlier findings. If an input from the previous ruleset version is lost, changes
-    /// `target` from an incremental to a full scan.
+    /// Loads one ruleset's rules and earlier findings. An incremental scan needs data from the previous ruleset
+    /// version. If that data is missing or corrupt, changes `target` to a full scan.
     pub(super) async fn load_target(
         &self,
         job: &ScanJob,
@@ -87,8 +87,10 @@ impl Runner {
     }
 }
 
-/// Changes `target` from an incremental to a full scan. Keeps `target.prior`, so that the scan can still copy
-/// `first_found` timestamps from any intact earlier findings.
+/// Changes `target` from an incremental scan to a full scan.
+///
+/// Some earlier findings may still be intact. `target.prior` is kept so that the scan can copy their `first_found`
+/// timestamps.
 fn scan_in_full(target: &mut Target) {
     target.from = None;
     target.excepted.clear();

@@ -13,8 +13,8 @@ use super::{Runner, ScanJob, Target, merge::Merged, verdict::transient_failure};
 impl Runner {
     /// Writes the segment's file hashes if they differ from `stored`.
     ///
-    /// A later scan may hash a file that the first scan could not read. That hash must be stored too, because listings
-    /// use it. When a file has a new ctime, the hash shows whether its content changed.
+    /// A file that was unreadable in the first scan may get its hash in a later scan. Listings need that hash too: when
+    /// a file's ctime changes, they use the hash to check whether its content changed.
     pub(super) async fn write_hashes(
         &self,
         job: &ScanJob,

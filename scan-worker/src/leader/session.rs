@@ -34,8 +34,10 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the leader to close the stream after `Goodbye`.
 const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Capacity of the queue from jobs to the session task. A job waits for the response to each request, so the queue
-/// holds about one request per scan and a few per listing. Work-stealing messages wait for space.
+/// Capacity of the queue that carries requests from jobs to the session task.
+///
+/// Jobs wait for each response, so a scan queues about one request and a listing queues a few. Sending a work-stealing
+/// message blocks while the queue is full.
 const COMMAND_QUEUE_CAPACITY: usize = 64;
 
 #[derive(Clone, Debug)]
@@ -63,9 +65,10 @@ pub enum Event {
     Opened {
         storage_url: String,
     },
-    /// The key of the marker object. If that object exists, the storage is mounted.
+    /// The key of the storage's marker object. The marker's presence shows that the storage is mounted.
     ///
-    /// Sent for every new stream, because the leader may be upgraded mid-session to a release that supports markers.
+    /// This event is sent for every new stream, because an upgrade may add marker support to the leader during a
+    /// session.
     StorageMarker(String),
     Granted(Box<v1::Grant>),
     /// The lease was revoked, so its job must stop.
@@ -151,7 +154,7 @@ impl Handle {
         self.request(Request::SettleListing { lease, result: v1::settle_listing::Result::Done(skipped), mounts }).await
     }
 
-    /// Commits the result of a range listing, with the mounts that it found.
+    /// Commits the result of listing key ranges. `mounts` holds the mounts found during the listing.
     pub async fn complete_ranges(
         &self,
         lease: LeaseId,
@@ -167,8 +170,8 @@ impl Handle {
         self.request(Request::SettleJob { lease, result }).await
     }
 
-    /// Sends the names of possibly changed files to the leader, and waits until the resulting look-up job is committed.
-    /// The request is rejected if the stream to the leader ends first.
+    /// Tells the leader which files may have changed. Waits until a look-up job has checked the files and its result is
+    /// committed. If the stream to the leader ends before then, the request is rejected.
     pub async fn send_hints(&self, corpus_id: u32, changes: v1::Changes) -> RequestOutcome {
         self.request(Request::Hints { corpus_id, changes }).await
     }
@@ -226,8 +229,8 @@ pub struct Session {
     metrics: Metrics,
     dataset_report: watch::Receiver<Option<v1::SurveyedDatasets>>,
     passwords: CurrentPasswords,
-    /// The salt used to derive an ID for the list of archive passwords. Its value is the object key of the cluster's
-    /// storage marker. `None` before the first `Welcome`.
+    /// The salt for deriving the password list's ID. The key of the cluster's storage marker object serves as the salt.
+    /// `None` before the first `Welcome`.
     salt: Option<String>,
     /// The archive capabilities that were last announced on the current stream.
     announced: Option<Unpacker>,
@@ -241,7 +244,8 @@ enum Disconnect {
 }
 
 impl Session {
-    /// Creates a session. Its event queue holds one event per job in flight, plus two for the session itself.
+    /// Creates a session. Its event queue has room for one event per running job, plus two events about the session
+    /// itself.
     pub fn new(config: Config) -> (Self, Handle, mpsc::Receiver<Event>) {
         let Config { addresses, dialer, worker, piece_format, capacity, metrics, dataset_report, passwords } = config;
         let (command_tx, commands) = mpsc::channel(COMMAND_QUEUE_CAPACITY);
@@ -297,7 +301,7 @@ impl Session {
         }
     }
 
-    /// Tries the members in turn until it finds the leader. `Goodbye` ends the search.
+    /// Connects to the leader by trying each member in turn. Stops trying if the session receives a `Goodbye` command.
     async fn connect(&mut self) -> ControlFlow<(), Stream> {
         let mut has_warned = false;
         loop {

@@ -1,6 +1,7 @@
-//! Look-up jobs, which check the files named by change events against the stored segments.
+//! Runs look-up jobs. Change events name files that may have changed, and a look-up job compares those files with the
+//! stored segments.
 //!
-//! Only a file's current state matters, so duplicate, late and reordered events all have the same result.
+//! The job uses only each file's current state, so duplicate, late and reordered events are harmless.
 
 use corpus::{ListingSummary, Presence};
 use protocol::v1;

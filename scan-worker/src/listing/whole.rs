@@ -137,8 +137,10 @@ impl Lister {
     }
 }
 
-/// Encodes a manifest so that its digest differs from every digest in `stored`. Deleting and then restoring files could
-/// otherwise reproduce an earlier manifest. The leader would ignore that segment as a duplicate.
+/// Encodes a manifest, ensuring that its digest is not already in `stored`.
+///
+/// If files are deleted and later restored, their new manifest may equal an old one. Without a unique digest, the
+/// leader would ignore the new segment as a duplicate.
 fn encode(mut manifest: Manifest, stored: &HashSet<Digest>) -> (SegmentDescriptor, Bytes) {
     let mut descriptor = manifest.descriptor();
     while stored.contains(&descriptor.manifest) {

@@ -38,7 +38,8 @@ impl Bucket {
         Ok(listing)
     }
 
-    /// Returns the objects and [`SpanListing::rest`], or `None` if the server does not list in byte order.
+    /// Lists up to `limit` objects in `span`. Also returns the value for [`SpanListing::rest`]. Returns `None` if the
+    /// server does not list keys in byte order.
     async fn list_sorted(&self, span: &KeySpan, limit: usize) -> Result<Option<(Vec<Entry>, Vec<Vec<u8>>)>, Error> {
         let mut stream = self.store.entries_from(&span.start);
         let (mut entries, mut after, mut previous) = (Vec::new(), Vec::new(), None::<String>);
@@ -62,8 +63,8 @@ impl Bucket {
         Ok(Some((entries, rest)))
     }
 
-    /// Lists `span` on a server that does not sort its keys. Reads the whole bucket listing, and keeps the first
-    /// `limit` objects of `span`.
+    /// Lists the first `limit` objects in `span` on a server that does not sort its keys. This requires listing the
+    /// whole bucket.
     async fn list_unsorted(&self, span: &KeySpan, limit: usize) -> Result<(Vec<Entry>, Vec<Vec<u8>>), Error> {
         tracing::warn!(
             url = self.store.url(),

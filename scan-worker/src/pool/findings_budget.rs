@@ -50,8 +50,8 @@ impl Default for FindingsBudget {
 }
 
 impl FindingsBudget {
-    /// Returns the budget that remains after deducting `findings`, which are reused from the previous ruleset version.
-    /// Reused findings count because they can accumulate with each new version.
+    /// Creates a budget and deducts the `findings` reused from the previous ruleset version. Otherwise, findings could
+    /// keep accumulating with each new version.
     pub fn after_reused<'f>(findings: impl Iterator<Item = &'f Finding>) -> Self {
         let mut budget = Self::default();
         for Finding { matches, member, .. } in findings {
@@ -84,8 +84,10 @@ impl FindingsBudget {
         truncated
     }
 
-    /// Counts a hit for the ruleset at index `target`. If the job now exceeds the hit limit, returns the ruleset with
-    /// the most hits. The flag shows whether that ruleset has more than half of all hits.
+    /// Counts a hit for the ruleset at index `target`. Returns `None` while the job is within its hit limit.
+    ///
+    /// Otherwise returns the index of the ruleset with the most hits, and whether that ruleset has more than half of
+    /// all hits.
     pub(super) fn count(&mut self, target: usize, member: Option<&Member>) -> Option<(usize, bool)> {
         *self.hits.entry(target).or_default() += 1 + member.map_or(0, path_bytes) / HIT_BYTES;
         let total: usize = self.hits.values().sum();
@@ -122,7 +124,8 @@ fn path_bytes(member: &Member) -> usize {
     member.path.iter().map(|name| size_of::<String>() + name.len()).sum()
 }
 
-/// Deducts the size of all `texts` from `budget`. Returns `false` and deducts nothing if they do not fit.
+/// Deducts the memory for several strings from `budget`. `texts` yields their lengths. If the strings do not all fit,
+/// deducts nothing and returns `false`.
 fn take(budget: &mut usize, texts: impl Iterator<Item = usize>) -> bool {
     let remaining = budget.checked_sub(texts.map(|text| ENTRY_BYTES + text).sum());
     *budget = remaining.unwrap_or(*budget);

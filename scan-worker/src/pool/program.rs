@@ -10,8 +10,8 @@ use types::{Digest, RulesetSource};
 
 use super::DraftCosts;
 
-/// The rules that one ruleset contributes to a compiled program. These are the rule units that must run to update the
-/// ruleset's results from one version to another.
+/// One ruleset's part of a compiled program. It holds the rule units needed to update the results from ruleset version
+/// `from` to version `to`.
 #[derive(Debug)]
 pub struct Part {
     /// Display name: the ruleset and version.

@@ -22,7 +22,8 @@ pub(super) type Responses = BTreeMap<String, Result<v1::StatusResponse>>;
 
 pub(super) struct Survey {
     pub(super) responses: Responses,
-    /// Members that only the leader has reached. This client either did not query them or could not reach them.
+    /// Members that are up according to the leader, but have not responded to this client. The client either did not
+    /// query them or could not reach them.
     pub(super) reachable_by_leader: BTreeSet<u64>,
     /// Cells that did not respond to a router.
     pub(super) missing_cells: Vec<String>,

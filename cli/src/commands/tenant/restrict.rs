@@ -31,7 +31,8 @@ pub(super) async fn run(tenant: &Tenant, prefixes: Option<&[PathBuf]>, ctx: &mut
     }
 }
 
-/// Returns the URL that `dragnet corpus add` would use. A `file://` URL need not exist on this machine.
+/// Converts `prefix` to a URL in the same way as `dragnet corpus add`. A `file://` URL may name a directory that does
+/// not exist on this machine.
 fn url(prefix: &Path) -> Result<String> {
     if let Some(url) = corpus::bucket_url(prefix) {
         return Ok(url);

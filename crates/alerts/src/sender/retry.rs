@@ -10,18 +10,18 @@ use tokio::time::{sleep, timeout};
 use super::Sender;
 use crate::{Failure, backoff, endpoint::Attempt, ledger::Reply, queue::Queue, shared::Signal};
 
-/// Longest retry delay during which queued alerts stay in memory. For longer delays the queue is freed, so that an
-/// unavailable destination holds no findings in memory.
+/// The in-memory alert queue is freed if the retry delay exceeds this value. This avoids holding findings in memory for
+/// an unavailable destination.
 const MAX_DELAY_WITH_QUEUE: Duration = Duration::from_secs(5);
 /// Minimum delay before sending new alerts to a receiver that has just rejected earlier alerts.
 const REJECTION_DELAY: Duration = Duration::from_secs(1);
 
 impl Sender<'_> {
-    /// Waits until the next delivery attempt is due. `seen` is the destination's watched state at the start of the
-    /// round, and is used to detect changes.
+    /// Waits until the next delivery attempt is due.
     ///
-    /// The wait ends early if the destination changes. A successful test alert also ends the wait, unless the receiver
-    /// sent `Retry-After`.
+    /// The wait ends early if the destination changes. It also ends after a successful test alert, unless the receiver
+    /// sent `Retry-After`. `seen` is the destination's state at the start of the round, and is the baseline for
+    /// detecting changes.
     pub(super) async fn back_off(&mut self, attempt: Attempt, seen: Signal) {
         let delay = self.record_failure(&attempt);
         let is_rejected = attempt.reply == Reply::Rejected;

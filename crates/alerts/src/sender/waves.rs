@@ -22,8 +22,8 @@ const ROUND_TIME: Duration = Duration::from_secs(1);
 const MAX_REJECTED_WAVES: u32 = 16;
 
 impl Sender<'_> {
-    /// Sends a round's alerts in groups of concurrent requests. Stops when every alert has an outcome, `ROUND_TIME` has
-    /// passed or the destination changes.
+    /// Sends the alerts of one delivery round, several requests at a time. Stops once every alert has an outcome. Stops
+    /// early after `ROUND_TIME`, or if the destination changes.
     ///
     /// Returns the failed attempt as an error if the caller should back off.
     pub(super) async fn send(&mut self, destination: &Destination, outgoing: Outgoing) -> Result<(), Attempt> {
@@ -61,7 +61,7 @@ impl Sender<'_> {
         }
     }
 
-    /// Returns whether the destination still has the settings and the approval that the round began with.
+    /// Returns whether the destination's settings and approval are unchanged since this delivery round began.
     fn is_current(&self, destination: &Destination) -> bool {
         let revision = self.context.host.read(|state| self.shared.find(state).map(|(found, _)| found.revision));
         revision == Some(destination.revision)

@@ -14,8 +14,7 @@ pub use self::schema::{
 };
 use crate::weak;
 
-/// Fixed cost of scanning one file, for time estimates. Expressed as the number of bytes that take equally long to
-/// scan.
+/// Overhead per file in time estimates. Each file costs as much extra time as scanning this many bytes.
 const FILE_WEIGHT: u64 = 16 << 10;
 /// A rule is flagged as `defeats_index` if it would read more than this fraction of the indexed bytes.
 const MAX_INDEX_READ_SHARE: f64 = 0.1;
@@ -83,18 +82,19 @@ fn bytes_to_scan(sample: &v1::SampleResult) -> u64 {
     }
 }
 
-/// Returns the number of files that the content index does not exclude.
+/// Estimates how many files must still be read after filtering with the content index.
 fn files_to_read(sample: &v1::SampleResult) -> u64 {
     sample.index.as_ref().map_or(sample.files, |index| scale(sample.files, index.candidate_files, index.files))
 }
 
-/// Returns the part of [`bytes_to_scan`] that the content index does not exclude.
+/// Estimates how much of [`bytes_to_scan`] must still be read after filtering with the content index.
 fn bytes_to_read(sample: &v1::SampleResult) -> u64 {
     let bytes = bytes_to_scan(sample);
     sample.index.as_ref().map_or(bytes, |index| scale(bytes, index.candidate_bytes, index.bytes))
 }
 
-/// Sets the fraction of the indexed bytes that each rule would read. Corpora are weighted by their size.
+/// Sets each rule's `index_read_share`. This is the fraction of indexed bytes that a scan with the rule would have to
+/// read. Corpora are weighted by size.
 fn add_index_shares(response: &v1::TestRulesResponse, rules: &mut BTreeMap<(&str, &str), RuleTestRule>) {
     let (mut indexed_bytes, mut candidates) = (0.0, BTreeMap::<_, f64>::new());
     for (sample, index) in response.samples.iter().filter_map(|sample| Some((sample, sample.index.as_ref()?))) {

@@ -14,11 +14,11 @@ use super::{
 };
 use crate::{Error, Result};
 
-/// One pass over the findings objects that the leader lists, to find unprinted findings. Skips the objects that the
-/// cursor marks as fully printed.
+/// A reader of findings that have not been printed yet. It makes one pass over the leader's list of findings objects.
+/// It skips objects that are fully printed according to the cursor.
 pub struct Unseen<'a> {
     filter: &'a Filter,
-    /// A description of the filters in use. They select the findings to print from each object.
+    /// A description of the filters that select which findings to print.
     selection: String,
     objects: Streaming<v1::FindingsObject>,
     listed: HashSet<ObjectId>,
@@ -41,8 +41,8 @@ impl<'a> Unseen<'a> {
         Ok(Self { filter, selection, objects, listed: HashSet::new(), summary: ReadSummary::default() })
     }
 
-    /// Reads the next findings object that `cursor` does not mark as fully printed, and returns the object's unprinted
-    /// findings.
+    /// Reads the next findings object and returns its unprinted findings. Skips objects that are fully printed
+    /// according to `cursor`.
     ///
     /// A missing or corrupt object is counted in the summary, and is retried on the next pass.
     pub async fn next(&mut self, reader: &mut ObjectReader<'_>, cursor: &Cursor) -> Result<Option<UnseenBatch>> {
@@ -69,8 +69,8 @@ impl<'a> Unseen<'a> {
         Ok(None)
     }
 
-    /// Ends a complete pass over the findings objects, and removes the objects that are no longer listed from `cursor`.
-    /// Call this after [`Self::next`] has returned `None`.
+    /// Ends a complete pass over the findings objects. Prunes `cursor` so that it tracks only objects that are still
+    /// listed. Call this after [`Self::next`] has returned `None`.
     pub fn finish(self, cursor: &mut Cursor) -> ReadSummary {
         cursor.retain_objects(&self.listed);
         self.summary

@@ -22,11 +22,13 @@ use crate::{
 
 /// Number of rows between progress reports.
 const PROGRESS_INTERVAL_ROWS: u64 = 16_384;
-/// Limits the shard writers to a combined 25% of [`Build::memory`]. In-memory rows take almost 50%. Another 25% goes to
-/// the buffers for reading sorted rows back from disk.
+/// Divisor that gives the shard writers 25% of [`Build::memory`] in total. Rows held in memory use almost 50%. Buffers
+/// for reading sorted rows from disk use another 25%.
 const WRITER_MEMORY_DIVISOR: u64 = 4;
-/// Lower bound for a shard file's key limit. Smaller files would save at most about 1.3 MB of memory per build thread.
-/// The server would need more memory than that to open the extra files.
+/// The limit on keys per shard file is never set below this value.
+///
+/// Smaller files would save at most about 1.3 MB of memory per build thread. Opening the extra files would cost the
+/// server more than that.
 const MIN_FILE_KEYS: u64 = 64 << 10;
 const MIN_FILE_BYTES: u64 = 64 << 20;
 /// Ratio of file size to index size. The index has one entry of about 100 bytes per 4 KiB block.

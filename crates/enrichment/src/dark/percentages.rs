@@ -5,8 +5,10 @@ use std::hash::{BuildHasher as _, RandomState};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Seed of the hash that decides which keys the candidate source answers. Do not change the seed: during a rolling
-/// update, old and new releases would send the same key to different sources.
+/// Hash seed for choosing which keys are served from the candidate source.
+///
+/// The seed must never change. Otherwise, old and new releases would send the same key to different sources during a
+/// rolling update.
 const LIVE_SEED: u64 = u64::from_be_bytes(*b"darkread");
 
 /// The percentages that control a dataset's dark reads, which try out a candidate source alongside the current source.
@@ -16,15 +18,16 @@ pub struct Percentages {
     /// Percentage of looked-up keys that are read from both the current and the candidate source, to compare the
     /// answers.
     pub compare: f64,
-    /// Percentage of keys that the candidate source answers instead of the current source.
+    /// Percentage of keys that are served from the candidate source. The rest are served from the current source.
     pub live: f64,
 }
 
 impl Percentages {
-    /// Returns whether the candidate source answers `key` instead of the current source.
+    /// Returns `true` if `key` is served from the candidate source, or `false` if it is served from the current source.
     ///
-    /// The choice is based on a hash of the key, so all workers and retries agree. Raising the percentage only adds
-    /// keys. The hash is independent of the Redis hash slot, so the chosen keys are spread over all shards.
+    /// The choice is based on a hash of the key, so all workers and retries agree. Raising the percentage never moves a
+    /// key back to the current source. The hash is independent of the Redis hash slot, so the chosen keys are spread
+    /// over all shards.
     pub fn is_live(&self, key: &[u8]) -> bool {
         is_selected(self.live, || xxh3_64_with_seed(key, LIVE_SEED))
     }
@@ -36,7 +39,8 @@ impl Percentages {
     }
 }
 
-/// Returns whether a uniformly distributed number is in the lowest `percent` of its range.
+/// Returns `true` for the lowest `percent`% of all `u64` values. `number` supplies the value to test, which must be
+/// uniformly distributed.
 fn is_selected(percent: f64, number: impl FnOnce() -> u64) -> bool {
     percent >= 100.0 || (percent > 0.0 && (number() as f64) < percent / 100.0 * u64::MAX as f64)
 }

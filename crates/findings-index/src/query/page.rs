@@ -52,12 +52,11 @@ impl Snapshot {
     }
 }
 
-/// Builds one page of results by keeping the `limit` greatest items that sort below the pagination cursor. Takes
-/// amortized O(1) time per item.
+/// Builds one page of results. It considers only items below the pagination cursor, and keeps the top `limit` of them.
+/// Takes amortized O(1) time per item.
 pub(super) struct PageBuilder<T> {
     ceiling: Option<Cursor>,
-    /// The sort position of the greatest item that `trim` has dropped. Items at or below this position cannot be on the
-    /// page.
+    /// Exclusive lower bound on the sort positions in the page. It is the highest position dropped by `trim` so far.
     floor: Option<Cursor>,
     limit: usize,
     items: Vec<(Cursor, T)>,

@@ -1,6 +1,6 @@
 //! Parses any statement with `yara-x-parser`, and locates syntax errors.
 //!
-//! The star of a wildcard rule set is replaced by a space before parsing, which preserves all spans.
+//! Before parsing, the `*` in a rule name wildcard is replaced with a space. This keeps all byte offsets unchanged.
 
 use std::ops::Range;
 

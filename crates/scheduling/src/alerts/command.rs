@@ -49,14 +49,15 @@ pub struct Progress {
     pub key: DestinationKey,
     pub generation: u64,
     pub from: Cursor,
-    /// The new cursor, at most the [end](super::Outbox::end) of the outbox. It equals `from` if only the tallies
-    /// change.
+    /// The new cursor. It must not be past the [end](super::Outbox::end) of the outbox. It equals `from` if the command
+    /// only updates `tallies`.
     pub to: Cursor,
     /// Number of alerts delivered. Like `held_back` and `failed`, it is added to the destination's running total.
     pub delivered: u64,
     pub held_back: u64,
     pub failed: u64,
-    /// Replaces the destination's counts for hourly caps and retrohunt summaries. `None` keeps the current counts.
+    /// New values for the destination's counters, or `None` to leave them unchanged. The counters are used to enforce
+    /// hourly alert limits and to summarize retrohunts.
     pub tallies: Option<Tallies>,
 }
 

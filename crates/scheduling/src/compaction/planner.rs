@@ -23,10 +23,10 @@ pub struct MergePlanner {
 
 #[derive(Clone, Debug, Default)]
 struct Watch {
-    /// Number of segments that listings have added. `arrived_at` is the time at which this number last changed.
+    /// Number of segments added to the corpus by listing jobs. `arrived_at` records when this number last changed.
     arrivals: u64,
     arrived_at: Timestamp,
-    /// The corpus's number of merges at the last search.
+    /// The corpus's merge count when the planner last searched for segments to merge.
     merges: u64,
     search_at: Timestamp,
     found: Option<Vec<SegmentOrdinal>>,

@@ -1,6 +1,6 @@
 //! Updates scan results when segments are merged or dropped.
 //!
-//! Only the hunt of the current ruleset version is adjusted. A superseded hunt keeps its receipt.
+//! Only the hunt for the current ruleset version is updated. The receipts of hunts for older versions do not change.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -66,8 +66,8 @@ impl Coverage {
             && reported.rule_failures <= files
     }
 
-    /// Copies the results of the sources to the merged segment. `corpus` must contain the sources and the merged
-    /// segment. The caller must [drop](Self::drop_segments) the sources afterwards.
+    /// Copies scan results from the source segments to the merged segment. All of these segments must be in `corpus`.
+    /// The caller must [drop](Self::drop_segments) the source segments afterwards.
     pub(crate) fn copy_results(
         &mut self,
         layout: &Layout,

@@ -1,5 +1,5 @@
-//! Invariant: no two leases scan or merge the same segment, and no two can add the same file to a corpus. Every lease
-//! belongs to a live session.
+//! Checks that leases are exclusive. At most one lease may scan or merge a given segment. At most one lease may add a
+//! given file to a corpus. Every lease must belong to a live session.
 
 use super::Step;
 use crate::Work;

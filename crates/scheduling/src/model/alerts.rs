@@ -15,7 +15,8 @@ type Result<T> = std::result::Result<T, Rejection>;
 /// The model's tables for alert destinations and feeds, which were added in log format 10.
 #[derive(Default)]
 pub(super) struct AlertTables {
-    /// Whether a command of log format 10 has been applied.
+    /// Whether log format 10, which added alerts and feeds, is in use. Set when the first command in that format is
+    /// applied.
     pub(super) is_enabled: bool,
     /// The alert state of each tenant that has a destination.
     pub(super) tenants: BTreeMap<Tenant, AlertRows>,
@@ -54,10 +55,10 @@ impl AlertTables {
     }
 }
 
-/// Converts the state's alert histories to model rows.
+/// Converts the alert histories in `state` to rows of the reference model.
 ///
-/// An unknown corpus or ruleset gets ID 0. The model never uses that ID, so comparing the rows with the model reveals a
-/// mismatch.
+/// An unknown corpus or ruleset gets ID 0. The model never uses ID 0, so such a row fails the comparison with the
+/// model.
 pub(super) fn history_rows(state: &State) -> impl Iterator<Item = (SegmentKey, HistoryRow)> {
     let all = state.all_alerts().flat_map(|(tenant, alerts)| alerts.histories().map(move |it| (tenant, it)));
     all.map(|(tenant, (hunt, segment, history))| {

@@ -1,4 +1,5 @@
-//! The reference model's rules for starting listings, look-ups and merges, and for when a listing is due.
+//! File discovery in the reference model. Defines when a listing is due, and when listings, look-ups and merges may
+//! start.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,7 +44,8 @@ impl DiscoveryRow {
     }
 }
 
-/// Returns a backoff after one more failure. The delay doubles from 1 s up to `max_seconds`.
+/// Returns `backoff` updated for one more failure. The delay starts at 1 s and doubles with each failure, up to
+/// `max_seconds`.
 pub(super) fn after_failure(backoff: Backoff, now: Timestamp, max_seconds: u64) -> Backoff {
     let seconds = 2_u64.saturating_pow(backoff.failures).min(max_seconds);
     Backoff { failures: backoff.failures + 1, until: now.plus_ms(seconds * 1_000) }
@@ -59,7 +61,8 @@ impl CorpusRow {
 }
 
 impl Model {
-    /// Checks that a listing, range listing, look-up or merge may start beside the corpus's running jobs.
+    /// Checks that `work` does not conflict with the jobs already running on its corpus. `work` is a listing, a range
+    /// listing, a look-up or a merge.
     pub(crate) fn check_exclusions(&self, work: &Work) -> Result<()> {
         let corpus = work.corpus();
         let row = self.corpora.get(&corpus).ok_or(Rejection::UnknownCorpus)?;
@@ -98,8 +101,8 @@ impl Model {
 
     /// Starts a merge and returns its attempt number.
     ///
-    /// No catalog will cover the merged segment. Any of its files that were in a catalog therefore count as
-    /// uncatalogued again.
+    /// The merged segment will not be in any catalog. Catalogued files from the source segments are therefore added
+    /// back to the count of uncatalogued files.
     pub(super) fn start_merge(&mut self, corpus: CorpusId, sources: &[SegmentOrdinal]) -> Result<u32> {
         let attempt = self.check_merge(corpus, sources)?;
         let row = &self.corpora[&corpus];

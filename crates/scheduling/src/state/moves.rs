@@ -13,14 +13,14 @@ use crate::{
 
 /// Maximum number of tenants that a cell imports at once. Their manifests take at most 8 MiB.
 const MAX_IMPORTS: usize = 16;
-/// Number of rows (segments and results) that add 1 ms to the freeze timeout of a tenant move.
+/// A tenant move's freeze timeout grows by 1 ms per this many rows. A row is a segment or a scan result.
 ///
-/// The tenant's state is encoded and validated while the tenant is frozen. A fixed timeout would therefore abort every
-/// move of a large tenant.
+/// The tenant stays frozen while its state is encoded and validated. A fixed timeout would therefore abort every move
+/// of a large tenant.
 const ROWS_PER_FROZEN_MS: u64 = 50;
-/// Number of bytes of triage data that add 1 ms to the freeze timeout of a tenant move.
+/// A tenant move's freeze timeout grows by 1 ms per this many bytes of triage data.
 const TRIAGE_BYTES_PER_FROZEN_MS: u64 = 4 << 10;
-/// Number of alert outbox entries that add 1 ms to the freeze timeout of a tenant move.
+/// A tenant move's freeze timeout grows by 1 ms per this many entries in the alert outbox.
 const ENTRIES_PER_FROZEN_MS: u64 = 10;
 
 impl State {
@@ -29,8 +29,8 @@ impl State {
         self.cell.as_ref()?.staged.get(tenant).map(AsRef::as_ref)
     }
 
-    /// Returns a command to enable the log format that an incoming tenant's state needs, or `None` if no such command
-    /// is needed. The command must be committed before the move's `Prepare` step.
+    /// Returns a command that enables the log format required to import `tenant`, or `None` if no command is needed.
+    /// The command must be committed before the move's `Prepare` step.
     pub fn format_to_enable(&self, tenant: &Tenant) -> Option<Command> {
         match self.staging(tenant)?.format().filter(|format| *format > self.format)? {
             TRIAGE_FORMAT => Some(Command::EnableTriage),
@@ -69,8 +69,8 @@ impl State {
 
     /// Returns the time at which a tenant's move counts as stalled.
     ///
-    /// A suspended tenant has no deadline. Its record comes from a backup, and the move may have committed since then,
-    /// so the move must not be aborted.
+    /// Returns `None` for a suspended tenant, whose state was restored from a backup. The move may have committed after
+    /// the backup was taken, so aborting it would be unsafe.
     fn deadline(&self, tenant: &Tenant, tenancy: &Tenancy) -> Option<Timestamp> {
         let timeout_ms = match (tenancy.phase, tenancy.suspended) {
             (Phase::Draining, false) => DRAIN_TIMEOUT_MS,
@@ -195,8 +195,8 @@ impl State {
         Ok(())
     }
 
-    /// Returns the received state of an incoming tenant. Fails unless the state is complete, was exported while the
-    /// tenant was frozen, and can be imported.
+    /// Returns the state that this cell has received for an incoming tenant. Fails if the state is incomplete or cannot
+    /// be imported. Also fails if the tenant was not frozen during the export.
     fn staged_copy(&self, tenant: &Tenant, digest: Digest) -> Result<TenantState, Rejection> {
         let is_final = |staging: &&Staging| {
             staging.manifest().is_some_and(|manifest| manifest.frozen && manifest.digest() == digest)

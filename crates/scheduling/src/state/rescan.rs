@@ -7,8 +7,8 @@ use types::{CorpusId, Exception, RulesetId, SegmentOrdinal, Timestamp};
 use super::State;
 use crate::{Event, Lease, RescanScope, Target, Work};
 
-/// The exceptions that are retried automatically. Other exceptions depend on the file and the rules, so they would
-/// recur.
+/// The kinds of scan failure that are retried automatically. Other failures are caused by the file or the rules, so a
+/// retry would fail again.
 const TRANSIENT_EXCEPTIONS: [Exception; 2] = [Exception::Unreadable, Exception::Abandoned];
 /// Maximum number of times that the retry delay doubles.
 const MAX_DOUBLINGS: u32 = 5;

@@ -13,11 +13,11 @@ use super::{State, selects};
 use crate::{Command, Corpus, Event, Lease, Ruleset, RulesetState, Target, Work};
 
 impl State {
-    /// Returns the next command for deleting ended hunts and superseded ruleset versions, or `None` if there is nothing
-    /// to do. `after_ms` is the retention period.
+    /// Returns the next retention command, or `None` if there is nothing to do. Retention deletes ended hunts and
+    /// superseded ruleset versions once `after_ms` has passed.
     ///
-    /// A hunt's end time is not recorded when it ends. If any end times are missing, this first returns a command that
-    /// records them.
+    /// End times of hunts are recorded lazily. If any are missing, the returned command records them, and deletion
+    /// waits for a later call.
     ///
     /// Makes one pass over the hunts, findings, leases and versions.
     pub fn next_retention_command(&self, now: Timestamp, after_ms: u64) -> Option<Command> {
@@ -127,7 +127,8 @@ impl State {
         referenced
     }
 
-    /// Returns the ruleset versions that running scans use, each with the scan's corpus.
+    /// Returns a corpus and a target for each ruleset of each running scan. The target names the ruleset versions in
+    /// use.
     fn scans(&self) -> impl Iterator<Item = (CorpusId, Target)> {
         self.leases.values().flat_map(|lease: &Lease| {
             let corpus = lease.work.corpus();

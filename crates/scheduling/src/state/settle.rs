@@ -14,8 +14,8 @@ use crate::{AttemptResult, Attempts, Coverage, Event, Rejection, RulesetResult, 
 const BACKOFF_MS: u64 = 1_000;
 
 impl State {
-    /// Ends a scan's lease and applies the scan's results. `default_result` applies to each of the job's rulesets that
-    /// has no entry in `results`.
+    /// Ends a scan's lease and applies its results. If `results` has no entry for one of the scanned rulesets,
+    /// `default_result` is used.
     pub(super) fn settle_attempt(
         &mut self,
         id: LeaseId,
@@ -135,8 +135,8 @@ impl State {
         }
     }
 
-    /// Abandons a segment for one ruleset version. Each file is recorded as an exception, and none counts as clean. If
-    /// this was a rescan, the segment keeps its previous result instead.
+    /// Gives up scanning a segment with one ruleset version. Records every file as an exception, so that no file counts
+    /// as clean. For a rescan, keeps the segment's previous result instead.
     pub(super) fn abandon(
         &mut self,
         lease: LeaseId,

@@ -50,7 +50,7 @@ impl Staging {
         self.chunks().map(|chunk| chunk.bytes().len()).sum()
     }
 
-    /// Checks the sizes of the parts of one command.
+    /// Checks that a command's manifest and chunks are within the size limits.
     pub(crate) fn check_parts(manifest: Option<&StateManifest>, chunks: &[Chunk]) -> Result<(), String> {
         if manifest.is_some_and(|manifest| !(1..=MAX_MANIFEST_CHUNKS).contains(&manifest.chunks.len())) {
             return Err(format!("a manifest names 1 to {MAX_MANIFEST_CHUNKS} chunks"));

@@ -14,9 +14,10 @@ use crate::{
     transfer::{DualWrite, Link, Transfer, verify},
 };
 
-/// Maximum pause between rounds of forwarding a tenant's changes to the target cell.
+/// Maximum pause between forwarding rounds. Each round sends a tenant's latest changes to the target cell.
 ///
-/// Pauses limit the load on the cells' leaders. Each lasts 3 times as long as the previous round, up to this maximum.
+/// The pause limits the load on the cells' leaders. It is 3 times the duration of the previous round, capped at this
+/// value.
 const MAX_ROUND_PAUSE: Duration = Duration::from_secs(5);
 /// Interval between verification attempts while the tenant's copy in the target cell has problems.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(5);
@@ -29,8 +30,8 @@ const VERIFY_TIMEOUT: Duration = Duration::from_secs(600);
 const DRAIN_POLL: Duration = Duration::from_millis(50);
 
 impl Driver<'_> {
-    /// Runs a tenant move from the source cell's current `phase` until the target cell serves the tenant. Returns early
-    /// if an abort is requested.
+    /// Continues a tenant move until the target cell serves the tenant. `phase` is the move's current phase in the
+    /// source cell. Returns early if an abort is requested.
     pub(super) async fn transfer(
         &self,
         link: &Link,
@@ -115,8 +116,8 @@ impl Driver<'_> {
         Ok((duration * 3).min(MAX_ROUND_PAUSE).max(self.controller.settings.round))
     }
 
-    /// Keeps forwarding the tenant's changes until the target cell's copy passes verification and the move is not on
-    /// hold.
+    /// Waits until the tenant's copy in the target cell passes verification. Also waits while the move is on hold.
+    /// Keeps forwarding the tenant's changes in the meantime.
     async fn verify_and_hold(&self, link: &Link, dual_write: &mut DualWrite) -> Result<(), Status> {
         let is_held = || self.request().is_none_or(|open| open.hold);
         let (mut is_verified, mut verify_at) = (false, Duration::ZERO);

@@ -47,8 +47,8 @@ impl Link {
         self.advance(MoveStep::Prepare, self.id.epoch, digest, 0).await.map(drop)
     }
 
-    /// Commits the move, then tells the target cell to start serving the tenant. The target must already hold a
-    /// complete, sealed copy with this digest.
+    /// Commits the move, then tells the target cell to start serving the tenant. The target cell must already have a
+    /// complete and final copy of the tenant's state. That copy must match `digest`.
     pub(crate) async fn hand_off(&self, digest: Vec<u8>) -> Result<(), Status> {
         let source = self.advance(MoveStep::Handoff, self.id.epoch, digest.clone(), 0).await?;
         self.activate(digest, source.lease_floor).await

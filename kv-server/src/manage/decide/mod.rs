@@ -37,7 +37,8 @@ pub fn decide(observed: &Observed, announced: Option<&Announced>, local: &Local,
     steps::next_step(&goal, observed, local, policy.keep)
 }
 
-/// Returns the next version if it is open but not served yet.
+/// Returns the dataset version that the server should switch to next. Returns `None` if that version is not open yet or
+/// is already being served.
 pub fn ready(observed: &Observed, announced: Option<&Announced>) -> Option<VersionId> {
     let next = match observed.owned {
         true => observed.desired.as_ref()?.selection.prepare?,

@@ -1,11 +1,11 @@
 //! Limits how many clusters restart at once after an operator upgrade.
 //!
-//! A healthy cluster takes one of a fixed number of slots to start its update. It holds the slot until it is healthy
-//! again, which keeps a broken pod template from reaching other clusters. A cluster needs no slot if it already lacked
-//! members, or if a user caused its update.
+//! There is a fixed number of update slots. A healthy cluster must acquire a slot before its update starts, and
+//! releases the slot once it is healthy again. This keeps a broken pod template from spreading to other clusters. No
+//! slot is needed if members were already missing, or if a user triggered the update.
 //!
-//! Worker pools and datasets use the simpler [`crate::runtime::upgrade_limit`], whose slots expire and are not recorded
-//! in a status.
+//! Worker pools and datasets use the simpler [`crate::runtime::upgrade_limit`]. Its slots expire, and are not recorded
+//! in a resource's status.
 
 use std::{
     collections::BTreeMap,
@@ -23,8 +23,8 @@ use super::{
 /// Namespace and name of an Orchestrator.
 type Key = (String, String);
 
-/// Maximum time that the limit may delay the update of an unhealthy cluster. The update then starts anyway, because the
-/// new pod template may fix the cluster.
+/// Maximum time that an unhealthy cluster waits for a free update slot. After this time the cluster is updated anyway,
+/// because the new pod template may fix it.
 const UNHEALTHY_GRACE: SignedDuration = SignedDuration::from_secs(60);
 
 /// Returns whether a rolling update is complete: every pod is up to date and healthy. Until then, the cluster counts
@@ -33,14 +33,15 @@ pub(crate) fn is_update_complete(plan: &Plan) -> bool {
     plan.roll.is_none() && plan.step == Step::Nothing
 }
 
-/// Returns whether the only problem is a leftover recovery annotation, which may stay indefinitely.
+/// Returns whether the cluster is healthy except for an annotation left over from recovery. The annotation might never
+/// be removed.
 fn only_annotation_remains(plan: &Plan, observed: &Observed) -> bool {
     let is_left = matches!(plan.step, Step::Stuck { reason: reason::RECOVERY_FAILED, .. });
     is_left && plan.roll.is_none() && is_fully_healthy(observed)
 }
 
-/// Limits the number of concurrent cluster updates. The state is kept in memory. After an operator restart, updates
-/// that had already started continue first.
+/// Limits the number of concurrent cluster updates. The limiter's state is not persisted. After the operator restarts,
+/// updates in progress take priority over new ones.
 #[derive(Debug, Default)]
 pub(crate) struct UpgradeLimiter(Mutex<State>);
 

@@ -69,7 +69,7 @@ struct PendingWrite {
     /// Identity of the sender, which may have exited since.
     holder: String,
     step: Step,
-    /// Time on the simulation's global clock at which the server receives the write. The response arrives at
+    /// The time when the server receives the write, according to the simulation's global clock. The response arrives at
     /// `responded_at`, unless `lost` is set.
     delivered: u64,
     responded_at: u64,

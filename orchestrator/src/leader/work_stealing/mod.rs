@@ -24,8 +24,8 @@ use super::{job, sessions::Sessions};
 const SPLIT_AFTER_MS: u64 = 200;
 /// Timeout for a job's owner to offer part of the job to an idle worker.
 const OFFER_TIMEOUT_MS: u64 = 5_000;
-/// Delay before a busy worker is asked again to share a job, after it had no work to offer. The worker may still be
-/// compiling its rules.
+/// Backoff after a busy worker replies that it has no work to share. The leader then asks again, because the worker may
+/// have been compiling its rules.
 const OWNER_BACKOFF_MS: u64 = 300;
 /// Backoff for a worker that stole work but returned no results. It may not steal again during this time.
 ///
@@ -35,8 +35,8 @@ const BORROWER_BACKOFF_MS: u64 = 10_000;
 /// Maximum number of workers (borrowers) that steal work from the same worker at once. Each borrower has one message of
 /// at most [`MAX_PIECE_BYTES`] in flight.
 const MAX_BORROWERS: u64 = 32;
-/// Maximum number of idle workers to pair with busy workers per tick. Keeps thousands of idle workers from stalling the
-/// leader's event loop.
+/// Maximum number of idle workers that are paired with a busy worker in one tick. Pairing thousands at once would stall
+/// the leader's event loop.
 const PAIRS_PER_TICK: usize = 256;
 const MAX_FORMAT_BYTES: usize = 256;
 
@@ -44,7 +44,7 @@ const MAX_FORMAT_BYTES: usize = 256;
 pub(super) struct StealCoordinator {
     /// Sessions that take part in work stealing.
     workers: BTreeMap<SessionId, Worker>,
-    /// The work that is currently being stolen, keyed by the session of the worker that takes the work.
+    /// The active work-stealing assignments, keyed by the stealing worker's session.
     loans: BTreeMap<SessionId, Loan>,
 }
 
@@ -92,8 +92,9 @@ impl StealCoordinator {
         self.loans.remove(&session);
     }
 
-    /// Removes finished and expired work-stealing assignments, then pairs idle workers with busy workers. Each idle
-    /// worker helps the busy worker whose jobs have the most bytes per participating worker.
+    /// Pairs idle workers with busy workers, after removing finished and expired assignments. A busy worker's load is
+    /// the size of its jobs divided by the number of workers that share them. Each idle worker helps the worker with
+    /// the highest load.
     ///
     /// Runs in O(assignments + free sessions), plus O(leases) while any worker is idle.
     pub(super) fn tick(&mut self, state: &State, now: Timestamp, sessions: &mut Sessions) {
@@ -162,8 +163,8 @@ impl StealCoordinator {
         pairs.len()
     }
 
-    /// Handles a busy worker's offer of part of its job, in response to [`v1::AskForPiece`]. The job description for
-    /// the idle worker is built from the replicated state, not taken from the offer.
+    /// Handles a busy worker's response to [`v1::AskForPiece`], which offers part of a job to an idle worker. The
+    /// leader builds the idle worker's job description from the replicated state instead of the offer.
     pub(super) fn on_offer(
         &mut self,
         state: &State,
@@ -242,7 +243,7 @@ impl StealCoordinator {
             && !self.loans.contains_key(&session)
     }
 
-    /// Returns whether the lease belongs to a tenant that the borrower serves.
+    /// Returns whether the worker `borrower` may steal work from `lease`. The worker must serve the lease's tenant.
     fn may_read(&self, state: &State, borrower: SessionId, lease: LeaseId) -> bool {
         self.workers.get(&borrower).is_some_and(|worker| job::is_allowed_for(state, lease, worker.tenant.as_ref()))
     }
@@ -278,8 +279,8 @@ impl StealCoordinator {
 }
 
 impl Backlog {
-    /// Ranks a busy worker to decide which one the next idle worker helps. The rank grows with the number of bytes per
-    /// participating worker. Returns `None` if `owner` already has `MAX_BORROWERS` helpers.
+    /// Returns the priority of helping the busy worker `owner`. The priority is the size of its jobs divided by the
+    /// number of workers that share them. Returns `None` if `owner` already has `MAX_BORROWERS` helpers.
     fn rank(&self, owner: SessionId) -> Option<(u64, SessionId)> {
         (self.borrowers < MAX_BORROWERS).then(|| (self.bytes / (self.borrowers + 1), owner))
     }

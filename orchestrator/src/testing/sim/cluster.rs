@@ -100,7 +100,7 @@ impl Cluster {
         lock(&self.processes).get(&member).map(|process| process.handle.clone())
     }
 
-    /// Proposes a command to each member in turn, and stops when a member commits the command.
+    /// Proposes `command` to one member after another until it is committed. Tries each member at most once.
     pub(super) async fn propose(&self, command: Command) {
         for handle in self.members().into_iter().filter_map(|member| self.handle(member)) {
             let proposed = Runtime::timeout(Duration::from_secs(1), handle.propose(command.clone(), None));

@@ -26,7 +26,8 @@ pub(super) struct Stream {
 }
 
 impl Stream {
-    /// Connects the leader's outgoing queue to a new worker inbox. The stream's task belongs to the caller.
+    /// Returns a new worker inbox that receives the messages from the leader's queue `sent`. The forwarding task runs
+    /// in the caller's simulated process.
     pub(super) fn open(self, sent: Inbox) -> Inbox {
         let (arrived, inbox) = mpsc::channel(BUFFER_SIZE);
         drop(Runtime::spawn(self.relay(sent, arrived))); // it ends when either side closes

@@ -20,7 +20,8 @@ use crate::{
 };
 
 impl Runner {
-    /// Runs an index job. Returns `None` if it was cancelled. An error is the reason why no index was written.
+    /// Runs an index job. Returns `None` if the job was cancelled, or an error message if the index could not be
+    /// written.
     pub async fn run_index(
         &self,
         lease: LeaseId,

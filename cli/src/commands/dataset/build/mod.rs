@@ -26,8 +26,8 @@ use crate::{
     signals::StopSignals,
 };
 
-/// Age at which the files of an unfinished build are pruned. No build takes this long. Until then, the build can be
-/// resumed.
+/// Age at which an unfinished build's files are pruned. The build can be resumed until its files are pruned. This age
+/// exceeds the duration of any build.
 const UNFINISHED_BUILD_MAX_AGE: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Time allowed for cleanup after a termination signal. Kubernetes sends SIGKILL after 30 s.
@@ -83,9 +83,9 @@ async fn prune(repository: &Repository, keep: &RetentionPolicy) -> Result<()> {
     Ok(())
 }
 
-/// Runs the whole build, or the step that `--part` or `--finish` selects.
+/// Runs the whole build, or the step selected by `--part` or `--finish`.
 ///
-/// Completion of the future `stop` cancels the build, unless the build has progressed too far.
+/// The build is cancelled when `stop` completes, unless it is too late to cancel.
 async fn run_step(
     args: &Args,
     repository: &Repository,

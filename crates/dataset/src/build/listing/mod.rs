@@ -61,8 +61,8 @@ pub struct Listing {
 struct Found {
     /// The non-empty data files, sorted by name.
     files: Vec<FoundFile>,
-    /// The canonical form of the listed path, or `None` for a remote source. The path is needed because size and
-    /// modification time alone do not identify a file.
+    /// The canonical path of a local source, or `None` for a remote source. It distinguishes different files that have
+    /// the same size and modification time.
     local_root: Option<PathBuf>,
     is_dir: bool,
     has_success_marker: bool,
@@ -113,11 +113,11 @@ impl SourceSpec {
         Ok((files, Listing { spec: self.clone(), fingerprint, revisions, tables_with_logs }))
     }
 
-    /// Lists the source again, and returns a data file that is newer than its directory's `_SUCCESS` marker. Skips the
-    /// check unless the source must be stable.
+    /// Lists the source again to find a data file that is newer than the `_SUCCESS` marker in its directory. Checks
+    /// only sources that must stay unchanged during the build.
     ///
-    /// Such a file may mean that the source is still being copied. However, a finished copy looks the same if the
-    /// marker was copied first. The result therefore justifies only a warning, and errors are ignored.
+    /// Such a file suggests that the source is still being copied. However, the copy may also be complete, with the
+    /// marker copied first. Callers should therefore only warn. Listing errors are ignored.
     pub async fn find_newer_than_marker(&self) -> Option<PathBuf> {
         for location in self.from.iter().filter(|_| self.must_be_stable()) {
             let newer = match Location::parse(location).ok()? {

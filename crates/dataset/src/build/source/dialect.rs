@@ -167,8 +167,8 @@ fn number_sign_is_part_of_name(line: Line<'_>, separator: u8, key: &str, values:
     is_named(line) || !(is_marker || is_named(line.uncommented()))
 }
 
-/// Guesses which comment line is the header, so that an error message can list the file's columns. Picks the last
-/// comment before the first row, provided that both lines have the same number of columns.
+/// Guesses which comment line is the header, so that an error message can list the file's columns. Picks the comment
+/// directly above the first row, if it has as many columns as that row.
 fn commented_header(lines: &[Line<'_>], separator: u8) -> Option<Header> {
     let first_row = lines.iter().position(|line| !line.is_comment())?;
     let (index, width) = (first_row.checked_sub(1)?, lines[first_row].width(separator));

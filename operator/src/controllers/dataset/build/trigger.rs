@@ -52,10 +52,10 @@ fn is_next_due(dataset: &BatchDataset, build: &BuildStatus, now: Timestamp) -> b
         && !is_rolling_out(dataset, now)
 }
 
-/// Returns whether a rollout is running and within its time limit. Scheduled builds wait for such a rollout.
+/// Returns whether a rollout is in progress and has not timed out. Scheduled builds are postponed while this is true.
 ///
-/// Each new dataset version supersedes the running rollout. If builds did not wait, frequent builds could keep every
-/// rollout from completing. A stuck rollout does not delay builds, because a new version may fix the problem.
+/// A new dataset version supersedes the current rollout, so frequent builds could otherwise prevent any rollout from
+/// finishing. A stuck rollout does not postpone builds, because a new version may fix the problem.
 fn is_rolling_out(dataset: &BatchDataset, now: Timestamp) -> bool {
     let Some(rollout) = dataset.status.as_ref().and_then(|status| status.rollout.as_ref()) else { return false };
     let rules = &dataset.spec.rollout;
@@ -79,8 +79,8 @@ mod tests {
         BatchDataset::new("packages", serde_json::from_value(spec).unwrap())
     }
 
-    /// Checks whether a new build starts at `time`, a day and time in January 2027. If so, records the build with the
-    /// given phase and returns it.
+    /// Starts a new build if one is due at `time`. Records the build in the dataset's status with the given `phase`,
+    /// and returns the build. `time` gives the day and time within January 2027.
     fn start(dataset: &mut BatchDataset, time: &str, phase: &str) -> Option<BuildStatus> {
         let now = format!("2027-01-{time}:00Z").parse().unwrap();
         let build = current_build(dataset, dataset.spec.source.as_ref().unwrap(), now);

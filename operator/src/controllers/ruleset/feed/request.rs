@@ -1,5 +1,5 @@
-//! Builds the request that applies `spec.feed`. Also checks the feed's URL against the URL prefixes in an allow list or
-//! a credentials Secret.
+//! Builds the request that applies `spec.feed`. Also checks that the feed's URL has a permitted prefix. The prefixes
+//! come from an allow list, or from the Secret that holds the feed's credentials.
 
 use crd::{Feed, GitSource, YaraRulesetSpec, reason};
 use protocol::v1::{self, feed_settings::Source};
@@ -42,10 +42,10 @@ pub(super) fn request(
     })
 }
 
-/// Returns the credentials in `secret`. Fails unless `url` is at or below the URL stored in the Secret.
+/// Returns the credentials in `secret`. `url` must equal the URL stored in the Secret or be a subpath of it.
 ///
-/// Without this check, a user who can write YaraRulesets but cannot read Secrets could send the credentials to any
-/// approved server.
+/// A user may be allowed to write YaraRulesets but not to read Secrets. Without this check, that user could send the
+/// credentials to any approved server.
 fn credentials(secret: &UserSecret, url: &str) -> Result<v1::FeedCredentials, Problem> {
     if !is_below(url, secret.get("url")?.expose()) {
         let UserSecret { field, name, .. } = secret;

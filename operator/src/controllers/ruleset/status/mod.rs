@@ -244,8 +244,8 @@ fn state(inputs: &StatusInputs<'_>, hunts: &[&HuntStatus]) -> RulesetState {
     }
 }
 
-/// Returns `true` if none of the existing corpora is selected by the spec. A corpus counts even if it has no hunt yet,
-/// because the cluster will report the hunt shortly.
+/// Returns `true` if the spec selects no existing corpus. A selected corpus need not have a hunt yet, because the
+/// cluster will report one shortly.
 fn has_no_corpus(inputs: &StatusInputs<'_>) -> bool {
     inputs.hunts.is_some()
         && inputs.corpora.is_some_and(|existing| !existing.iter().any(|name| is_selected(inputs, name)))

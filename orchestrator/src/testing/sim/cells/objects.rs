@@ -13,13 +13,13 @@ use super::{bucket::Bucket, history::phase};
 pub(super) struct Objects {
     buckets: [Bucket; 2],
     generation: u64,
-    /// The objects written by jobs whose result is not committed yet. Maps a cell and lease to object keys and
-    /// generation numbers.
+    /// The objects written by uncommitted jobs, keyed by cell and lease. Each object is a pair of storage key and
+    /// generation number.
     uncommitted: BTreeMap<(usize, LeaseId), Vec<(String, u64)>>,
     /// The newest generation of each object that a committed job wrote.
     committed: BTreeMap<String, u64>,
-    /// The storage keys of committed objects that list rule failures. Each key is indexed by its prefix before the
-    /// lease ID. The full key cannot be derived from the state, which does not record the lease ID.
+    /// Maps key prefixes to full storage keys, for committed objects that list rule failures. A prefix is the part of
+    /// the key before the lease ID. The map is needed because the state does not record that ID.
     rule_failures: BTreeMap<String, String>,
 }
 

@@ -175,8 +175,8 @@ impl World {
         Site::new(file, Arc::new(connections), self.site_store.clone(), Arc::new(Clock))
     }
 
-    /// Starts moving a tenant to the other cell. `trap` specifies a fault to inject, and the controller call that
-    /// triggers it.
+    /// Starts moving a tenant to the other cell. Injects a fault when the controller makes a certain call. `trap`
+    /// specifies both the fault and the call.
     async fn move_tenant(self: &Arc<Self>, trap: Trap, rng: &mut Rng) {
         let (site, tenant) = (self.site(ADMINISTRATOR), tenants()[rng.pick(&[0, 0, 0, 2])].clone());
         let is_at_rest =
@@ -227,7 +227,8 @@ impl World {
         None
     }
 
-    /// Returns whether the cells agree with the placement, no part of a move is left, and all hunts have caught up.
+    /// Returns whether the site has converged. Each cell must serve exactly the tenants assigned to it in `placement`.
+    /// No move may be in progress, and all hunts must have caught up.
     fn has_converged(&self, placement: &Placement) -> bool {
         self.cells.iter().all(|cell| {
             let is_settled = |state: &State, tenant: &Tenant| match phase(state, tenant) {

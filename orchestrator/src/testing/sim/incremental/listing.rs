@@ -55,8 +55,8 @@ impl Contents {
         finish(report.append, Outcome::LookedUp(v1::LookedUp {}), context)
     }
 
-    /// Simulates a listing of key ranges. Lists the first `RANGE_FILES` files as one range, and splits the remaining
-    /// keys into ranges to be listed later.
+    /// Simulates a job that lists key ranges. The job lists only the first `RANGE_FILES` files, which form one range.
+    /// It splits the remaining keys into ranges for later jobs.
     pub(super) fn list_ranges(
         &mut self,
         corpus: &Corpus,
@@ -108,7 +108,8 @@ impl Contents {
         files.filter(|stored| contains(&range.start, range.end.as_deref(), &stored.file.key)).collect()
     }
 
-    /// Compares the selected keys with the known files, and writes manifests for the new ones.
+    /// Compares the bucket with the `known` files, and writes manifests for new files. Considers only keys for which
+    /// `selects` returns `true`.
     fn compare(
         &mut self,
         known: Known,

@@ -44,7 +44,7 @@ struct Contents {
     alerted: BTreeSet<u64>,
 }
 
-/// One version of a file. Versions are unique in the corpus, and serve as finding IDs.
+/// One version of a file. The `version` number is unique across the whole corpus, and also serves as the finding ID.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct File {
     key: Vec<u8>,
@@ -59,7 +59,8 @@ struct Stored {
     index: u32,
 }
 
-/// Returns whether the run with this seed includes the incremental corpus. Other runs begin with an older log format.
+/// Returns whether the simulation includes the incremental corpus for this seed. Simulations without that corpus start
+/// with an older log format.
 pub(super) fn is_enabled(seed: u64) -> bool {
     seed % 4 == 3
 }

@@ -32,7 +32,8 @@ mod tests {
 
     use super::*;
 
-    /// The directories of Kubernetes manifests and of the Spark module, which are not embedded.
+    /// The example directories that are not embedded in the binary. They hold Kubernetes manifests and the Spark
+    /// module.
     const NOT_EMBEDDED: [&str; 3] = ["quickstart", "site", "spark"];
 
     fn list(root: &Path, dir: &Path, into: &mut BTreeMap<PathBuf, Vec<u8>>) {

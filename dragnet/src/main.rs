@@ -58,7 +58,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// Returns the selected program and its arguments, starting with its name. Returns `None` for the CLI.
+/// Returns the program that `args` selects, and the arguments to pass to it. The first argument is the program's name.
+/// Returns `None` if the CLI should run instead.
 fn select_program(args: &[OsString]) -> Option<(EntryPoint, Vec<OsString>)> {
     let find_program = |name: &OsStr| PROGRAMS.iter().find(|(program, _)| name == *program).map(|(_, run)| *run);
     let name = Path::new(args.first()?).file_name()?;

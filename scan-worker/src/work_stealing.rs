@@ -43,9 +43,11 @@ pub(crate) struct StolenWork {
     /// The ID of this set of stolen files, assigned by the worker that owns the job.
     #[serde(rename = "loan")]
     pub(crate) steal_id: u64,
-    /// The `(from, to)` versions of each ruleset to run. A hit's `part` is an index into this list.
+    /// The rulesets to run. Each entry holds the digest of the previously scanned version, if any, and the digest of
+    /// the version to scan with. A hit's `part` is an index into this list.
     pub(crate) parts: Vec<(Option<Digest>, Digest)>,
-    /// The files, each with the enrichment variables that the owner looked up.
+    /// The stolen files and their enrichment variables. The worker that owns the job has already looked up the
+    /// variables.
     pub(crate) files: Vec<(FileOrdinal, Option<EnrichmentVars>)>,
     /// Whether to hash every file rather than only those with findings.
     pub(crate) hash_all: bool,

@@ -57,7 +57,8 @@ impl Receiver {
         std::mem::take(&mut lock(&self.requests))
     }
 
-    /// Posts the bodies again, one at a time on one connection. Returns the duration of each request.
+    /// Resends the bodies of `requests` to this receiver, sequentially over one connection. Returns the duration of
+    /// each request.
     pub(super) fn repost(&self, requests: Vec<Request>) -> Result<Vec<Duration>> {
         let (client, url) = (reqwest::Client::builder().no_proxy().build()?, self.url());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

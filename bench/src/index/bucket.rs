@@ -58,7 +58,8 @@ fn upload(files: &[Sample], dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Writes [`FIRST_RULE`] and `count` random rules that compile, each to a file of its own.
+/// Writes one file per rule: first [`FIRST_RULE`], then `count` rules chosen at random from `units`. Skips rules that
+/// do not compile.
 fn write_rules(units: &Units, count: usize, dir: &Path) -> Result<Vec<PathBuf>> {
     let mut public: Vec<_> = units.iter().filter(|unit| !unit.is_private).collect();
     let mut rng = Rng::new(2);

@@ -28,14 +28,16 @@ pub struct Site {
     pub(super) name: String,
     /// The user's namespace.
     pub(super) tenant: String,
-    /// UID of the resource through which the Site was found. It is part of the certificate cache key, to distinguish
-    /// Kubernetes clusters that have the same name.
+    /// UID of the Kubernetes resource in which the Site's name was found. The certificate cache uses it in its key to
+    /// distinguish Kubernetes clusters that have the same name.
     pub(super) origin: String,
 }
 
 impl Target {
-    /// Returns the named Orchestrator or Site. Without a name, tries in order: the namespace's only Site, the
-    /// namespace's only Orchestrator, and the Site that the namespace's resources refer to.
+    /// Returns the named Orchestrator or Site.
+    ///
+    /// If no name is given, looks for a single Site in the namespace, and then for a single Orchestrator. If there is
+    /// neither, uses the Site that resources in the namespace refer to.
     pub fn find(kubectl: &Kubectl, orchestrator: Option<&str>, site: Option<&str>) -> Result<Self> {
         if let Some(site) = site {
             ensure!(orchestrator.is_none(), "pass either --orchestrator or --site, not both");
@@ -58,8 +60,8 @@ impl Target {
 }
 
 impl Site {
-    /// Finds a Site by name. Searches kubectl's namespace first, then the Sites that resources in that namespace refer
-    /// to.
+    /// Finds a Site by name. Looks in kubectl's current namespace first. Then follows references from that namespace's
+    /// resources to other Sites.
     pub(super) fn known_as(kubectl: &Kubectl, name: &str) -> Option<Self> {
         let find = |sites: Vec<Self>| sites.into_iter().find(|site| site.name == name);
         find(own_sites(kubectl)).or_else(|| find(referenced_sites(&tenant_resources(kubectl))))
@@ -74,7 +76,8 @@ impl Site {
         Ok(Self { namespace: namespace.to_owned(), name: name.to_owned(), tenant, origin: String::new() })
     }
 
-    /// Creates a Site from a name found in `resource`. `namespace` defaults to the resource's namespace.
+    /// Creates a `Site` from `name`, which was read from the Kubernetes object `resource`. If `namespace` is `None`,
+    /// uses the namespace of `resource`.
     fn found_in(resource: &Value, namespace: Option<&str>, name: &Value) -> Option<Self> {
         let tenant = resource["metadata"]["namespace"].as_str()?;
         Some(Self {

@@ -11,8 +11,8 @@ use crate::Compiled;
 const HINT: &str =
     "require a string or byte sequence that few files contain, so that the prefilter can skip the others";
 
-/// Describes the files on which the prefilter rarely skips `unit`, such as "nearly every ELF file". Returns `None` if
-/// the unit's precondition is selective.
+/// Returns a phrase that describes which files `unit` runs on despite the prefilter, such as "nearly every ELF file".
+/// Returns `None` if the unit's precondition is selective.
 pub fn runs_on(units: &Units, unit: &Unit) -> Option<&'static str> {
     // Private rules run only with the rules that reference them.
     if unit.is_private {
@@ -49,8 +49,9 @@ pub fn warnings(compiled: &Compiled) -> Vec<Problem> {
     sources.flat_map(|(source, weak)| locate(source, weak)).take(rules::MAX_PROBLEMS).collect()
 }
 
-/// Returns a warning at the header of each weak rule in `source`. `weak` maps each rule's name to a description of the
-/// files on which it runs.
+/// Returns a warning for each weak rule in `source`. The warning points at the rule's header.
+///
+/// `weak` maps the name of each weak rule to a phrase from `runs_on`, such as "nearly every ELF file".
 fn locate(source: &LoadedSource, weak: &BTreeMap<&str, &str>) -> impl Iterator<Item = Problem> {
     rules::statements(&source.text).into_iter().filter_map(move |statement| {
         let (rule, files) = weak.get_key_value(statement.rule()?)?;

@@ -254,7 +254,8 @@ impl Cluster {
         self.leader.call(time_limit, probe).await.map_err(Error::request("find the leader"))
     }
 
-    /// Returns the full status, including worker sessions and the backlog. A router reports on the tenant's cell.
+    /// Returns the full status, including worker sessions and the backlog. If the client is connected to a router,
+    /// returns the status of the tenant's cell.
     pub async fn leader_status(&self) -> Result<v1::StatusResponse> {
         let request = || v1::StatusRequest { brief: false, tenant: self.tenant.to_string() };
         let probe = |channel| async { ClusterClient::new(channel).status(request()).await };

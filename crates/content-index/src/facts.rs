@@ -1,4 +1,5 @@
-//! The facts that an index stores about a file besides its grams: its identity, first bytes and PE headers.
+//! Per-file metadata that the content index stores in addition to 4-grams. It covers the file's identity, first bytes
+//! and PE headers.
 
 use prefilter::pe::{self, Imphash};
 use types::Digest;

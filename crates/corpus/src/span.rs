@@ -44,8 +44,8 @@ pub struct ListedFile {
 pub struct SpanListing {
     /// Sorted by key.
     pub files: Vec<ListedFile>,
-    /// The keys at which to split the rest of the span, in ascending order. The first entry is the first key that was
-    /// not listed. Empty if the whole span was listed.
+    /// Split points for the part of the span that remains to be listed, in ascending order. That part starts at the
+    /// first entry. Empty if the whole span was listed.
     pub rest: Vec<Vec<u8>>,
     pub summary: ListingSummary,
 }

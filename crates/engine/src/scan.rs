@@ -30,7 +30,8 @@ pub struct Hit {
     pub tags: Vec<String>,
     /// Metadata in source order. Names may repeat.
     pub metadata: Vec<(String, MetadataValue)>,
-    /// Ordered by pattern as declared, then by offset. Private patterns are omitted.
+    /// The pattern matches, sorted by the declaration order of their patterns and then by offset. Matches of private
+    /// patterns are omitted.
     pub matches: Vec<PatternMatch>,
     /// Whether some matches were dropped.
     pub truncated: bool,
@@ -143,7 +144,7 @@ impl<'c> Scanner<'c> {
         Ok(hits.into_sorted())
     }
 
-    /// Scans bytes and appends the hits to `hits`, keeping only the rules for which the predicate `counts` is true.
+    /// Scans `bytes` and appends the results to `hits`. A matching rule is ignored if `counts(rule)` returns `false`.
     pub(crate) fn scan_into(
         &mut self,
         bytes: &[u8],

@@ -106,8 +106,10 @@ impl Datasets {
         Ok(Self { by_name, sources, options, dark_reads: None, metrics })
     }
 
-    /// Adds candidate sources for dark reads. `file` sets the percentages of keys to compare and to route to each
-    /// candidate source. The caller must also run [`DarkReads::run`].
+    /// Adds candidate sources for dark reads. The caller must also run [`DarkReads::run`].
+    ///
+    /// For each candidate, `file` configures what percentage of keys is compared, and what percentage the candidate
+    /// serves.
     pub fn with_candidates(self, candidates: Vec<Source>, file: PathBuf) -> Result<Self, Error> {
         let with_current = |candidate: Source| match self.sources.iter().find(|source| source.name == candidate.name) {
             Some(current) => Ok(Sources { current: Some(current.clone()), candidate }),
@@ -132,8 +134,8 @@ impl Datasets {
 
     /// Looks up keys in one dataset. Returns one result per key, in order.
     ///
-    /// The call lasts at most one batch timeout for each successful batch, plus one timeout for each unresponsive
-    /// server.
+    /// The keys are sent in batches, and each successful batch may take up to the timeout. Each unresponsive server
+    /// adds at most one more timeout to the call.
     pub async fn lookup<K: AsRef<[u8]>>(&self, name: &Name, keys: &[K]) -> Vec<Lookup> {
         self.lookup_with_variants(name, keys, no_variants).await.into_iter().map(|answer| answer.lookup).collect()
     }

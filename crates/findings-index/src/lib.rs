@@ -6,8 +6,8 @@
 //!                                             Triage ──────┘
 //! ```
 //! An [`Index`] stores one tenant's findings in immutable column files, called runs. A query scans the columns that it
-//! needs, a small block at a time. The leader's latest listing decides which rows count, so an index never returns a
-//! finding of an object that the cluster does not list, and its files can be deleted at any time.
+//! needs, a small block at a time. It returns only findings from the objects in the leader's latest listing. That
+//! listing is the source of truth, so the index files can be deleted at any time.
 //!
 //! A [`RuleIndex`] records only which rules have findings in which objects. It is for short-lived clients that read
 //! the objects anyway, because they need the matched bytes. Neither index stores those bytes.

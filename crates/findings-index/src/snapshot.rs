@@ -15,8 +15,8 @@ use crate::{
 
 /// An immutable view of an [`Index`](crate::Index).
 ///
-/// When an object is replaced, for example after a change of the rules, the old findings remain visible until the new
-/// object has been added. [`Coverage`] counts the new ones as pending.
+/// A findings object can be replaced, for example after the rules change. The old findings remain visible until the
+/// replacement is indexed. Until then, [`Coverage`] counts the new findings as pending.
 #[derive(Debug, Default)]
 pub struct Snapshot {
     pub(crate) runs: Vec<LiveRun>,
@@ -27,7 +27,7 @@ pub struct Snapshot {
     unreadable: Vec<Arc<v1::FindingsObject>>,
 }
 
-/// An index file (run), joined with the leader's list of findings objects.
+/// An index file (run), with the leader's current entry for each findings object in the file.
 ///
 /// If an object's entry in `sources` is `None`, queries ignore that object's rows. A replaced object stays visible
 /// until its replacement is indexed.

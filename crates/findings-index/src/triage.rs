@@ -17,8 +17,9 @@ use crate::{HashMap, run::Key};
 /// Maximum size of the table of recent triage changes. Exceeding this size invalidates all cached triage states.
 const MAX_RECENT: usize = 4096;
 
-/// The next epoch number, which versions the cached triage states. The counter is global, so that one `Triage` never
-/// mistakes another instance's cached states for its own.
+/// The next epoch to assign. An epoch is the version number of a cache of triage states.
+///
+/// The counter is global, so a cache built by one `Triage` is never valid for another.
 static NEXT_EPOCH: AtomicU64 = AtomicU64::new(1);
 
 /// The latest decision about each triaged finding, kept in memory.
@@ -34,8 +35,8 @@ pub struct Triage {
     recent: HashMap<FindingId, TriageState>,
 }
 
-/// The cached triage states of a partition's rows, with the cache version (epoch) at which they were computed. Takes 1
-/// byte per row.
+/// A cache of the triage state of each row in a partition. Takes 1 byte per row. The `u64` is the epoch in which the
+/// cache was filled.
 #[derive(Debug, Default)]
 pub(crate) struct StateColumn(Mutex<(u64, Arc<[TriageState]>)>);
 
@@ -75,8 +76,9 @@ impl Triage {
         self.decisions.get(id).map_or(TriageState::New, |(state, _)| *state)
     }
 
-    /// Returns the cached triage states of the rows in `keys`. Rebuilds `cache` first if it has been invalidated. Pass
-    /// each state to [`Triage::current_state`] to apply recent changes.
+    /// Returns the triage state of each row in `keys` from `cache`. Rebuilds `cache` first if it has been invalidated.
+    ///
+    /// A cached state may predate recent decisions. Pass it to [`Triage::current_state`] to get the latest state.
     pub(crate) fn column(&self, cache: &StateColumn, keys: &[[u8; Key::BYTES]]) -> Arc<[TriageState]> {
         let mut cached = cache.0.lock().unwrap_or_else(PoisonError::into_inner);
         if cached.0 != self.epoch {

@@ -3,7 +3,7 @@
 use rules::{Comparison, Literal, Precondition, Test, Value};
 use types::FileKind;
 
-/// The files of one kind that have at least a given size.
+/// A class of files, defined by a file kind and a minimum size.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FileClass {
     pub(crate) kind: FileKind,
@@ -23,8 +23,8 @@ impl FileClass {
         }
     }
 
-    /// Returns the value of `precondition` if that value is the same for all files of this class. Does not recurse into
-    /// operands.
+    /// Evaluates `precondition` for all files of this class. Returns `None` if the result may differ between files.
+    /// Does not recurse into operands.
     pub(crate) fn decide(self, precondition: &Precondition, literals: &[Literal]) -> Option<bool> {
         match precondition {
             Precondition::Always => Some(true),

@@ -1,8 +1,8 @@
-//! A blocked Bloom filter that marks the positions where a literal's window may start. This is the prefilter's hot
-//! loop.
+//! A blocked Bloom filter of windows, which are short substrings of literals. It finds the positions in a file where a
+//! window may start. This is the prefilter's hot loop.
 //!
-//! Each window sets one bit in each byte of one word of the bitmap. Lookups are branchless, because a misprediction would cost
-//! more than the lookup itself.
+//! Each window hashes to one word of the bitmap, and sets one bit per byte of that word. Lookups are branchless,
+//! because a misprediction would cost more than the lookup itself.
 
 use crate::{
     byte_frequency::fold_byte,
@@ -12,7 +12,7 @@ use crate::{
 
 /// Number of bytes folded and searched at a time. Small enough to stay in the L1 cache.
 pub(crate) const CHUNK_BYTES: usize = 8192;
-/// Number of bytes past the end of a chunk that its last windows may read.
+/// Number of extra bytes after a chunk. Windows that start near the end of the chunk extend into these bytes.
 pub(crate) const OVERREAD_BYTES: usize = 8;
 pub(crate) type Folded = [u8; CHUNK_BYTES + OVERREAD_BYTES];
 
@@ -29,12 +29,12 @@ const MIN_WORDS: usize = 1 << 10;
 const MAX_WORDS: usize = 1 << 20;
 /// Multipliers that mix a window's bytes into the high bits of its hashes.
 const HASH_MULTIPLIER: [u32; 2] = [0x9e37_79b1, 0x85eb_ca77];
-/// Multiplier that spreads the high byte of a 16-bit half over both of its bytes.
+/// Multiplier for each 16-bit half of a hash. It makes both bytes of the result depend on the high byte of the input.
 const HALF_MULTIPLIER: u16 = 0x9e37;
-/// Mask for the bits of a bitmap word that depend on the byte after a 3-byte window.
+/// A mask over a bitmap word. When a 3-byte window is hashed, the byte that follows it affects only these bits.
 const FOURTH_BYTE_BITS: u32 = 0xffff_0000;
-/// The value that stands for an unknown byte after a 3-byte window. An upper-case letter cannot occur in case-folded
-/// input.
+/// A placeholder for the byte that follows a 3-byte window, used when that byte is unknown. It is an upper-case letter,
+/// because those never occur in case-folded input.
 pub(crate) const WILDCARD: u8 = b'A';
 
 /// Common padding bytes, which the bitmap should reject. A false positive on such a byte would make the search stop at
@@ -42,8 +42,8 @@ pub(crate) const WILDCARD: u8 = b'A';
 const PADDING_BYTES: [u8; 3] = [0, 0xff, b' '];
 /// Maximum number of hash seeds to try when building the bitmap.
 ///
-/// The search stops at the first seed for which runs of padding bytes do not match. No such seed exists if a literal's
-/// window consists of padding.
+/// A seed is accepted if the resulting bitmap rejects runs of padding bytes. That is impossible if one of the stored
+/// windows consists of padding.
 const SEEDS: u32 = 3;
 
 #[derive(Debug)]
@@ -53,7 +53,8 @@ pub(crate) struct WindowBitmap {
 }
 
 impl WindowBitmap {
-    /// Builds the bitmap. A short window also includes the following byte, unless that byte is [`WILDCARD`].
+    /// Builds the bitmap from `windows`. For a 3-byte window, the bitmap also checks the byte that follows it, unless
+    /// that byte is given as [`WILDCARD`].
     pub(crate) fn new<const SHAPE: usize>(windows: impl ExactSizeIterator<Item = u64> + Clone) -> Self {
         let with = |seed: u32| Self::with_seed::<SHAPE>(windows.clone(), seed.wrapping_mul(HASH_MULTIPLIER[1]));
         let rejects_padding = |bitmap: &Self| {
@@ -97,8 +98,10 @@ impl WindowBitmap {
         marked
     }
 
-    /// Hashes a vector of windows. `low` and `high` hold the two 32-bit halves of each window. Returns the hashes that
-    /// select bitmap words, and the bits to test in those words.
+    /// Hashes a vector of windows. `low` and `high` hold the two 32-bit halves of each window.
+    ///
+    /// Returns two values per window: a hash that selects a word of the bitmap, and a mask of the bits to test in that
+    /// word.
     ///
     /// For 3-byte windows, `high` is ignored, and the fourth byte of `low` affects only the [`FOURTH_BYTE_BITS`].
     #[inline(always)]

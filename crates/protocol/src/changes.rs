@@ -1,5 +1,5 @@
-//! Limits on change hints, which are notifications that files may have changed. Also converts hints to file keys
-//! relative to a corpus's root.
+//! Defines size limits for change hints, and converts the hints to file keys relative to a corpus's root. A change hint
+//! is a notification that a file may have changed.
 
 use percent_encoding::percent_decode_str;
 

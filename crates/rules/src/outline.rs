@@ -1,7 +1,7 @@
 //! Locates rules, patterns and conditions without a parser.
 //!
-//! The result is reliable only for text that libyara compiles. It provides what libyara does not report: which patterns
-//! are hexadecimal, and the order of the rules.
+//! This is needed because libyara reports neither the order of the rules nor which patterns are hexadecimal. The result
+//! is reliable only if libyara can compile the text.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,7 +31,8 @@ pub struct PatternOutline {
     pub is_hex: bool,
 }
 
-/// Returns the span of the name of each rule that is not private, in order. Much faster than [`outline`].
+/// Returns the byte ranges of the rule names in `text`, in order. Skips private rules. This is much faster than
+/// [`outline`].
 pub fn public_rule_names(text: &str) -> impl Iterator<Item = Range<usize>> {
     let name = |(_, after): (_, Lexer<'_>)| {
         let mut words = after.map(|lexeme| lexeme.range).skip_while(|word| &text[word.clone()] == "global");

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 
 use crate::{SyntaxProblem, lexer::rule_name_spans, split::members, syntax::wildcard_prefixes};
 
-/// Maximum total number of members in the wildcard rule sets of one source.
+/// Maximum total number of rules that wildcard sets, such as `any of (foo*)`, may expand to in one source.
 pub const MAX_SET_MEMBERS: usize = 250_000;
 
-/// Counts the members of the wildcard rule sets in `text`. Once the running total exceeds [`MAX_SET_MEMBERS`], reports
-/// a problem for that set and for every later set.
+/// Counts the rules that the wildcard sets in `text` expand to. Reports the set that takes the total above
+/// [`MAX_SET_MEMBERS`], and every set after it.
 pub fn oversized_sets(text: &str) -> Vec<SyntaxProblem> {
     let mut rules = rule_name_spans(text).peekable();
     let mut earlier = BTreeMap::new();

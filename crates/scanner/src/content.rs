@@ -44,10 +44,9 @@ pub fn read_to_end<'b>(file: &File, size: u64, buffer: &'b mut Vec<u8>) -> io::R
     }
 }
 
-/// Returns whether the file's real length differs from `size`, the size that the file system reported.
+/// Returns whether the file system misreported the file's length as `size`.
 ///
-/// Returns `false` if the reported size has changed since then, because that indicates a modified file rather than a
-/// wrong size.
+/// Returns `false` if the file system now reports a different size, because that means the file was modified.
 pub fn has_wrong_size(file: &File, size: u64) -> io::Result<bool> {
     let has_byte = |offset| read_at(file, &mut [0; PROBE_BYTES], offset).map(|read| read > 0);
     let ends_at_size = !has_byte(size)? && (size == 0 || has_byte(size - 1)?);

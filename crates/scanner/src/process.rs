@@ -27,7 +27,8 @@ use crate::{
 
 /// First argument that selects scanner mode.
 const SUBCOMMAND: &str = "scanner";
-/// The first command-line argument of a scanner process that already runs in its own Linux namespaces.
+/// The subcommand that tells a scanner process that it is already isolated in its own Linux namespaces. It is passed as
+/// the first argument.
 const ISOLATED_SUBCOMMAND: &str = "scanner-alone";
 /// The flag that sets a scanner's memory limit. It is the second command-line argument, in the form `FLAG=NUMBER`.
 pub(crate) const MEMORY_FLAG: &str = "--memory-limit-bytes";

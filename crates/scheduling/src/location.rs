@@ -1,6 +1,6 @@
-//! Compares the URLs of corpora and approvals as text.
+//! Compares the URLs that appear in corpora and approvals.
 //!
-//! Symbolic links are not visible here. Workers deal with them when they open a directory.
+//! The comparison is textual and does not resolve symbolic links. Workers check for those when they open a directory.
 
 /// Maximum length of a URL.
 pub(crate) const MAX_URL_BYTES: usize = 2048;
@@ -17,9 +17,10 @@ pub fn normalize(url: &str) -> String {
     format!("file:///{}", names.join("/"))
 }
 
-/// Returns the locations that contain a normalized URL, outermost first and ending with the URL itself.
+/// Returns the ancestors of a normalized URL, from the root down to the URL itself.
 ///
-/// Returns nothing for a URL that a parser could resolve to another place, such as one with `..`.
+/// Returns an empty list if a parser could resolve the URL to a different location, for example because it contains
+/// `..`.
 pub fn enclosing(url: &str) -> Vec<&str> {
     let Some((scheme, rest)) = url.split_once("://").filter(|_| !may_escape(url)) else { return Vec::new() };
     let start = scheme.len() + "://".len();
@@ -46,7 +47,7 @@ pub fn normalize_prefixes(prefixes: &[String]) -> Result<Vec<String>, String> {
     Ok(prefixes)
 }
 
-/// Returns the outermost of the normalized `prefixes` that contains `url`.
+/// Returns the shortest prefix under which `url` is located. `prefixes` must already be normalized.
 pub(crate) fn outermost<'a>(prefixes: &'a [String], url: &str) -> Option<&'a str> {
     let url = normalize(url);
     enclosing(&url).into_iter().find_map(|location| prefixes.iter().map(String::as_str).find(|it| *it == location))

@@ -70,7 +70,7 @@ impl Store {
         self.marker.as_ref().map(|marker| marker.key.as_str())
     }
 
-    /// Checks that the marker exists at this moment, if one is required.
+    /// Reads the marker object from storage, and fails if it is missing. Does nothing if this store requires no marker.
     pub async fn check_marker(&self) -> Result<(), Error> {
         let Some(marker) = &self.marker else { return Ok(()) };
         let to_error = |source| Error::Get { key: marker.key.clone(), source: Box::new(source) };

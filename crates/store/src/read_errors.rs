@@ -64,7 +64,7 @@ pub(crate) fn is_storage_failure(error: &dyn std::error::Error) -> bool {
     error::code(error).is_some_and(|code| STORAGE_CODES.contains(&code.as_str()))
 }
 
-/// Returns an explanation of an error code that always concerns a single object, or `None` for any other code.
+/// Explains an error code to the user. Returns `None` unless the code always indicates a problem with a single object.
 fn explain(code: &str) -> Option<&'static str> {
     match code {
         "InvalidObjectState" | "BlobArchived" => Some("the object is archived; restore it first"),

@@ -20,12 +20,12 @@ const RULES_SHOWN: usize = 12;
 pub(super) struct FindingsSummary {
     /// The findings by ruleset and rule.
     rules: BTreeMap<(String, String), RuleFindings>,
-    /// The first finding in each file of the corpus `incoming`, by file name.
+    /// Maps each file name in the `incoming` corpus to that file's first finding.
     pub(super) incoming: BTreeMap<String, Finding>,
     /// Number of findings whose file is listed in a dataset.
     pub(super) in_dataset: u64,
     pub(super) unavailable: u64,
-    /// Number of findings by dataset version. A finding counts towards the version in which its file was looked up.
+    /// Number of findings, grouped by the dataset version that was used to enrich them.
     pub(super) versions: BTreeMap<String, u64>,
 }
 
@@ -130,7 +130,7 @@ pub(super) fn print_receipts(hunts: &[v1::Hunt], out: &mut Out) -> Result<()> {
     check(hunts)
 }
 
-/// Prints the totals of each corpus's receipts in one line, and checks each receipt.
+/// Prints one line per corpus with the sum of its receipts. Then checks each receipt.
 pub(super) fn print_corpus_totals(hunts: &[v1::Hunt], out: &mut Out) -> Result<()> {
     let mut corpora: BTreeMap<&str, Vec<Receipt<'_>>> = BTreeMap::new();
     for hunt in hunts {

@@ -39,11 +39,12 @@ use crate::up::{cluster::LocalCluster, kv::KvConfig, layout::Layout};
 const STEPS: usize = 9;
 const INCOMING: &str = "incoming";
 const SWEEP: &str = "demo-sweep";
-/// Sweep progress at which the demo kills the leader, in thousandths of the total bytes. The value is low because the
-/// last part of the sweep may be assigned to the worker all at once.
+/// The demo kills the leader once the sweep has scanned this many thousandths of the total bytes.
+///
+/// The value is low because the worker may receive all of the remaining work well before the sweep ends.
 const KILL_AT_PER_MILLE: u64 = 250;
-/// Minimum number of bytes that the demo expects to scan on a typical machine. If there is less data, the demo kills
-/// the leader as soon as the sweep starts.
+/// A typical machine has at least this many bytes for the demo to scan. With less data, the demo kills the leader as
+/// soon as the sweep starts.
 const TYPICAL_BYTES: u64 = 1 << 30;
 const TYPICAL_FILES: u64 = 5_000;
 
@@ -327,8 +328,8 @@ impl Demo<'_> {
         Ok(found)
     }
 
-    /// Pushes the next ruleset versions. Returns a description of the last version pushed, and the duration of its
-    /// rescan.
+    /// Pushes updated versions of the example rulesets, which triggers incremental rescans. Returns a description of
+    /// the last update and the time that its rescan took.
     async fn next_versions(&mut self, first: &[v1::Hunt]) -> Result<Option<(String, Duration)>> {
         self.heading(7, "Incremental rescan: only new rules run when a ruleset changes")?;
         let mut last = None;
@@ -470,8 +471,8 @@ impl Demo<'_> {
         Ok((failover, duration, switched))
     }
 
-    /// Prints the findings of the rule that detects unpackaged programs. Checks that the rule matched the unpackaged
-    /// sample and no packaged file.
+    /// Prints the findings of the rule that detects programs that belong to no package. Checks that the rule matched
+    /// the demo's sample program, and that it matched no file from a package.
     async fn show_unpackaged(&mut self) -> Result<()> {
         let ruleset: Name = SWEEP.parse().context("invalid ruleset name")?;
         let rule: Glob = sweep::UNPACKAGED_RULE_NAME.parse()?;

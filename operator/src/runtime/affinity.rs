@@ -20,9 +20,9 @@ const ARCHITECTURE: &str = "kubernetes.io/arch";
 /// Returns the operator's CPU architecture as a node label value. This is the only architecture that the operator's
 /// image is known to support.
 ///
-/// The value is recorded in the status of a new resource, so that all operator replicas use the same value. If a
-/// resource has no recorded value, its pods may run on any architecture. Such a resource may use a multi-arch image and
-/// have volumes on any node.
+/// The architecture is recorded in the status of each new resource, so that all operator replicas agree on it.
+/// Resources without a recorded architecture are left unrestricted. They may already use a multi-arch image and have
+/// volumes on nodes of any architecture.
 pub(crate) fn own_architecture() -> String {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -32,8 +32,10 @@ pub(crate) fn own_architecture() -> String {
     .to_owned()
 }
 
-/// Returns the settings for one resource's pods. `architecture` comes from the resource's status, and applies if
-/// neither the chart nor the spec sets an architecture.
+/// Returns the settings for one resource's pods.
+///
+/// `architecture` is the CPU architecture recorded in the resource's status. It is used only if neither the Helm chart
+/// nor the spec sets one.
 pub(crate) fn settings_for(settings: &Settings, overrides: &PodOverrides, architecture: Option<&String>) -> Settings {
     let nodes = overrides.affinity.iter().filter_map(|affinity| affinity.node_affinity.as_ref());
     let required = nodes.filter_map(|nodes| nodes.required_during_scheduling_ignored_during_execution.as_ref());

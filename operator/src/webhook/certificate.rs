@@ -15,7 +15,7 @@ use super::Error;
 
 /// Lifetime of the webhook's certificate. A stolen key is usable for at most this long.
 pub(super) const LIFETIME: SignedDuration = SignedDuration::from_hours(90 * 24);
-/// Time before expiry at which to renew. It leaves a month to fix a failing renewal.
+/// The certificate is renewed this long before it expires. That leaves a month to fix a failing renewal.
 pub(super) const RENEW_BEFORE_EXPIRY: SignedDuration = SignedDuration::from_hours(30 * 24);
 
 /// A certificate and the single-use CA that signed it. The CA's private key is discarded, so the CA cannot sign another

@@ -42,7 +42,8 @@ pub enum Mode {
         /// The Service that the API server calls.
         service: String,
     },
-    /// `tls.crt` and `tls.key` in a directory. Another tool renews them and updates the CA bundle.
+    /// The operator reads `tls.crt` and `tls.key` from `dir`. Another tool renews these files and updates the CA
+    /// bundle.
     Mounted { dir: PathBuf },
 }
 

@@ -28,7 +28,7 @@ impl RecentReads {
         self.lock().get(&key).is_some_and(|at| at.elapsed() < DEDUP_WINDOW)
     }
 
-    /// Returns whether the read is in the cache, regardless of its age.
+    /// Returns whether the cache has an entry for `key`, even an expired one.
     fn contains(&self, key: Digest) -> bool {
         self.lock().contains_key(&key)
     }
@@ -76,8 +76,8 @@ impl ReadAudit {
 
     /// Audits a read of one findings object. Must be called before any data is returned.
     ///
-    /// If the caller's earlier list call covers the object, the read shares that call's audit record until
-    /// `DEDUP_WINDOW` ends. Reading 100 hunts therefore does not create 100 records.
+    /// If the caller listed the object within `DEDUP_WINDOW`, the audit record of that listing also covers this read.
+    /// Reading 100 hunts therefore does not create 100 records.
     pub(crate) async fn record_object_read(
         &self,
         action: AuditAction,

@@ -1,5 +1,5 @@
-//! Aborts a tenant's move between cells if the move controller has stalled. Otherwise the tenant could stay frozen, or
-//! never get new jobs.
+//! Aborts a tenant's move between cells if the move controller has stalled. A stalled move could leave the tenant
+//! read-only, or without new jobs, indefinitely.
 
 use std::collections::BTreeSet;
 

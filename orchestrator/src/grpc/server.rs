@@ -69,8 +69,10 @@ fn routes(node: &Arc<Node>) -> Routes {
         .add_service(service!(WorkerServer, worker))
 }
 
-/// Returns an interceptor that rejects calls intended for another cluster. A client may put an address suffix in the
-/// call's metadata, and this node's `address` must then end with that suffix.
+/// Returns an interceptor that rejects calls intended for another cluster.
+///
+/// A client may identify the intended cluster by sending an address suffix in the call's metadata. The call is rejected
+/// if this node's `address` does not end with that suffix.
 fn check_addressee(address: String) -> impl Fn(Request<()>) -> Result<Request<()>, Status> + Clone {
     move |request| {
         let addressee = request.metadata().get(ADDRESSEE_METADATA);

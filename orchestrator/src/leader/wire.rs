@@ -66,8 +66,7 @@ fn rule_failures(gaps: v1::Gaps) -> RuleFailures {
     RuleFailures { files, rules: rules.into_iter().map(|(rule, reason)| (truncate(rule), truncate(reason))).collect() }
 }
 
-/// Returns the reasons why files could not be read. Ignores the reason for a file that the result does not mark as
-/// unreadable.
+/// Returns the reasons why files could not be read. Includes only files that `done` marks as unreadable.
 fn reasons(done: &v1::ScanDone) -> Reasons {
     let is_unreadable = |file: &u32| {
         let position = done.excepted.binary_search_by_key(file, |excepted| excepted.file);

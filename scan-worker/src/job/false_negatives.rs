@@ -1,12 +1,13 @@
 //! Shares prefilter false negatives ("wrong proofs") across the cluster.
 //!
 //! A false negative occurs when the prefilter skips a rule unit that would have matched. The worker that detects this
-//! records the unit in a shared storage object. Every job reads that object first, so later jobs run the unit on every
-//! file.
+//! records the unit in a shared storage object. Every job reads that object before scanning, and runs the listed units
+//! on every file.
 //!
-//! Earlier results may lack the unit's findings, so the worker requests a rescan of each affected ruleset in its job.
-//! The leader also cancels the running scans of those rulesets, so that none of their hunts appears caught up. A few
-//! seconds later, the leader reads the shared object and rescans all other rulesets that contain the unit.
+//! Earlier scans may have missed matches of the unit. The worker therefore requests a rescan of the affected rulesets
+//! that its own job uses. The leader also cancels the running scans of those rulesets, so that their hunts are not
+//! wrongly reported as caught up. A few seconds later, the leader reads the shared object and rescans all other
+//! rulesets that contain the unit.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -32,7 +33,8 @@ const RESCAN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Value of `answered_before_ms` that rescans all results, regardless of age.
 const RESCAN_ALL: u64 = 0;
 
-/// The stored set of units with a prefilter false negative. Workers run these units on every file.
+/// The stored set of rule units for which the prefilter has missed a match. Workers bypass the prefilter and run these
+/// units on every file.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct FalseNegatives {
     /// Format version. Currently 1.
@@ -42,7 +44,8 @@ pub struct FalseNegatives {
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct FalseNegative {
-    /// Detection time in milliseconds since the Unix epoch. Earlier results may lack the unit's findings.
+    /// The time when the false negative was detected, in milliseconds since the Unix epoch. Scans before this time may
+    /// have missed matches of the unit.
     pub found_at_ms: u64,
     /// The rulesets that contain this unit and were rescanned after the false negative was found. Each is named
     /// `TENANT/NAME`.
@@ -147,8 +150,10 @@ async fn update(
     Err(Error::Contention)
 }
 
-/// Requests a rescan and returns the number of requeued segments. Returns `None` if the leader cannot rescan now, for
-/// example because the ruleset was retired. The leader then starts the rescan on its own as soon as possible.
+/// Requests a rescan and returns the number of requeued segments.
+///
+/// Returns `None` if a rescan is not possible now, for example because the ruleset was retired. The caller need not
+/// retry, because the leader starts the rescan once it becomes possible.
 async fn request_rescan(
     leader: &LeaderClient,
     ruleset: &RulesetKey,

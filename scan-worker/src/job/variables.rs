@@ -38,8 +38,8 @@ impl<'a> Object<'a> {
     }
 }
 
-/// Returns a string unquoted, or a number or boolean as written. Returns `None` for null, empty strings, arrays and
-/// objects.
+/// Returns the text of a JSON scalar. Strings are unquoted, and numbers and booleans are returned verbatim. Returns
+/// `None` for null, empty strings, arrays and objects.
 fn scalar(value: &RawValue) -> Option<Cow<'_, str>> {
     let text = match value.get().as_bytes().first()? {
         b'"' => Cow::Owned(serde_json::from_str::<String>(value.get()).ok()?),

@@ -83,8 +83,9 @@ impl Ledger {
         (is_new, messages)
     }
 
-    /// Records a lease. Returns `false` if the lease is already held or the worker is draining. A lease that arrives
-    /// during a drain is released by the `Goodbye` message.
+    /// Records a newly granted lease. Returns `false` if the worker already holds the lease or is draining.
+    ///
+    /// A draining worker can ignore the lease, because its `Goodbye` message will release it.
     pub(super) fn on_grant(&mut self, lease: LeaseId) -> bool {
         !self.draining && self.holding.insert(lease)
     }

@@ -35,8 +35,8 @@ impl IndexCache {
 
     /// Puts a corpus's index back into the cache, and schedules a check that the corpus still exists.
     ///
-    /// `unused` is the idle time that [`IndexCache::take`] returned. The check is due after twice that time, clamped to
-    /// the minimum and maximum check intervals.
+    /// `unused` is how long the index had been idle, as returned by [`IndexCache::take`]. The check is due after
+    /// `2 * unused`, clamped between `MIN_CHECK_INTERVAL` and `MAX_CHECK_INTERVAL`.
     pub(super) fn put(&mut self, corpus: CorpusId, url: String, index: CorpusIndex, unused: Duration, now: Instant) {
         let check_after = (unused * 2).clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL);
         self.0.insert(corpus, Entry { index, url, used_at: now, check_after });

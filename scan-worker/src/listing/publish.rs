@@ -24,7 +24,7 @@ const GONE_FILES_PER_APPEND: usize = 65_536;
 /// Number of manifests that are written concurrently and reported in one message.
 const SEGMENTS_PER_BATCH: usize = 16;
 
-/// The files that a listing job covered. Reflects the changes that the job has committed.
+/// The files in the scope of a listing job, after the job has committed its changes.
 pub(super) struct Committed {
     /// The live files, in no particular order.
     pub(super) files: Vec<CatalogEntry>,
@@ -72,8 +72,8 @@ impl Lister {
         Ok(Committed { files: kept, unreadable: rewritten.unreadable })
     }
 
-    /// Stores files as new segments, and adds a catalog entry for each file to `entries`. `next` is the lowest ordinal
-    /// that a new segment can get.
+    /// Packs `files` into new segments and stores the segments. Appends one catalog entry per file to `entries`. The
+    /// new segments get ordinals of at least `next`.
     async fn store_files(
         &self,
         job: &Job<'_>,

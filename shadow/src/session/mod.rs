@@ -6,8 +6,8 @@
 //!                                                                   candidate
 //! ```
 //!
-//! Requests and replies are forwarded byte for byte, with two exceptions that apply only while `live` is above 0. The
-//! values of live keys come from the candidate, and writes are refused.
+//! Requests and replies are forwarded byte for byte, with two exceptions. While the `live` percentage is above 0, the
+//! candidate server supplies the values for that share of the keys, and the proxy refuses writes.
 
 mod budget;
 mod read;
@@ -37,7 +37,8 @@ use crate::{buffer::Buffer, command::Change, metrics::Metrics};
 /// maximum Redis value size plus 1 MiB.
 pub(crate) const MAX_LIVE_REPLY: usize = 513 << 20;
 
-/// Number of unsent bytes in one direction above which the proxy stops reading from the sender.
+/// The backpressure threshold for each direction of a connection. The proxy stops reading from a peer while more than
+/// this many of its bytes are waiting to be forwarded.
 const MAX_UNSENT: usize = 64 << 10;
 
 /// A nonexistent command that the proxy sends to the `--current` server in place of a refused write.
@@ -76,7 +77,7 @@ impl Shared {
 
 /// A reply that the client is waiting for.
 enum Expected<'a> {
-    /// A run of this many replies from the `--current` server. They need no comparison or state tracking.
+    /// The given number of consecutive replies from the `--current` server. They need no comparison or state tracking.
     Plain(u64),
     Change {
         change: Change,

@@ -1,7 +1,7 @@
 //! Handles a `GET` or `MGET` that involves the candidate server, which is the target of the migration.
 //!
-//! Selects the keys that the candidate answers (live keys), and the keys to compare between the two servers. Then
-//! queues the comparisons and builds the reply.
+//! This module decides which keys are served by the candidate (the live keys), and which are compared between the two
+//! servers. It then queues the comparisons and builds the reply.
 
 use enrichment::{
     Lookup,
@@ -83,8 +83,8 @@ impl<'a> Read<'a> {
         self.live_keys().count() == self.key_count
     }
 
-    /// Records in the metrics that this read's comparisons were skipped. Call this only if the candidate server answers
-    /// none of the read's keys.
+    /// Counts this read's comparisons as dropped in the metrics. Call this only if no key in the read is routed to the
+    /// candidate server.
     pub(super) fn drop_comparisons(&self, shared: &Shared) {
         shared.dataset.record_dropped(self.selected.len() as u64);
     }

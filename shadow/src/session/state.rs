@@ -22,13 +22,14 @@ use crate::command::Change;
 /// while the candidate answers all reads. The shortest idle timeout in Redis is 1 s.
 pub(super) const RENEWAL_AGE: Duration = Duration::from_millis(500);
 
-/// Time for which a successful read from the `--current` server proves that the client is authorized. After this time,
-/// the current server must accept another read before the candidate server may answer.
+/// A client counts as authorized for this long after a successful read from the `--current` server. After that, the
+/// current server must accept another read before the candidate server may answer.
 pub(super) const PROOF_LIFETIME: Duration = Duration::from_secs(10);
 
-/// A read that was sent to the `--current` server, and whose success would prove that the client may run the command.
-/// The proof counts only if the epoch is unchanged, meaning that no command such as `AUTH` or `SELECT` was sent in the
-/// meantime.
+/// A pending authorization check, in the form of a read sent to the `--current` server.
+///
+/// If the read succeeds, the client is authorized to run that command. The result is ignored if a command such as
+/// `AUTH` or `SELECT` has since started a new epoch.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Claim {
     is_mget: bool,
@@ -40,7 +41,7 @@ pub(super) struct State {
     dataset_database: i64,
     /// The selected database, as of the latest reply.
     database: i64,
-    /// Whether a `SELECT` or `RESET` that still awaits its reply would select the dataset's database.
+    /// Whether a pending `SELECT` or `RESET` will switch to the dataset's database if it succeeds.
     may_select_dataset: bool,
     outstanding_changes: usize,
     protocol: Protocol,
@@ -90,8 +91,9 @@ impl State {
         self.is_paired
     }
 
-    /// Returns whether the incoming reply may be compared with the candidate server's values, or replaced by them. The
-    /// connection must be known to use the dataset's database, with `CLIENT TRACKING` off.
+    /// Returns whether the connection is known to use the dataset's database, with `CLIENT TRACKING` off.
+    ///
+    /// Only then may the proxy compare or replace the incoming reply with the candidate server's values.
     pub(super) fn reads_dataset(&self) -> bool {
         self.database == self.dataset_database && !self.is_tracking && !self.is_unknown
     }
@@ -102,16 +104,18 @@ impl State {
         self.database == self.dataset_database || self.may_select_dataset || self.is_unknown
     }
 
-    /// Returns the time since the `--current` server last confirmed that the client may run this command. Returns
-    /// `None` if there is no valid confirmation. The read must then wait for the current server, even if the candidate
-    /// server supplies the values.
+    /// Returns the time since the `--current` server last confirmed that the client may run `GET`, or `MGET` if
+    /// `is_mget` is set.
+    ///
+    /// Returns `None` if there is no valid confirmation. In that case, the proxy must wait for the current server to
+    /// accept the read, even if the values come from the candidate server.
     pub(super) fn proof_age(&self, is_mget: bool, now: Instant) -> Option<Duration> {
         let age = now - self.proven_at[usize::from(is_mget)]?;
         (!self.is_named_user && age < PROOF_LIFETIME).then_some(age)
     }
 
-    /// Records that the client is authorized, because the `--current` server answered the client's read from the
-    /// dataset.
+    /// Records that the client is authorized. Call this after the `--current` server has successfully answered a read
+    /// of the dataset.
     pub(super) fn prove(&mut self, claim: Claim, now: Instant) {
         if claim.epoch == self.epoch {
             self.proven_at[usize::from(claim.is_mget)] = Some(now);

@@ -21,7 +21,7 @@ const BURST: Duration = Duration::from_secs(10);
 const MAX_CONCURRENT_REQUESTS: usize = 128;
 const FAILURE_INTERVAL: Duration = Duration::from_secs(1);
 const FAILURE_BURST: Duration = Duration::from_secs(60);
-/// Number of tracked users or addresses at which a rate limiter evicts its idle entries.
+/// A rate limiter evicts its idle entries once it tracks this many users or addresses.
 const MAX_KEYS: usize = 10_000;
 
 pub(crate) struct RateLimits {

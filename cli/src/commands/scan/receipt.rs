@@ -90,7 +90,7 @@ impl Receipt {
         *counter += 1;
     }
 
-    /// Returns the file count of each outcome. Rare outcomes are included only if they are nonzero.
+    /// Returns the number of files with each outcome, and the outcome's label. Omits a rare outcome if its count is 0.
     pub(super) fn terms(&self) -> impl Iterator<Item = (u64, &'static str)> + use<> {
         let always = [
             (self.matched, "matched"),

@@ -25,7 +25,7 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(11 * 60);
 pub struct PutFeed {
     pub settings: FeedSettings,
     pub credentials: Credentials,
-    /// If true, the request does not approve the feed, even if the caller is an administrator.
+    /// Whether to leave the feed's approval to a separate request, even if the caller is an administrator.
     pub request_approval: bool,
     pub mode: PutMode,
 }
@@ -37,7 +37,7 @@ pub enum Credentials {
     #[default]
     Keep,
     Clear,
-    /// Sets a password, or a token if there is no user name.
+    /// Stores new credentials. If `username` is `None`, `password` is used as a token.
     Set {
         username: Option<String>,
         password: Secret,

@@ -24,8 +24,8 @@ use super::{
     tree::Tree,
 };
 
-/// Interval between the watcher's periodic checks. They cover the root directory, the stop flag, and files that may
-/// still be open for writing.
+/// Interval at which the watcher checks the root directory, the stop flag, and files that may still be open for
+/// writing.
 const TICK: Duration = Duration::from_millis(250);
 /// Time after which a file that has stopped changing is reported, even without a close event.
 const QUIET_PERIOD: Duration = Duration::from_millis(500);

@@ -42,8 +42,8 @@ impl Directory {
         self.files(&[PACK_SUFFIX]).into_iter().take(MAX_PACKS).filter_map(open).collect()
     }
 
-    /// Writes a new cache file (pack), and deletes the superseded packs among `old`. Then evicts the least recently
-    /// used packs until the cache is within its limits.
+    /// Writes `pack` as a new cache file, and deletes any packs in `old` that are now obsolete. Then evicts the least
+    /// recently used packs until the cache is within its limits.
     pub(super) fn write(&self, pack: &[u8], old: &[Pack]) -> io::Result<()> {
         if pack.len() as u64 > MAX_BYTES {
             return Err(io::ErrorKind::FileTooLarge.into());

@@ -18,10 +18,10 @@ pub fn needed(sources: &[RulesetSource], console: bool, module_fields: bool) -> 
     (!sources.is_empty()).then_some(Trace { sources, console, module_fields })
 }
 
-/// Reduces a source to the rules that use the console, plus the rules that they depend on.
+/// Extracts the rules that use the `console` module, and their dependencies.
 ///
-/// These rules run on every file, because a rule can log although it does not match. All other rules are still
-/// prefiltered.
+/// These rules must run on every file, because a rule can log a message even if it does not match. All other rules
+/// still use the prefilter.
 fn logging_rules(source: &RulesetSource) -> Option<RulesetSource> {
     let RulesetSource { namespace, text } = source;
     if !rules::mentions(text, CONSOLE) {

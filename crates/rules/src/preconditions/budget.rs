@@ -21,7 +21,7 @@ const MAX_STEPS: usize = 500_000_000;
 /// and evaluation cost of the trees.
 const STEPS_PER_NODE: usize = 500;
 
-/// Minimum length of a useful run of known bytes. Shorter runs occur in every file.
+/// Minimum number of consecutive known bytes that are worth searching for. Shorter sequences occur in every file.
 pub(super) const MIN_KNOWN_BYTES: usize = 2;
 
 /// The remaining step budget of a ruleset, shared between threads.
@@ -36,7 +36,7 @@ impl StepBudget {
         Self { left: AtomicUsize::new(MAX_STEPS), has_run_short: AtomicBool::new(false) }
     }
 
-    /// Returns whether the ruleset's budget was ever too low to give a rule its full number of steps.
+    /// Returns whether any rule got fewer than `MAX_STEPS_PER_RULE` steps because the budget was running out.
     pub(crate) fn has_run_short(&self) -> bool {
         self.has_run_short.load(Ordering::Relaxed)
     }
@@ -52,7 +52,7 @@ impl StepBudget {
     }
 }
 
-/// The analysis context for one rule. Dropping the context returns the rule's unused steps to the ruleset's budget.
+/// The context for analyzing one rule. When it is dropped, any unused analysis steps go back to the ruleset's budget.
 #[derive(Debug)]
 pub(super) struct Analysis<'s> {
     budget: &'s StepBudget,
@@ -96,7 +96,7 @@ impl<'s> Analysis<'s> {
         self.spend_nodes(precondition.size()).map_or(Precondition::Always, |()| precondition.clone())
     }
 
-    /// Copies the precondition of another rule, and adds that precondition's literals to the current rule's literal
+    /// Copies another rule's precondition for use in this rule. Adds the literals that it uses to this rule's literal
     /// table.
     pub(super) fn import(&self, other: &Derived) -> Precondition {
         let mut precondition = self.copy(&other.precondition);

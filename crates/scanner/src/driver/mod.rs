@@ -69,7 +69,8 @@ struct Running {
     process: Process,
     /// Sequence number of the last file sent.
     last_sent: u64,
-    /// Sequence number of the last file started, as of the last check for progress.
+    /// Sequence number of the file that the scanner most recently began to scan. Updated each time the driver checks
+    /// for progress.
     last_started: u64,
     /// Whether writing to or polling the connection has failed.
     is_broken: bool,
@@ -112,8 +113,8 @@ impl<T> Driver<T> {
         self.in_flight.is_empty() && self.loading.is_none()
     }
 
-    /// Returns whether the scanner keeps failing after restarts. Unless a file caused the failures, scanners probably
-    /// cannot run on this machine.
+    /// Returns whether the scanner keeps failing after restarts. This usually means that scanners cannot run on this
+    /// machine, although scanned files can also cause it.
     pub fn is_crash_looping(&self) -> bool {
         self.lifecycle.consecutive_failures() >= MAX_CONSECUTIVE_FAILURES
     }
@@ -136,9 +137,10 @@ impl<T> Driver<T> {
         self.in_flight.iter().find(|file| file.sequence == last_started).map(|file| &file.context)
     }
 
-    /// Starts a new scanner process, with no rules loaded. No scanner may be running yet.
+    /// Starts a new scanner process, with no rules loaded. Must not be called while a scanner is running.
     ///
-    /// If the restart backoff has not elapsed, sleeps for at most the poll interval and returns `false` instead.
+    /// During the restart backoff, no process is started. The call then sleeps for at most the poll interval and
+    /// returns `false`.
     pub fn start(&mut self, launcher: &Launcher) -> Result<bool, ProcessError> {
         if !self.record(LifecycleEvent::WorkAvailable).contains(&Action::Start) {
             std::thread::sleep(self.poll_timeout());

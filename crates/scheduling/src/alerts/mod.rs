@@ -1,10 +1,10 @@
-//! Alert destinations, and the outbox from which they are served.
+//! Alert destinations, and the outbox that queues alerts for them.
 //!
 //! ```text
 //! committed result ─► Outbox ─► the leader reads the findings and sends them ─► Progress ─► the cursor advances
 //! ```
 //!
-//! An entry refers to findings in object storage, so the size of the state does not depend on their number.
+//! An outbox entry only refers to findings in object storage, so the state does not grow with the number of findings.
 
 mod command;
 mod history;
@@ -23,7 +23,7 @@ pub use outbox::{Outbox, OutboxEntry};
 pub use tallies::{CapWindow, HuntKey, HuntTally, RuleKey, Tallies};
 pub use tenant::Alerts;
 
-/// The first log format with alert destinations and feeds.
+/// The Raft log format version that introduced alert destinations and feeds.
 pub const ALERTS_FORMAT: u32 = 10;
 /// Maximum number of destinations per tenant. This crate's tests use a small value, so that random command sequences
 /// reach the limit.
@@ -33,13 +33,15 @@ pub const MAX_DESTINATIONS: usize = if cfg!(test) { 2 } else { 100 };
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Cursor {
     pub sequence: u64,
-    /// The index within the entry. The entry's findings come first, sorted by ID, followed by its unscanned files.
-    /// Every finding has an index, even if it is not new or the filter excludes it.
+    /// The index of the alert within its outbox entry.
+    ///
+    /// An entry lists its findings in order of ID, followed by its unscanned files. A finding takes up an index even if
+    /// it causes no alert, because it is not new or is filtered out.
     pub offset: u32,
 }
 
 impl Cursor {
-    /// Returns the position of an entry's first alert.
+    /// Returns a cursor at the first alert of the outbox entry with this sequence number.
     pub const fn at(sequence: u64) -> Self {
         Self { sequence, offset: 0 }
     }
@@ -70,7 +72,8 @@ pub struct Destination {
     /// The time of the last [`Progress`] that delivered an alert.
     pub last_delivered_at: Option<Timestamp>,
     pub tallies: Tallies,
-    /// The outbox sequence number at which the most recent replay starts. Cleared when `spec` changes.
+    /// The starting point of the most recent replay of alerts, as a sequence number in the outbox. Cleared when `spec`
+    /// changes.
     pub(crate) replay_from: Option<u64>,
 }
 

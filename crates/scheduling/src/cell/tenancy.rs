@@ -16,7 +16,7 @@ pub enum Phase {
     Exporting,
     /// Serving, but no jobs start.
     Draining,
-    /// Serving reads only. The tenant's state does not change.
+    /// The tenant is read-only in this cell, so its state does not change.
     Frozen,
     /// Handed to another cell.
     Moved,
@@ -76,20 +76,23 @@ pub struct Tenancy {
     pub epoch: u64,
     /// The epoch of the move in progress; 0 if there is none.
     pub move_epoch: u64,
-    /// The highest epoch of an aborted move. Steps of moves up to this epoch are rejected, unless the move has
-    /// committed.
+    /// The highest epoch of an aborted move. The cell rejects further steps of any uncommitted move whose epoch is at
+    /// most this value.
     pub aborted_through: u64,
     /// The other cell involved in the current move. If the tenant has already moved away, this is the cell that
     /// received it.
     pub peer: Option<Name>,
-    /// The digest of the state that was sealed or handed off.
+    /// The digest of the tenant's state at the time when a move sealed it or handed it off.
     pub digest: Option<Digest>,
-    /// The minimum index for the tenant's lease IDs in its new cell. Set when the tenant moves away. The value exceeds
-    /// the index of every lease that this cell granted before the move.
+    /// A lower bound for the lease IDs that the tenant's new cell may grant. Set when the tenant moves away.
+    ///
+    /// The bound applies to the index in a lease ID. It exceeds the index of every lease that this cell granted before
+    /// the move.
     pub lease_floor: u64,
-    /// Whether the cell was restored from a backup, and the tenancy has not been confirmed since.
+    /// Whether this record may be stale because the cell was restored from a backup. Cleared once the tenancy is
+    /// confirmed.
     pub suspended: bool,
-    /// The time of the last change of phase or suspension.
+    /// The time when `phase` or `suspended` last changed.
     pub since: Timestamp,
     /// The record of the tenant's earlier move away from this cell. Set only while the tenant is moving back. If that
     /// import is discarded, the `Moved` phase is restored from this record.

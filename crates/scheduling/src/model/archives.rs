@@ -33,7 +33,8 @@ impl Model {
         vec![Event::RescanScheduled { corpus, ruleset, segments }]
     }
 
-    /// Returns the segments that the hunt is scanning. Each segment is paired with its archive rescan, if it has one.
+    /// Returns the segments that have a scan lease for this hunt. Pairs each segment with the `archive_rescan` field of
+    /// its result.
     pub(super) fn leased_rescans(
         &self,
         corpus: CorpusId,
@@ -52,8 +53,8 @@ impl Model {
         rescans
     }
 
-    /// Ends a segment's scan lease if its archive rescan has changed. `before` is an earlier result of
-    /// `leased_rescans`.
+    /// Compares the current result of `leased_rescans` with the earlier result `before`. Ends the scan lease of each
+    /// segment whose entry has changed.
     pub(super) fn end_widened_scans(
         &mut self,
         corpus: CorpusId,
@@ -92,7 +93,8 @@ impl Model {
 }
 
 impl ResultRow {
-    /// Marks the result for a rescan of its failed files. Returns whether the result was valid before the call.
+    /// Marks this result so that the files that failed to scan are scanned again. Returns whether the result was
+    /// `Validity::Valid` before the call.
     pub(super) fn mark_for_rescan(&mut self) -> bool {
         if let Some(rescan) = &mut self.archive_rescan {
             rescan.with_exceptions = true;

@@ -16,7 +16,7 @@ const MAX_EXAMINED: usize = 4096;
 pub(super) struct Backfill {
     /// The corpus last served, for round robin.
     last: Option<CorpusId>,
-    /// Planned jobs that may not have been applied yet.
+    /// Grants of index jobs that have been planned but may not be in the replicated state yet.
     planned: Vec<Grant>,
 }
 

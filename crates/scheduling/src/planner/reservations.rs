@@ -12,7 +12,7 @@ use crate::Work;
 #[derive(Clone, Debug, Default)]
 pub struct Reservations {
     segments: BTreeMap<CorpusId, RoaringBitmap>,
-    /// Listings, look-ups and compactions. No entry is empty.
+    /// The reserved listing, lookup and compaction jobs of each corpus. A corpus with no such jobs has no entry.
     listings: BTreeMap<CorpusId, Vec<Work>>,
     pub(super) indexes: Vec<Work>,
 }

@@ -1,9 +1,10 @@
-//! Restricts the locations of a tenant's corpora, whatever the caller's role.
+//! Restricts where a tenant's corpora may be located. The restriction applies to callers of every role.
 //!
-//! Shared workers can read every tenant's files, so the cluster must keep tenants from naming each other's locations.
+//! Shared workers can read every tenant's files, so a tenant must not be able to create a corpus at another tenant's
+//! location.
 //!
-//! If a new restriction excludes an existing corpus, the corpus is suspended: its jobs end and its results stay.
-//! Rejecting the restriction instead would let a tenant block restrictions by adding such a corpus.
+//! If a new restriction excludes an existing corpus, the corpus is suspended. Its jobs end, and its results are kept.
+//! The restriction is still accepted, so that a tenant cannot block it by adding such a corpus first.
 
 use std::collections::{BTreeMap, BTreeSet};
 

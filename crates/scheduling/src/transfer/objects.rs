@@ -22,8 +22,8 @@ pub enum TenantObject {
     Findings(ScanAttempt),
     /// The list of rules that failed in a scan.
     ///
-    /// The list is copied only if the scan had findings. Its storage key includes the scan's lease ID, and the state
-    /// records that ID only for scans with findings.
+    /// The list's storage key includes the scan's lease ID. The state keeps that ID only if the scan had findings, so
+    /// the list cannot be copied otherwise.
     RuleFailures(ScanAttempt),
     /// The catalog of a key range.
     Catalog(Digest),
@@ -54,10 +54,11 @@ impl TenantState {
         self.0.objects_since(None)
     }
 
-    /// Returns the objects that are new or may have changed since the `earlier` copy, sorted and without duplicates. A
-    /// segment's mutable objects count as changed if the segment's results have changed.
+    /// Returns the objects that are new or may have changed since the `earlier` copy of the state. The list is sorted
+    /// and has no duplicates.
     ///
-    /// A rescan may rewrite mutable objects without changing the result. Such rewrites are not detected.
+    /// If a segment's scan results have changed, its mutable objects are assumed to have changed too. This misses
+    /// objects that were rewritten by a rescan with identical results.
     pub fn objects_since(&self, earlier: &Self) -> Vec<TenantObject> {
         self.0.objects_since(Some(&earlier.0))
     }

@@ -12,7 +12,7 @@ use types::{Tenant, Timestamp};
 
 pub use table::Triage;
 
-/// The first log format with triage and API tokens.
+/// The Raft log format version that introduced triage and API tokens.
 pub const TRIAGE_FORMAT: u32 = 9;
 /// Maximum number of findings in one command.
 const MAX_TRIAGE_BATCH: usize = 10_000;

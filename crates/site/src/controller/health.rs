@@ -49,7 +49,7 @@ pub struct Totals {
     pub objects: u64,
     pub bytes: u64,
     pub last_fence: Option<Duration>,
-    /// For each tenant, the epoch of the last closed move that was seen. Prevents counting a move twice.
+    /// The epoch of each tenant's most recently ended move, as of the last check. Prevents counting a move twice.
     seen: BTreeMap<Tenant, u64>,
 }
 
@@ -89,8 +89,7 @@ impl Health {
 }
 
 impl Totals {
-    /// Marks the tenant moves that have ended since the last call as seen. If `counts` is true, also adds them to the
-    /// totals.
+    /// Records which tenant moves have ended since the last call. Adds them to the totals only if `counts` is true.
     pub(super) fn count_closed_moves(&mut self, placement: &Placement, counts: bool) {
         for (tenant, placed) in &placement.tenants {
             let is_new = |epoch| self.seen.get(tenant).is_none_or(|seen| *seen < epoch);

@@ -5,10 +5,11 @@
 //!
 //! - A version that is marked bad or was rolled back is chosen only by a pin or an override.
 //! - The current version is served until another one is open and warm.
-//! - A version that was fully downloaded when a later one was announced is served first.
-//! - At most one download in a row is abandoned for a later version.
+//! - If a newer version is announced after a download completes, the downloaded version is served first.
+//! - A newer version may cancel a download, but two consecutive downloads are never cancelled this way.
 //! - If the target is corrupt in storage, a server with nothing to serve uses the previous version meanwhile.
-//! - A current version that is marked bad is replaced at once by a good open one, and later by the target.
+//! - If the current version is marked bad, the server switches at once to a good version that is already open. It
+//!   switches to the target later.
 
 use dataset::VersionId;
 use kv_admin::{Millis, Observed};
@@ -34,8 +35,8 @@ pub(super) fn follow(observed: &Observed, announced: Option<&Announced>, local: 
     }
 }
 
-/// Returns the dataset version that the pin, manual override or announcement selects. Returns `None` if no version may
-/// be served.
+/// Returns the dataset version to serve, or `None` if no version may be served. A pinned version takes precedence,
+/// followed by a manual override and then the announced version.
 pub fn target(observed: &Observed, announced: Option<&Announced>) -> Option<VersionId> {
     let Some(announced) = announced else { return observed.order.map(|order| order.version) };
     let overridden = observed.order.filter(|order| order.epoch >= announced.epoch).map(|order| order.version);
@@ -85,10 +86,10 @@ impl Inputs<'_> {
         opened.iter().rev().copied().find(|version| !self.is_bad(*version))
     }
 
-    /// Returns the dataset version to use as a fallback while the corrupt version `target` waits for a retry.
+    /// Returns the dataset version to load instead of `target`, if `target` is corrupt and waiting for a retry.
     ///
-    /// Also returns the fallback while a job is loading it. Otherwise, each retry of `target` would cancel that job and
-    /// lose its progress.
+    /// Once a job is loading this fallback, it is returned even when the retry is due. Otherwise, each retry of
+    /// `target` would cancel that job and lose its progress.
     fn active_fallback(&self, target: VersionId) -> Option<VersionId> {
         let fallback = self.fallback(target)?;
         let is_running = self.local.working == Some(fallback);
@@ -118,14 +119,13 @@ impl Inputs<'_> {
         is_pinned || self.observed.order.is_some_and(|order| order.version == target)
     }
 
-    /// Returns an intermediate dataset version to serve before the newer version `target`. Returns `None` if `target`
-    /// was pinned or chosen manually.
+    /// Returns an older dataset version to finish loading and serve before moving on to `target`. Returns `None` if
+    /// `target` was pinned or chosen manually.
     ///
-    /// A version qualifies if its download is complete or protected from cancellation (see
-    /// `Local::protected_download`).
+    /// New versions may be announced faster than the server can load them. If the server always skipped to the newest
+    /// version, it would never finish loading one.
     ///
-    /// New versions may be announced faster than the server can load them. A server that always skipped to the newest
-    /// would then never finish loading any.
+    /// The older version's download must be complete, or protected from cancellation by `Local::protected_download`.
     fn superseded(&self, target: VersionId) -> Option<VersionId> {
         let Local { verified, partial, working, is_downloaded, protected_download, .. } = self.local;
         let is_next = *working == Some(target) || verified.contains(&target);

@@ -1,5 +1,7 @@
-//! Chooses the next step towards serving the wanted dataset version. The current version is served until its
-//! replacement is open and any memory-mapped shards are loaded into the page cache.
+//! Chooses the next step towards serving the desired dataset version.
+//!
+//! The server switches only after the new version is open and its memory-mapped shards are in the page cache. Until
+//! then, it serves the current version.
 
 use std::collections::BTreeSet;
 
@@ -48,10 +50,11 @@ impl Inputs<'_> {
         }
     }
 
-    /// Returns whether to load the dataset version `prepare` first, because the version `serve` is failing.
+    /// Returns whether to load the dataset version `prepare` ahead of `serve`. This is done when `serve` fails to load.
     ///
-    /// Always waiting for `serve` would deadlock. To replace a broken version, the server's owner (such as the
-    /// operator) names a replacement in `prepare`. The owner changes `serve` only after that replacement is open.
+    /// To replace a broken version, the server's owner (such as the operator) names a replacement in `prepare`. The
+    /// owner changes `serve` only after that replacement is open. Waiting for `serve` to load first would therefore
+    /// deadlock.
     fn prepares_first(&self, serve: VersionId, prepare: VersionId) -> bool {
         let is_backing_off = matches!(self.step_towards(serve), Step::Idle(IdleReason::BackingOff { .. }));
         // Do not cancel the job for `prepare` to retry a missing or corrupt version, because the retry is likely to

@@ -37,11 +37,11 @@ impl OpenVersions {
 
     /// Applies a desired state from the `--desired-file`, unless a newer state has already arrived over HTTP.
     ///
-    /// The file is ignored if it has a lower generation. It is also ignored if a new owner has taken over and the file
-    /// still names the previous owner.
+    /// The file is ignored if its generation is lower than that of the saved state. It is also ignored if it still
+    /// names the previous owner after a new owner has taken over.
     ///
-    /// If the generations are equal, the file wins. The saved state could have been left by an earlier server that used
-    /// the same disk.
+    /// If the generations are equal, the file takes precedence, because the saved state may come from an earlier server
+    /// that used the same disk.
     pub(crate) fn set_desired_from_file(&self, desired: Desired) {
         let mut state = self.lock();
         let has_new_owner = state.persisted.file_owner.replace(desired.owner.clone()).as_ref() != Some(&desired.owner);
@@ -78,10 +78,10 @@ impl OpenVersions {
 }
 
 impl Inner {
-    /// Fails if the server's owner, such as the operator, has not selected `version`.
+    /// Fails if the server has an owner, such as the operator, and that owner has not selected `version`.
     ///
-    /// The version manager can request such a version in two cases. The manager may have decided before the latest
-    /// desired state arrived, or it may be an older sidecar that does not support owners.
+    /// The version manager may request an unselected version if it acted on an outdated desired state. It may also do
+    /// so if it is an older sidecar that does not support owners.
     pub(super) fn check_desired(&self, version: VersionId) -> Result<(), VersionError> {
         let Selection { serve, fallback, .. } =
             self.persisted.desired.as_ref().map(|it| it.selection).unwrap_or_default();

@@ -62,7 +62,8 @@ pub(crate) struct Stage {
     pub(crate) access: AccessStatus,
     /// Whether workers should have certificates.
     pub(crate) certified_workers: bool,
-    /// Name of a ScanWorker whose pods must be replaced before the change of authentication mode can continue.
+    /// Name of a ScanWorker that blocks the change of authentication mode. The change continues once the ScanWorker's
+    /// pods have been replaced.
     pub(crate) awaited: Option<String>,
     /// Whether all members are in the target authentication mode.
     pub(crate) reached: bool,

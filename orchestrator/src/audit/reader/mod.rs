@@ -20,8 +20,10 @@ use crate::maintenance::backup::first_index_since_restore;
 
 const STOPPING: &str = "the orchestrator is stopping";
 
-/// Returns the records whose log index is greater than `after`, and the gaps between those records. `tenant` selects
-/// one tenant; `None` selects all records. `applied` is the last log index in `state`.
+/// Streams the audit records whose log index is greater than `after`. Missing records are reported as gaps.
+///
+/// If `tenant` is set, only that tenant's records are included. `applied` is the index of the last log entry applied to
+/// `state`.
 pub(crate) fn read(
     store: Store,
     (applied, state): (u64, &State),
@@ -80,8 +82,8 @@ struct Reader {
     merging: BTreeMap<Key, AuditEntry>,
     /// For each tenant, the position of the last audit record that was evicted from the replicated state.
     ///
-    /// Each record links to its predecessor, which normally reveals a missing record. The last evicted record may have
-    /// no successor, so it is checked separately at the end of the read.
+    /// A missing record is normally detected because the next record links to it. The last evicted record may have no
+    /// next record, so the reader checks for it separately at the end.
     evicted: Vec<(Option<Tenant>, AuditPosition)>,
     gaps: GapDetector,
     /// The log index of the last record returned.

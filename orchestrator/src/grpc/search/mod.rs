@@ -17,8 +17,8 @@ use super::{gate, orders};
 use crate::{auth::admit, node::Node};
 
 const MAX_CORPORA: usize = 64;
-/// Time budget for one page of a search. After this time the worker starts no more files, so that other on-demand
-/// requests can run between pages.
+/// Time budget for one page of a search. Once it is spent, the worker does not begin scanning any more files. This lets
+/// other on-demand requests run between pages.
 const PAGE_TIME_MS: u64 = 2000;
 /// Timeout for a worker to search one page. This timeout plus the wait for a free worker must stay below the router's
 /// timeout of 120 s.

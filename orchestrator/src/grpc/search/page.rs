@@ -67,7 +67,8 @@ struct Remaining<'c> {
 }
 
 impl Page {
-    /// Returns the page that starts at `cursor`, or `None` if no file is left. Runs in O(segments + gone files).
+    /// Returns the page that starts at `cursor`, or `None` if no file is left. The running time is linear in the number
+    /// of segments plus the number of deleted or changed files.
     pub(super) fn at(state: &State, selected: &BTreeMap<CorpusId, Name>, cursor: Cursor) -> Option<Self> {
         let mut corpora = selected.range(CorpusId(cursor.corpus)..).filter_map(|(id, name)| {
             let corpus = state.corpus(*id)?;

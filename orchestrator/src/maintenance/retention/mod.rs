@@ -219,10 +219,10 @@ fn record_deletion(before: &State, event: &Event, response: &mut v1::ForgetRespo
     }
 }
 
-/// Counts the hunts that have ended but are still in `state`. The counts are grouped by the reason for keeping the
-/// hunt.
+/// Counts the hunts that have ended but are not yet deleted from `state`. Each reason for keeping a hunt has its own
+/// counter in `response`.
 ///
-/// `already_ended` holds the hunts that an earlier garbage collection recorded as ended.
+/// `already_ended` holds the hunts whose end was recorded by an earlier garbage collection.
 fn count_waiting(
     state: &State,
     already_ended: &BTreeSet<(CorpusId, RulesetId)>,

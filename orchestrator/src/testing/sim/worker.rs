@@ -64,7 +64,8 @@ pub(super) struct Worker {
     holding: BTreeSet<LeaseId>,
     unacknowledged: BTreeMap<u64, Message>,
     last_request: u64,
-    /// Running jobs by completion time, with the messages to send on completion.
+    /// The running jobs, ordered by the time when they will finish. Each holds its lease and the messages to send at
+    /// that time.
     running: BTreeMap<(Instant, u64), (LeaseId, Vec<Message>)>,
     heartbeat: Duration,
     work_stealing: WorkStealing,

@@ -40,8 +40,8 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    /// Returns the settings for ordinary corpora, whose simulated jobs cannot merge segments. Only the corpus of the
-    /// `incremental` module uses other settings.
+    /// Returns the settings for every simulated corpus except the one in the `incremental` module. The simulation
+    /// cannot run compaction jobs for these corpora.
     pub(super) fn plain_spec(&self) -> CorpusSpec {
         CorpusSpec { no_compaction: self.bucket.is_some(), ..CorpusSpec::default() }
     }
@@ -175,10 +175,10 @@ impl World {
         }
     }
 
-    /// Waits until a member has applied an entry that a majority of disks have not flushed. This is the worst moment
-    /// for a power failure.
+    /// Waits for the worst moment for a power failure: a member has applied a log entry, but most members have not yet
+    /// flushed it to disk.
     ///
-    /// With correct disks this never happens, and the wait ends after a short timeout.
+    /// If the disks work correctly, that moment never comes, and the wait ends after a short timeout.
     async fn wait_for_worst_moment(&self) {
         for _ in 0..500 {
             let applied = self.cluster.processes().values().filter_map(|it| it.view.last_applied()).max();

@@ -18,7 +18,7 @@ use crate::{
 
 const PING_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The reachable cells and their tenants, which a merged response stream will cover.
+/// The reachable cells and their tenants. A merged response stream includes only these.
 pub(super) struct Reachable {
     pub(super) cells: Vec<Arc<Cell>>,
     /// Sorted by name.

@@ -16,11 +16,11 @@ use crate::{
 };
 
 impl Runner {
-    /// Fails the job if the content index wrongly excluded a file that has a finding. The index's other exclusions may
-    /// be wrong too.
+    /// Fails the job if a file has a finding even though the content index excluded it. Such an index may have wrongly
+    /// excluded other files too.
     ///
-    /// On failure, this function disables the prefilter for the matching rule unit. It also deletes the index, which
-    /// the next scan rebuilds. The caller must then share the false negative with the cluster.
+    /// Before failing, this function disables the prefilter for the rule unit that matched. It also deletes the index,
+    /// which the next scan rebuilds. The caller must then share the false negative with the cluster.
     pub(in crate::job) async fn check_index(
         &self,
         job: &ScanJob,
@@ -37,8 +37,8 @@ impl Runner {
         Err(Verdict::Hindered("the content index excluded a matching file; the segment will be scanned again".into()))
     }
 
-    /// Disables the prefilter for each rule unit that matched a file excluded by the content index. Returns whether
-    /// there is such a unit.
+    /// Looks for matches in files that the content index excluded, and returns whether there are any. Disables the
+    /// prefilter for each rule unit with such a match.
     fn record_index_misses(&self, plan: &IndexPlan, prepared: &[PreparedTarget], scanned: &ScannedSegment) -> bool {
         let mut missed = BTreeSet::new();
         for FileResult { file, pass_targets, outcome } in &scanned.result.results {

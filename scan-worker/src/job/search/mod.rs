@@ -134,8 +134,9 @@ impl Search<'_> {
         Ok(selection)
     }
 
-    /// Scans the selected files in batches until the result page must end. Always scans at least one batch. Returns the
-    /// manifest position of the first file left for the next page, if any.
+    /// Scans the selected files in batches until `page` reaches a limit. Always scans at least one batch.
+    ///
+    /// If files remain, returns the position in the manifest at which the next page starts.
     async fn read(&self, selection: &Selection, size: &mut RoundSize, page: &mut Page) -> Result<Option<u32>, Failure> {
         let mut rest = selection.candidates.as_slice();
         while !rest.is_empty() {

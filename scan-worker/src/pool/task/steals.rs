@@ -1,8 +1,8 @@
 //! Tracks the files that other workers have taken from a task by work stealing.
 //!
-//! Stolen files stay queued in the task, behind all other files. A stolen file gets the other worker's result, unless
-//! an idle local scanner takes the file back first. A task therefore never waits for another worker, and no file gets
-//! two results.
+//! Stolen files stay at the back of the task's queue, so an idle local scanner can take them back. The other worker's
+//! result is used only if it arrives before that happens. A task therefore never waits for another worker, and no file
+//! gets two results.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -20,10 +20,11 @@ use crate::pool::ScannedArchive;
 pub(super) struct Steal {
     id: u64,
     pub(super) pass: usize,
-    /// The rulesets to run on the files, as of the time when the files were stolen. A hit's `part` is an index into
-    /// this list.
+    /// The rulesets to run on the files, captured when the files were stolen. A hit's `part` is an index into this
+    /// list.
     pass_targets: Arc<[PassTarget]>,
-    /// Files that have no result and have not been started locally. Never empty.
+    /// The stolen files that still have no result, excluding those that this worker has started scanning itself. Never
+    /// empty.
     pub(super) files: VecDeque<FileOrdinal>,
     /// Whether the worker that stole these files responded without results for them.
     is_returned: bool,
@@ -51,7 +52,8 @@ pub struct StolenFileResult {
 }
 
 impl Task {
-    /// Returns the amount of work that is neither started nor stolen, in bytes to scan.
+    /// Returns the number of bytes to scan in the queued files. Excludes files that are being scanned or have been
+    /// stolen.
     pub(in crate::pool) fn spare_weight(&self) -> u64 {
         let state = self.lock();
         let files = state.queue.iter().filter_map(|queued| match queued {
@@ -61,8 +63,10 @@ impl Task {
         files.flatten().map(|file| self.files.weight(*file)).fold(0, u64::saturating_add)
     }
 
-    /// Offers files from the back of the queue to another worker. Takes files until they total `weight` bytes to scan.
-    /// Takes only from the last queue entry, whose files all need the same rules.
+    /// Removes files from the back of the queue and offers them to another worker. Stops once the offer has at least
+    /// `weight` bytes to scan.
+    ///
+    /// All files come from the last queue entry, so they all need the same rules.
     pub(in crate::pool) fn offer_steal(self: &Arc<Self>, steal_id: u64, weight: u64) -> Option<StealOffer> {
         let mut state = self.lock();
         let Work::Files { pass, files: queued } = state.queue.back_mut()? else { return None };
@@ -86,8 +90,8 @@ impl Task {
         Some(offer)
     }
 
-    /// Accepts another worker's results for stolen files, and returns the number accepted. Ignores results for files
-    /// that a local scanner has taken back.
+    /// Records the results from a worker that stole files. Ignores a result if a local scanner has already reclaimed
+    /// the file. Returns the number of results recorded.
     pub(in crate::pool) fn complete_steal(&self, steal_id: u64, results: Vec<StolenFileResult>) -> usize {
         let mut state = self.lock();
         let Some(index) = state.steals.iter().position(|offer| offer.id == steal_id) else { return 0 };

@@ -1,4 +1,4 @@
-//! Keeps the newest matching records of a range of the audit log, in bounded memory.
+//! Filters a range of the audit log and keeps only the newest matches, so that memory use is bounded.
 
 use std::{collections::VecDeque, ops::ControlFlow};
 
@@ -11,7 +11,7 @@ pub(super) type Position = (u64, u64);
 
 pub(super) struct Window<'a> {
     filter: &'a Filter,
-    /// The exclusive end of the range of the audit log that is being read.
+    /// The position in the audit log at which reading stops (exclusive).
     end: Position,
     capacity: usize,
     last: Option<Position>,

@@ -22,8 +22,9 @@ use crate::{ApiError, Scope};
 
 /// Maximum interval between checks for new hunt results. Between checks, requests assume that nothing has changed.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval between runs of three periodic tasks. The tasks refresh the list of findings objects unconditionally, retry
-/// unreadable objects, and write an audit record for each user who is reading findings.
+/// Interval between unconditional refreshes of the list of findings objects.
+///
+/// The same interval applies to retrying unreadable objects, and to auditing a user who keeps reading findings.
 const SLOW_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of open tenant indexes. At this limit, the least recently used idle index is closed. Its files stay
 /// on disk.
@@ -65,7 +66,7 @@ impl Indexes {
 /// The findings and triage decisions of one tenant.
 pub(super) struct TenantCache {
     directory: Arc<Directory>,
-    /// The triage decisions, with the cursor for fetching later triage changes from the cluster.
+    /// The triage decisions and a cursor. The cursor is used to fetch newer decisions from the cluster.
     triage: AsyncMutex<(Arc<Triage>, String)>,
     listing: AsyncMutex<Listing>,
     pub(super) exports: Arc<Semaphore>,
@@ -76,13 +77,13 @@ struct Listing {
     indexer: Option<Arc<Indexer>>,
     /// The indexer's task, if it has been started and not yet joined.
     task: JoinSet<()>,
-    /// The cluster's progress just before the list of findings objects was last fetched.
+    /// A summary of the cluster's state, recorded just before each fetch of the list of findings objects.
     progress: Progress,
     check: Timer,
     relist: Timer,
     retry: Timer,
-    /// A timer for each user with a recent audit record. Once the timer expires, the user's next read of findings is
-    /// audited.
+    /// The users whose reads of findings were audited recently. A user's reads are not audited again until that user's
+    /// timer expires.
     readers: HashMap<String, Timer>,
 }
 

@@ -38,7 +38,7 @@ struct Sample {
 #[derive(Default)]
 pub(super) struct Rates(Mutex<HashMap<[String; 3], Samples>>);
 
-/// Recent samples, oldest first. They cover at most [`WINDOW`] plus one sample.
+/// A hunt's recent progress samples, oldest first. At most one sample is older than [`WINDOW`].
 #[derive(Default)]
 struct Samples(VecDeque<Sample>);
 

@@ -25,7 +25,8 @@ use super::{
     listing::{SHARD_COLUMN, download_dir},
 };
 
-/// Limits decoded rows to 1/20 (5%) of [`Build::memory`]. This is half of the 10% that the sort buffers leave unused.
+/// Limits the memory for decoded rows to 1/20 (5%) of [`Build::memory`]. The sort buffers use 90%, so this is half of
+/// the remainder.
 const READER_MEMORY_DIVISOR: usize = 20;
 
 /// The format of a source file.
@@ -71,8 +72,8 @@ pub(super) struct ReadContext<'a> {
     is_partitioned: bool,
     pub(super) key: &'a str,
     pub(super) value: &'a Value,
-    /// The columns that the file's directory names define, such as `day=2026-12-01/`. A column of the same name in the
-    /// file takes precedence.
+    /// The partition columns, parsed from directories in the file's path such as `day=2026-12-01/`. If the file has a
+    /// column of the same name, that column takes precedence.
     pub(super) partitions: &'a [PartitionColumn],
     /// Memory budget in bytes for rows that are decoded but not yet passed to the sink.
     pub(super) memory: usize,
@@ -128,7 +129,8 @@ impl<'a> ReadContext<'a> {
         }
     }
 
-    /// Checks that the columns of a JSON value exist and have unique names.
+    /// Validates the columns that will be encoded into each row's JSON value. Explicitly selected columns must exist,
+    /// and column names must be unique.
     fn check_json(&self, columns: &[String]) -> Result<(), Error> {
         if let Value::Columns(selected) = self.value {
             return selected.iter().try_for_each(|column| self.column(column, columns).map(|_| ()));
@@ -155,10 +157,11 @@ impl<'a> ReadContext<'a> {
     }
 }
 
-/// Reads the source files in order, and returns their total size. If `only` is set, reads just the files needed for
-/// that shard.
+/// Reads the source files in order, and returns their total size. If `only` names a shard, skips the files that the
+/// shard does not need.
 ///
-/// `sink` receives the index of the source file with each row. Remote files must have been downloaded to `temp_dir`.
+/// Calls `sink` for each row, with the file's index and the row's number, key and value. Remote files must already be
+/// downloaded to `temp_dir`.
 pub(super) fn read(
     build: &Build,
     only: Option<u16>,

@@ -18,12 +18,13 @@ use crate::{
     dataset::Dataset,
 };
 
-/// Time that the background task waits after an answer arrives in an idle queue.
+/// Delay before comparisons start when a lookup result arrives in an idle queue.
 ///
-/// Waiting combines small lookups into batches. It also lets the original lookup finish before the comparison starts.
+/// The delay lets small lookups accumulate into batches. It also lets the original lookup finish before the comparison
+/// starts.
 const BATCH_DELAY: Duration = Duration::from_millis(10);
 
-/// A queued comparison. Holds a key, the reply for that key, and the variants of the key that the lookup tried.
+/// A queued comparison. Holds a key, its reply, and the function that generates the key's alternative spellings.
 type Queued<'a> = (&'a [u8], Reply<'a>, Variants);
 
 impl DarkRead {
@@ -86,12 +87,12 @@ impl DarkRead {
         }
     }
 
-    /// Rereads keys from the current source to learn which dataset version the source serves. Returns the new results
-    /// by index in `batch`.
+    /// Rereads keys from the current source to learn which dataset version it serves. Returns each new result with its
+    /// index in `batch`.
     ///
-    /// The answer to a proxied `GET` carries no dataset version. Without the version, a mismatch between two versions
-    /// would look like a real difference. A key is reread only if the candidate source returned a different value and
-    /// reported its version.
+    /// The answer to a proxied `GET` carries no dataset version. The version is needed to tell a real mismatch from two
+    /// sources that serve different versions. A key is reread only if the candidate source returned a different value
+    /// and reported its own version.
     async fn reread_unversioned(&self, batch: &[Queued<'_>], candidate: &[&Lookup]) -> Vec<(usize, Lookup)> {
         let client = self.comparers[Side::Current as usize].client.as_ref();
         let Some(client) = client.filter(|client| client.may_report_versions()) else { return Vec::new() };
@@ -128,10 +129,10 @@ fn deduplicate<'a>(batch: &[Queued<'a>]) -> (Vec<Queued<'a>>, Vec<usize>) {
     (distinct, positions)
 }
 
-/// Infers the dataset version of `reply`. `later` is a more recent answer from the same source.
+/// Fills in the dataset version of `reply` by comparing it with `later`, a more recent lookup in the same source.
 ///
-/// If the two values are equal, `reply` gets the same version as `later`. Otherwise, `reply` came from an older
-/// version, and its version is set to the placeholder string `"earlier"`.
+/// If both returned the same value, the version is copied from `later`. Otherwise, `reply` must come from an older
+/// version, which is recorded as the placeholder `"earlier"`.
 fn with_version_of<'a>(reply: Reply<'a>, later: &'a Lookup) -> Reply<'a> {
     match Reply::of(later).filter(|later| later.version.is_some()) {
         Some(later) if later.value == reply.value => later,

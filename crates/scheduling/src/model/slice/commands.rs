@@ -5,21 +5,25 @@ use types::{CorpusId, SegmentOrdinal, SessionId};
 use super::Slice;
 use crate::{AlertCommand, Command, Event, Grant, SegmentGrant, State, Work};
 
-/// A session ID that never exists, used in grants for the segments of other slices. Those grants are then rejected, but
-/// each still uses up a lease ID. The remaining grants thus get the same lease IDs as in the whole state.
+/// An invalid session ID, which is substituted into grants for segments outside this slice.
+///
+/// The slice rejects such a grant, but the grant still consumes a lease ID. This keeps the slice's lease IDs equal to
+/// those in the full state.
 const NO_SESSION: SessionId = SessionId { index: u64::MAX, slot: u32::MAX };
 
-/// The effect of a command on the whole state.
+/// The result of applying a command to the full state rather than to a slice.
 #[derive(Clone, Copy)]
 pub(super) struct Effect<'a> {
     pub(super) events: &'a [Event],
-    /// The whole state after the command's log entry.
+    /// The full state after the log entry that contains the command was applied.
     pub(super) state: &'a State,
 }
 
 impl Slice {
-    /// Restricts `command` to the slice's segments. `own` is the slice's state. Returns `None` if the command does not
-    /// affect the slice.
+    /// Rewrites `command` so that it affects only the segments in this slice. Returns `None` if the command does not
+    /// affect the slice at all.
+    ///
+    /// `own` is the state of this slice.
     pub(super) fn restrict(self, command: &Command, own: &State, effect: Effect<'_>) -> Option<Command> {
         match command {
             Command::GrantLeases { grants } => {
@@ -106,9 +110,9 @@ impl Slice {
     }
 }
 
-/// Returns a command that deletes exactly the hunts and versions that were deleted from the whole state.
+/// Returns a command that repeats the full state's deletions of hunts and ruleset versions in a slice.
 ///
-/// A slice cannot decide on its own what to delete. Another slice may still refer to a hunt or version.
+/// A slice cannot decide what to delete, because another slice may still refer to the hunt or version.
 fn deletions(events: &[Event]) -> Command {
     let (mut hunts, mut versions) = (Vec::new(), Vec::new());
     for event in events {

@@ -144,7 +144,8 @@ fn reads_storage(dataset: &BatchDataset, source: &DatasetSource, status: &BuildS
     source.partitioned || is_scheduled || status.if_changed
 }
 
-/// Returns the build container, with the arguments that all steps share, and the volumes with its storage credentials.
+/// Returns the build container and the volumes that hold its storage credentials. The container has the arguments that
+/// are common to all build steps.
 fn builder(
     settings: &Settings,
     dataset: &BatchDataset,
@@ -171,7 +172,8 @@ fn builder(
     (container, volumes)
 }
 
-/// Returns the init container that copies the source to the scratch volume, and the volume with its credentials.
+/// Returns an init container that copies the dataset's source to the scratch volume. Also returns the container's
+/// credentials volume, if it needs one.
 fn fetcher(
     settings: &Settings,
     dataset: &BatchDataset,

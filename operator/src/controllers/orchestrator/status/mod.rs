@@ -230,8 +230,8 @@ fn adoption_note(observed: &Observed) -> &'static str {
     }
 }
 
-/// Returns whether an established cluster is only replacing a pod or waiting for an unhealthy member. Returns `false`
-/// while the cluster is being created.
+/// Returns whether the plan replaces a pod or waits for an unhealthy member. Neither happens while the cluster is still
+/// being created.
 fn is_established(step: &Step, plan: &Plan) -> bool {
     plan.roll.is_some() || matches!(step, Step::Wait { reason: reason::MEMBER_UNHEALTHY, .. })
 }

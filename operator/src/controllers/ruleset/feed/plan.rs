@@ -6,8 +6,8 @@ use crate::controllers::ruleset::plan::Intent;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Postpones creating the feed, because the ruleset is paused or expired. Otherwise, the feed's first update would
-    /// start scans with the ruleset.
+    /// Postpones creating the feed while the ruleset is paused or expired. Creating it now would start scans as soon as
+    /// the feed first updates the ruleset.
     Wait,
     Put,
     /// Deletes and recreates the feed, in order to reactivate a retired ruleset. A feed reactivates its ruleset only on

@@ -113,8 +113,10 @@ fn put_corpus() -> Command {
     Command::PutCorpus { key: corpus_key(), spec }
 }
 
-/// Returns the commands that keep the simulated hunt running. They create the alert destination and then the hunt,
-/// resume a paused hunt, retry abandoned segments, and expire the records of deleted files.
+/// Returns the commands that keep the simulated hunt running.
+///
+/// The first commands create the alert destination and then the hunt. Later commands resume the hunt if it is paused,
+/// retry abandoned segments, and expire the records of deleted files.
 fn maintain(state: &State) -> Vec<Command> {
     if state.alerts(&corpus_key().tenant).is_none() {
         return vec![put_destination(TENANT)];

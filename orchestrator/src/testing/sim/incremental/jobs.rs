@@ -1,4 +1,5 @@
-//! Dispatches the corpus's jobs, and simulates its scans, merges and index jobs.
+//! Dispatches each job of the simulated incremental corpus to its handler. Implements the scan, compaction and index
+//! jobs.
 
 use protocol::v1::{self, grant::Job, ruleset_result::Verdict, settle_job::Result as Outcome, worker_message::Message};
 use scheduling::State;

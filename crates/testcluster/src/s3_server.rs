@@ -26,7 +26,7 @@ impl S3Server {
     /// Starts a server with an empty `bucket`. If versitygw is not built, reports `test` as skipped and returns `None`.
     ///
     /// # Panics
-    /// When the server does not start, and in CI also when it is not built.
+    /// Panics if the server fails to start. In CI, also panics if versitygw is not built.
     #[must_use]
     pub fn start_or_skip(test: &str, bucket: &str) -> Option<Self> {
         let program =

@@ -166,9 +166,10 @@ impl<T> Driver<T> {
         self.queue(&Request::Unload { program }, Vec::new())
     }
 
-    /// Queues a batch of at most [`wire::MAX_FILES_PER_BATCH`] files, which must all have the same passwords.
+    /// Queues a batch of at most [`wire::MAX_FILES_PER_BATCH`] files. All files must use the same archive passwords.
     ///
-    /// Set `is_isolated` for a file that got [`RetryDecision::RetryIsolated`], and send it with nothing else in flight.
+    /// Set `is_isolated` when retrying a file after [`RetryDecision::RetryIsolated`]. No other file may be in flight
+    /// during such a retry.
     ///
     /// # Panics
     ///

@@ -28,7 +28,7 @@ pub struct Site {
     pub(super) name: String,
     /// The user's namespace.
     pub(super) tenant: String,
-    /// UID of the Kubernetes resource in which the Site's name was found. The certificate cache uses it in its key to
+    /// UID of the Kubernetes resource that names the Site. The UID is part of the certificate cache key, to
     /// distinguish Kubernetes clusters that have the same name.
     pub(super) origin: String,
 }

@@ -158,8 +158,8 @@ pub fn files(details: &v1::ReadExceptionsResponse) -> Result<Vec<FileException<'
     Ok(files.collect())
 }
 
-/// Returns whether a failed rule could explain the exception `reason`. A rule failure becomes an exception only if no
-/// other rule matched the file.
+/// Returns whether `reason` could have been caused by a failed rule. A failed rule leaves a file without a result only
+/// if no other rule matched the file.
 fn can_result_from_rule_failure(reason: Exception) -> bool {
     matches!(reason, Exception::TimedOut | Exception::Crashed | Exception::Unreadable)
 }

@@ -64,8 +64,8 @@ impl AlertFilter {
     /// Maximum length of a rule pattern or tag.
     pub const MAX_ITEM_BYTES: usize = 256;
 
-    /// Returns whether the filter selects this ruleset and corpus. This is the only part of the filter that applies to
-    /// unscanned files.
+    /// Returns whether the filter selects this ruleset and corpus. Alerts about unscanned files are filtered only by
+    /// this check.
     pub fn selects_hunt(&self, ruleset: &Name, corpus: &Name) -> bool {
         any_or_empty(&self.rulesets, |name| name == ruleset) && any_or_empty(&self.corpora, |name| name == corpus)
     }

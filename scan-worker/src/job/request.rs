@@ -17,7 +17,7 @@ pub struct ScanJob {
     pub ordinal: SegmentOrdinal,
     pub segment: SegmentDescriptor,
     pub targets: Vec<Target>,
-    /// Files that a listing found gone or changed.
+    /// The files that are known to have been deleted or changed.
     pub gone: BTreeSet<FileOrdinal>,
     /// Format of the segment's content index, or 0 if it has none.
     pub index_format: u32,

@@ -95,7 +95,7 @@ fn new_secret(format: AlertFormat) -> Result<Secret, UsageError> {
 ///
 /// Changing the URL's origin, the CAs or `include_matches` withdraws an existing approval. The approval is therefore
 /// renewed only if a URL is given or one of those settings changes. If every change granted approval, an unrelated edit
-/// such as a new filter could approve a receiver that nobody reviewed.
+/// such as a new filter could approve an unreviewed receiver.
 fn renews_approval(current: &Destination, settings: &DestinationSettings, has_url: bool) -> bool {
     let old = &current.settings;
     current.approval.is_some()

@@ -74,8 +74,11 @@ fn fuzz(name: &str, binary: &Path, dir: &Path) -> Result<()> {
     // Without coverage data, libFuzzer only warns and continues with unguided inputs.
     ensure!(!output.contains("Is the code instrumented"), "{name} was compiled without instrumentation");
     if succeeded {
+        // The full output has thousands of lines, which would hide the failures of other steps.
+        eprintln!("{name}: {}", output.lines().rfind(|line| line.starts_with("Done ")).unwrap_or("passed"));
         return Ok(());
     }
+    eprint!("{output}");
     let inputs = fs::read_dir(&failed).with_context(|| format!("failed to list {}", failed.display()))?;
     for input in inputs {
         let input = input.with_context(|| format!("failed to list {}", failed.display()))?.path();

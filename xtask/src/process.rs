@@ -84,25 +84,11 @@ impl Process {
         Ok(())
     }
 
-    /// Runs to completion, printing standard error as it arrives. Returns whether the command succeeded, and its
-    /// standard error.
+    /// Runs to completion. Returns whether the command succeeded, and its standard error.
     pub(crate) fn run_capturing_stderr(mut self) -> Result<(bool, String)> {
         self.announce();
-        let mut child = self
-            .command
-            .stderr(Stdio::piped())
-            .spawn()
-            .with_context(|| format!("failed to start `{}`", self.display))?;
-        let mut output = String::new();
-        for line in BufReader::new(child.stderr.take().expect("piped above")).split(b'\n') {
-            let line = line.context("failed to read the output")?;
-            let line = String::from_utf8_lossy(&line);
-            eprintln!("{line}");
-            output.push_str(&line);
-            output.push('\n');
-        }
-        let status = child.wait().with_context(|| format!("failed to wait for `{}`", self.display))?;
-        Ok((status.success(), output))
+        let output = self.command.output().with_context(|| format!("failed to start `{}`", self.display))?;
+        Ok((output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned()))
     }
 
     /// Runs to completion and returns standard output.

@@ -56,8 +56,8 @@ pub struct Args {
     #[arg(long, value_name = "URL", group = "start")]
     restore: Option<String>,
 
-    /// Accept only local connections from the current user, root and, if this directory's mode grants group access,
-    /// members of its group [default: disabled]
+    /// Accept only local connections from the current user and root. If this directory's mode grants group access, also
+    /// accept members of its group [default: disabled]
     #[arg(long, alias = "accounts-of", value_name = "DIR")]
     local_auth: Option<PathBuf>,
 
@@ -116,8 +116,8 @@ pub struct Args {
     #[arg(value_parser = parse::duration_or_millis)]
     session_ttl: Duration,
 
-    /// Delay before unreadable and abandoned files are retried automatically. Doubles with each retry, up
-    /// to 32 times this value. 0 disables retries
+    /// Delay before unreadable and abandoned files are retried automatically. Doubles with each retry, up to 32 times
+    /// this value. 0 disables retries
     #[arg(long, alias = "retry-exceptions-s", value_name = "DURATION", default_value = "1h")]
     #[arg(value_parser = parse::duration_or_secs)]
     retry_failed_after: Duration,
@@ -127,13 +127,14 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_VERIFY_OBJECTS_PER_S", default_value_t = 5)]
     verify_objects_per_s: u32,
 
-    /// Time between consistency checks, which a follower or the only member runs at low priority. 0 disables them
+    /// Time between consistency checks. They run at low priority on a follower, or on the leader of a single-node
+    /// cluster. 0 disables them
     #[arg(long, env = "DRAGNET_CHECK_INTERVAL", value_name = "DURATION", default_value = "15m")]
     #[arg(value_parser = parse::duration_or_secs)]
     check_interval: Duration,
 
-    /// Retention period for superseded versions, the hunts and findings of retired rulesets, and the records and
-    /// findings of deleted files. Backups younger than this can be restored completely. 0 keeps everything
+    /// How long to keep obsolete data: superseded ruleset versions, hunts and findings of retired rulesets, and records
+    /// and findings of deleted files. Backups younger than this can be restored completely. 0 keeps everything
     #[arg(long, alias = "forget-after-s", value_name = "DURATION", default_value = "0")]
     #[arg(env = "DRAGNET_FORGET_AFTER_S", value_parser = parse::duration_or_secs)]
     retention: Duration,
@@ -229,7 +230,7 @@ pub(crate) enum Error {
     #[error("--listen has port 0, which cannot be advertised; choose a port or set --advertise")]
     Port,
     #[error(
-        "--access both and strict require a certificate; set --identity DIR, and see `dragnet \
+        "--access both and --access strict require a certificate; set --identity DIR, and see `dragnet \
          identity --help` to create one"
     )]
     Identity,

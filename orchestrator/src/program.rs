@@ -1,4 +1,4 @@
-//! The orchestrator process: reads its configuration, binds, serves, drains.
+//! Runs the orchestrator process, from parsing its arguments to graceful shutdown.
 
 use std::{ffi::OsString, pin::pin, process::ExitCode};
 

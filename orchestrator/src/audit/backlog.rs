@@ -20,7 +20,7 @@ const MAX_IMMEDIATE: usize = 10;
 ///
 /// With about 50 kinds of calls and 1 KiB per record, all windows together take at most 15 MiB.
 const MAX_CALLERS: usize = 256;
-/// Maximum number of queued audit records. While the queue is full, denied calls are counted instead of recorded
+/// Queue length at which the backlog counts as full. While it is full, denied calls are counted instead of recorded
 /// individually.
 const MAX_WAITING: usize = 1_000;
 const OTHER_CALLERS: &str = "other callers";

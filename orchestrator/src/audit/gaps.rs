@@ -12,7 +12,7 @@ pub(super) struct GapDetector {
     /// The reader asked for records after this log index.
     after: u64,
     now: Timestamp,
-    /// Gaps up to this log index are reported already.
+    /// Gaps up to this log index have already been reported.
     reported_through: u64,
     last_seen: BTreeMap<Option<Tenant>, AuditPosition>,
 }

@@ -55,8 +55,7 @@ pub(crate) struct AuditLog {
     replica: Arc<Replica>,
     proposer: Arc<Proposer>,
     log_versions: Arc<LogVersions>,
-    /// This process has archived the audit records up to this Raft log index. The value is shared with the
-    /// [`ActionPreparer`].
+    /// The log index up to which this process has archived audit records. Shared with the [`ActionPreparer`].
     archived_through: Arc<AtomicU64>,
     /// Records that are not delivered to the leader yet.
     backlog: Mutex<Backlog>,

@@ -27,8 +27,10 @@ impl ActionPreparer {
         Self { replica, log_versions, archived_through }
     }
 
-    /// Completes the audit record `action`, which is logged together with `command`. Removes any fields that a member
-    /// on an older release cannot store.
+    /// Completes the audit record `action`, which is logged together with `command`.
+    ///
+    /// Removes any fields that a member on an older release cannot store. Returns `None` if the whole record must be
+    /// omitted.
     pub(crate) async fn prepare(
         &self,
         mut action: AuditAction,

@@ -1,4 +1,4 @@
-//! The orchestrator as one cell of a site: which tenants it owns, and its part in moving them.
+//! Runs the cluster as one cell of a site. Tracks which tenants the cell owns, and moves them in and out.
 //!
 //! ```text
 //!            source                      controller                     target
@@ -117,8 +117,8 @@ impl MoveId {
         Ok(Self { tenant: Tenant(parse_name("tenant", &tenant)?), epoch })
     }
 
-    /// Checks that this move is in progress in this cell and that `fits` accepts the move's phase. Returns the tenant's
-    /// ownership record, or fails with `ABORTED`.
+    /// Returns the tenant's ownership record. Fails with `ABORTED` unless this move is in progress in this cell and
+    /// `fits` accepts its phase.
     fn check<'s>(&self, state: &'s State, fits: impl Fn(scheduling::Phase) -> bool) -> Result<&'s Tenancy, Status> {
         let Self { tenant, epoch } = self;
         let tenancy = state.tenancy(tenant).filter(|tenancy| *epoch > 0 && tenancy.move_epoch == *epoch);

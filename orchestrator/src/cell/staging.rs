@@ -52,7 +52,7 @@ impl Cell {
         let manifest = request.manifest.map(parse_manifest).transpose()?;
         if request.chunks.iter().map(Vec::len).sum::<usize>() > MAX_STAGE_COMMAND_BYTES {
             let text =
-                format!("the chunks exceed the limit of {MAX_STAGE_COMMAND_BYTES} bytes per call; send them in parts");
+                format!("the chunks exceed the limit of {MAX_STAGE_COMMAND_BYTES} bytes per call; use several calls");
             return Err(Status::invalid_argument(text));
         }
         if manifest.is_none() && request.chunks.is_empty() {

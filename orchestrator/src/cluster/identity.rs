@@ -46,7 +46,7 @@ pub(crate) enum Error {
     Format { path: PathBuf, format: u32 },
     #[error("failed to write {path}")]
     Write { path: PathBuf, source: io::Error },
-    #[error("{dir} has an identity but no log; empty the directory to rejoin as a new member")]
+    #[error("{dir} has a node identity but no Raft log; empty the directory to rejoin as a new member")]
     LogLost { dir: PathBuf },
     #[error("failed to generate a cluster ID")]
     Random { source: io::Error },

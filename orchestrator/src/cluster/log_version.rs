@@ -111,7 +111,7 @@ impl LogVersions {
         matches!(timeout(OPTIONAL_FORMAT_TIMEOUT, self.require_format(format)).await, Ok(Ok(())))
     }
 
-    /// Returns the newest format that every member can read, or 0 if that is unknown.
+    /// Returns the newest format that every member is known to read. Returns 0 if nothing is known.
     pub(crate) async fn common_format(&self) -> u32 {
         let in_state = self.replica.view.read(State::format);
         if in_state >= NEWEST_FORMAT {

@@ -136,8 +136,9 @@ impl Membership {
         Ok(Some(desired).filter(|desired| *desired != voter_ids(&members)))
     }
 
-    /// Removes a member. Fails if the member is the leader. Unless `force` is set, also fails if no majority of the
-    /// remaining voters is reachable.
+    /// Removes a member. Fails if the member is the leader.
+    ///
+    /// Removing a voter requires that a majority of the remaining voters is reachable, unless `force` is set.
     pub(crate) async fn remove(&self, id: u64, force: bool) -> Result<(), Status> {
         let guard = self.lock_changes().await?;
         let members = self.replica.members();
@@ -156,8 +157,8 @@ impl Membership {
         let reachable = remaining.iter().filter(|voter| self.is_reachable(**voter)).count();
         if !force && reachable <= remaining.len() / 2 {
             return Err(Status::failed_precondition(format!(
-                "only {reachable} of the {} voters that would remain are reachable; restart the \
-                 others first, or force the removal",
+                "removing node {id} would lose quorum: only {reachable} of the {} remaining voters are reachable; \
+                 restart the unreachable voters first, or force the removal",
                 remaining.len()
             )));
         }

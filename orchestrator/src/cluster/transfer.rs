@@ -21,7 +21,7 @@ pub(crate) async fn transfer_leadership(
     let to = match to {
         Some(to) if to == own && replica.raft.is_leader() => return Ok(own),
         Some(to) if voters.contains(&to) => to,
-        Some(to) => return Err(format!("node {to} is not another voter")),
+        Some(to) => return Err(format!("cannot transfer leadership to node {to}: choose another voter")),
         None => most_up_to_date(replica, &voters).ok_or("no other voter is reachable")?,
     };
     replica.raft.trigger().transfer_leader(to).await.map_err(|error| error.to_string())?;

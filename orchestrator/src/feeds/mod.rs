@@ -101,7 +101,7 @@ pub(crate) async fn poll(
 }
 
 fn poll_once(node: &Node, key: RulesetKey, trigger: Trigger) -> BoxFuture<'_, Result<PollOutcome, Status>> {
-    let timed_out = || Status::failed_precondition("the poll timed out waiting for other polls; try again later");
+    let timed_out = || Status::failed_precondition("timed out polling the feed; try again later");
     let poll = async move { timeout(POLL_TIMEOUT, poll_in_turn(node, &key, trigger)).await.map_err(|_| timed_out())? };
     poll.boxed()
 }
@@ -127,7 +127,7 @@ async fn poll_in_turn(node: &Node, key: &RulesetKey, trigger: Trigger) -> Result
     outcome
 }
 
-/// Returns a feed if its source may be contacted.
+/// Returns the feed to poll. Fails unless the feed is approved and its tenant is writable.
 fn find<'s>(state: &'s State, key: &RulesetKey) -> Result<&'s Feed, Status> {
     state.check_write(&key.tenant).map_err(|rejection| rejection_status(&rejection))?;
     let feed = state.feed(key).ok_or_else(|| rejection_status(&Rejection::UnknownFeed))?;
@@ -137,7 +137,7 @@ fn find<'s>(state: &'s State, key: &RulesetKey) -> Result<&'s Feed, Status> {
     Err(Status::failed_precondition("the feed is not approved; ask an administrator to run `dragnet feeds approve`"))
 }
 
-/// Returns the key and generation of each feed whose source may be contacted, sorted by key.
+/// Returns the key and generation of each approved feed of a writable tenant, sorted by key.
 fn pollable(state: &State) -> Vec<(RulesetKey, u64)> {
     let feeds = state.feeds().filter(|(key, feed)| feed.is_approved() && state.check_write(&key.tenant).is_ok());
     feeds.map(|(key, feed)| (key, feed.generation)).collect()

@@ -213,7 +213,7 @@ fn held_revision<'f>(feed: &'f Feed, text: &str) -> Result<Option<&'f str>, Stat
         Some(BlockedRevision { revision, kind: BlockKind::Held, .. }) => {
             format!("the held revision is {revision}; review it, then specify at least its first 7 digits")
         }
-        Some(_) | None => "no revision is held".to_owned(),
+        Some(_) | None => "no revision is held for review, so there is nothing to accept".to_owned(),
     }))
 }
 

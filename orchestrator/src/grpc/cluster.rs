@@ -57,7 +57,7 @@ impl cluster_server::Cluster for Service {
         let (caller, v1::AllocateNodeRequest { address, cluster_id }) = admit(request)?;
         let own = self.0.replica.identity.cluster_id.clone();
         if !cluster_id.is_empty() && cluster_id != own {
-            return Err(Status::failed_precondition(format!("this is cluster {own}, not {cluster_id}")));
+            return Err(Status::failed_precondition(format!("cannot join: this is cluster {own}, not {cluster_id}")));
         }
         let action = caller.audit_action("Cluster/AllocateNode").about_cluster(&*address);
         let events = self.0.proposer.propose(Command::AllocateNode, Some(action)).await?;

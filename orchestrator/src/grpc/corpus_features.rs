@@ -39,7 +39,7 @@ pub(super) async fn resolve(
         }
     }
     if spec.events.is_some() || spec.index.is_some() || spec.no_compaction {
-        let explain = |status| explain("change events, the content index or compaction", status);
+        let explain = |status| explain("configure events, the content index or compaction", status);
         node.log_versions.require_format(SCALE_FORMAT).await.map_err(explain)?;
     } else if spec.adaptive_listing {
         spec.adaptive_listing = node.log_versions.is_readable(SCALE_FORMAT).await;

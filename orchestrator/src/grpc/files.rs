@@ -22,9 +22,8 @@ use crate::{auth::admit, leader::on_demand::DOWNLOAD_CREDITS, node::Node};
 /// Timeout for a worker's next message. This timeout plus the wait for a free worker must stay below the router's
 /// timeout of 120 s.
 const WORKER_TIMEOUT: Duration = Duration::from_secs(100);
-/// Timeout for the client to take one chunk.
+/// Timeout for the client to receive one chunk.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum length of a path.
 const MAX_PATH_BYTES: usize = 64 << 10;
 
 type ChunkSender = mpsc::Sender<Result<v1::FileChunk, Status>>;

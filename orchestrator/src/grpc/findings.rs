@@ -69,7 +69,8 @@ pub(super) async fn read(
     key: String,
 ) -> Result<impl Stream<Item = Result<v1::ReadFindingsResponse, Status>> + Send, Status> {
     let object_bytes = with_timeout(&key, store.size(&key)).await?;
-    let object_bytes = object_bytes.ok_or_else(|| Status::not_found(format!("the object {key} is gone")))?;
+    let missing = || Status::not_found(format!("the object {key} is missing from the object storage"));
+    let object_bytes = object_bytes.ok_or_else(missing)?;
     Ok(stream::try_unfold(0, move |from| {
         let (store, key) = (store.clone(), key.clone());
         async move {

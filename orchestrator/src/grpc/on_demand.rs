@@ -246,7 +246,9 @@ fn targets(state: &State, tenant: &Tenant, requested: Vec<String>) -> Result<Vec
         match own().find(|(_, ruleset)| ruleset.key.name == *name).map(|(_, ruleset)| ruleset.state) {
             None => return Err(Status::not_found(format!("there is no ruleset {name}"))),
             Some(RulesetState::Retired) => {
-                return Err(Status::failed_precondition(format!("the ruleset {name} is retired; push it again")));
+                return Err(Status::failed_precondition(format!(
+                    "the ruleset {name} is retired; push it again to reactivate it"
+                )));
             }
             Some(RulesetState::Active | RulesetState::Paused) => {}
         }

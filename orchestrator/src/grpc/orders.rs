@@ -51,8 +51,10 @@ pub(super) async fn assign<'n>(
     })
 }
 
-/// Waits for a worker's result. Failures and timeouts are returned as errors that clients do not retry, because a user
-/// is waiting to see the reason.
+/// Waits for a worker's result.
+///
+/// Clients retry if the worker disconnects. They do not retry other failures or timeouts, because a user is waiting to
+/// see the reason.
 pub(super) async fn wait(worker: &str, result: ResultReceiver, time_limit: Duration) -> Result<Report, Status> {
     match timeout(time_limit, result).await {
         Ok(Ok(Report::Missing(message))) => Err(Status::not_found(message)),

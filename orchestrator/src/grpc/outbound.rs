@@ -42,7 +42,7 @@ pub(super) async fn writable_state(node: &Node, tenant: &Tenant) -> Result<State
 /// secrets that a concurrent call has just replaced.
 pub(super) async fn lock_for_put<'a>(node: &'a Node, tenant: &Tenant) -> Result<(MutexGuard<'a, ()>, State), Status> {
     writable_state(node, tenant).await?;
-    // This can wait for an unreachable member, so it must not hold the lock.
+    // Check the format before taking the lock, because the check may wait for an unreachable member.
     node.log_versions.require_format(ALERTS_FORMAT).await?;
     let guard = node.outbound_writes.lock().await;
     Ok((guard, node.replica.view.freeze().1))

@@ -139,5 +139,5 @@ fn pack<T: Serialize>(value: &T) -> Result<Response<RaftResponse>, Status> {
 }
 
 fn fatal(error: impl std::fmt::Display) -> Status {
-    Status::unavailable(format!("raft has stopped: {error}"))
+    Status::unavailable(format!("Raft has stopped: {error}"))
 }

@@ -51,7 +51,7 @@ pub(super) fn check_base_version(state: &State, key: &RulesetKey, base: u32, dig
         None if base == 0 => return Ok(()),
         Some(current) if current.number.0 == base || current.digest == digest => return Ok(()),
         None => format!("there is no ruleset {name}; use base version 0 to create it"),
-        Some(_) if base == 0 => format!("a ruleset {name} already exists; edit it, or choose another name"),
+        Some(_) if base == 0 => format!("ruleset {name} already exists; edit it, or choose another name"),
         Some(Version { number, .. }) => {
             format!("ruleset {name} is now at version {number}, not {base}; merge your changes into that version")
         }

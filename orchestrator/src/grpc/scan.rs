@@ -403,7 +403,8 @@ impl Service {
         });
         let (id, number, created) =
             put.ok_or_else(|| Status::internal("the command did not create or update the ruleset"))?;
-        // If the tenant has left since the commit, a retry at its new cell finds the same version.
+        // The tenant may have moved since the commit. The client then retries at the new cell, which has the same
+        // version.
         let version = self.0.replica.view.read(|state| {
             let version = || state.ruleset(id)?.version(number).cloned();
             gate::check_read(state, tenant.0.as_str()).map(|()| version())

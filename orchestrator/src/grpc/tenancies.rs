@@ -108,7 +108,7 @@ impl tenancies_server::Tenancies for Service {
     ) -> Result<Response<v1::WriteObjectsResponse>, Status> {
         self.adopt_storage().await;
         let requests = request.into_inner().timeout(PART_TIMEOUT).map(|request| {
-            request.unwrap_or_else(|_| Err(Status::deadline_exceeded("timed out waiting for the next part")))
+            request.unwrap_or_else(|_| Err(Status::deadline_exceeded("timed out waiting for the next object part")))
         });
         self.0.cell.write_objects(requests).await.map(Response::new)
     }
@@ -135,7 +135,7 @@ impl Service {
     /// Waits for the cluster to write its marker object to object storage. In a new cell, this call can be the first
     /// use of the storage.
     async fn adopt_storage(&self) {
-        let _ = self.0.storage.await_adoption().await; // the call's own use of the storage reports a failure
+        let _ = self.0.storage.await_adoption().await; // on failure, the next storage access reports the error
     }
 }
 

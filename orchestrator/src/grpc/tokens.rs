@@ -102,7 +102,7 @@ fn grantable_role(caller: &Caller, requested: &str) -> Result<Name, Status> {
 
 /// Returns the unexpired tokens that the caller may list and revoke.
 ///
-/// Users with different roles can share a name. If a token's role outranks the caller's role, the token is therefore
+/// Two users with different roles can have the same name. A token with a higher role than the caller's is therefore
 /// assumed to belong to another user.
 fn managed_by<'a>(
     caller: &'a Caller,

@@ -89,8 +89,10 @@ pub(super) fn identify(extensions: &Extensions, worker: &str) -> Result<(String,
     }
 }
 
-/// Checks a worker's name against its certificate, and returns the name with the tenant as a prefix. A session can be
-/// resumed only under the same name, so this check binds the session to the certificate.
+/// Checks a worker's name against its certificate. Returns the name, prefixed with the certificate's tenant if it has
+/// one.
+///
+/// A session can be resumed only under the same name, so this check binds the session to the certificate.
 fn qualified_name(identity: &Identity, worker: &str) -> Result<String, Status> {
     let own = identity.name.as_str();
     let rest = worker.strip_prefix(own);

@@ -80,7 +80,7 @@ impl Registration<'_> {
         let bounded = |note: &v1::DatasetNote| v1::DatasetNote {
             dataset: note.dataset.clone(),
             passing: note.passing,
-            // The text quotes servers and is printed to terminals, so replace control characters.
+            // Replace control characters, because the text may quote a server's response and is printed to terminals.
             note: note.note.chars().take(MAX_CHARS).map(|char| if char.is_control() { ' ' } else { char }).collect(),
         };
         let warnings = surveyed.notes.iter().take(MAX_WARNINGS).map(bounded).collect();

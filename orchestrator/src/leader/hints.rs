@@ -27,11 +27,11 @@ const MAX_ATTEMPTS: u32 = 3;
 /// An error from a request to look up changed files.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum HintError {
-    #[error("a request can report at most {MAX_CHANGES} changes; send them in parts")]
+    #[error("a request can report at most {MAX_CHANGES} changes; split them into several requests")]
     TooMany,
     #[error("too many changes are waiting for a look-up; try again later")]
     QueueFull,
-    #[error("the corpus is removed, suspended or moving, or its event source has changed")]
+    #[error("cannot accept changes: the corpus is removed, suspended or moving, or its event source has changed")]
     Inactive,
     #[error("failed to look up the changed files: {0}")]
     Failed(String),
@@ -175,7 +175,8 @@ impl<S> Hints<S> {
         std::mem::take(&mut self.answers)
     }
 
-    /// Removes the requests for which `answer` returns an answer.
+    /// Calls `answer` on each of the corpus's requests. If it returns a result, removes the request and queues that
+    /// result for the sender.
     fn answer_where(&mut self, corpus: CorpusId, answer: &mut AnswerFn<'_, S>) {
         let Some(mut queue) = self.corpora.remove(&corpus) else { return };
         for mut request in std::mem::take(&mut queue.requests) {

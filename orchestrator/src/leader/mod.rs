@@ -83,7 +83,7 @@ pub enum Error {
     Interrupted,
     #[error("the leader is overloaded; try again in a second")]
     Overloaded,
-    #[error("the command is too large for one log entry; send it in parts")]
+    #[error("the command is too large for one Raft log entry; split it into smaller requests")]
     TooLarge,
     #[error("the orchestrator is stopping")]
     Stopping,
@@ -103,7 +103,7 @@ pub(crate) struct Attached {
 #[derive(Debug)]
 pub(crate) struct Registration {
     pub(crate) hello: v1::Hello,
-    /// The tenant in the worker's certificate, if any. The worker gets the jobs of that tenant only.
+    /// The tenant in the worker's certificate, if any. The worker receives only that tenant's jobs.
     pub(crate) tenant: Option<Tenant>,
 }
 
@@ -281,7 +281,7 @@ impl Driver {
             return;
         }
         match term {
-            Some(term) => tracing::info!(%term, "leading"),
+            Some(term) => tracing::info!(%term, "became the leader"),
             None => tracing::info!("no longer the leader"),
         }
         if term.is_some() {
@@ -340,7 +340,7 @@ impl Driver {
             return leader_state.on_applied(&self.view, &self.config, origins, applied, submitted_at);
         }
         // The workers' requests in the entry are lost. Workers resend only on a new stream, so close all streams.
-        tracing::warn!(%term, "raft rejected a log entry; closing worker streams until a majority responds");
+        tracing::warn!(%term, "Raft rejected a log entry; closing worker streams until a majority responds");
         origins.into_iter().for_each(Origin::interrupt);
         self.rejected_in = Some(term);
         self.leader_state = None;

@@ -39,7 +39,7 @@ pub(crate) enum NoWorker {
     Busy,
 }
 
-/// The work that a worker is needed for.
+/// The kind of request that a worker must support.
 #[derive(Clone, Copy)]
 enum Need<'r> {
     /// A scan with the rulesets that have these digests.
@@ -108,7 +108,7 @@ pub(crate) struct Registration<'d> {
     stream: u64,
 }
 
-/// A reservation of a worker for one file. Dropping the reservation before the result arrives cancels the scan.
+/// A reservation of a worker for one on-demand request. Dropping it before the result arrives cancels the request.
 pub(crate) struct Assignment<'d> {
     dispatcher: &'d Dispatcher,
     stream: u64,

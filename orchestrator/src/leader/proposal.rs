@@ -84,7 +84,7 @@ impl Proposal {
                     }
                 }),
                 Err(fatal) => {
-                    tracing::error!(error = %fatal, "raft has stopped");
+                    tracing::error!(error = %fatal, "Raft has stopped");
                     None
                 }
             };

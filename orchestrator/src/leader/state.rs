@@ -116,12 +116,12 @@ impl LeaderState {
             return;
         };
         tracing::info!(%session, worker, "session resumed");
-        // A leader of an older release may have granted it jobs of other tenants.
+        // A leader of an older release may have assigned other tenants' jobs to this worker.
         let tenant = registration.tenant.as_ref();
         let may_keep = |lease: &LeaseId| view.read(|state| job::is_allowed_for(state, *lease, tenant));
         let holding: BTreeSet<LeaseId> = holding.iter().copied().map(LeaseId::from).filter(may_keep).collect();
         for lease in leases.difference(&holding) {
-            // The grant was lost with the previous stream, so the worker never received it.
+            // Either the grant was lost with the previous stream, or the worker may not keep the lease.
             self.release_lease(view, *lease);
         }
         self.start_stream(config, Attached { session, stream }, registration, to_worker, reply);
@@ -226,7 +226,7 @@ impl LeaderState {
                 Some(owner) if owner != from.session => Err(format!("lease {lease} belongs to session {owner}")),
                 _ if command.estimated_size() > MAX_COMMAND_BYTES => Err(Error::TooLarge.to_string()),
                 _ if self.planning.is_premature(state, &command) => Err(Rejection::WrongWork.to_string()),
-                // The state machine rejects an ended lease, in log order.
+                // If the lease has ended, the state machine rejects the command when it is applied.
                 _ => {
                     self.planning.record_cost(lease, cost_ms);
                     Ok(self.planning.accept(state, lease, command))
@@ -267,7 +267,7 @@ impl LeaderState {
     /// Ends expired worker sessions, but only if a majority of voters has responded recently. Without that check, a
     /// stalled former leader could take work away from live workers.
     pub(crate) fn tick(&mut self, config: &Config, quorum_is_fresh: bool) {
-        self.planning.wake(); // listings fall due and back-offs end with time alone
+        self.planning.wake(); // a listing may have become due, or a backoff may have ended
         if quorum_is_fresh {
             let expired = self.sessions.expired(Instant::now(), config.session_ttl);
             for session in &expired {

@@ -45,7 +45,7 @@ impl Watches {
         self.assigned.get(&corpus).map(|assignment| (assignment.session, assignment.error.as_str()))
     }
 
-    /// Records the health of a watch. Ignores reports from workers to which the watch is not assigned.
+    /// Records the health of a watch. Ignores the report unless it comes from the assigned worker.
     pub(super) fn report(&mut self, from: SessionId, corpus: CorpusId, error: String, now: Timestamp) {
         let Some(assignment) = self.assigned.get_mut(&corpus).filter(|it| it.session == from) else { return };
         let delay_ms = MOVE_AFTER_MS << assignment.moves.min(MAX_DOUBLINGS);

@@ -59,7 +59,7 @@ pub(super) fn encode(node: &Node, state: &State, out: &mut MetricWriter<'_>) -> 
     };
     let help = "Alerts that passed the filter of a destination; the sum of all states";
     family("alerts_due", help, |sample| sample.receipt.into_iter().fold(0, u64::saturating_add))?;
-    let help = "Scan results whose alerts are not counted as due and pending yet";
+    let help = "Scan results whose alerts are not yet included in the due and pending counts";
     family("alert_uncounted_results", help, |sample| sample.uncounted_results)?;
     let help = "Age of the oldest scan result with pending alerts, or 0 if there is none";
     family("alert_delay_seconds", help, |sample| sample.delay_seconds)?;

@@ -31,7 +31,7 @@ impl EventStatus {
     pub(crate) fn error<'a>(&'a self, corpus: &'a Corpus) -> Option<&'a str> {
         let source = corpus.spec.events.as_ref()?;
         match &self.watch {
-            None if needs_watch(source) => Some("no worker is watching; this needs a connected worker of this release"),
+            None if needs_watch(source) => Some("no worker is watching for events; connect a worker of this release"),
             Some((_, error)) if !error.is_empty() => Some(error),
             Some(_) | None => corpus.discovery.look_up_error.as_deref(),
         }
@@ -67,8 +67,8 @@ pub(super) fn encode_totals(state: &State, out: &mut MetricWriter<'_>) -> fmt::R
 /// The names and help texts of the event metrics. They are exported for each corpus that has an event source.
 const EVENT_FAMILIES: [(&str, &str); 4] = [
     ("files_from_events", "Files of a corpus that were stored because of an event"),
-    ("files_missed_by_events", "Files of a corpus that only a listing found while events were on"),
-    ("queued_event_keys", "Keys from events whose look-up is not committed yet"),
+    ("files_missed_by_events", "Files of a corpus that events missed and a listing found"),
+    ("queued_event_keys", "Files reported by events that are queued or being looked up"),
     ("events_failing", "1 if a corpus has no working watch or its last look-up failed, otherwise 0"),
 ];
 

@@ -95,7 +95,7 @@ impl LogStore {
         Ok(Self { log: Shared::new(Mutex::new(log)), appended_bytes: Arc::default() })
     }
 
-    /// Returns the bytes appended since the process started.
+    /// Returns the number of bytes appended since the process started.
     pub fn appended_bytes(&self) -> u64 {
         self.appended_bytes.load(Ordering::Relaxed)
     }

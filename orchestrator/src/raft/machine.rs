@@ -111,7 +111,7 @@ impl StateView {
     }
 }
 
-/// openraft's state machine over a [`StateView`], with its snapshots on disk.
+/// The openraft state machine. Applies entries to a [`StateView`] and stores snapshots on disk.
 #[derive(Clone, Debug)]
 pub struct Machine {
     view: StateView,

@@ -138,8 +138,8 @@ pub fn config(cluster_id: &str, keep_log_entries: u64) -> Result<Arc<openraft::C
         // Retry backoff for an unreachable member. The default of 200 ms would delay grants whenever both followers
         // were briefly slow.
         backoff: "20ms 40ms ...1s".to_owned(),
-        // Otherwise a restarted leader would resume its old term before replaying its log, and workers would see stale
-        // state. It must win a new election instead.
+        // Require a restarted leader to win a new election. Otherwise it would resume its old term before replaying its
+        // log, and workers would see stale state.
         enable_leader_restore: Some(false),
         ..openraft::Config::default()
     };

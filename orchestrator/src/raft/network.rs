@@ -85,7 +85,6 @@ pub(crate) struct Peer {
     health: Arc<ConnectionHealth>,
 }
 
-/// The health of a connection.
 #[derive(Debug)]
 struct ConnectionHealth {
     /// Whether the connection must be replaced, because requests timed out or were rejected as unauthenticated.

@@ -12,21 +12,21 @@ pub(crate) enum Error {
     Locked { dir: PathBuf },
     #[error("failed to listen on {address}; check that the port is free")]
     Listen { address: SocketAddr, source: io::Error },
-    #[error("failed to load the certificate that --access both and strict require")]
+    #[error("failed to load the certificate in --identity")]
     Credentials { source: auth::credentials::Error },
     #[error("failed to open the object storage {url}")]
     Storage { url: String, source: store::Error },
     #[error(transparent)]
     Join(#[from] join::Error),
-    #[error("failed to open the log in {dir}")]
+    #[error("failed to open the Raft log in {dir}")]
     Log { dir: PathBuf, source: io::Error },
     #[error("failed to open the snapshots in {dir}")]
     Snapshots { dir: PathBuf, source: io::Error },
-    #[error("invalid raft configuration")]
+    #[error("invalid Raft configuration")]
     RaftConfig { source: openraft::ConfigError },
     /// Raft stopped with a fatal error, so the process exits. All acknowledged entries are on disk and survive the
     /// restart.
-    #[error("raft has stopped: {reason}")]
+    #[error("Raft has stopped: {reason}")]
     Raft { reason: String },
     #[error("failed to bootstrap the cluster: {reason}")]
     Bootstrap { reason: String },

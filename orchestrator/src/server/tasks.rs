@@ -80,7 +80,7 @@ impl Tasks {
         }
         self.spawn_job(node, |node| async move { Box::pin(node.retention.catalog_loop()).await });
         if let Some(schedule) = config.backup.clone() {
-            // Not cancelled, so that a running backup can finish during the shutdown.
+            // Do not cancel this task on shutdown, so that a running backup can finish.
             let node = Arc::clone(node);
             self.spawn(async move { node.backups.backup_loop(schedule, &node.stop).await });
         }

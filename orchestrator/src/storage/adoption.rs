@@ -15,8 +15,8 @@ use std::{
 use scheduling::State;
 use store::{Error, Store, keys};
 
-/// Name of the local file that records which object storage held the cluster's marker when this member saw it. The file
-/// is in the member's directory.
+/// Name of a file in the member's directory. It records the storage in which this member has seen the cluster's marker
+/// object.
 const FILE: &str = "storage-marker";
 
 /// Remembers, across restarts, whether this member has seen the cluster's marker object in the object storage.

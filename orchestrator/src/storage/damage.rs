@@ -1,4 +1,4 @@
-//! The leader's record of missing and corrupt objects.
+//! Tracks the missing and corrupt objects that the leader has found.
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},

@@ -195,7 +195,7 @@ async fn read(store: &Store, object: Object, key: &str) -> Result<Verified, Erro
 }
 
 fn is_intact(object: Object, key: &str, content: &Bytes) -> bool {
-    // A later release may have written a format that this one does not read.
+    // An unknown format is not damage, because a later release may have written it.
     let is_sound = |error: Option<corpus::Error>| error.is_none_or(|it| matches!(it, corpus::Error::Format { .. }));
     match object {
         Object::Ruleset(_, digest) => serde_json::from_slice::<RulesetArtifact>(content)

@@ -193,7 +193,7 @@ async fn newest_backup_is_chosen_by_log_index_not_time() {
     let earlier = write("20200101T000000Z-blue-5000000.backup");
     let request = v1::BackupRequest { url: backup_url(&cluster), keep: 1 };
     let refused = cluster.node(0).backup(request).await.unwrap_err();
-    assert!(refused.message().contains("another cluster had that name"), "{refused:?}");
+    assert!(refused.message().contains("another cluster was also named"), "{refused:?}");
     assert_eq!(list(&cluster, 0).await[0].url, earlier, "nothing is removed");
 }
 

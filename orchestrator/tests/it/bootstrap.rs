@@ -31,10 +31,10 @@ async fn uninitialized_node_reports_its_state_and_accepts_init() {
     assert_eq!((status.role(), status.node_id, status.ready), (v1::MemberRole::Awaiting, 0, false));
     assert_eq!(status.advertised_address, cluster.address(0));
     assert_eq!(cluster.wait_for_page(0, "/healthz").await.0, 200);
-    assert_eq!(cluster.wait_for_page(0, "/readyz").await, (503, "waiting for a role\n".to_owned()));
+    assert_eq!(cluster.wait_for_page(0, "/readyz").await, (503, "waiting for bootstrap\n".to_owned()));
     let mut other = protocol::v1::scan_client::ScanClient::new(protocol::client::channel(cluster.address(0)).unwrap());
     let refused = other.list_corpora(v1::ListCorporaRequest::default()).await.unwrap_err();
-    assert_eq!((refused.code(), refused.message()), (Code::Unavailable, "waiting for a role"));
+    assert_eq!((refused.code(), refused.message()), (Code::Unavailable, "waiting for bootstrap"));
     let refused = cluster.node(0).found(init_request("No Name")).await.unwrap_err();
     assert_eq!(refused.code(), Code::InvalidArgument, "{refused:?}");
 
@@ -217,7 +217,7 @@ async fn rejects_a_removal_that_would_lose_the_majority() {
     let refused = remove_at(&cluster, leader, alive_id).await.unwrap_err();
 
     assert_eq!(refused.code(), Code::FailedPrecondition, "{refused:?}");
-    assert!(refused.message().contains("only 1 of the 2 voters"), "{refused:?}");
+    assert!(refused.message().contains("only 1 of the 2 remaining voters"), "{refused:?}");
     remove(&cluster, dead_id).await;
     assert_eq!(cluster.members().await.0.len(), 2);
     let unknown = v1::PromoteMemberRequest { node_id: 99, wait_ms: 0 };

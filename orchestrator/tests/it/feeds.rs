@@ -94,5 +94,5 @@ async fn analyst_needs_an_approval(team: &Team, server: &Receiver, url: &str) {
     let status = team.analyst.feed(&name()).await.unwrap().status;
     assert_eq!((status.state, status.error.unwrap().contains("404")), (FeedState::Failing, true));
     let for_viewer = team.viewer.feed(&name()).await.unwrap().status;
-    assert_eq!(for_viewer.error.unwrap(), "an analyst can see the reason");
+    assert_eq!(for_viewer.error.unwrap(), "the analyst role is required to see the reason");
 }

@@ -142,5 +142,5 @@ async fn leader_serves_only_current_findings_of_the_tenant() {
 
     fs::remove_file(path(&cluster, &objects[0])).unwrap();
     let gone = read(&cluster, valid).await.unwrap_err();
-    assert!(gone.code() == Code::NotFound && gone.message().contains("is gone"), "{gone}");
+    assert!(gone.code() == Code::NotFound && gone.message().contains("is missing from"), "{gone}");
 }

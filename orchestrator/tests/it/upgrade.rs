@@ -120,7 +120,7 @@ async fn new_format_is_not_written_while_a_member_is_unreachable() {
     assert_eq!(plain.unwrap().features, Some(v1::CorpusFeatures::default()), "adaptive listing is off");
     let error = indexed.unwrap_err().to_string();
     assert!(
-        error.starts_with(&format!("cannot change events, the content index or compaction: member {id}")),
+        error.starts_with(&format!("cannot configure events, the content index or compaction: member {id}")),
         "{error}"
     );
     for refused in [share.unwrap_err(), feed.unwrap_err()] {

@@ -54,7 +54,7 @@ impl Approvals {
         self.choose_command(caller, command, Command::PutCorpus { key, spec }).await
     }
 
-    /// Returns the command with which `caller` deletes a corpus.
+    /// Builds the command that deletes a corpus on behalf of `caller`.
     pub(crate) async fn delete_corpus_command(&self, caller: &Caller, key: CorpusKey) -> Result<Command, Status> {
         if caller.role() != Some(Role::Analyst) {
             return Ok(Command::DeleteCorpus { key });
@@ -103,7 +103,7 @@ impl Approvals {
         self.has_certificates || self.replica.view.read(|state| state.has_approvals() || state.site().is_some())
     }
 
-    /// Infers and records an author for each corpus that lacks an author.
+    /// Infers and records the missing authors of corpora.
     pub(crate) async fn adopt_corpora(&self) -> Result<(), Status> {
         self.replica.ensure_leader().await?;
         if let Some(command) = adoption::plan(&self.replica.view.freeze().1) {

@@ -88,7 +88,7 @@ fn select_keys(id: &MoveId, keys: Vec<String>, source: Option<&State>) -> Result
 }
 
 fn too_many_keys() -> Status {
-    Status::invalid_argument(format!("a request can name at most {MAX_KEYS} objects; send it in parts"))
+    Status::invalid_argument(format!("the request names more than {MAX_KEYS} objects; split it into smaller requests"))
 }
 
 async fn stat(store: &Store, key: String, with_checksum: bool) -> Result<Option<v1::ObjectStat>, Status> {

@@ -178,7 +178,7 @@ fn verify(kind: ObjectKey, sha256: Digest, content: &[u8]) -> Result<(), &'stati
         ObjectKey::Ruleset(digest) => serde_json::from_slice::<RulesetArtifact>(content)
             .is_ok_and(|artifact| artifact.validate().is_ok() && artifact.digest() == digest),
         ObjectKey::Attempt | ObjectKey::Hashes(_) | ObjectKey::Ctimes(_) => true,
-        // Workers verify these when they read them, and rebuild damaged ones.
+        // Workers verify catalogs and indexes when reading them, and rebuild damaged ones.
         ObjectKey::Catalog(_) | ObjectKey::Index(_) => true,
     };
     if matches_key { Ok(()) } else { Err("is corrupt; repair it in the source cell before moving the tenant") }

@@ -193,7 +193,7 @@ pub(crate) fn handle_on_member(identity: &Identity, command: &BootstrapCommand) 
         return Ok(response(identity, None));
     }
     let Identity { cluster_id, node_id, .. } = identity;
-    let mut status = Status::already_exists(format!("this is node {node_id} of cluster {cluster_id}"));
+    let mut status = Status::already_exists(format!("already initialized as node {node_id} of cluster {cluster_id}"));
     let metadata = status.metadata_mut();
     if let Ok(value) = cluster_id.parse() {
         metadata.insert(protocol::CLUSTER_ID_METADATA, value);

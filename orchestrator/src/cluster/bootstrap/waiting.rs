@@ -7,7 +7,7 @@ use tonic::{Request, Response, Status};
 use super::{BootstrapCommand, PendingCommand, backup_status};
 use crate::{config::Config, maintenance::backup::BackupLocation};
 
-pub(crate) const WAITING: &str = "waiting for a role";
+pub(crate) const WAITING: &str = "waiting for bootstrap";
 
 pub(super) struct Service {
     commands: mpsc::Sender<PendingCommand>,

@@ -39,7 +39,7 @@ impl alerts_server::Alerts for Service {
         let changed = stored.is_none_or(|stored| stored.spec != spec || (approve && !stored.is_approved()));
         if changed && mode == v1::PutMode::Create && stored.is_some() {
             return Err(Status::already_exists(format!(
-                "destination {} already exists; change it, or choose another name",
+                "destination {} already exists; update it, or choose another name",
                 key.name
             )));
         }

@@ -8,7 +8,7 @@ use crate::grpc::outbound::approval;
 
 /// The text shown to the viewer role in place of a delivery error. The real error includes the receiver's response,
 /// which may quote findings.
-const HIDDEN_ERROR: &str = "delivery failed; an analyst can see the reason";
+const HIDDEN_ERROR: &str = "delivery failed; the analyst role is required to see the reason";
 
 pub(super) fn destination(
     key: &DestinationKey,

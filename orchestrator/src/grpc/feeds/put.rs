@@ -21,7 +21,7 @@ pub(super) fn plan(
     check_ca(spec.ca_pem.as_deref())?;
     let kept = stored.filter(|stored| stored.source.url() == spec.source.url()).and_then(|it| it.sealed.as_ref());
     let sealed = match (request.credentials, request.clear_credentials) {
-        (Some(_), true) => return Err(invalid("credentials cannot be set and cleared at once")),
+        (Some(_), true) => return Err(invalid("credentials cannot be set and cleared in the same request")),
         (None, true) => None,
         (given, false) => seal(keyring, tenant, kept, given.map(parse_credentials).transpose()?)?,
     };

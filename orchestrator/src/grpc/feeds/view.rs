@@ -9,7 +9,7 @@ use crate::grpc::outbound::approval;
 
 /// The text shown to the viewer role in place of a feed's failure reason. The real reason may quote rules and name
 /// matching files.
-const HIDDEN_REASON: &str = "an analyst can see the reason";
+const HIDDEN_REASON: &str = "the analyst role is required to see the reason";
 
 pub(super) fn feed(key: &RulesetKey, feed: &Feed, status: PollStatus, with_details: bool) -> v1::Feed {
     let shown = |reason: &str| String::from(if with_details { reason } else { HIDDEN_REASON });

@@ -115,7 +115,7 @@ fn time_limit(seconds: u32) -> Result<u32, Status> {
     match seconds {
         0 => Ok(DEFAULT_SECONDS),
         1..=MAX_SECONDS => Ok(seconds),
-        _ => Err(Status::invalid_argument(format!("the time limit of a test is at most {MAX_SECONDS} s"))),
+        _ => Err(Status::invalid_argument(format!("the time limit of a test must be at most {MAX_SECONDS} s"))),
     }
 }
 

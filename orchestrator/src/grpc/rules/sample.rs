@@ -39,7 +39,7 @@ pub(super) fn of(corpus: &Corpus, size: SampleSize, seed: u32) -> v1::CorpusSamp
         let files = ranks.into_iter().filter_map(|rank| files.get(rank as usize).copied()).collect();
         Some(v1::SegmentSample { segment: Some(v1::Segment::new(ordinal, segment)), files })
     });
-    // The state has no sizes of single files, so gone files are assumed to have their segment's average size.
+    // The state does not record the size of each file, so assume that gone files have their segment's average size.
     let bytes = corpus
         .segments()
         .zip(&present)

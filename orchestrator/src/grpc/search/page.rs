@@ -30,7 +30,7 @@ impl Cursor {
         match numbers.as_deref() {
             _ if text.is_empty() => Ok(Self::default()),
             Some(&[corpus, segment, file]) => Ok(Self { corpus, segment, file }),
-            _ => Err(Status::invalid_argument("invalid cursor; use the cursor of the previous page")),
+            _ => Err(Status::invalid_argument("invalid cursor; use the cursor from the previous response")),
         }
     }
 

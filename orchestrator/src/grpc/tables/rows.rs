@@ -209,7 +209,7 @@ impl<'a> Frozen<'a> {
 }
 
 fn integer(number: impl Into<u64>) -> v1::Cell {
-    // Saturate at SQL's largest integer, as sums of sizes do.
+    // Saturate at SQL's largest integer.
     v1::Cell { value: Some(Value::Integer(i64::try_from(number.into()).unwrap_or(i64::MAX))) }
 }
 

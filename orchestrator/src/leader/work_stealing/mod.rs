@@ -117,7 +117,7 @@ impl StealCoordinator {
         if idle.is_empty() {
             return;
         }
-        // Each lease is listed under its tenant, and under `None` for the workers of all tenants.
+        // List each lease twice: under its tenant, and under `None` for workers that serve all tenants.
         let mut leases: BTreeMap<Option<&Tenant>, Vec<_>> = BTreeMap::new();
         for (id, lease) in state.leases() {
             for tenant in [None, job::tenant_of(state, id)] {

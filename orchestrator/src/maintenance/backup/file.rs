@@ -55,7 +55,7 @@ pub(super) fn pack(header: &Header, state: &State) -> io::Result<Bytes> {
 /// Verifies and decodes a backup. The error is a human-readable description of the defect.
 pub(super) fn unpack(bytes: &[u8]) -> Result<(Header, State), String> {
     if bytes.get(..MAGIC.len()) != Some(MAGIC) {
-        return Err("invalid magic number".to_owned());
+        return Err("not a Dragnet backup: invalid magic number".to_owned());
     }
     let (content, digest) = bytes.split_last_chunk::<DIGEST_BYTES>().ok_or("the file is truncated")?;
     if Digest::of(content).as_bytes() != digest {

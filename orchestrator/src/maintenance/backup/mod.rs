@@ -31,8 +31,8 @@ pub(crate) enum Error {
     #[error("failed to read the backup {url}: {reason}")]
     Damaged { url: String, reason: String },
     #[error(
-        "{url} is ahead of this member's log for cluster {cluster_id:?}; either this member is \
-         behind, or another cluster had that name and needs a separate backup location"
+        "cannot back up: the existing backup {url} is ahead of this member's log; back up from the leader, or use a \
+         separate backup location if another cluster was also named {cluster_id:?}"
     )]
     Behind { url: String, cluster_id: String },
     #[error("{cluster_id:?} is the name of the cluster that was backed up; choose a new name for the restored cluster")]

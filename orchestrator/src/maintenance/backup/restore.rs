@@ -104,8 +104,8 @@ async fn fetch(options: &RestoreOptions<'_>) -> Result<(Backup, bytes::Bytes), E
     Ok((backup, bytes))
 }
 
-/// Prepares a restored state for the new cluster. Ends all sessions and their leases, and allocates a node ID that the
-/// lost cluster did not use.
+/// Prepares a restored state for the new cluster. Ends all sessions and their leases, and allocates a node ID that was
+/// unused at the time of the backup.
 ///
 /// If the cluster is a cell, also suspends all tenants, which may have moved to other cells since the backup.
 fn reset_for_new_cluster(mut state: State, index: u64) -> (State, u64) {

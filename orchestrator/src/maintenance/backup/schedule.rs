@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{audit::AuditLog, cluster::Replica, low_priority::spawn_low_priority, metrics::Metrics, storage::Storage};
 
-/// The call name in the audit records of deleted backups.
+/// The call name that the audit log records when old backups are deleted.
 pub(crate) const AUDIT_CALL: &str = "Cluster/Backup";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Retry delay after a failed backup. Recovers quickly without overloading storage that is down.

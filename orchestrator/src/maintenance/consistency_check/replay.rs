@@ -112,7 +112,7 @@ impl Replay {
         }
     }
 
-    /// Reads the next batch of log entries. The batch is empty if the log was purged during the check.
+    /// Reads the next window of log entries. It is empty if the log was purged during the check.
     fn read_window(&self, log: &LogStore) -> io::Result<Window> {
         let (mut window, mut next, mut bytes) = (Window::default(), self.next, 0);
         let (mut rows, mut has_merge) = (Slice::rows_in(&self.state), false);

@@ -84,7 +84,7 @@ enum Error {
     Log(#[source] Box<Status>),
 }
 
-/// Rescans the hunts that prefilter false negatives affect.
+/// Rescans the hunts that are affected by prefilter false negatives.
 pub(crate) struct MissTracker {
     replica: Arc<Replica>,
     store: Store,
@@ -129,7 +129,8 @@ impl MissTracker {
         let misses: PrefilterMisses = serde_json::from_slice(&misses)?;
         let log_error = |status: Status| Error::Log(Box::new(status));
         self.replica.ensure_leader().await.map_err(log_error)?;
-        // Read the time after the list: any job granted from now on runs the listed units on every file.
+        // Read the time after reading the list. Any job granted after this time bypasses the prefilter for the listed
+        // units.
         let now = self.replica.view.time();
         let (_, state) = self.replica.view.freeze();
         let detections = record_detections(&self.store, &state, &misses, at_source, now).await?;

@@ -225,8 +225,8 @@ impl GarbageCollector<'_> {
     /// still reference the object later.
     fn may_be_referenced(&self, attempt: &keys::Attempt) -> bool {
         let keys::Attempt { ruleset, version, corpus, segment, lease, is_findings } = attempt;
-        // If another cell owns the tenant, no future lease here can reference the object. Should the tenant start
-        // moving to this cell, garbage collection is aborted.
+        // If another cell owns the tenant, no future lease here can reference the object. Garbage collection is aborted
+        // if the tenant starts moving to this cell.
         let is_elsewhere = self.state.tenancy(&corpus.tenant).is_some_and(|tenancy| !tenancy.phase.is_owner());
         let is_future = !is_elsewhere && lease.index > self.state.lease_index(self.index);
         if is_future || self.state.lease(*lease).is_some() {

@@ -104,7 +104,7 @@ impl Retention {
         // Expiring files can drop segments, and workers of older releases cannot list a corpus with dropped segments.
         let mut expires_files = !self.metrics.sessions.any_lacks(WorkerFeature::IncrementalListing);
         for _ in 0..MAX_COMMANDS {
-            // Files come first, because their results may be the last references to a version.
+            // Expire files first, because their results may be the last references to a ruleset version.
             let expiry = expires_files.then(|| copy.next_expiry_command(now, retention_ms)).flatten();
             let is_expiry = expiry.is_some();
             let Some(command) = expiry.or_else(|| copy.next_retention_command(now, retention_ms).map(truncate)) else {
@@ -118,7 +118,7 @@ impl Retention {
                     // Some member cannot read the expiry command yet. Skip it, and continue with the rest of the
                     // collection.
                     Err(status) if is_expiry && status.code() == Code::FailedPrecondition => {
-                        tracing::info!(reason = status.message(), "skipping the retention of gone files");
+                        tracing::info!(reason = status.message(), "cannot expire the records of gone files yet");
                         expires_files = false;
                         continue;
                     }

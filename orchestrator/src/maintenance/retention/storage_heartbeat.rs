@@ -60,7 +60,7 @@ pub(crate) async fn heartbeat_loop(replica: &Replica, storage: &Storage) {
         if !replica.raft.is_leader() || last.is_some_and(|last| last.elapsed() < HEARTBEAT_INTERVAL) {
             continue;
         }
-        let _ = storage.await_adoption().await; // a failure recurs below
+        let _ = storage.await_adoption().await; // on failure, the write below reports the error
         match write_heartbeat(&storage.store, &replica.identity.cluster_id).await {
             Ok(_) => last = Some(Instant::now()),
             Err(error) => tracing::debug!(%error, "failed to write the storage heartbeat"),

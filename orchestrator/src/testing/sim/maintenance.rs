@@ -22,7 +22,7 @@ pub(super) fn command(state: &State, rng: &mut Rng) -> Option<Command> {
         2..4 => set_state(state, rng, RulesetState::Active),
         4 => set_share(state, rng),
         5..7 => rescan(state, rng),
-        // `RecordEnded` or `DeleteExpired`, as `retention` chooses them.
+        // Generate `RecordEnded` or `DeleteExpired` in the same way as real garbage collection.
         _ => state.next_retention_command(state.now(), pick(rng, &[0, 0, 3_000])?),
     }
 }

@@ -53,7 +53,7 @@ impl Reference {
             self.apply(entry.log_id, entry.payload);
         }
         self.mix(member ^ last.index << 8);
-        // too far behind; checked once it catches up
+        // Skip a member that is too far behind. It is checked once it catches up.
         let Some((id, state)) = self.states.get(&last.index) else { return };
         assert_eq!(*id, last, "{member} has applied another entry at {}", last.index);
         view.read(|own| assert!(own == state, "{member} has another state at {last}: {own:#?} instead of {state:#?}"));

@@ -18,7 +18,7 @@ pub(super) fn reset() {
     COUNTS.with_borrow_mut(BTreeMap::clear);
 }
 
-/// Returns those of the events that have not occurred.
+/// Returns the entries of `events` that have not occurred.
 pub(super) fn missing<'a>(events: &[&'a str]) -> Vec<&'a str> {
     COUNTS.with_borrow(|counts| events.iter().copied().filter(|event| !counts.contains_key(*event)).collect())
 }

@@ -25,7 +25,7 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 const WELCOME_TIMEOUT: Duration = Duration::from_secs(5);
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Decides what jobs do.
+/// Supplies the durations and results of simulated jobs.
 pub(super) trait Workload: Send + Sync {
     /// Starts a job. Returns its duration, and the messages to send on completion.
     fn start(&self, job: v1::grant::Job, context: &mut JobContext<'_>) -> (Duration, Vec<Message>);
@@ -164,7 +164,7 @@ impl Worker {
             }
             for outgoing in &messages {
                 if let Some(request) = request_id(outgoing) {
-                    // record all before sending, in case the stream breaks
+                    // Record every request before sending any, in case the stream breaks.
                     self.unacknowledged.insert(request, outgoing.clone());
                 }
             }
@@ -238,7 +238,7 @@ impl Worker {
 
     fn handle_piece(&mut self, message: LeaderMessage) -> Vec<Message> {
         match self.work_stealing.handle(message, &self.holding, &mut self.rng) {
-            // A borrowed piece takes time, as a job does.
+            // Delay the result, because scanning stolen work takes time.
             Some(Message::PieceDone(done)) => {
                 let lease = LeaseId::from(done.lease.unwrap());
                 let end = (Instant::now() + self.rng.millis(50, 600), self.next_request());

@@ -214,7 +214,7 @@ impl World {
         }
     }
 
-    /// Submits a client command, retrying on all members until the leader accepts it.
+    /// Submits a client command. Tries each member up to 20 times, until the leader accepts the command.
     fn submit(&self, command: Command) {
         let cluster = Arc::clone(&self.cluster);
         spawn_for(CLIENT, async move {

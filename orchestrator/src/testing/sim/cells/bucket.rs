@@ -78,7 +78,7 @@ impl Bucket {
         lock(&self.0).objects.get(key).cloned()
     }
 
-    /// Waits for a request or response to arrive.
+    /// Simulates the latency of one request or response.
     async fn delay(&self) {
         let time = {
             let rng = &mut lock(&self.0).rng;

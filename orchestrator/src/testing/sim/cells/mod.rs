@@ -1,4 +1,4 @@
-//! Simulates a site of two cells, between which tenants move while they hunt.
+//! Simulates a site with two cells. Tenants move between the cells while their hunts are running.
 //!
 //! ```text
 //! routers (stale) ──► Proposer ──┐   each cell: 3 members, 2 workers, a bucket, garbage collection

@@ -35,7 +35,7 @@ pub(super) struct Router {
     pub(super) tenants: Vec<Tenant>,
     /// The newest version of each ruleset that any router has acknowledged.
     pub(super) acknowledged: Arc<Mutex<BTreeMap<RulesetKey, RulesetVersion>>>,
-    /// The cells that have owned each tenant, latest last.
+    /// The cells that have owned each tenant. The most recent owner is last.
     pub(super) owners: BTreeMap<Tenant, Vec<Name>>,
     pub(super) rng: Rng,
 }

@@ -196,7 +196,7 @@ impl World {
         let max_objects_per_second = Some(rng.pick(&[0, 0, 20]));
         let request =
             v1::MoveTenantRequest { tenant: name.clone(), to, hold, max_objects_per_second, ..Default::default() };
-        drop(site.move_tenant(request, "administrator").await); // the trap then times out
+        drop(site.move_tenant(request, "administrator").await); // on failure, the trap times out
         if hold || rng.one_in(10) {
             let delay = rng.millis(500, 2_500);
             spawn_for(ADMINISTRATOR, abort_after(delay, site, name));

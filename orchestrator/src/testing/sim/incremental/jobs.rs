@@ -56,7 +56,7 @@ fn count<T>(items: &[T]) -> u32 {
 }
 
 impl Contents {
-    /// Writes a manifest. Every file has 1 byte.
+    /// Writes a manifest in which every file is 1 byte long.
     pub(super) fn write_manifest(&mut self, lease: LeaseId, files: Vec<File>) -> v1::Segment {
         let (manifest, count) = (Digest::of(format!("{lease} {files:?}").as_bytes()), count(&files));
         self.manifests.insert(manifest, files);

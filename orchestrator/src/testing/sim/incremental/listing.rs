@@ -9,7 +9,7 @@ use types::{Digest, FileOrdinal, SegmentOrdinal};
 use super::{Contents, File, Stored};
 use crate::testing::sim::{tally, worker::JobContext};
 
-/// The workers' `--range-files`.
+/// Maximum number of files per key range, like a real worker's `--range-files`.
 const RANGE_FILES: usize = 8;
 pub(super) const FILES_PER_SEGMENT: usize = 4;
 

@@ -100,7 +100,7 @@ impl Cell {
     /// Returns the applied index and a copy of the state that includes every acknowledged command.
     async fn current_state(&self) -> Result<(u64, State), Status> {
         self.replica.ensure_leader().await?;
-        Ok(self.replica.view.freeze())
+        Ok(self.replica.view.clone_state())
     }
 }
 

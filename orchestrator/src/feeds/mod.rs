@@ -102,12 +102,12 @@ pub(crate) async fn poll(
 
 fn poll_once(node: &Node, key: RulesetKey, trigger: Trigger) -> BoxFuture<'_, Result<PollOutcome, Status>> {
     let timed_out = || Status::failed_precondition("timed out polling the feed; try again later");
-    let poll = async move { timeout(POLL_TIMEOUT, poll_in_turn(node, &key, trigger)).await.map_err(|_| timed_out())? };
+    let poll = async move { timeout(POLL_TIMEOUT, lock_and_poll(node, &key, trigger)).await.map_err(|_| timed_out())? };
     poll.boxed()
 }
 
 /// Polls a feed and records the result. First waits for any other poll of the same feed to finish.
-async fn poll_in_turn(node: &Node, key: &RulesetKey, trigger: Trigger) -> Result<PollOutcome, Status> {
+async fn lock_and_poll(node: &Node, key: &RulesetKey, trigger: Trigger) -> Result<PollOutcome, Status> {
     let Feeds { keyring, tracker, requested_polls } = &node.feeds;
     let _permit = match trigger {
         Trigger::Schedule => None,

@@ -23,7 +23,7 @@ struct Entry {
 }
 
 /// The exclusive right to poll a feed.
-pub(super) struct Turn<'t> {
+pub(super) struct PollGuard<'t> {
     tracker: &'t Tracker,
     key: &'t RulesetKey,
     _guard: OwnedMutexGuard<()>,
@@ -59,9 +59,9 @@ impl Tracker {
     }
 
     /// Waits until no other poll of the feed is running.
-    pub(super) async fn turn<'t>(&'t self, key: &'t RulesetKey) -> Turn<'t> {
+    pub(super) async fn turn<'t>(&'t self, key: &'t RulesetKey) -> PollGuard<'t> {
         let turn = Arc::clone(&self.lock().entry(key.clone()).or_default().turn);
-        Turn { tracker: self, key, _guard: turn.lock_owned().await }
+        PollGuard { tracker: self, key, _guard: turn.lock_owned().await }
     }
 
     /// Locks the feed status entries. Ignores lock poisoning, because the entries are only informational.
@@ -70,7 +70,7 @@ impl Tracker {
     }
 }
 
-impl Turn<'_> {
+impl PollGuard<'_> {
     /// Starts a poll, and returns the feed's cached download, if any. First resets the feed's status and cache if they
     /// belong to a different `generation` of the feed.
     pub(super) fn start(&self, generation: u64) -> Option<CachedDownload> {

@@ -149,7 +149,7 @@ impl cluster_server::Cluster for Service {
         _: Request<v1::TakeSnapshotRequest>,
     ) -> Result<Response<v1::TakeSnapshotResponse>, Status> {
         let unavailable = |error: &dyn std::fmt::Display| Status::unavailable(error.to_string());
-        let (wanted, _) = self.0.replica.view.freeze();
+        let (wanted, _) = self.0.replica.view.clone_state();
         self.0.replica.raft.trigger().snapshot().await.map_err(|error| unavailable(&error))?;
         let wait = self.0.replica.raft.wait(Some(SNAPSHOT_TIMEOUT));
         let built = wait.metrics(|metrics| metrics.snapshot.is_some_and(|id| id.index >= wanted), "the snapshot");

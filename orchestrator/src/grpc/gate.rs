@@ -12,7 +12,7 @@ use crate::{leader::rejection_status, node::Node};
 /// Returns the leader's current state and its log index. Fails unless this cell serves reads for `tenant`.
 pub(super) async fn read_snapshot(node: &Node, tenant: &str) -> Result<(u64, State), Status> {
     node.replica.ensure_leader().await?;
-    let (index, state) = node.replica.view.freeze();
+    let (index, state) = node.replica.view.clone_state();
     check_read(&state, tenant)?;
     Ok((index, state))
 }

@@ -58,7 +58,7 @@ impl on_demand_server::OnDemand for Service {
         if header.tenant.is_empty() {
             header.tenant = Tenant::default().to_string();
         }
-        let (_, state) = self.0.replica.view.freeze();
+        let (_, state) = self.0.replica.view.clone_state();
         gate::check_read(&state, &header.tenant)?;
         if !matches!(header.file, Some(scan_file_wish::File::Sent(_))) {
             self.0.read_audit.record_read(caller.audit_action("OnDemand/ScanFile"), &header.tenant, "", "").await?;

@@ -31,7 +31,7 @@ pub(super) fn sees_details(caller: &Caller) -> bool {
 /// Returns the leader's current state. Fails unless this cell accepts writes for `tenant`.
 pub(super) async fn writable_state(node: &Node, tenant: &Tenant) -> Result<State, Status> {
     node.replica.ensure_leader().await?;
-    let (_, state) = node.replica.view.freeze();
+    let (_, state) = node.replica.view.clone_state();
     gate::check_write(&state, tenant)?;
     Ok(state)
 }
@@ -45,7 +45,7 @@ pub(super) async fn lock_for_put<'a>(node: &'a Node, tenant: &Tenant) -> Result<
     // Check the format before taking the lock, because the check may wait for an unreachable member.
     node.log_versions.require_format(ALERTS_FORMAT).await?;
     let guard = node.outbound_writes.lock().await;
-    Ok((guard, node.replica.view.freeze().1))
+    Ok((guard, node.replica.view.clone_state().1))
 }
 
 /// Calls `step` with the keyring on a blocking thread, because the keyring reads files.

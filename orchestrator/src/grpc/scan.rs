@@ -349,7 +349,7 @@ impl scan_server::Scan for Service {
         self.0.replica.ensure_leader().await?;
         let tenant = Some(tenant).filter(|name| !name.is_empty()).map(|name| name.parse::<types::Tenant>()).transpose();
         let tenant = tenant.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let (index, state) = self.0.replica.view.freeze();
+        let (index, state) = self.0.replica.view.clone_state();
         let records = audit::read(self.0.storage.store.clone(), (index, &state), tenant, after_index).map(Ok);
         Ok(Response::new(audit::until_stopped(records, self.0.stop.clone()).boxed()))
     }

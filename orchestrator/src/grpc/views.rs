@@ -25,7 +25,7 @@ use crate::{
 /// `tenant` limits per-tenant data to that tenant.
 pub(crate) async fn status(node: Arc<Node>, brief: bool, tenant: Option<Tenant>) -> Result<v1::StatusResponse, Status> {
     let metrics = openraft::async_runtime::WatchReceiver::borrow_watched(&node.replica.raft.metrics()).clone();
-    let (applied_index, state) = node.replica.view.freeze();
+    let (applied_index, state) = node.replica.view.clone_state();
     let (leader_id, leader_address) = node.replica.leader().unwrap_or_default();
     let is_leader = metrics.state.is_leader();
     let members = node.replica.members().into_iter().map(|member| member_view(&node, member, leader_id, is_leader));

@@ -38,7 +38,7 @@ fn limit_mounts(mounts: Vec<v1::Mount>) -> Vec<Mount> {
 ///
 /// [`ListingResult::Split`] becomes a failure unless all members support it. After that failure, the next listing does
 /// not split the corpus.
-pub(super) fn oldest_form(state: &State, format: &NegotiatedVersion, command: Command) -> Command {
+pub(super) fn downgrade(state: &State, format: &NegotiatedVersion, command: Command) -> Command {
     let is_readable = format.supports(state, command.format());
     if let (Command::SettleListing { lease, result: ListingResult::Split { .. } }, false) = (&command, is_readable) {
         let reason = "the corpus cannot be split until every member is reachable and upgraded".to_owned();
@@ -79,7 +79,7 @@ mod tests {
         let mounts = inodes.iter().map(|inode| v1::Mount { inode: *inode, ..v1::Mount::default() }).collect();
         let result = done(v1::Skipped { filtered, ..v1::Skipped::default() }, mounts);
         let lease = LeaseId { index: 100, slot: 0 };
-        let command = oldest_form(state, format, Command::SettleListing { lease, result });
+        let command = downgrade(state, format, Command::SettleListing { lease, result });
         let written = command.format();
         state.apply(stamp, command);
         written
@@ -95,9 +95,9 @@ mod tests {
         let (state, format) = (state_with(&[("default", 1)]), NegotiatedVersion::default());
         let result = ListingResult::Split { boundaries: vec![b"m".to_vec()] };
         let split = Command::SettleListing { lease: LeaseId { index: 100, slot: 0 }, result };
-        assert_eq!(oldest_form(&state, &format, split.clone()).format(), 0);
+        assert_eq!(downgrade(&state, &format, split.clone()).format(), 0);
         format.set(NEWEST_FORMAT);
-        assert_eq!(oldest_form(&state, &format, split.clone()), split);
+        assert_eq!(downgrade(&state, &format, split.clone()), split);
     }
 
     #[test]

@@ -111,7 +111,7 @@ pub(crate) struct Registration {
 type Reply = oneshot::Sender<Result<Vec<Event>, Error>>;
 
 pub(crate) enum Input {
-    Propose { command: Command, deed: Option<Box<AuditAction>>, follow_ups: Vec<Command>, reply: Reply },
+    Propose { command: Command, action: Option<Box<AuditAction>>, follow_ups: Vec<Command>, reply: Reply },
     Attach { worker: Registration, to_worker: ToWorker, reply: oneshot::Sender<Result<Attached, Error>> },
     Worker { from: Attached, message: v1::worker_message::Message },
     Notify { corpus: CorpusId, changes: Changes, reply: HintReply },
@@ -138,7 +138,7 @@ impl Handle {
         follow_ups: Vec<Command>,
     ) -> Result<Vec<Event>, Error> {
         let (reply, result) = oneshot::channel();
-        self.send(Input::Propose { command, deed: action.map(Box::new), follow_ups, reply }).await?;
+        self.send(Input::Propose { command, action: action.map(Box::new), follow_ups, reply }).await?;
         result.await.map_err(|_| Error::Stopping)?
     }
 
@@ -301,7 +301,7 @@ impl Driver {
             return reject(input);
         };
         match input {
-            Input::Propose { command, deed: action, follow_ups, reply } => {
+            Input::Propose { command, action, follow_ups, reply } => {
                 leader_state.enqueue_caller(command, action, follow_ups, reply);
             }
             Input::Attach { worker, to_worker, reply } => {

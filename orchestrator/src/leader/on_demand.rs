@@ -63,7 +63,7 @@ struct Inner {
 
 impl Inner {
     /// Returns the on-demand request with the ID `order`, if the worker on `stream` is still executing that request.
-    fn current(&mut self, stream: u64, order: u64) -> Option<&mut Current> {
+    fn current(&mut self, stream: u64, order: u64) -> Option<&mut ActiveOrder> {
         self.workers.get_mut(&stream)?.current.as_mut().filter(|current| current.order == order)
     }
 }
@@ -76,13 +76,13 @@ struct Worker {
     /// The supported values of [`v1::OrderKind`].
     kinds: Vec<i32>,
     orders: OrderSender,
-    current: Option<Current>,
+    current: Option<ActiveOrder>,
     /// Digests of the rulesets that the worker's scanner has compiled.
     rules: Vec<Digest>,
 }
 
 /// The on-demand request that a worker is currently executing.
-struct Current {
+struct ActiveOrder {
     order: u64,
     reply: oneshot::Sender<v1::scan_done_report::Result>,
     /// The channel for the chunks of a download.
@@ -205,7 +205,7 @@ impl Dispatcher {
         let rank = |worker: &Worker| (has_rules(worker), worker.tenant.is_some(), worker.rules.is_empty());
         let (stream, worker) = free.max_by_key(|(_, worker)| rank(worker))?;
         let (reply, receiver) = oneshot::channel();
-        worker.current = Some(Current { order, reply, chunks: None });
+        worker.current = Some(ActiveOrder { order, reply, chunks: None });
         if let Need::Scan(rules) = need {
             worker.rules = rules.to_vec();
         }
@@ -253,7 +253,7 @@ impl Registration<'_> {
         let v1::ScanDoneReport { order, result } = report;
         let mut inner = self.dispatcher.lock();
         let Some(worker) = inner.workers.get_mut(&self.stream) else { return };
-        if let Some(Current { reply, .. }) = worker.current.take_if(|current| current.order == order) {
+        if let Some(ActiveOrder { reply, .. }) = worker.current.take_if(|current| current.order == order) {
             drop(inner);
             if let Some(result) = result {
                 let _ = reply.send(result); // the caller may have disconnected

@@ -146,7 +146,7 @@ impl Planning {
             self.rechecks.defer_recent(state, lease, gone);
         }
         archives::keep_reasons(state, &mut command);
-        self.compact(state, lease, listing::oldest_form(state, &self.format, command))
+        self.compact(state, lease, listing::downgrade(state, &self.format, command))
     }
 
     /// Converts a job result to the most compact form that every member can read.

@@ -85,7 +85,7 @@ impl Rescans {
     /// A cell must submit `put` and the rescans in one proposal. Otherwise, a tenant move could block writes after the
     /// update but before the rescans.
     fn plan_in_cell(&self, put: &Command, is_size_raised: bool) -> Option<Vec<Command>> {
-        let (index, mut state) = self.replica.view.freeze();
+        let (index, mut state) = self.replica.view.clone_state();
         state.site()?;
         let corpus = changed_corpus(&state.apply(Stamp { index, at: state.now(), first_slot: 0 }, put.clone()))?;
         let mut rescans = ArchiveRescans::due_by_limits(&state, corpus);
@@ -109,7 +109,7 @@ impl Rescans {
     /// The leader's event loop would otherwise start the rescan on its next tick. In the meantime, the hunts would
     /// wrongly appear to be caught up.
     async fn rescan_archives(&self, corpus: CorpusId) {
-        let (_, state) = self.replica.view.freeze();
+        let (_, state) = self.replica.view.clone_state();
         for command in ArchiveRescans::due_by_limits(&state, corpus) {
             if let Err(status) = self.proposer.propose(command, None).await {
                 tracing::debug!(%corpus, error = status.message(), "failed to rescan archives; will retry");

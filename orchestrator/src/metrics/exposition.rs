@@ -90,7 +90,7 @@ fn members(node: &Node, out: &mut MetricWriter<'_>) -> fmt::Result {
 }
 
 fn state(node: &Node, out: &mut MetricWriter<'_>) -> fmt::Result {
-    let (_, state) = node.replica.view.freeze();
+    let (_, state) = node.replica.view.clone_state();
     let backlog = state.backlog();
     out.gauge("sessions", "Open worker sessions", state.sessions().count() as u64)?;
     out.gauge("leased_segments", "Segments that are leased to workers", backlog.leased_segments)?;

@@ -58,13 +58,13 @@ impl StateView {
 
     /// Returns the last applied index and a copy of the state. The copy is cheap because it shares its large data
     /// structures with the original.
-    pub fn freeze(&self) -> (u64, State) {
+    pub fn clone_state(&self) -> (u64, State) {
         let inner = self.lock_for_reading();
         (inner.last_applied.map_or(0, |id| id.index), inner.state.clone())
     }
 
-    /// Like [`Self::freeze`], but returns the full log ID.
-    pub(crate) fn freeze_with_id(&self) -> (Option<LogId>, State) {
+    /// Like [`Self::clone_state`], but returns the full log ID.
+    pub(crate) fn clone_state_with_id(&self) -> (Option<LogId>, State) {
         let inner = self.lock_for_reading();
         (inner.last_applied, inner.state.clone())
     }

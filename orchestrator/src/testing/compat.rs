@@ -121,7 +121,7 @@ async fn backups_of_all_releases_restore_and_compact() {
         let options = RestoreOptions { url: &url, from_cluster_id: "", cluster_id: "green" };
         backup::restore(dir.path(), "127.0.0.1:1", options).await.unwrap();
         let snapshots = SnapshotDir::open(identity::snapshot_dir(dir.path())).unwrap();
-        let (_, state) = Machine::open(snapshots).unwrap().view().freeze();
+        let (_, state) = Machine::open(snapshots).unwrap().view().clone_state();
         assert_audit_and_failed_rules(&state, &release);
         assert_receipts(&state, &fs::read_to_string(release.join("receipts.ndjson")).unwrap());
         assert_compacts(state);

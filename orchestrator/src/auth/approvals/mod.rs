@@ -106,7 +106,7 @@ impl Approvals {
     /// Infers and records the missing authors of corpora.
     pub(crate) async fn adopt_corpora(&self) -> Result<(), Status> {
         self.replica.ensure_leader().await?;
-        if let Some(command) = adoption::plan(&self.replica.view.freeze().1) {
+        if let Some(command) = adoption::plan(&self.replica.view.clone_state().1) {
             self.proposer.propose(command, None).await?;
             tracing::info!("recorded approvals for existing corpora");
         }
@@ -115,7 +115,7 @@ impl Approvals {
 
     /// Returns a copy of the state as it would be after [`Self::adopt_corpora`].
     pub(crate) fn state_with_authors(&self) -> State {
-        let (_, mut state) = self.replica.view.freeze();
+        let (_, mut state) = self.replica.view.clone_state();
         if let Some(command) = adoption::plan(&state) {
             simulate(&mut state, command);
         }

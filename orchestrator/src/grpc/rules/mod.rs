@@ -68,7 +68,7 @@ pub(crate) async fn test_known_good(
     seconds: u32,
 ) -> Result<v1::SampleResult, Status> {
     const SEED: u32 = 0;
-    let (_, state) = node.replica.view.freeze();
+    let (_, state) = node.replica.view.clone_state();
     let id = CorpusId(orders::corpus(&state, tenant, corpus.as_str())?.id);
     let selection = Selection { hunted: Vec::new(), known_good: Some((id, corpus.clone())) };
     let (samples, _) = selection.sample(&state, seconds, SEED);

@@ -21,7 +21,7 @@ use super::{
     views::{self, HuntFilter},
 };
 use crate::{auth::admit, node::Node};
-use rows::{Frozen, TABLES};
+use rows::{Source, TABLES};
 
 /// Maximum number of concurrent reads. Each holds a thread and an old copy of the state, possibly for minutes.
 const MAX_CONCURRENT_READS: usize = 4;
@@ -67,7 +67,7 @@ impl tables_server::Tables for Service {
                 "this member has applied the log up to {index}, but the request requires index {from_index}"
             )));
         }
-        let (log_index, state) = node.replica.view.freeze();
+        let (log_index, state) = node.replica.view.clone_state();
         gate::check_read(&state, &tenant)?;
         let busy = || Status::resource_exhausted("too many concurrent table reads on this member; try again");
         let permit = READ_PERMITS.try_acquire().map_err(|_| busy())?;
@@ -82,9 +82,9 @@ impl tables_server::Tables for Service {
                 tables: TABLES.iter().map(rows::Table::to_wire).collect(),
             };
             let leader = node.replica.leader().map_or(0, |(id, _)| id);
-            let frozen = Frozen { tenant: &tenant, state: &state, members: node.replica.members(), leader };
+            let source = Source { tenant: &tenant, state: &state, members: node.replica.members(), leader };
             // Stops early if the client has disconnected.
-            let _ = writer.write_all(head, &frozen, &tables, findings.then(|| node.storage.store.url()));
+            let _ = writer.write_all(head, &source, &tables, findings.then(|| node.storage.store.url()));
         });
         let stop = self.0.stop.clone();
         Ok(Response::new(ReceiverStream::new(messages).map(Ok).take_until(stop.cancelled_owned()).boxed()))
@@ -100,7 +100,7 @@ impl ResponseWriter {
     fn write_all(
         &mut self,
         head: v1::FrozenTables,
-        frozen: &Frozen<'_>,
+        source: &Source<'_>,
         requested: &[String],
         findings_in: Option<&str>,
     ) -> ControlFlow<()> {
@@ -108,7 +108,7 @@ impl ResponseWriter {
         for table in TABLES.iter().filter(|table| requested.iter().any(|name| table.name == *name)) {
             let message = |rows| Part::Rows(v1::TableRows { table: table.name.to_owned(), rows });
             let mut rows = Vec::new();
-            (table.rows)(frozen, &mut |cells| {
+            (table.rows)(source, &mut |cells| {
                 rows.push(v1::TableRow { cells });
                 if rows.len() < ROWS_PER_MESSAGE {
                     return ControlFlow::Continue(());
@@ -118,9 +118,9 @@ impl ResponseWriter {
             self.send(message(rows))?;
         }
         if let Some(storage_url) = findings_in {
-            let all = HuntFilter { tenant: frozen.tenant, ruleset: "", corpus: "" };
-            for id in all.with_findings(frozen.state) {
-                if let Some(object) = views::findings(frozen.state, storage_url, id) {
+            let all = HuntFilter { tenant: source.tenant, ruleset: "", corpus: "" };
+            for id in all.with_findings(source.state) {
+                if let Some(object) = views::findings(source.state, storage_url, id) {
                     self.send(Part::Findings(object))?;
                 }
             }

@@ -14,7 +14,7 @@ use super::super::gate::is_listed;
 use crate::cluster::Member;
 
 /// The snapshot from which rows are generated.
-pub(super) struct Frozen<'a> {
+pub(super) struct Source<'a> {
     /// The tenant whose rows are generated, or an empty string for all tenants.
     pub(super) tenant: &'a str,
     pub(super) state: &'a State,
@@ -31,7 +31,7 @@ pub(super) struct Table {
     about: &'static str,
     /// Column names. A trailing `#` marks an integer column.
     columns: &'static [&'static str],
-    pub(super) rows: fn(&Frozen<'_>, Emit<'_>) -> ControlFlow<()>,
+    pub(super) rows: fn(&Source<'_>, Emit<'_>) -> ControlFlow<()>,
 }
 
 pub(super) const TABLES: &[Table] = &[
@@ -202,7 +202,7 @@ impl Table {
     }
 }
 
-impl<'a> Frozen<'a> {
+impl<'a> Source<'a> {
     fn corpora(&self) -> impl Iterator<Item = (CorpusId, &'a Corpus)> {
         self.state.corpora().filter(|(_, corpus)| is_listed(self.state, self.tenant, &corpus.key.tenant))
     }
@@ -221,14 +221,14 @@ fn or_null<T>(value: Option<T>, cell: impl FnOnce(T) -> v1::Cell) -> v1::Cell {
     value.map_or_else(v1::Cell::default, cell)
 }
 
-fn tenants(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
+fn tenants(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
     let mut tenants: BTreeMap<&Name, [u64; 4]> = BTreeMap::new();
-    for (_, corpus) in frozen.corpora() {
+    for (_, corpus) in source.corpora() {
         let [corpora, _, files, bytes] = tenants.entry(&corpus.key.tenant.0).or_default();
         (*corpora, *files, *bytes) = (*corpora + 1, *files + corpus.files, bytes.saturating_add(corpus.bytes));
     }
     for (_, ruleset) in
-        frozen.state.rulesets().filter(|(_, ruleset)| is_listed(frozen.state, frozen.tenant, &ruleset.key.tenant))
+        source.state.rulesets().filter(|(_, ruleset)| is_listed(source.state, source.tenant, &ruleset.key.tenant))
     {
         tenants.entry(&ruleset.key.tenant.0).or_default()[1] += 1;
     }
@@ -238,8 +238,8 @@ fn tenants(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
     ControlFlow::Continue(())
 }
 
-fn corpora(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
-    for (id, corpus) in frozen.corpora() {
+fn corpora(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
+    for (id, corpus) in source.corpora() {
         let (spec, listing) = (&corpus.spec, &corpus.listing);
         emit(vec![
             integer(id.0),
@@ -265,8 +265,8 @@ fn corpora(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
     ControlFlow::Continue(())
 }
 
-fn segments(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
-    let scans = frozen.state.leases().filter_map(|(_, lease)| match &lease.work {
+fn segments(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
+    let scans = source.state.leases().filter_map(|(_, lease)| match &lease.work {
         Work::Scan { corpus, segment, .. } => Some((*corpus, *segment)),
         Work::List { .. }
         | Work::ListRange { .. }
@@ -275,7 +275,7 @@ fn segments(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
         | Work::Index { .. } => None,
     });
     let leased: BTreeSet<_> = scans.collect();
-    for (id, corpus) in frozen.corpora() {
+    for (id, corpus) in source.corpora() {
         let gone: BTreeMap<_, _> = corpus.gone().map(|(segment, files)| (segment, files.len())).collect();
         for (ordinal, segment) in corpus.segments() {
             emit(vec![
@@ -294,9 +294,9 @@ fn segments(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
     ControlFlow::Continue(())
 }
 
-fn rulesets(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
+fn rulesets(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
     for (id, ruleset) in
-        frozen.state.rulesets().filter(|(_, ruleset)| is_listed(frozen.state, frozen.tenant, &ruleset.key.tenant))
+        source.state.rulesets().filter(|(_, ruleset)| is_listed(source.state, source.tenant, &ruleset.key.tenant))
     {
         let priority = match ruleset.priority {
             Priority::Urgent => "urgent",
@@ -321,9 +321,9 @@ fn rulesets(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
     ControlFlow::Continue(())
 }
 
-fn versions(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
+fn versions(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
     for (id, ruleset) in
-        frozen.state.rulesets().filter(|(_, ruleset)| is_listed(frozen.state, frozen.tenant, &ruleset.key.tenant))
+        source.state.rulesets().filter(|(_, ruleset)| is_listed(source.state, source.tenant, &ruleset.key.tenant))
     {
         for version in &ruleset.versions {
             emit(vec![
@@ -343,8 +343,8 @@ fn versions(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
     ControlFlow::Continue(())
 }
 
-fn hunts(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
-    for hunt in frozen.state.hunts_where(|owner| is_listed(frozen.state, frozen.tenant, owner)) {
+fn hunts(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
+    for hunt in source.state.hunts_where(|owner| is_listed(source.state, source.tenant, owner)) {
         let state = match hunt.state {
             HuntState::Running => "running",
             HuntState::CaughtUp => "caught_up",
@@ -387,8 +387,8 @@ fn hunts(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
     ControlFlow::Continue(())
 }
 
-fn leases(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
-    for (id, lease) in frozen.state.leases() {
+fn leases(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
+    for (id, lease) in source.state.leases() {
         let (job, corpus, segment, rulesets) = match &lease.work {
             Work::Scan { corpus, segment, targets } => ("scan", corpus, Some(segment), Some(targets.len() as u64)),
             Work::List { corpus } => ("list", corpus, None, None),
@@ -398,14 +398,14 @@ fn leases(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
             Work::Index { corpus, segment } => ("index", corpus, Some(segment), None),
         };
         let Some(corpus) =
-            frozen.state.corpus(*corpus).filter(|corpus| is_listed(frozen.state, frozen.tenant, &corpus.key.tenant))
+            source.state.corpus(*corpus).filter(|corpus| is_listed(source.state, source.tenant, &corpus.key.tenant))
         else {
             continue;
         };
         emit(vec![
             text(id),
             text(lease.session),
-            or_null(frozen.state.session(lease.session), |session| text(&session.worker)),
+            or_null(source.state.session(lease.session), |session| text(&session.worker)),
             text(job),
             text(&corpus.key.tenant),
             text(&corpus.key.name),
@@ -418,8 +418,8 @@ fn leases(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
     ControlFlow::Continue(())
 }
 
-fn sessions(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
-    for (id, session) in frozen.state.sessions() {
+fn sessions(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
+    for (id, session) in source.state.sessions() {
         emit(vec![
             text(id),
             text(&session.worker),
@@ -430,10 +430,10 @@ fn sessions(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
     ControlFlow::Continue(())
 }
 
-fn exceptions(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
-    for (corpus_id, corpus) in frozen.corpora() {
-        for (ruleset, coverage) in frozen.state.coverage_of(corpus_id) {
-            let Some(ruleset) = frozen.state.ruleset(ruleset) else { continue };
+fn exceptions(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
+    for (corpus_id, corpus) in source.corpora() {
+        for (ruleset, coverage) in source.state.coverage_of(corpus_id) {
+            let Some(ruleset) = source.state.ruleset(ruleset) else { continue };
             for (segment, files) in coverage.excepted() {
                 for (file, exception) in files {
                     let reason = coverage.reasons_of(segment).and_then(|reasons| reasons.get(*file));
@@ -458,10 +458,10 @@ fn exceptions(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
     ControlFlow::Continue(())
 }
 
-fn members(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
-    for Member { id, address, voter } in &frozen.members {
+fn members(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
+    for Member { id, address, voter } in &source.members {
         let role = match voter {
-            _ if *id == frozen.leader => "leader",
+            _ if *id == source.leader => "leader",
             true => "follower",
             false => "learner",
         };

@@ -1,7 +1,7 @@
 //! Backs up the replicated state to object storage, and restores it as a new cluster.
 //!
 //! ```text
-//! frozen view ──► file (header, zstd state, SHA-256) ──► <url>/<UTC time>-<cluster id>-<log index>.backup
+//! cloned state ──► file (header, zstd state, SHA-256) ──► <url>/<UTC time>-<cluster id>-<log index>.backup
 //! ```
 //!
 //! A backup is one object, written atomically and verified by checksum when read. Manifests and findings in the

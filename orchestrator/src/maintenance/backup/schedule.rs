@@ -110,7 +110,7 @@ impl BackupRunner {
         let location = BackupLocation::open(url)?;
         let is_own = |backup: &Backup| backup.cluster_id == self.replica.identity.cluster_id;
         let mut backups: Vec<_> = location.list().await?.into_iter().filter(is_own).collect();
-        let (last_applied, state) = self.replica.view.freeze_with_id();
+        let (last_applied, state) = self.replica.view.clone_state_with_id();
         let (index, term) = last_applied.map_or((0, 0), |id| (id.index, id.leader_id.term));
         let newest = match backups.first() {
             Some(newest) if is_up_to_date(newest.index, index, &state) => newest.clone(),

@@ -98,7 +98,7 @@ impl ConsistencyCheck {
         time_limit: Duration,
     ) -> io::Result<(v1::CheckResponse, ReplayStart)> {
         let start = self.replay_start(previous).await?;
-        let (applied_index, state) = self.replica.view.freeze();
+        let (applied_index, state) = self.replica.view.clone_state();
         let (log, deadline) = (self.replica.log.clone(), Instant::now() + time_limit);
         let checked = spawn_low_priority(move || {
             let _permit = permit; // hold the permit even if the caller disconnects

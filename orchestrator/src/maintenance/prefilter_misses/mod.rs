@@ -132,7 +132,7 @@ impl MissTracker {
         // Read the time after reading the list. Any job granted after this time bypasses the prefilter for the listed
         // units.
         let now = self.replica.view.time();
-        let (_, state) = self.replica.view.freeze();
+        let (_, state) = self.replica.view.clone_state();
         let detections = record_detections(&self.store, &state, &misses, at_source, now).await?;
         for (before, hunts) in stale_hunts(&state, &detections) {
             let (count, scope) = (hunts.len(), RescanScope::Everything { before });

@@ -43,7 +43,7 @@ impl Retention {
         if !users.others.is_empty() {
             return Ok(());
         }
-        let (time, (index, state)) = (self.replica.view.time(), self.replica.view.freeze());
+        let (time, (index, state)) = (self.replica.view.time(), self.replica.view.clone_state());
         let skew_ms = users.skew_ms(time);
         let now = Timestamp(time.0.saturating_sub(skew_ms));
         let collector = GarbageCollector { index, state: &state, now, skew_ms, retention_ms: 0 };

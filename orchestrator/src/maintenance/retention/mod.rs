@@ -98,7 +98,7 @@ impl Retention {
         }
         let time = || Timestamp(self.replica.view.time().0.saturating_sub(skew_ms));
         let mut response = v1::ForgetResponse::default();
-        let (mut index, mut copy) = self.replica.view.freeze();
+        let (mut index, mut copy) = self.replica.view.clone_state();
         let already_ended: BTreeSet<_> = copy.ended().map(|(hunt, _)| hunt).collect();
         let mut now = time();
         // Expiring files can drop segments, and workers of older releases cannot list a corpus with dropped segments.
@@ -124,7 +124,7 @@ impl Retention {
                     }
                     events => events?,
                 };
-                (index, copy) = self.replica.view.freeze();
+                (index, copy) = self.replica.view.clone_state();
                 events
             };
             events.iter().for_each(|event| record_deletion(&before, event, &mut response));

@@ -164,7 +164,7 @@ async fn collect_garbage(services: Arc<Services>, store: Store) {
         if !services.replica.raft.is_leader() || services.replica.ensure_leader().await.is_err() {
             continue;
         }
-        let (index, state) = services.replica.view.freeze();
+        let (index, state) = services.replica.view.clone_state();
         let now = wall_clock().plus_ms((wall_clock().0 - started.0) * HOUR_MS / 100);
         let collector = GarbageCollector { index, state: &state, now, skew_ms: 0, retention_ms: 0 };
         let plan = collector.plan(&store).await.unwrap();

@@ -49,7 +49,7 @@ impl World {
 
     /// Injects `fault` while a tenant is moving out of the cell `source`. Returns false if the fault needs a leader and
     /// the affected cell has no leader.
-    pub(super) fn strike(self: &Arc<Self>, fault: Fault, controller: u64, source: usize, rng: &mut Rng) -> bool {
+    pub(super) fn inject_fault(self: &Arc<Self>, fault: Fault, controller: u64, source: usize, rng: &mut Rng) -> bool {
         let mut crash_leader = |cell: &Arc<Cell>| cell.leader().map(|leader| crash_member(cell, leader, rng)).is_some();
         match fault {
             Fault::SourceLeaderCrash => return crash_leader(&self.cells[source]),

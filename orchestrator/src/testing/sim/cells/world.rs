@@ -204,7 +204,7 @@ impl World {
         if let Ok(Ok(controller)) = Runtime::timeout(MOVE_TIMEOUT, sprung).await {
             // A call takes about 10 ms, so the fault comes before, during or after its commit.
             Runtime::sleep(rng.millis(0, 20)).await;
-            if self.strike(trap.fault, controller, source, rng) {
+            if self.inject_fault(trap.fault, controller, source, rng) {
                 tally::count(&trap.to_string());
             }
         }

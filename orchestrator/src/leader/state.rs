@@ -267,7 +267,7 @@ impl LeaderState {
     /// Ends expired worker sessions, but only if a majority of voters has responded recently. Without that check, a
     /// stalled former leader could take work away from live workers.
     pub(crate) fn tick(&mut self, config: &Config, quorum_is_fresh: bool) {
-        self.planning.wake(); // a listing may have become due, or a backoff may have ended
+        self.planning.wake(); // listings fall due and back-offs end with time alone
         if quorum_is_fresh {
             let expired = self.sessions.expired(Instant::now(), config.session_ttl);
             for session in &expired {

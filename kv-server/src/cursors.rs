@@ -51,8 +51,8 @@ struct Entry {
     rank: Rank,
 }
 
-/// The sort key for evicting `SCAN` cursors: whether a scan may still need the cursor, and when the cursor was last
-/// used.
+/// The eviction order of a cursor. The first field is true if a scan may still need the cursor. The second is the time
+/// of its last use.
 type Rank = (bool, u64);
 
 impl Cursors {

@@ -44,10 +44,10 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
 
 async fn serve(config: Config) -> Result<(), server::Error> {
     let drain_deadline = config.drain;
-    // register before binding, and only once, so that no signal is missed
+    // Register the signal handlers before binding, and only once, so that no signal is missed.
     let mut shutdown = pin!(signal::shutdown());
     let mut server = tokio::select! {
-        server = Server::bind(config) => server?, // opens the datasets and binds the ports, but does not serve yet
+        server = Server::bind(config) => server?, // opens the datasets, binds the ports and starts serving
         () = &mut shutdown => return Ok(()),
     };
     info!(kv = %server.kv_address(), admin = %server.admin_address(), "kv-server listening");

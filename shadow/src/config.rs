@@ -29,8 +29,8 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_SHADOW_LISTEN", value_name = "IP:PORT", default_value = "127.0.0.1:6380")]
     pub listen: SocketAddr,
 
-    /// The server that clients use today: redis://HOST:PORT, optionally with /DB and ?prefix=P to select the dataset's
-    /// keys
+    /// The server to migrate from, as redis://HOST:PORT. Append /DB and ?prefix=P if they are needed to select the
+    /// dataset's keys
     #[arg(long, env = "DRAGNET_SHADOW_CURRENT", value_name = "URL")]
     pub current: String,
 

@@ -38,7 +38,7 @@ pub(crate) enum Error {
     Client(#[from] io::Error),
     #[error(transparent)]
     Session(#[from] session::Error),
-    #[error("the request queue is full and the client reads no replies; send shorter pipelines")]
+    #[error("the request queue is full and the client is not reading replies; send shorter pipelines")]
     Stalled,
 }
 

@@ -81,7 +81,7 @@ pub(crate) fn resolve(
             if let (true, Some(address)) = (good.is_empty(), ours.first()) {
                 Target::check(*address, listen)?;
             }
-            Ok(Destination::Udp(choose(&good, before, trigger).ok_or("no address")?))
+            Ok(Destination::Udp(choose(&good, before, trigger).ok_or("the host has no address")?))
         }
     }
 }

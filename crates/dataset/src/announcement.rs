@@ -117,11 +117,11 @@ impl Announcement {
         self.pin.take().ok_or(ChangeError::NotPinned)
     }
 
-    /// Rolls back by marking the announced version as bad and announcing `previous` instead. Returns the bad version
-    /// and its replacement.
+    /// Marks the announced version as bad and announces `previous` instead. Returns the bad version and its
+    /// replacement.
     ///
-    /// If `previous` is missing or bad, searches `existing` for versions older than the announced one. The newest good
-    /// version among them becomes the replacement.
+    /// If `previous` is missing or bad, uses the newest good version in `existing` that is older than the announced
+    /// one.
     pub fn roll_back(
         &mut self,
         existing: &[VersionId],

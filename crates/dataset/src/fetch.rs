@@ -165,7 +165,7 @@ impl Repository {
         let fetched = self.fetch_shards(manifest, &entries, dir, options, &worker).await;
         if fetched.as_ref().is_err_and(|error| !error.is_resumable()) {
             let dir = dir.to_owned();
-            // the original error is more useful than a cleanup failure
+            // Ignore a cleanup failure, because the original error is more useful.
             let _ = worker.run(move || fs::remove_dir_all(dir)).await;
         }
         fetched

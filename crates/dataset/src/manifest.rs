@@ -26,7 +26,7 @@ pub struct Manifest {
     pub format: u32,
     pub dataset: Name,
     pub version: VersionId,
-    /// The version that was announced when this one was built.
+    /// The version that was pinned, or else announced, when this one was built.
     pub parent: Option<VersionId>,
     pub created_at_ms: Timestamp,
     pub builder: Builder,

@@ -31,7 +31,7 @@ impl RateLimit {
         Self(bytes_per_second.map(|bytes_per_second| Arc::new(Limit { bytes_per_second, next_free: Mutex::default() })))
     }
 
-    /// Waits until the rate limit allows reading the given number of bytes. Idle time does not accumulate as credit.
+    /// Waits until the rate limit allows reading `bytes`. Idle time earns at most `MAX_CATCH_UP` of credit.
     pub(crate) async fn wait_for(&self, bytes: u64) {
         if let Some(limit) = &self.0 {
             sleep_until(limit.reserve(Instant::now(), bytes)).await;

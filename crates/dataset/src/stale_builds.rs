@@ -13,7 +13,7 @@ use crate::{Repository, layout, repository::Error};
 /// The temporary directory of a killed build.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StaleBuild {
-    /// The name of the temporary directory, which is next to `announced.json`.
+    /// The directory's name within the dataset's root directory.
     pub dir: String,
     pub files: u64,
     pub bytes: u64,

@@ -168,7 +168,7 @@ pub fn content(dir: &Path, key_prefix: &str, shard: &ShardEntry, on_progress: On
         return Err(Error::Cancelled);
     }
     located.finish()?;
-    check_equal(dir, "keys", keys, shard.keys)?;
+    check_equal(dir, "the number of keys", keys, shard.keys)?;
     check_equal(dir, "the size of the records", bytes, shard.bytes)?;
     check_equal(dir, "the content digest", digest, shard.content_digest)
 }

@@ -26,7 +26,7 @@ pub struct Selection {
     #[serde(deserialize_with = "Option::deserialize")]
     pub serve: Option<VersionId>,
     /// A dataset version to download, verify and open, but not serve yet. This work starts only after the version in
-    /// `serve` is being served.
+    /// `serve` is being served or has failed to load.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prepare: Option<VersionId>,
     /// A dataset version to serve after a restart, until the `serve` version is available on disk. The fallback is

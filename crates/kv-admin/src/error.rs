@@ -33,13 +33,12 @@ pub enum ErrorCode {
     /// An owner, such as the operator, controls the server's dataset versions. Manual switches and rollbacks are
     /// therefore rejected.
     Owned,
-    /// The server accepts no desired state, because it is configured to run without an owner (such as the operator).
+    /// The server rejects desired states, because it was started without `--desired-file`.
     NotOwned,
     /// The desired state is stale. The same owner has already sent a different desired state with the same or a higher
     /// generation.
     StaleGeneration,
-    /// The version manager tried to serve a dataset version that the server's owner, such as the operator, has not
-    /// selected.
+    /// The version manager tried to serve a version that the desired state does not select.
     NotDesired,
     TopologyRejected,
     /// The version does not exist in object storage.
@@ -67,7 +66,7 @@ pub struct LastError {
     pub code: Option<ErrorCode>,
     /// The error with its causes.
     pub error: String,
-    /// The affected file of the dataset version, if known. The next field holds the offset in that file.
+    /// The affected file of the dataset version, if known. `offset` is a position in this file.
     pub file: Option<String>,
     pub offset: Option<u64>,
 }

@@ -47,7 +47,7 @@ pub struct Observed {
     /// The dataset version that was served before `serving`. It stays open, so that a rollback only has to swap a
     /// pointer.
     pub previous: Option<VersionId>,
-    /// All versions that are open and warm, including `serving` and `previous`.
+    /// All open versions, including `serving` and `previous`.
     pub opened: BTreeSet<VersionId>,
     /// Dataset versions that have been closed but are still in use by a reader.
     pub readers: BTreeSet<VersionId>,

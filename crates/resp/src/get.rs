@@ -32,7 +32,7 @@ pub fn parse_get(input: &[u8]) -> Option<(Range<usize>, usize)> {
     }
     let start = HEAD.len() + 3 + 3 + digits + 2;
     let end = start + length;
-    // like the decoder, skip the final CRLF without checking it
+    // Like the decoder, skip the final CRLF without checking it.
     (input.len() >= end + 2).then_some((start..end, end + 2))
 }
 

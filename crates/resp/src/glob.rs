@@ -7,7 +7,7 @@
 /// cannot find any additional match. Recursive matching is a known denial-of-service risk for patterns with many stars.
 pub fn glob_matches(pattern: &[u8], text: &[u8], ignore_case: bool) -> bool {
     let (mut p, mut t) = (0, 0);
-    // pattern offset after the last star, and text offset where that star's match ends
+    // The pattern offset after the last `*`, and the text offset where its match ends.
     let mut backtrack: Option<(usize, usize)> = None;
     while t < text.len() {
         if pattern.get(p) == Some(&b'*') {
@@ -36,7 +36,7 @@ pub fn literal_prefix(pattern: &[u8]) -> &[u8] {
     &pattern[..end]
 }
 
-/// If the first element of `pattern` matches `byte`, returns the length of that element.
+/// Returns the length of the first element of `pattern`, or `None` if that element does not match `byte`.
 fn match_element(pattern: &[u8], byte: u8, ignore_case: bool) -> Option<usize> {
     match pattern {
         [] => None,

@@ -25,7 +25,7 @@ use crate::{
     metrics_auth::{Connection, MetricsAuth, Transport},
 };
 
-/// Maximum number of connections: enough for scrapers, probes, a manager and a few users.
+/// Maximum number of connections. This is enough for scrapers, probes, a sidecar and a few users.
 ///
 /// At the limit, the connection that has been idle longest is evicted. Without eviction, any client could occupy all
 /// connections. Liveness probes would then fail, and the process would be restarted.

@@ -65,8 +65,8 @@ impl Drop for RequestGuard {
     }
 }
 
-/// Minimum length that the connection list must reach before closed connections are purged. A shorter list is cheap to
-/// scan.
+/// Minimum length of the connection list at which closed connections are purged, unless the connection limit is lower.
+/// A shorter list is cheap to scan.
 const MIN_PURGE_THRESHOLD: usize = 64;
 
 /// A connection limiter. Tracks connections in order of arrival.

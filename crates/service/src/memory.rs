@@ -68,8 +68,8 @@ fn own_cgroups() -> Vec<Cgroup> {
 /// Returns the memory cgroups that `membership` lists, and all their ancestors. `membership` is the content of
 /// `/proc/self/cgroup`.
 ///
-/// In a container, the listed path is often a path on the host that does not exist in the container. The limit is then
-/// found at the root of the cgroup mount.
+/// In a container, the listed path often exists only on the host. The limit is then found at the root of the cgroup
+/// mount.
 fn cgroups(root: &Path, membership: &str) -> Vec<Cgroup> {
     let mut cgroups = Vec::new();
     for line in membership.lines() {

@@ -19,12 +19,11 @@ pub struct Layout {
     /// Enabling this uses about 5% more space.
     pub hash_index: bool,
     pub compression: Compression,
-    /// File size in bytes at which the writer starts a new file. The `file_keys` field is a similar limit on the number
-    /// of keys.
+    /// File size in bytes at which the writer starts a new file. `file_keys` is a similar limit on the number of keys.
     ///
-    /// Both limits bound the writer's memory. The file size bounds the memory for the index, which has one key per
-    /// block. The key count bounds the writer's other memory (see [`crate::Writer::BYTES_PER_KEY`]). Low limits have a
-    /// cost too: many small files open more slowly than a few large ones.
+    /// Both limits bound the writer's memory. The file size bounds the index, which has one key per block. The key
+    /// count bounds the rest (see [`crate::Writer::BYTES_PER_KEY`]). However, many small files open more slowly than a
+    /// few large ones.
     pub file_bytes: u64,
     pub file_keys: u64,
 }

@@ -5,7 +5,7 @@ use types::Exception;
 /// The cause of a scanner's unexpected exit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ExitCause {
-    /// The scanner exited because of a signal, the memory limit or an error, or was killed by another process.
+    /// The scanner exited because of a signal, the memory limit or an error. This includes a kill by another process.
     Crashed,
     /// The scanner made no progress within the timeout, so the worker killed it.
     Hung,
@@ -27,6 +27,7 @@ pub enum RetryDecision {
     Resend,
     /// Retry the file with nothing else in flight. The scanner crashed on it, but the cause may have been external.
     RetryIsolated,
+    /// Do not retry the file. Record this exception as its outcome.
     Excepted(Exception),
 }
 

@@ -98,7 +98,7 @@ async fn readyz(State(admin): Shared) -> Result<&'static str, ApiError> {
     let waiting = statuses.into_iter().find(|status| !status.is_served());
     match waiting {
         Some(status) => {
-            Err(unready(format!("dataset {} serves no version: {}", status.name, status.report.state.as_str())))
+            Err(unready(format!("dataset {} is not being served: {}", status.name, status.report.state.as_str())))
         }
         None => Ok("ready\n"),
     }

@@ -53,9 +53,9 @@ pub enum Source {
 pub enum Error {
     #[error("unknown dataset {name:?}")]
     UnknownDataset { name: String },
-    #[error("duplicate dataset name {name:?}; set a different one with ,name=")]
+    #[error("duplicate dataset name {name:?}; append ',name=NAME' to one of the datasets")]
     DuplicateName { name: String },
-    #[error("{first:?} and {second:?} have the same database and prefix; set ,db= or ,prefix= on one of them")]
+    #[error("{first:?} and {second:?} have the same database and prefix; append ',db=N' or ',prefix=TEXT' to one")]
     DuplicateRoute { first: String, second: String },
 }
 

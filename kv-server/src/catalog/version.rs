@@ -79,7 +79,8 @@ pub struct Part {
     shard: Option<Shard>,
     /// Number of keys, or 0 if this server does not hold the shard.
     keys: u64,
-    /// Whether reads of this shard may run on an event loop. True if they rarely block on the disk.
+    /// Whether an event loop may try to read this shard. False for a memory-mapped shard that is not resident, because
+    /// a page fault would block the loop.
     is_nonblocking: AtomicBool,
     /// Key counts by hash slot. Computed on first use, which scans every key.
     by_slot: OnceLock<Box<[u32]>>,
@@ -106,9 +107,9 @@ impl Version {
             bytes += shard::size_on_disk(dir).map_err(|source| OpenError::ListFiles { dir: dir.clone(), source })?;
         }
         let read_mode = memory.read_mode(bytes, other_bytes);
-        // Block checksums are needed only for external directories, because downloaded versions are already verified.
-        // They are skipped for mapped files, where every read would check its block again. Those checks would cost
-        // about 12% of the time at 16 requests per batch.
+        // Only external directories need block checksums, because downloaded versions are already verified. Mapped
+        // files skip the checksums, because every read would check its block again. That would cost about 12% of the
+        // time at 16 requests per batch.
         let verify_checksums = manifest.is_none() && matches!(read_mode, ReadMode::Cached(_));
         let options = OpenOptions { read_mode, verify_checksums, ..OpenOptions::default() };
         let mut parts = Vec::new();

@@ -49,7 +49,7 @@ pub enum Error {
     Json(#[from] serde_json::Error),
     #[error("the topology has {count} nodes; the maximum is {MAX_NODES}")]
     TooManyNodes { count: usize },
-    #[error("node {id:?}: {reason}")]
+    #[error("invalid topology node {id:?}: {reason}")]
     Node { id: String, reason: &'static str },
     #[error("hash slot {slot} belongs to both {first} and {second}")]
     DuplicateSlot { slot: u16, first: String, second: String },
@@ -216,7 +216,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Creates the cluster state. `id` is the value of `--cluster-node`. If it is `None`, the server generates a random
+    /// Creates the cluster state. `id` is the value of `--cluster-node`. Without an `id`, the server generates a random
     /// ID and rejects any attempt to set a topology.
     pub fn new(id: Option<String>, announce: Option<(String, u16)>) -> Self {
         let has_node_id = id.is_some();

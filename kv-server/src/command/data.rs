@@ -20,8 +20,7 @@ pub(super) enum Fetched<R> {
 }
 
 impl<R> Fetched<R> {
-    /// Returns the `Flow` that a command handler should return after this lookup. Use this method when the handler has
-    /// nothing to add to the reply.
+    /// Converts this result to a `Flow`. Use it when the command has nothing to add to the reply.
     pub(super) fn flow(&self) -> Flow {
         match self {
             Self::Done(_) | Self::Failed => Flow::Done,

@@ -98,8 +98,7 @@ impl Context<'_> {
         Flow::Done
     }
 
-    /// Returns this thread's size limit for a multi-value reply, and a `Flow`. A command must return that `Flow` if its
-    /// reply exceeds the limit.
+    /// Returns this thread's size limit for a multi-value reply, and the `Flow` to use if the reply exceeds it.
     ///
     /// The limit is normally `--output-limit`. Event loops have a lower limit, because copying a large reply there
     /// would delay other connections.
@@ -154,7 +153,7 @@ impl Context<'_> {
                 self.stats.refused.add(1);
                 self.reject(self.shared.settings.mutation_error.text(command.name))
             }
-            // the arity check makes this unreachable, but do not panic
+            // The arity check makes this unreachable, but an error is safer than a panic.
             Run::Container => self.reject("ERR syntax error"),
             Run::Handler(run) => {
                 if let Some(flow) = self.require_lane(Lane::for_argument_count(request.len())) {

@@ -3,8 +3,8 @@
 //! A lookup reads the index, the filter and the record. Most of its time goes to CPU cache misses. RocksDB's MultiGet
 //! overlaps these reads for several keys.
 //!
-//! A GET is batched only if it uses the same encoding as client libraries. Other requests take the normal path, which
-//! gives the same replies.
+//! A GET is batched only if it is a RESP array in the form that client libraries send. Other requests take the normal
+//! path, which gives the same replies.
 
 use std::ops::{ControlFlow, Range};
 

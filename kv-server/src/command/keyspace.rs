@@ -1,4 +1,5 @@
-//! Commands that cover all keys of a database. They run on the read pool and iterate by dataset, shard and key.
+//! Commands that cover all keys of a database. They iterate by dataset, shard and key, on the read pool or the scan
+//! pool.
 
 use std::ops::{Bound, ControlFlow};
 
@@ -14,12 +15,11 @@ use crate::{
     cursors::Position,
 };
 
-/// Maximum number of keys that one command may examine. 1 million keys take about 1 s on a read pool thread.
+/// Maximum number of keys that one command may examine. 1 million keys take about 1 s on a scan pool thread.
 pub(super) const MAX_SCANNED_KEYS: usize = 1_000_000;
 /// Maximum effective `COUNT` of a `SCAN`.
 const MAX_COUNT: usize = 100_000;
-/// Maximum `COUNT` of a small `SCAN`. A small `SCAN` is scheduled as an ordinary read. A larger one is scheduled as a
-/// long-running scan.
+/// Maximum `COUNT` for a `SCAN` on the read pool. A larger `SCAN` runs on the scan pool.
 const SMALL_COUNT: usize = 1000;
 /// Maximum number of steps that `RANDOMKEY` takes to choose a key. Each step picks one more byte of the key at random
 /// and takes about 20 seeks. 30 steps are enough for 1 billion keys, even if the keys contain only the digits 0 and 1.

@@ -46,8 +46,8 @@ const MAX_EVENT_LOOP_ARGUMENTS: usize = 1024;
 /// 1 s, because reading a key from disk takes 0.1 ms.
 const MAX_READ_POOL_ARGUMENTS: usize = 16 * 1024;
 
-/// The kind of thread that a request runs on. The variants are ordered: each kind of thread can also run the requests
-/// that are meant for earlier variants.
+/// The kind of thread that a request runs on. The variants are ordered, and each lane can also run the requests of
+/// earlier lanes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
     /// An event loop, which must not block.

@@ -109,8 +109,8 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_KV_USERS", value_name = "DIR")]
     pub users: Option<PathBuf>,
 
-    /// Accept only local clients on both ports. Allows the server's user and root. Also allows DIR's group if that
-    /// group can read DIR
+    /// On both ports, accept only local clients that run as the server's user or root. Members of DIR's group are also
+    /// accepted if the group can read DIR
     #[arg(long, alias = "accounts-of", value_name = "DIR")]
     pub local_auth: Option<PathBuf>,
 
@@ -134,8 +134,8 @@ pub struct Args {
     #[arg(long, value_name = "HOST:PORT")]
     pub announce: Option<String>,
 
-    /// Shards to serve: a list such as 0,2-3, or part:I/N for part I of N equal parts of the key space (I starts at 0
-    /// and is taken modulo N) [default: all]
+    /// Shards to serve: a list such as 0,2-3, or part:I/N. The second form splits the key space into N equal parts and
+    /// serves part I, counted from 0 and taken modulo N [default: all]
     #[arg(long, env = "DRAGNET_KV_SHARDS", value_name = "LIST")]
     pub shards: Option<String>,
 
@@ -143,8 +143,8 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_KV_ADMIN_TOKEN_FILE", value_name = "FILE")]
     pub admin_token_file: Option<PathBuf>,
 
-    /// JSON file in which an owner, such as the operator, selects the versions to serve. Reloaded when it changes. The
-    /// server then ignores announcements, pins and --switch
+    /// JSON file that selects the versions to serve, written by an external controller such as the operator. Reloaded
+    /// when it changes. With this flag, the server ignores announcements, pins and --switch
     #[arg(long, env = kv_admin::DESIRED_FILE_ENV, value_name = "FILE")]
     pub desired_file: Option<PathBuf>,
 
@@ -220,10 +220,11 @@ pub enum Error {
         "--dataset: {text:?} is not a URL; expected file:///path, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix"
     )]
     Url { text: String },
-    #[error("{text:?}: db must be a number from 0 to 1023")]
+    #[error("invalid dataset {text:?}: db must be a number from 0 to 1023")]
     Db { text: String },
     #[error(
-        "{text:?}: the name must be 1 to 100 letters, digits, dots, dashes or underscores and not start with a dot; set it with ,name="
+        "invalid dataset {text:?}: the name must be 1 to 100 letters, digits, dots, dashes or underscores and must \
+         not start with a dot; append ',name=NAME' to set it"
     )]
     Name { text: String },
     #[error("--data-dir is required to store versions of {dataset:?}, because there is no home directory")]

@@ -113,8 +113,8 @@ impl Error {
         }
     }
 
-    /// Returns whether the version announcement in object storage is stale or invalid. The dataset versions themselves
-    /// may still be intact.
+    /// Returns whether the announcement in object storage is stale or invalid. The dataset versions may still be
+    /// intact.
     pub(crate) fn is_rejected_announcement(&self) -> bool {
         match self {
             Self::Announcement { .. } => self.kind() == Kind::Verification,

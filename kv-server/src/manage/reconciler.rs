@@ -286,8 +286,8 @@ impl DatasetReconciler {
             IdleReason::NothingAllowed => (State::NothingAllowed, None),
             IdleReason::BackingOff { version, until } => {
                 self.report.retry_at_ms = Some(until);
-                // Restore this version's error if none is reported. A storage error may have overwritten it and then
-                // been cleared.
+                // Report this version's error again if the status has none. A temporary storage error may have replaced
+                // it.
                 if self.report.last_error.is_none() {
                     self.report.last_error = self.persisted.failures.error(version).cloned();
                 }
@@ -400,7 +400,7 @@ impl DatasetReconciler {
                 if self.persisted.announcement.as_ref() != Some(&announcement) {
                     info!(
                         dataset = %self.name, epoch = announcement.epoch, version = announcement.announced.map(display),
-                        pinned = announcement.pinned.map(display), "announced"
+                        pinned = announcement.pinned.map(display), "announcement changed"
                     );
                     let is_recreated = announcement.is_recreated(&last_known);
                     self.persisted.announcement = Some(announcement.clone());

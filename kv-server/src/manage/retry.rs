@@ -1,4 +1,4 @@
-//! Tracks failed versions and computes their backoff. The current time is an input.
+//! Tracks failed versions and computes their backoff. This module does not read the clock.
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -34,7 +34,7 @@ pub(super) struct Connection {
     pub(super) readable: bool,
     /// Whether the peer has closed its side of the connection. The peer's last bytes may still be unread.
     pub(super) peer_closed: bool,
-    /// Whether `input` may contain a complete request.
+    /// Whether `state.input` may contain a complete request.
     pub(super) has_input: bool,
     /// Whether to close the connection after its output is sent.
     pub(super) closing: bool,

@@ -114,8 +114,8 @@ impl EventLoop {
             }
             self.now = Instant::now();
             self.woke_at = self.now;
-            // Take the messages before checking for a version switch. They may hold replies that the read pool produced
-            // from a newer version, and this order ensures that the check sees that switch.
+            // Take the messages before checking for a version switch. A message may hold replies that the read pool
+            // produced from a newer version. The check must then see the switch to that version.
             self.mailbox.take(&mut messages);
             self.check_for_switch();
             for event in &events {
@@ -247,7 +247,7 @@ impl EventLoop {
         }
     }
 
-    /// Serves one connection once: sends pending output, reads from the socket, executes the requests and writes the
+    /// Gives a connection one turn: sends pending output, reads from the socket, executes the requests and writes the
     /// replies. Fails on socket errors.
     fn try_to_serve(&mut self, token: usize) -> io::Result<Disposition> {
         let connection = &mut self.connections[token];

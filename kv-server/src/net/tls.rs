@@ -22,7 +22,7 @@ pub(super) struct Tls {
 
 impl Tls {
     pub(super) fn new(mut connection: ServerConnection) -> Self {
-        connection.set_buffer_limit(None); // input is already limited to `PIECE` bytes at a time
+        connection.set_buffer_limit(None); // input is already limited to `CHUNK_BYTES` at a time
         Self { connection, encrypted: Pending::default() }
     }
 

@@ -49,7 +49,7 @@ pub(super) async fn watch_residency(catalog: Arc<Catalog>, stop: CancellationTok
 pub(super) async fn watch_credentials(shared: Arc<Shared>, stop: CancellationToken) {
     while !is_stopped_within(&stop, POLL_INTERVAL).await {
         let shared = shared.clone();
-        // the panic hook has already reported any panic
+        // The panic hook has already reported any panic.
         let _ = tokio::task::spawn_blocking(move || shared.client_auth.reload()).await;
     }
 }

@@ -51,7 +51,7 @@ const CLIENT_PERCENT: u64 = 10;
 pub enum Error {
     #[error(transparent)]
     Datasets(#[from] catalog::Error),
-    #[error("failed to open the directory {path}")]
+    #[error("failed to open the RocksDB directory {path}")]
     Directory { path: PathBuf, source: Box<catalog::OpenError> },
     #[error("failed to use the data directory {path}")]
     DataDir { path: PathBuf, source: manage::DiskError },

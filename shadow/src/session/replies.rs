@@ -29,7 +29,7 @@ pub(super) struct ReplyScanner {
     is_raw: bool,
 }
 
-/// The treatment of a reply's bytes as they arrive.
+/// The action to take on a reply's bytes as they arrive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Handling {
     #[default]

@@ -122,8 +122,9 @@ impl<'a> Session<'a> {
             }
             Command::Change(change) => return self.route_change(change),
             Command::Auth { is_named_user } => self.state.authenticate(is_named_user),
-            // Invalidate the proof of authorization, so that reads in the transaction go to the current server. It
-            // replies QUEUED to them, so there is no new proof until the transaction ends.
+            // Invalidate the proof of authorization, so that reads in the transaction go to the current server. That
+            // server answers them with `QUEUED`, which is not a proof. They therefore keep going there until the
+            // transaction ends.
             Command::Multi => self.state.start_epoch(),
             Command::Unpaired => self.state.unpair(),
             Command::Other => {}

@@ -22,7 +22,7 @@ use crate::command::Change;
 /// while the candidate answers all reads. The shortest idle timeout in Redis is 1 s.
 pub(super) const RENEWAL_AGE: Duration = Duration::from_millis(500);
 
-/// A client counts as authorized for this long after a successful read from the `--current` server. After that, the
+/// Time for which a successful read from the `--current` server proves that the client is authorized. After that, the
 /// current server must accept another read before the candidate server may answer.
 pub(super) const PROOF_LIFETIME: Duration = Duration::from_secs(10);
 

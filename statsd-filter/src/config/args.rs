@@ -39,7 +39,7 @@ pub struct Settings {
     #[arg(long, env = "STATSD_FILTER_LISTEN_HOST", value_name = "HOST", global = true)]
     pub listen_host: Option<String>,
 
-    /// UDP port to listen on [default: 8125, or none with a listen socket]
+    /// UDP port to listen on [default: 8125; UDP is disabled if only --listen-socket is set]
     #[arg(long, env = "STATSD_FILTER_LISTEN_PORT", value_name = "PORT", global = true)]
     pub listen_port: Option<u16>,
 

@@ -42,7 +42,7 @@ pub enum Error {
     File(#[from] file::Error),
     #[error("no target: set target_host and target_port, or target_socket")]
     NoTarget,
-    #[error("target_host and target_port must be set together")]
+    #[error("target_host and target_port must be set together, and target_port must not be 0")]
     IncompleteTarget,
     #[error("both target_socket and target_host are set; set only one target")]
     ConflictingTargets,

@@ -145,7 +145,7 @@ impl<'a> Builder<'a> {
     fn new(list: &'a PrefixList) -> Self {
         let mut sorted: Vec<u32> = (0..).take(list.len()).collect();
         sorted.sort_unstable_by_key(|entry| (list.entry(*entry as usize), *entry));
-        // In sorted order, extensions and duplicates of an entry directly follow it.
+        // In sorted order, an entry is directly followed by all entries that start with it.
         sorted.dedup_by(|later, kept| list.entry(*later as usize).starts_with(list.entry(*kept as usize)));
         Self { list, sorted }
     }

@@ -5,9 +5,11 @@
 //! machine 1 ──► builds/<id>/shard-0001/… and .json ├──► finish: sequence number, copies, manifest ──► versions/<version>/
 //! …                                                ┘
 //! ```
-//! Each machine reads only its own directory of a partitioned source. It reads all of any other source, and keeps only
-//! its shard's rows. The version's path depends on the content of all shards, so the shards are uploaded to a
-//! temporary path, and the final step copies them within object storage.
+//! If the source is partitioned, each machine reads only its own directory. Otherwise, each machine reads the whole
+//! source and keeps only its shard's rows.
+//!
+//! The version's path depends on the content of all shards. The shards are therefore uploaded to a temporary path, and
+//! the final step copies them within object storage.
 //!
 //! Every step is idempotent and can be retried on any machine: the same build ID yields the same version. A machine
 //! that was presumed dead may still be running, so the first writer of each object wins.
@@ -37,7 +39,7 @@ pub struct BuildIdError {
     text: String,
 }
 
-/// The stored record of which dataset version a distributed build produced.
+/// A stored record that names the version produced by a distributed build.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Finished {
     pub(super) version: VersionId,

@@ -121,7 +121,7 @@ pub enum RowError {
     NullKey,
     #[error(
         "the row is in {SHARD_COLUMN}={found}, but its key \"{}\" belongs to shard {expected} of {shards} with the \
-         prefix {prefix:?}; check that --shards, --prefix and --key are those that the source was partitioned with",
+         prefix {prefix:?}; check that --shards, --prefix and --key match the job that partitioned the source",
         key.escape_ascii()
     )]
     WrongPartition { key: Box<[u8]>, found: u16, expected: u16, shards: u16, prefix: Box<str> },

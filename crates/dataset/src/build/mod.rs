@@ -92,7 +92,7 @@ pub enum Value {
     Column(String),
     /// All columns except the key, as one compact JSON object with sorted field names.
     Json,
-    /// Stores the given columns as one compact JSON object. Its fields are sorted by name.
+    /// The given columns, as one compact JSON object with sorted field names.
     Columns(BTreeSet<String>),
 }
 

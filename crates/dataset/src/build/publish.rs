@@ -157,7 +157,8 @@ pub(super) async fn put_manifest(repository: &Repository, manifest: &Manifest) -
     if !is_new && store.get(&key).await? != json {
         return Err(Error::VersionExists { version });
     }
-    // A concurrent prune may have presumed this build dead. Either it sees the manifest, or we see its removal marker.
+    // A concurrent prune may have treated this build as abandoned. Either the prune sees the manifest, or this build
+    // sees the prune's removal marker.
     let is_being_removed = store.size(&layout::removal_marker(version)).await?.is_some();
     // Also count the files. A prune may have deleted some of them, and then its own marker, while we were still
     // uploading the rest.

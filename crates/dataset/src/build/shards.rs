@@ -25,7 +25,7 @@ const PROGRESS_INTERVAL_ROWS: u64 = 16_384;
 /// Divisor that gives the shard writers 25% of [`Build::memory`] in total. Rows held in memory use almost 50%. Buffers
 /// for reading sorted rows from disk use another 25%.
 const WRITER_MEMORY_DIVISOR: u64 = 4;
-/// The limit on keys per shard file is never set below this value.
+/// Lower bound for the limit on keys per shard file.
 ///
 /// Smaller files would save at most about 1.3 MB of memory per build thread. Opening the extra files would cost the
 /// server more than that.

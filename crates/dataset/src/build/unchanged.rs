@@ -12,7 +12,7 @@ use types::Digest;
 use super::{Build, Error};
 use crate::{Announcement, Manifest, Repository, VersionId, layout};
 
-/// The reason to skip a build.
+/// The existing version that makes a build unnecessary.
 #[derive(Clone, Debug)]
 pub struct Unchanged {
     /// The newest version that is not marked bad.
@@ -38,8 +38,8 @@ impl Build {
         let Some(good) = existing.into_iter().rfind(|version| !announcement.is_bad(*version)) else { return Ok(None) };
         let manifest = repository.manifest(&good).await?;
         let is_announced = announcement.version == Some(good);
-        // A rolled-back version stays relevant until a newer version is announced, not merely built. So check all bad
-        // versions from the announced one onward.
+        // The input of a rolled-back version is skipped until a newer version is announced. Building a newer version is
+        // not enough. Therefore check all bad versions from the announced one onward.
         let oldest = announcement.version.map_or(good, |announced| announced.min(good));
         for (&bad, _) in announcement.bad.range(oldest..).rev() {
             if input_of(repository, bad).await? == Some(input) {
@@ -55,8 +55,8 @@ impl Build {
 /// Returns whether the version in `manifest` is still waiting to be announced. This is true if neither it nor a newer
 /// version was announced, and its parent is still the version to serve.
 ///
-/// A user may have announced this version and then rolled back. To detect that case, the function also checks
-/// `announcement.previous`.
+/// A user may have announced this version and then announced an older one. In that case, `announcement.previous` names
+/// this version.
 fn was_never_announced(manifest: &Manifest, announcement: &Announcement) -> bool {
     let version = Some(manifest.version);
     announcement.version < version && announcement.previous != version && announcement.target() == manifest.parent

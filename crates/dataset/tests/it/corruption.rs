@@ -87,7 +87,7 @@ async fn scan_detects_records_that_contradict_the_manifest() {
     scan(full, "").unwrap();
     let mut tampered = full.clone();
     tampered.keys += 1;
-    assert!(matches!(scan(&tampered, ""), Err(Error::Content { what: "keys", .. })));
+    assert!(matches!(scan(&tampered, ""), Err(Error::Content { what: "the number of keys", .. })));
     let mut tampered = full.clone();
     tampered.bytes += 1;
     assert!(matches!(scan(&tampered, ""), Err(Error::Content { what: "the size of the records", .. })));

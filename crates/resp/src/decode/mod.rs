@@ -56,7 +56,8 @@ pub enum Decoded<'a> {
     Request { request: Request<'a>, consumed: usize },
 }
 
-/// The arguments of one request, starting with the command name. Never empty.
+/// The arguments of one request, starting with the command name. A decoded request is never empty, but the result of
+/// `from` may be.
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
     bytes: &'a [u8],

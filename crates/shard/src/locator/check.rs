@@ -166,8 +166,8 @@ impl LoadedTable {
             let Some(parts) = record::parse(self.reader.peek(bytes)?) else {
                 return Ok(Lookup::InvalidRecord { offset });
             };
-            // Peek twice to satisfy the borrow checker, which extends a borrow that is returned from a loop over the
-            // whole loop. The second peek costs nothing.
+            // Peek twice to satisfy the borrow checker. A returned borrow would otherwise last for the whole loop. The
+            // second peek costs nothing.
             if self.reader.peek(bytes)?[parts.key] == *key {
                 return Ok(Lookup::Record { offset, value: &self.reader.peek(bytes)?[parts.value] });
             }

@@ -138,8 +138,8 @@ impl Inputs<'_> {
         let may_be_served = |version: &VersionId| !self.is_bad(*version) && self.retry_at(*version).is_none();
         let running = working.filter(|version| *is_downloaded || *protected_download == Some(*version));
         let mut local_versions = running.into_iter().chain(verified.iter().rev().copied());
-        // Stay with a protected download during a transient storage failure. Moving on to the target would waste the
-        // partial download.
+        // Keep waiting for a protected download during a transient storage failure. Moving on to the target would waste
+        // the partial download.
         let can_resume =
             |version: &VersionId| partial.contains(version) && !self.is_bad(*version) && !self.is_corrupt(*version);
         let stalled = || protected_download.filter(|version| is_progress(version) && can_resume(version));

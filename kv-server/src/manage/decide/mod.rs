@@ -6,7 +6,7 @@
 //!  owned:      the owner's desired state ─────► obey ───┘                        cancel · close · remove · discard · idle
 //! ```
 //!
-//! A server's goal has exactly one source, which is fixed at startup. `next_step` does not know which.
+//! A server's goal has exactly one source, which is fixed at startup. `next_step` works the same way for both.
 //!
 //! This module uses no clocks, disks or sockets. The caller observes the state again after each step, so a step may
 //! safely be lost or repeated.

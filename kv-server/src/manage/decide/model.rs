@@ -138,7 +138,7 @@ pub enum Step {
     Idle(IdleReason),
 }
 
-/// The reason that there is nothing to do.
+/// The reason that the version manager has no step to take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IdleReason {
     /// The server already serves the dataset version that it should.

@@ -1,7 +1,6 @@
-//! Decides which dataset versions a managed server serves and prepares.
+//! Decides which dataset versions to serve and prepare on a server that has an owner, such as the operator.
 //!
-//! A managed server has an owner, such as the operator. It follows the owner's desired state and ignores the
-//! announcement in object storage.
+//! The server follows the owner's desired state and ignores the announcement in object storage.
 
 use dataset::VersionId;
 use kv_admin::{Observed, Selection};

@@ -13,20 +13,20 @@ pub enum VersionError {
     Unversioned { name: String },
     #[error("version {pin} is pinned; run `dragnet dataset unpin` first")]
     Pinned { pin: VersionId },
-    #[error("no good version is ready or announced; specify a version")]
+    #[error("cannot switch: no usable version is ready or announced; specify a version")]
     NothingReady,
-    #[error("there is no good local version to roll back to")]
+    #[error("cannot roll back: this server has no usable previous version on disk")]
     NoPreviousVersion,
     #[error(
-        "this server's owner selects its version; change spec.version of the BatchDataset, or use `dragnet dataset \
-         rollback` or `dragnet dataset pin`"
+        "cannot switch or roll back manually on a server that runs with --desired-file; change spec.version of the \
+         BatchDataset, or use `dragnet dataset rollback` or `dragnet dataset pin`"
     )]
     Owned,
-    #[error("this server follows the announcement; start it with --desired-file to give it an owner")]
+    #[error("cannot set the desired versions, because this server was started without --desired-file")]
     NotOwned,
-    #[error("generation {generation} is stale; send a generation above {current}")]
+    #[error("desired state generation {generation} is stale; send a generation above {current}")]
     StaleGeneration { generation: u64, current: u64 },
-    #[error("the server's owner has not selected version {version}")]
+    #[error("cannot switch to version {version}, because the desired state does not select it")]
     NotDesired { version: VersionId },
     #[error("version {version} is not open")]
     NotOpen { version: VersionId },

@@ -20,7 +20,7 @@ impl OpenVersions {
         state.check_pin(None)?;
         let Some(current) = state.serving else { return Err(VersionError::NoPreviousVersion) };
         let is_good = |version: &VersionId| !state.is_bad(*version);
-        // Check the disk only for versions that are not open, because it may hang.
+        // The disk may hang, so check it only for versions that are not open.
         let is_local =
             |version: &VersionId| state.opened.contains_key(version) || self.dataset_dir.version(*version).is_dir();
         let older = || {

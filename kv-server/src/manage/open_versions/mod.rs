@@ -188,8 +188,8 @@ impl OpenVersions {
     /// Stores the manager's latest report.
     pub fn report(&self, report: Report) {
         let mut state = self.lock();
-        // Clear the manual override if the announcement was recreated. Its epochs restart at 1, so an expired override
-        // could match the epoch again.
+        // Clear the manual override if the announcement was recreated. A recreated announcement restarts at epoch 1, so
+        // an expired override could take effect again.
         if report.announcement.is_recreated(&state.report.announcement) && state.persisted.order.take().is_some() {
             self.persist(&state.persisted);
         }
@@ -279,7 +279,7 @@ impl OpenVersions {
             let switched = self.catalog.switch(&self.name, state.opened[&version].clone());
             switched.expect("the dataset is in the catalog");
             let from = state.serving.replace(version);
-            info!(dataset = %self.name, %version, from = from.map(|from| from.to_string()), "switched");
+            info!(dataset = %self.name, %version, from = from.map(|from| from.to_string()), "version switched");
             state.switches += 1;
             state.since = Some(unix_millis());
             let before = state.persisted.last_served.replace(version);

@@ -57,8 +57,8 @@ impl OpenVersions {
     }
 
     fn apply_desired(&self, mut state: MutexGuard<'_, Inner>, desired: Desired) {
-        // Updating this time ends any backoff, so update it only if this server's selection changed. A new generation
-        // may concern only other servers.
+        // Updating `desired_at_ms` ends any backoff, so update it only if this server's selection changed. A new
+        // generation may concern only other servers.
         if state.persisted.desired.as_ref().is_none_or(|current| current.selection != desired.selection) {
             state.persisted.desired_at_ms = Some(unix_millis());
         }

@@ -81,7 +81,7 @@ fn sidecar_with_a_hung_disk_exits_on_sigterm() {
     let _state_file = hang(&fixture, "announced.json");
     fixture.build("v2");
     let log = sidecar.log.clone();
-    let announced = || std::fs::read_to_string(&log).unwrap().matches("\"announced\"").count() == 2;
+    let announced = || std::fs::read_to_string(&log).unwrap().matches("\"announcement changed\"").count() == 2;
     sidecar.wait_until("the manager starts saving the announcement", announced);
     assert_eq!(sidecar.terminate(), Some(0), "{}", sidecar.log());
 }

@@ -21,7 +21,10 @@ pub enum ListError {
     LinkCycle { dir: PathBuf },
     #[error("{} does not end in .parquet, .csv or .jsonl; pass --format", file.display())]
     UnknownFormat { file: PathBuf },
-    #[error("there is no directory {}; --partitioned needs the parent of {SHARD_COLUMN}=I", file.display())]
+    #[error(
+        "there is no directory {}; --partitioned needs the directory that contains the {SHARD_COLUMN}=I subdirectories",
+        file.display()
+    )]
     NotADirectory { file: PathBuf },
     #[error(
         "{} has no {SUCCESS_MARKER} marker, so the job that writes it has failed or is still running; build after \
@@ -50,8 +53,8 @@ pub enum ListError {
 }
 
 impl ListError {
-    /// If this error was caused by a change to a source file, returns that file's path. Call this only if an earlier
-    /// listing of the same source succeeded.
+    /// Returns the path of the changed source file that caused this error, if any. Call this only if an earlier listing
+    /// of the same source succeeded.
     pub(super) fn changed_file(&self) -> Option<PathBuf> {
         match self {
             Self::Io { path, source } => (source.kind() == io::ErrorKind::NotFound).then(|| path.clone()),

@@ -206,7 +206,7 @@ fn is_staging_dir(name: &str) -> bool {
     name == "_temporary" || name.starts_with(".spark-staging-")
 }
 
-/// Returns whether a directory name is that of a Delta or Hudi transaction log.
+/// Returns whether `name` names the transaction log directory of a Delta or Hudi table.
 fn is_table_log(name: &str) -> bool {
     matches!(name, "_delta_log" | ".hoodie")
 }

@@ -70,8 +70,8 @@ pub(super) fn sort(
         // Report the sorter's error first. A failed sorter closes its channels, which makes the reader stop too.
         let mut runs = sorted?;
         let Filled { rest, rows, read, source, source_bytes_read, first_rows } = read?.ok_or(Error::Panicked)?;
-        // Reject an empty source, but not an empty shard, so check the rows read rather than the rows kept. A
-        // single-shard build of a partitioned source reads only that shard's rows, so it may read none.
+        // An empty source is an error, but an empty shard is not. Therefore check the rows read, not the rows kept. A
+        // single-shard build of a partitioned source is exempt, because it reads only that shard's rows.
         if read == 0 && !(build.partitioned && only.is_some()) {
             return Err(Error::NoRows);
         }

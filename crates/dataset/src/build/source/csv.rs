@@ -80,7 +80,7 @@ pub(super) fn read(context: &mut ReadContext<'_>, sink: Sink<'_>) -> Result<(), 
             return Err(context
                 .row_error(row, RowError::ColumnCount { found: record.len() as u64, expected: header.len() as u64 }));
         }
-        // Validate but do not convert. Redis accepts any bytes, but text in another encoding is a user error.
+        // Check that the fields are UTF-8. Redis accepts any bytes, but text in another encoding is a user error.
         let invalid = record.iter().position(|field| std::str::from_utf8(field).is_err());
         if let Some(column) = invalid {
             return Err(context.row_error(row, RowError::Utf8 { column: columns[column].clone() }));

@@ -147,9 +147,8 @@ fn header_with_key(lines: &[Line<'_>], separator: u8, key: &str, values: &[&str]
         Some((index, comment.column(separator, key).filter(|_| key_in_row.is_none() || has_row_width(comment))?))
     });
     match (in_comment, key_in_row) {
-        // The first uncommented line is not necessarily the header just because it contains the key column's name. For
-        // example, a row may have the indicator type `url`. Prefer the commented header, unless both lines have the
-        // name in the same column.
+        // A data row can contain the key column's name, for example as the indicator type `url`. Therefore prefer the
+        // commented header, unless both lines have the name in the same column.
         (Some((index, column)), _) if key_in_row != Some(column) => Some(Header::Commented(index)),
         (None, Some(_)) if first_row > 0 && lines[first_row - 1].uncommented().text.starts_with(b"\"") => {
             commented_header(lines, separator).or(Some(Header::Plain(first_row)))

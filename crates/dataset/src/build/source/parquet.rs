@@ -60,7 +60,7 @@ struct RowGroupSize {
 
 impl RowGroupSize {
     fn new(group: &RowGroupMetaData, selected: &ProjectionMask) -> Self {
-        // a negative size is corrupt and fails later, on read
+        // A negative size means that the file is corrupt. Reading the rows reports that error.
         let number = |number: i64| u64::try_from(number).unwrap_or_default();
         let columns = group.columns().iter().enumerate().filter(|(leaf, _)| selected.leaf_included(*leaf));
         let bytes = columns.map(|(_, column)| {

@@ -1,8 +1,8 @@
 //! Interprets the schema of a Parquet file.
 //!
-//! Arrow decodes the values, but it loses some type information (a UUID becomes 16 bytes) and rejects the whole file if
-//! one column has an unsupported type. Arrow is therefore given a simplified schema, and the remaining information is
-//! kept in a [`Shape`] per column.
+//! Arrow decodes the values, but it loses some type information. For example, a UUID becomes 16 bytes. Arrow also
+//! rejects the whole file if one column has an unsupported type. It is therefore given a simplified schema, and each
+//! column's [`Shape`] keeps the remaining information.
 
 use std::{fs::File, slice::Iter, sync::Arc};
 

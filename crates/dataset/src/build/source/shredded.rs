@@ -2,9 +2,9 @@
 //! columns, and the rest in a binary column.
 //!
 //! ```text
-//! v (VARIANT) ── metadata      all names
-//!             ├─ value         a whole value, or those fields of an object that have no column
-//!             └─ typed_value   a scalar; a list of such pairs; or a group with one pair for each of some fields
+//! v (VARIANT) ── metadata      the dictionary of field names
+//!             ├─ value         a whole value, or the object fields that have no typed column
+//!             └─ typed_value   a scalar, or a (value, typed_value) pair for each list item or shredded field
 //! ```
 //! Source: "Variant Shredding" of the Parquet format, version 1. A value yields the same JSON however it is shredded.
 

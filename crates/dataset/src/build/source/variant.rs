@@ -85,7 +85,7 @@ fn write(names: &Names<'_>, value: &[u8], depth: usize, out: &mut Vec<u8>) -> Op
     let (header, data) = value.split_first()?;
     let info = header >> 2;
     match header & 0b11 {
-        // items may share input bytes, so the output must be bounded
+        // Items may share input bytes, so a small input could produce unbounded output.
         _ if depth > MAX_DEPTH || out.len() > MAX_VALUE_BYTES => return None,
         0 => primitive(info, data, out)?,
         1 => json::text(text(data.get(..usize::from(info))?)?, out),

@@ -62,7 +62,7 @@ pub fn notify(text: impl fmt::Display) {
     eprint_line(text);
 }
 
-/// Prints a notice of the cluster client to standard error.
+/// Prints a notice from the cluster client to standard error.
 pub fn print_notice(notice: Notice) {
     notify(match notice {
         Notice::WaitingForLeader { timeout } => {

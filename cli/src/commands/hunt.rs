@@ -203,7 +203,7 @@ async fn list(args: &List, ctx: &mut Context) -> Result<()> {
     Ok(())
 }
 
-/// Returns the last error of a hunt as a line to print below the table, because the error is too long for a column.
+/// Formats a hunt's last error. It is too long for a column, so it is printed below the table.
 fn retry_text(eta: &HuntEta) -> Option<String> {
     let (segments, error) = (plural(eta.retrying_segments, "segment"), one_line(eta.last_error.as_deref()?));
     Some(format!("{segments} will be retried; last error: {error}"))

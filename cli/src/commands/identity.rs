@@ -54,7 +54,7 @@ Rotating the CA takes two rounds, so that no peer sees a certificate that it doe
     #[command(after_help = "\
 Roles: viewer (progress and receipts), analyst (also rules and findings), curator (also approves locations), admin \
 (also members and backups), worker, member (an orchestrator), and router (may act for any user). User certificates \
-are for one tenant: --tenant, or default. Other certificates are for all tenants unless there is a --tenant. Programs \
+are for one tenant: --tenant, or default. Other certificates are for all tenants unless you pass --tenant. Programs \
 reload a new certificate from the same directory without a restart.
 
 Examples:

@@ -17,7 +17,7 @@ may update Orchestrators. The certificate is valid for 8 hours. `kubectl dragnet
 it until it expires, so run this after your permissions change.
 
 In a namespace that is a tenant of a Site, every role is limited to that tenant. A user who may update the Site \
-administers all tenants, by logging in to the Site's namespace.
+can administer all tenants by logging in to the Site's namespace.
 
 Examples:
   dragnet login --namespace red

@@ -1,4 +1,4 @@
-//! `dragnet token`: the tokens with which programs use the HTTP API.
+//! `dragnet token`: manages access tokens for the HTTP API.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ Examples:
         #[arg(long, value_name = "DURATION", default_value = "90d", value_parser = types::parse::positive_duration)]
         expires: Duration,
     },
-    /// List your tokens, or all of the tenant's if you are an admin
+    /// List your tokens. Admins see all of the tenant's tokens
     #[command(after_help = "Examples:\n  dragnet token list\n  dragnet token list --json | jq -r .id")]
     List,
     /// Revoke a token

@@ -30,7 +30,7 @@ Examples:
         /// Finding IDs, or - to read one ID per line from standard input
         #[arg(value_name = "ID", required = true)]
         ids: Vec<String>,
-        /// Replace the findings' notes, which are otherwise kept
+        /// Replace the findings' notes. Without this option, existing notes are kept
         #[arg(long, value_name = "TEXT")]
         note: Option<String>,
     },
@@ -57,7 +57,11 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
 
 async fn set(state: TriageState, ids: &[String], note: Option<&str>, ctx: &mut Context) -> Result<()> {
     let note_chars = note.map_or(0, |note| note.chars().count());
-    ensure!(note_chars <= MAX_NOTE_CHARS, "a note has at most {} characters", count(MAX_NOTE_CHARS as u64));
+    ensure!(
+        note_chars <= MAX_NOTE_CHARS,
+        "--note is too long; the limit is {} characters",
+        count(MAX_NOTE_CHARS as u64)
+    );
     let mut findings = match ids {
         [only] if only == "-" => tokio::task::spawn_blocking(|| read_ids(io::stdin().lock())).await??,
         ids => ids.iter().map(|id| parse_id(id)).collect::<Result<_>>()?,

@@ -11,8 +11,8 @@ use crate::yara::{self, Invocation, Tool};
 #[command(
     disable_help_flag = true,
     after_help = "\
-`dragnet yara --help` explains the options, which are those of yara. A program that is called `yara` and is a link to dragnet does the \
-same, so scripts need no change.
+`dragnet yara --help` lists the options, which are the same as yara's. A link to dragnet that is named `yara` behaves \
+like `dragnet yara`, so existing scripts work unchanged.
 
 Examples:
   dragnet yara -s my-rules.yar /usr/bin/env
@@ -30,8 +30,8 @@ pub struct Args {
 #[command(
     disable_help_flag = true,
     after_help = "\
-`dragnet yarac --help` explains the options, which are those of yarac. A link to dragnet that is named `yarac` does the \
-same. Only Dragnet can read the file.
+`dragnet yarac --help` lists the options, which are the same as yarac's. A link to dragnet that is named `yarac` \
+behaves like `dragnet yarac`. Only Dragnet can read the compiled rules.
 
 Example:
   dragnet yarac my-rules.yar rules.bin && dragnet yara -C rules.bin /usr/bin/env"

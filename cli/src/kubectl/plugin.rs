@@ -159,8 +159,8 @@ fn route_to_members(kubectl: &Kubectl, orchestrator: &Value) -> Result<Route> {
 fn route_to_routers(kubectl: &Kubectl, site: &Site) -> Result<Route> {
     let (forwards, address) = PortForwards::to_routers(kubectl.clone(), site).map_err(|error| {
         let remedy = match error.to_string().to_lowercase().contains("forbidden") {
-            true => "ask its administrators to bind you to the chart's site-connect role in its namespace",
-            false => "check its name and its conditions",
+            true => "ask an administrator to grant you the chart's site-connect role in the Site's namespace",
+            false => "check the Site's name and status conditions",
         };
         anyhow!(error).context(format!("failed to reach Site {site}; {remedy}"))
     })?;
@@ -180,8 +180,9 @@ fn forward_first_reachable(forwards: &PortForwards, pods: &[String]) -> Result<u
     Err(first_error.map_or_else(no_members, Into::into))
 }
 
-/// Returns the client certificate to use for the first connection, or `None` if the server does not accept
-/// certificates.
+/// Returns the client certificate to use for the first connection.
+///
+/// Returns `None` if the server does not accept certificates, or if they are optional and none could be obtained.
 fn certificate(
     kubectl: &Kubectl,
     target: &Target,

@@ -186,7 +186,7 @@ impl Forward {
         match self.port {
             Some(port) => Ok(Poll::Ready(port)),
             None if self.started.elapsed() < START_TIMEOUT => Ok(Poll::Pending),
-            None => Err(io::Error::other(format!("no port after {} s. {}", START_TIMEOUT.as_secs(), output.trim()))),
+            None => Err(io::Error::other(format!("timed out after {} s. {}", START_TIMEOUT.as_secs(), output.trim()))),
         }
     }
 }

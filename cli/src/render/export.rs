@@ -10,7 +10,7 @@ use crate::report::UsageError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
-    /// Text for people
+    /// Human-readable text
     Text,
     /// One line per file, the same as --json
     Json,

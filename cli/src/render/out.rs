@@ -91,7 +91,7 @@ impl Out {
         Self { stdout: BufWriter::new(stdout()), json, terminal: stdout_is_terminal(), bars }
     }
 
-    /// Returns whether the user passed `--json`.
+    /// Returns whether the output is JSON, as selected by `--json` or `--format json`.
     pub fn is_json(&self) -> bool {
         self.json
     }

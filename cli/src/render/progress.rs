@@ -75,7 +75,7 @@ impl Progress {
 /// A sliding-window measurement of bytes per second.
 #[derive(Debug, Default)]
 pub struct Speed {
-    /// Samples of time and completed bytes, oldest first. Covers at most [`WINDOW`] plus one sample.
+    /// Samples of time and completed bytes, oldest first. At most one sample is older than [`WINDOW`].
     samples: VecDeque<(Instant, u64)>,
 }
 

@@ -141,7 +141,11 @@ impl Spooled {
         };
         let file = copy().with_context(|| {
             let directory = std::env::temp_dir();
-            format!("failed to copy the pipe {} to {}, which TMPDIR selects", path.display(), directory.display())
+            format!(
+                "failed to copy the pipe {} to {}; set TMPDIR to use another directory",
+                path.display(),
+                directory.display()
+            )
         })?;
         Ok(Some(Self(file)))
     }

@@ -203,7 +203,7 @@ fn scan_target(
     local_scan::scan(&plan, list, is_cancelled, |report, _| {
         let Some(report) = report else { return out.flush() };
         wait_for_check()?;
-        // Printed with `-w` too: the output may be incomplete.
+        // Print these warnings even with `-w`, because the output may be incomplete.
         report.prefilter_warnings().for_each(|warning| eprint_bytes(format!("warning: {warning}").as_bytes()));
         let FileReport { path, outcome, .. } = report;
         let path = if is_single_file { target } else { &path };

@@ -22,7 +22,7 @@ pub(super) fn compile(args: &Args, rule_files: &[OsString], output: &Path) -> Re
     let cache = RuleCache::default();
     let analyzer = Analyzer::with_cache(&cache);
     print_diagnostics(args, &check(args, &rules, &analyzer)?)?;
-    // Preparing a scan puts the analysis into the cache, from where it is copied to the output.
+    // Preparing a scan stores the analysis in the cache. The cache is then written to the output file.
     table::program(&analyzer, table::prepare(&rules.gathered, &rules.variables, false).0, true);
     let defines = args.defines[..rules.variables.0.len()].to_vec();
     let compiled = CompiledRules::new(&rules.gathered, defines, args.max_strings_per_rule, args.strict_escape);

@@ -7,7 +7,7 @@ use rules::{Analyzer, Definition, LoadError, LoadedSource, Problem, Program, Rul
 use scanner::compiler;
 use types::{RulesetArtifact, RulesetSource, SkippedSource, VersionError};
 
-/// The way in which rules are checked.
+/// Selects how rules are checked.
 #[derive(Clone, Copy, Debug)]
 pub enum Mode {
     /// Every rule must compile.

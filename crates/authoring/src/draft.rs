@@ -12,7 +12,7 @@ const MAX_PATH_BYTES: usize = 1024;
 pub enum Error {
     #[error("a ruleset needs at least one source file")]
     NoFiles,
-    #[error("a ruleset can be edited with at most {MAX_FILES} files; push a larger one with `dragnet rules push`")]
+    #[error("the editor supports at most {MAX_FILES} files per ruleset; push larger ones with `dragnet rules push`")]
     TooManyFiles,
     #[error("the sources exceed the size limit of {} MiB for a ruleset", MAX_RULESET_BYTES >> 20)]
     TooLarge,

@@ -1,4 +1,4 @@
-//! The steps of writing rules that the CLI and the web server share. This crate prints nothing.
+//! Rule authoring logic shared by the CLI and the web server. This crate prints nothing.
 //!
 //! ```text
 //!  directory ──RuleLoader::open──┐                          ┌──► weak: rules that defeat the prefilter

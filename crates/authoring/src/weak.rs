@@ -37,8 +37,7 @@ pub fn names(units: &Units) -> Vec<&str> {
     weak.flat_map(|unit| &unit.rules).map(String::as_str).collect()
 }
 
-/// Returns a warning at the header of each weak rule, up to [`rules::MAX_PROBLEMS`] warnings. A weak rule passes the
-/// prefilter on nearly every file.
+/// Returns a warning at the header of each weak rule, up to [`rules::MAX_PROBLEMS`] warnings.
 pub fn warnings(compiled: &Compiled) -> Vec<Problem> {
     let units = &compiled.program.units;
     let mut weak: BTreeMap<&str, BTreeMap<&str, &str>> = BTreeMap::new();

@@ -28,8 +28,8 @@ pub struct EtaEstimator {
 pub struct HuntEta {
     /// The reason for waiting, or `None` if the hunt is making progress.
     pub waits_because: Option<String>,
-    /// Estimated seconds left if no other work arrives. `None` if no files were scanned recently, or if the hunt's
-    /// attempts are failing.
+    /// Estimated seconds left if no other work arrives. `None` if there is no basis for an estimate, for example
+    /// because no files were scanned recently or the hunt's attempts are failing.
     pub done_in_s: Option<u64>,
     /// Number of segments whose last attempt failed, including transient failures.
     pub retrying_segments: u64,
@@ -113,8 +113,7 @@ impl EtaEstimator {
 
     /// Estimates the time to scan the given number of files. Assumes that files of all tenants take equally long.
     fn time_for(&self, files: u64, share: v1::WorkerShare) -> Option<Duration> {
-        // The number of files, across all tenants, that the cluster will have scanned when this tenant's files are
-        // done.
+        // Total number of files, from all tenants, that the cluster scans before this tenant is done.
         let mut total_files = files as f64 * 1_000.0 / f64::from(share.permille);
         if share.contended && self.other_tenants_files > 0 {
             // The other tenants may finish first.

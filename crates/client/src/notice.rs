@@ -7,7 +7,7 @@ use crate::Error;
 /// A non-fatal event during a call.
 #[derive(Debug)]
 pub enum Notice {
-    /// A watch found no leader, and keeps retrying for at most the duration `timeout`.
+    /// A watch found no leader. It keeps retrying until `timeout` has elapsed.
     WaitingForLeader { timeout: Duration },
     /// No cell currently serves the watched tenant. The watch keeps retrying until `timeout` has elapsed.
     WaitingForMove { timeout: Duration },

@@ -1,4 +1,4 @@
-//! Values that alert destinations and rule feeds share.
+//! Types shared by alert destinations and rule feeds.
 
 use protocol::v1;
 use types::Timestamp;

@@ -27,8 +27,7 @@ pub struct Receipt<'a> {
     pub scanned_bytes: u64,
     pub started_at_ms: u64,
     pub caught_up_at_ms: Option<u64>,
-    /// Number of files that a scan found missing, but whose absence no listing has confirmed yet. They are counted as
-    /// gone.
+    /// Number of files that a scan found missing. They are counted as gone, but no listing has confirmed that yet.
     pub missing_files: u64,
     /// Entries that the listing skipped. They are not counted in `stored_files`.
     pub not_listed: Skipped,

@@ -58,8 +58,7 @@ impl Cluster {
         message("test the rules", response.await)
     }
 
-    /// Pushes an edited ruleset. Fails if the ruleset has changed on the cluster since the version on which the edit is
-    /// based.
+    /// Pushes an edited ruleset. Fails if the ruleset has changed since `request.base_version`.
     pub async fn save_ruleset(&self, request: v1::SaveRulesetRequest) -> Result<v1::PutRulesetResponse> {
         let response = self.call(PUSH_TIMEOUT, |channel| {
             let (mut client, request) = (RulesClient::new(channel), request.clone());

@@ -28,7 +28,7 @@ pub struct TokenSecret {
 #[error("invalid API token; expected {PREFIX}TENANT_ followed by 64 hex digits")]
 pub struct InvalidToken;
 
-/// The public description of a token.
+/// The non-secret details of a token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Token {
     pub tenant: Tenant,

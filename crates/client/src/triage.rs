@@ -81,7 +81,7 @@ impl Cluster {
         let call = async |channel: Channel, request| {
             TriageClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).read_triage(request).await
         };
-        let mut messages = match self.call_new_service("read the triage", request, call).await {
+        let mut messages = match self.call_new_service("read triage decisions", request, call).await {
             Err(error) if error.kind() == ErrorKind::Unsupported => {
                 return Ok(TriageChanges { is_full: true, ..TriageChanges::default() });
             }

@@ -49,7 +49,8 @@ impl Webhook {
     /// Starts a webhook receiver and registers it as an alert destination. It receives alerts for new findings in
     /// `corpus`.
     pub(super) async fn add(cluster: &Cluster, corpus: &str, out: &mut Out) -> Result<Self> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("failed to start the receiver")?;
+        let listener =
+            TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("failed to start the webhook receiver")?;
         let url = format!("http://{}/alerts", listener.local_addr()?);
         let (sender, requests) = mpsc::channel(MAX_REQUESTS);
         let handler = move |headers: HeaderMap, body: Bytes| {
@@ -88,7 +89,7 @@ impl Webhook {
             received.await.with_context(|| format!("the alerts did not arrive within {} s", TIMEOUT.as_secs()))??;
         ensure!(
             due == findings && delivered == due,
-            "{findings} new findings, but {due} alerts, {delivered} delivered"
+            "expected {findings} alerts, one per new finding, but {due} were due and {delivered} delivered"
         );
         out.line(format!(
             "  {} arrived with valid signatures, one for each new finding: {} due, {} delivered, {pending} pending",
@@ -129,7 +130,7 @@ impl Request {
         let headers = ["webhook-id", "webhook-signature"].map(|name| (name, Some(self.header(name))));
         let fields = ["ruleset", "rule", "severity", "path", "discovery", "url"];
         let fields = fields.map(|name| (name, body["data"][name].as_str()));
-        out.line("  the first request to the receiver, in part:")?;
+        out.line("  an excerpt from the first request:")?;
         let mut lines = headers.into_iter().chain(fields).filter_map(|(name, value)| Some((name, value?)));
         lines.try_for_each(|(name, value)| out.line(format!("    {name:>17}: {}", one_line(value))))
     }

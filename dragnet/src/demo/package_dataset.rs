@@ -114,7 +114,7 @@ pub(super) async fn wait_until_served(kv: &KvConfig, version: VersionId) -> Resu
             }
         }
         if started.elapsed() > SWITCH_TIMEOUT {
-            bail!("version {expected} of {NAME} is not served by all servers within {} s", SWITCH_TIMEOUT.as_secs());
+            bail!("version {expected} of {NAME} was not served by all servers within {} s", SWITCH_TIMEOUT.as_secs());
         }
         sleep(Duration::from_millis(20)).await;
     }

@@ -37,7 +37,8 @@ pub(super) struct Row {
 /// The result of hashing the files of all packages.
 #[derive(Debug, Default)]
 pub(super) struct Packages {
-    /// Rows by SHA-256. If several packages contain identical files, the row names the package whose name sorts first.
+    /// Rows by SHA-256. If several packages contain identical files, the row names the first of them in dpkg's `status`
+    /// file.
     rows: BTreeMap<[u8; 32], Row>,
     pub(super) packages: usize,
     pub(super) files: u64,

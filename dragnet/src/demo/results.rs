@@ -31,7 +31,7 @@ pub(super) struct FindingsSummary {
 
 #[derive(Debug, Default)]
 struct RuleFindings {
-    /// Number of findings in stored files themselves.
+    /// Number of findings that are not in archive members.
     files: u64,
     /// Number of findings in archive members.
     members: u64,

@@ -230,7 +230,7 @@ impl Demo<'_> {
             self.print(format!("every corpus looks up its files in the dataset {}", package_dataset::NAME))?;
         }
         if self.dir_selection == DirSelection::Automatic && !is_typical_size(dirs) {
-            self.print("this machine has little installed, so the demo is smaller than usual")?;
+            self.print("this machine has few programs installed, so the demo is smaller than usual")?;
         }
         Ok(())
     }

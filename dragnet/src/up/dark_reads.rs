@@ -15,15 +15,15 @@ use super::kv::KvConfig;
 #[group(id = "dark-read-args")]
 pub(crate) struct Args {
     /// Candidate source to compare with the dataset NAME: a URL as in --kv, or the name of another dataset. May be
-    /// repeated. Remembered like --dataset
+    /// repeated. Remembered across restarts
     #[arg(long, value_name = "NAME=URL", value_parser = parse_candidate, conflicts_with_all = ["demo", "no_datasets"])]
     kv_candidate: Vec<String>,
-    /// YAML or JSON file that sets, for each dataset, the percentage of keys to compare with the candidate and the
-    /// percentage to serve from it, such as `packages: {compare: 10, live: 0}`. The file can be changed without a
-    /// restart. Its path is remembered across restarts
+    /// YAML or JSON file with two percentages per dataset, such as `packages: {compare: 10, live: 0}`. `compare` is the
+    /// share of keys to compare with the candidate, and `live` is the share to serve from it. The file can be changed
+    /// without a restart. Its path is remembered across restarts
     #[arg(long, value_name = "FILE", conflicts_with_all = ["demo", "no_datasets"])]
     dark_reads: Option<PathBuf>,
-    /// Forget --kv-candidate and --dark-reads
+    /// Clear the remembered --kv-candidate and --dark-reads settings
     #[arg(long, conflicts_with_all = ["kv_candidate", "dark_reads", "demo"])]
     no_dark_reads: bool,
 }
@@ -54,7 +54,7 @@ impl DarkReads {
 
     /// Fails if the worker would reject these settings.
     pub(super) fn check(&self, kv: &KvConfig) -> Result<()> {
-        let problem = "invalid dark reads; correct --kv-candidate or --dark-reads, or forget both with --no-dark-reads";
+        let problem = "invalid dark reads; correct --kv-candidate or --dark-reads, or clear both with --no-dark-reads";
         self.check_against(&current_sources(kv)).context(UsageError(problem.to_owned()))
     }
 

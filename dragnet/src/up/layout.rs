@@ -245,7 +245,7 @@ impl Layout {
         self.root.join("topology.json")
     }
 
-    /// Returns the keyring directory, which all members and cells share.
+    /// Returns the directory with the keys that encrypt secrets. All members and cells share it.
     pub(crate) fn keyring(&self) -> PathBuf {
         self.root.join("keyring")
     }

@@ -53,8 +53,8 @@ const ORPHAN_DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Starts orchestrators, a scan worker and the web UI. Ctrl-C stops them cleanly, and the next start continues with the \
-same data. Everything listens on 127.0.0.1 only. The web UI requires a login link, and the rest accepts only your user \
-and root. --group also allows a group, whose members can then read any file that you can.
+same data. Everything listens on 127.0.0.1 only. The web UI requires a login link, and the other servers accept only \
+your user and root. --group also allows a Unix group. Its members can then read any file that you can read.
 
 Examples:
   dragnet up                                  3 orchestrators, and one scanner per core
@@ -101,11 +101,11 @@ pub(crate) struct Args {
     /// Clear the remembered datasets and their --kv-candidate sources
     #[arg(long, conflicts_with_all = ["datasets", "kv"])]
     pub(crate) no_datasets: bool,
-    /// File with passwords to try on encrypted archives after `infected`, one per line. It can be changed without a
-    /// restart. Its path is remembered across restarts
+    /// File with archive passwords, one per line. The password `infected` is always tried first. The file can be
+    /// changed without a restart. Its path is remembered across restarts
     #[arg(long, value_name = "FILE", conflicts_with = "demo")]
     pub(crate) archive_passwords: Option<PathBuf>,
-    /// Forget the file given with --archive-passwords
+    /// Clear the remembered --archive-passwords file
     #[arg(long, conflicts_with_all = ["archive_passwords", "demo"])]
     pub(crate) no_archive_passwords: bool,
     /// Also allow members of this Unix group to use the cluster. Remembered across restarts

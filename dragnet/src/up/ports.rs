@@ -16,7 +16,7 @@ const STEP: u16 = 10;
 pub(super) async fn check_free(first: u16, members: u16, others: &[u16], timeout: Duration, fixed: bool) -> Result<()> {
     if first.checked_add(members).is_none() {
         bail!(
-            "port {first} is too high to be followed by the ports of {members} orchestrators; choose a lower one with --port"
+            "port {first} is too high: {members} orchestrators need consecutive ports; choose a lower one with --port"
         );
     }
     let started = Instant::now();

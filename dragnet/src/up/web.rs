@@ -28,7 +28,8 @@ const GRACE_PERIOD: Duration = Duration::from_secs(15);
 #[derive(Clone, Copy, Debug, clap::Args)]
 #[group(id = "web")]
 pub(crate) struct Args {
-    /// Port of the web UI and the HTTP API, or 0 for any. If it is in use, another one is chosen [default: 7680]
+    /// Port of the web UI and the HTTP API; 0 picks a free port. If the port is in use, another one is chosen [default:
+    /// 7680]
     #[arg(long, value_name = "PORT")]
     web_port: Option<u16>,
     /// Do not start the web server

@@ -82,7 +82,10 @@ fn oversized_or_changed_stored_file_is_not_counted_as_a_crash() {
     let (large, changed) = (format!("{dir}/large"), format!("{dir}/changed"));
     let (_, lines, message) = run_scan(&cluster, &["--stored", &large, &changed]);
     assert_eq!(counts(&lines, ["files", "too_large", "gone", "crashed", "clean"]), [2, 1, 1, 0, 0], "{message}");
-    assert!(message.contains("larger than its corpus allows") && message.contains("changed or vanished"), "{message}");
+    assert!(
+        message.contains("exceeds its corpus's size limit") && message.contains("changed or vanished"),
+        "{message}"
+    );
     let text = cluster.ok(&["scan", "--on-cluster", "--stored", &large, &changed]);
     for line in ["1 too large", "1 gone before the scan", "0 crashed the scanner", "2 listed; the sum adds up"] {
         assert!(text.contains(line), "{text}");

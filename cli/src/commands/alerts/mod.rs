@@ -18,9 +18,9 @@ pub enum Command {
     /// Add a destination: a webhook, Splunk or Slack
     #[command(after_help = "\
 The destination receives the findings that are committed from now on; `dragnet alerts replay` sends the earlier ones. \
-Nothing is sent until an admin approves it. A destination that an admin adds is approved.
+Nothing is sent until an admin approves it. If an admin adds it, it is approved at once.
 
-A webhook without a secret gets a generated one, which is printed once. Only that secret then goes to standard output.
+A webhook without a secret gets a generated one, which is printed once. Standard output then contains only the secret.
 
 Examples:
   dragnet alerts add soar --url https://soar.example.com/dragnet > soar.secret
@@ -46,7 +46,7 @@ Examples:
     List,
     /// Show a destination's settings, last error and receipt
     #[command(after_help = "\
-Of the URL, only the origin (scheme, host and port) is shown. Secrets are never shown.
+Only the URL's origin (scheme, host and port) is shown. Secrets are never shown.
 
 Example:
   dragnet alerts show soar")]

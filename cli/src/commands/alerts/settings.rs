@@ -22,7 +22,7 @@ pub(super) struct SettingArgs {
     /// Include the matched bytes, which may be confidential
     #[arg(long)]
     include_matches: bool,
-    /// Hold back a rule's findings beyond this many per hour; 0 is no cap [default: 10 for Slack, otherwise 0]
+    /// Maximum alerts per rule per hour; the rest are held back. 0 means no cap [default: 10 for Slack, otherwise 0]
     #[arg(long, value_name = "N")]
     max_per_rule_per_hour: Option<u32>,
     /// Maximum number of alerts in one request [default: 1 for Slack, otherwise 100]

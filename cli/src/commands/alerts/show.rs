@@ -58,7 +58,7 @@ fn details(destination: &Destination) -> Vec<(&'static str, String)> {
     let batch = plural(batch_size.unwrap_or(1).into(), "alert");
     details.push(("requests", format!("at most {batch} each, {matches} matched bytes")));
     if let Some(cap) = max_per_rule_per_hour.filter(|cap| *cap > 0) {
-        details.push(("cap", format!("{} per rule and hour", plural(cap.into(), "alert"))));
+        details.push(("cap", format!("{} per rule per hour", plural(cap.into(), "alert"))));
     }
     if let Some(pem) = &destination.settings.ca_pem {
         details.push(("CA", plural(pem.matches("BEGIN CERTIFICATE").count() as u64, "custom certificate")));

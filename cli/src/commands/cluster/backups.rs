@@ -42,7 +42,7 @@ pub(super) async fn create(ctx: &mut Context, url: String, keep: u32, member: Op
     let member = match member {
         Some(member) => member,
         None => {
-            // Behind a port forward, the address that the leader advertises cannot be reached.
+            // The leader's advertised address is unreachable through a port forward.
             let advertised = leader_status(ctx).await?.leader_address;
             ctx.cluster.leader().known_leader().await.unwrap_or(advertised)
         }

@@ -84,7 +84,7 @@ fn print_result(address: &str, response: v1::CheckResponse, ctx: &mut Context) -
         let next = last_index.map_or(first_index, |last| last + 1);
         if next <= applied_index {
             let remaining = applied_index - next + 1;
-            ctx.out.line(format!("{} more entries were not checked; increase --timeout", count(remaining)))?;
+            ctx.out.line(format!("{} more log entries were not checked; increase --timeout", count(remaining)))?;
         }
     }
     if disagreements > 0 {

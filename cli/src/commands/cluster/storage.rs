@@ -16,9 +16,9 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The leader reads all objects in turn and lists here those that are missing or corrupt. Lost manifests, hashes and \
-findings are repaired automatically; a lost ruleset has to be pushed again. The exit code is 1 while the storage is \
-unavailable or an object is damaged.
+The leader checks every object in turn. This command lists the missing and corrupt ones. \
+Lost manifests, hashes and findings are repaired automatically; a lost ruleset has to be pushed again. \
+The exit code is 1 while the storage is unavailable or an object is damaged.
 
 A cluster writes only to storage that has its marker, markers/CLUSTER, so nothing is lost while a volume is not \
 mounted. If the storage is lost permanently, provide an empty one at the same URL, run this command with --adopt, and \
@@ -47,7 +47,7 @@ async fn adopt(ctx: &mut Context) -> Result<()> {
         ctx.out.object(&json!({ "storage_url": storage_url, "adopted": adopted }))
     } else if adopted {
         ctx.out.line(format!(
-            "adopted {storage_url}; push the rulesets again, then `dragnet cluster storage` shows the repair"
+            "adopted {storage_url}; push the rulesets again, then check the repair with `dragnet cluster storage`"
         ))
     } else {
         ctx.out.line(format!("{storage_url} already has this cluster's marker; nothing was changed"))

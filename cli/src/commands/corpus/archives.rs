@@ -14,7 +14,7 @@ pub(super) struct ArchiveArgs {
     /// For an existing corpus, omitted archive options keep their current values
     #[arg(long)]
     archives: bool,
-    /// Scan archives only as they are, without unpacking them
+    /// Scan each archive as a single file, without unpacking it
     #[arg(long, conflicts_with_all = ["archives", "ArchiveLimitArgs"])]
     no_archives: bool,
     #[command(flatten)]
@@ -51,8 +51,7 @@ impl ArchiveArgs {
         }
     }
 
-    /// Returns a warning if the cluster created a corpus with archive unpacking disabled, without the user asking for
-    /// it.
+    /// Returns a warning if archive unpacking is off for a new corpus although `--no-archives` was not given.
     pub(super) fn warning(&self, name: &Name, response: &v1::PutCorpusResponse) -> Option<String> {
         let is_off = !response.archives.is_some_and(|setting| setting.enabled);
         (response.created && is_off && !self.no_archives).then(|| {
@@ -64,7 +63,7 @@ impl ArchiveArgs {
     }
 }
 
-/// Returns a corpus's limits, or `None` if it does not open archives.
+/// Returns a corpus's archive limits, or `None` if it does not unpack archives.
 pub(super) fn limits_of(corpus: &v1::Corpus) -> Option<ArchiveLimits> {
     let v1::ArchiveLimits { max_depth, max_members, max_total_bytes } = corpus.archives?;
     Some(ArchiveLimits { max_depth, max_members, max_total_bytes })

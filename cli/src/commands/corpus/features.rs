@@ -49,8 +49,8 @@ pub(super) struct FeatureArgs {
     /// Find new files only by listing. This is the default for a new corpus
     #[arg(long, conflicts_with = "events")]
     no_events: bool,
-    /// Keep a content index, so that hunts and searches skip most files. It takes 2 to 8 percent of the corpus's size;
-    /// 4 if no value is given
+    /// Keep a content index, so that hunts and searches skip most files. PERCENT is the index's size relative to the
+    /// corpus, from 2 to 8. It is 4 if no value is given
     #[arg(long, value_name = "PERCENT", num_args = 0..=1, default_missing_value = "4", value_parser = index_size)]
     index: Option<IndexSpec>,
     /// Keep no content index, and discard an existing one. This is the default for a new corpus

@@ -23,7 +23,7 @@ Examples:
 pub struct Set {
     /// Name of the corpus
     name: Name,
-    /// Interval between listings, or `auto` to adapt it to their cost
+    /// Interval between listings, or `auto` to adapt it to how long a listing takes
     #[arg(long, value_name = "DURATION", value_parser = Interval::parse)]
     list_every: Option<Interval>,
     #[command(flatten)]

@@ -155,8 +155,8 @@ fn format_error(error: LastError) -> String {
     format!("{}: {}", details.join(", "), error.error)
 }
 
-/// Formats a server's desired state as one line. The dataset's owner sets this state. It consists of the version to
-/// serve, the version to prepare and the fallback version.
+/// Formats a server's desired state as one line: the version to serve, the version to prepare and the fallback version.
+/// The dataset's owner sets this state.
 fn format_desired(Desired { owner, generation, selection }: Desired) -> String {
     let Selection { serve, prepare, fallback } = selection;
     let parts = [

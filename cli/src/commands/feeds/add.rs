@@ -64,10 +64,10 @@ pub struct Args {
     /// Skip rules that do not compile, instead of rejecting the update
     #[arg(long)]
     skip_invalid: bool,
-    /// Hold an update whose new or changed rules match a file in this corpus
+    /// Hold an update for review if its new or changed rules match a file in this corpus
     #[arg(long, value_name = "CORPUS")]
     known_good: Option<Name>,
-    /// Hold an update that removes more than this percentage of the rules [default: 50]
+    /// Hold an update for review if it removes more than this percentage of the rules [default: 50]
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(0..=100))]
     max_loss: Option<u32>,
     /// Trust the CAs in this PEM file instead of the system's
@@ -79,7 +79,7 @@ pub struct Args {
     /// Read the token or password from this environment variable
     #[arg(long, value_name = "VARIABLE", group = "token")]
     token_env: Option<String>,
-    /// The user name for a password. A token needs none
+    /// User name to send with the password. Not needed for a token
     #[arg(long, value_name = "NAME", requires = "token")]
     username: Option<String>,
     /// Delete the feed's stored credentials

@@ -38,7 +38,7 @@ Example:
         /// Name of the ruleset
         name: Name,
     },
-    /// Apply an update that is held
+    /// Apply an update that is held for review
     #[command(after_help = "Example:\n  dragnet feeds accept public 3fa85f645717")]
     Accept {
         /// Name of the ruleset
@@ -49,8 +49,8 @@ Example:
     },
     /// Allow the cluster to contact a feed's source (admins only)
     #[command(after_help = "\
-A feed can reach internal addresses, so review it with `dragnet feeds show` first. The command fails if the feed has \
-another source by now.
+A feed can reach internal addresses, so review it with `dragnet feeds show` first. The command fails if the feed's \
+source has changed.
 
 Example:
   dragnet feeds approve public 'https://git.example.com/rules.git#main:yara'")]

@@ -179,8 +179,7 @@ async fn print_all(args: &Args, cluster: &Cluster, printer: &mut Printer<'_>, ou
     result
 }
 
-/// Adds to an exported report the reasons why it may lack findings. Files that could not be scanned are added
-/// separately.
+/// Records in an exported report why findings may be missing. Files that could not be scanned are added separately.
 fn add_omissions(export: &mut Export, read: &ReadSummary, unfinished: &str) {
     if !unfinished.is_empty() {
         export.error("pending", None, &format!("the findings may be incomplete: {unfinished}"));

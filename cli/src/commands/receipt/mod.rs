@@ -12,15 +12,16 @@ use crate::{render::receipt::text, report::notify};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-A receipt accounts for every file: matched, clean, or not scanned, by reason. A file that could not be scanned is \
+A receipt accounts for every file: matched, clean, or not scanned and why. A file that could not be scanned is \
 never counted as clean. Entries that the listing skipped, such as unreadable directories, are shown below the sum. \
-The receipts of alert destinations follow those of all hunts; with --json, they are printed only with --alerts.
+Unless you select a ruleset or corpus, the receipts of alert destinations are printed last. With --json, they are \
+printed only if you pass --alerts.
 
 Examples:
   dragnet receipt                               all hunts
   dragnet receipt webshells --corpus incoming   one hunt
   dragnet receipt --exceptions                  files that were not scanned, with the reason
-  dragnet receipt --alerts                      alerts that were delivered, or not, by destination
+  dragnet receipt --alerts                      delivered and undelivered alerts, by destination
   dragnet receipt --json | jq '{ruleset, corpus, matched, clean}'")]
 pub struct Args {
     /// Name of the ruleset [default: all]

@@ -96,8 +96,8 @@ fn print_problems(problems: &[Problem], json: bool) -> Result<()> {
     eprint_colored(&rules::render(&problems, stderr_is_terminal()))
 }
 
-/// Replaces each control or deceptive character with U+FFFD. Replacing one character with one keeps error markers
-/// aligned with the source line.
+/// Replaces each control or deceptive character, except tab, with U+FFFD. The number of characters does not change, so
+/// error markers stay aligned with the source line.
 pub(super) fn replace_control(text: &str) -> String {
     text.replace(|c: char| c != '\t' && corpus::is_deceptive(c), "\u{fffd}")
 }

@@ -17,8 +17,8 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The prefilter runs a rule only on files that meet its preconditions. Without RULE, lists all rules: first those that \
-run on nearly every file, then by time spent. Workers report once a minute.
+The prefilter runs a rule only on files that meet its preconditions. Without RULE, lists all rules by scan time. Rules \
+that run on nearly every file come first. Workers report costs once a minute.
 
 Examples:
   dragnet rules explain webshells                     show the cost of each rule

@@ -93,7 +93,7 @@ Examples:
   dragnet rules push webshells.yar --corpus incoming    hunt in one corpus only
   dragnet rules push build/out --name webshells
   dragnet rules push outbreak.yar --priority urgent     scan before the tenant's other rulesets
-  dragnet rules push feed/ --selective-first            first hunt with the rules that the index serves well
+  dragnet rules push feed/ --selective-first            start with the rules that the content index speeds up
   dragnet rules push downloaded/ --skip-invalid         skip and list rules that do not compile")]
 pub struct Push {
     /// A .yar or .yara file, or a directory of them
@@ -463,7 +463,7 @@ async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
     describe_skipped(&skipped).into_iter().try_for_each(|line| ctx.out.line(line))
 }
 
-/// Lists versions, with their revisions if a feed added any of them.
+/// Returns a table of versions. It has revision and feed columns only if a feed added any of the versions.
 fn version_table(versions: &[VersionRow]) -> Table {
     let right = Align::Right;
     let mut columns = vec![

@@ -1,4 +1,5 @@
-//! The first step of `dragnet rules push --selective-first`: pushes the selective rules, and waits for their hunts.
+//! `dragnet rules push --selective-first`: pushes the selective rules, waits for their hunts, and then pushes all
+//! rules.
 
 use std::{collections::BTreeSet, pin::pin, time::Duration};
 

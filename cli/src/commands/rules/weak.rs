@@ -22,8 +22,7 @@ struct JsonWarning<'u> {
     rules: Vec<&'u str>,
 }
 
-/// Prints one warning to standard error about all weak rules, which are rules that pass the prefilter on nearly every
-/// file. The warning suggests `explain_command` for details.
+/// Prints one warning about all weak rules to standard error. The warning suggests `explain_command` for details.
 pub(super) fn warn(units: &Units, path: &Path, explain_command: &str, json: bool) -> Result<()> {
     let rules = authoring::weak::names(units);
     if rules.is_empty() {

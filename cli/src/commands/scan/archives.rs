@@ -13,10 +13,10 @@ const DEFAULT_MAX_MEMBER_BYTES: u64 = 512 << 20;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct ArchiveArgs {
-    /// Scan archives only as they are, without unpacking them
+    /// Scan each archive as a single file, without unpacking it
     #[arg(long, conflicts_with_all = ["archive_passwords", "ArchiveLimitArgs", "max_member_size"])]
     no_archives: bool,
-    /// File with passwords to try after `infected`, one per line
+    /// File with archive passwords, one per line. The password `infected` is always tried first
     #[arg(long, value_name = "FILE", conflicts_with = "on_cluster")]
     archive_passwords: Option<PathBuf>,
     #[command(flatten)]

@@ -50,7 +50,7 @@ hangs a scanner does not affect the others. No dataset is queried. With --json, 
 as `dragnet findings --json` prints it, and the last line is the receipt. With --format csv, ocsf, ecs or sarif, the \
 receipt goes to standard error.
 
-A scan that finishes exits with 0, whatever it found. For scripts and CI, --fail-on changes that.
+A completed scan exits with 0 even if it has findings. In scripts and CI, use --fail-on to get a nonzero exit code.
 
 With --on-cluster, a worker scans each file immediately with the cluster's rulesets. Nothing is stored. With \
 --stored, the arguments are files in corpora: a path as findings show it, or a SHA-256.

@@ -31,7 +31,7 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
     let (rulesets, stored) = (&args.rulesets, args.stored);
     let limits = args.archives.limits();
     if stored && (limits.is_none() || args.archives.has_explicit_limits()) {
-        let text = "stored files are unpacked as their corpus specifies; change that with dragnet corpus set";
+        let text = "stored files use their corpus's archive settings; change them with `dragnet corpus set`";
         return Err(UsageError(text.to_owned()).into());
     }
     // Keep directories regardless of `--include` and `--exclude`, so that they are rejected with an error below.
@@ -147,7 +147,7 @@ fn open_upload(path: &Path) -> io::Result<(Named, Content)> {
         file.write_all_at(all, 0)?;
         bytes = all.len() as u64;
     }
-    // Links stay unresolved: rules see the name that was typed, as in a scan without a cluster.
+    // Do not resolve links, so that rules see the name that the user typed, as in a local scan.
     let absolute = std::path::absolute(path)?;
     let sent = v1::SentFile { path: absolute.as_os_str().as_bytes().to_vec(), bytes };
     Ok((Named::Sent(sent), Some((Arc::new(file), bytes))))
@@ -250,7 +250,7 @@ fn incomplete_reason(response: &v1::FileAnswer) -> Option<(Unscanned, String)> {
     let excepted = <(FileOrdinal, Exception)>::try_from(&v1::ExceptedFile { file: 0, exception: *exception });
     Some(match excepted.ok().map(|(_, exception)| exception) {
         None if *exception == 0 && unanswered.is_empty() => return None,
-        Some(Exception::TooLarge) => (Unscanned::TooLarge, "it is larger than its corpus allows".to_owned()),
+        Some(Exception::TooLarge) => (Unscanned::TooLarge, "it exceeds its corpus's size limit".to_owned()),
         Some(Exception::Gone) => (Unscanned::Gone, "it changed or vanished after it was listed".to_owned()),
         Some(Exception::Unreadable) if !reason.is_empty() => (Unscanned::Unreadable, crate::render::one_line(reason)),
         Some(Exception::Unreadable) => (Unscanned::Unreadable, UNREADABLE.to_owned()),

@@ -24,7 +24,7 @@ use crate::{
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 The tables are tenants, corpora, segments, rulesets, versions, hunts, leases, sessions, exceptions, members and \
-findings; .tables lists their columns, and .help the other commands. A query sees a consistent snapshot, and the \
+findings; .tables lists their columns, and .help lists the commands. A query sees a consistent snapshot, and the \
 output shows its Raft log index. Any SQLite SELECT works. Without a query, a shell opens, or queries that end with a \
 semicolon are read from standard input.
 

@@ -19,7 +19,7 @@ use crate::{
 };
 
 const GREETING: &str =
-    "End a query with ; and exit with Ctrl-D. .tables lists tables and columns, .help the other commands.";
+    "End a query with ; and exit with Ctrl-D. .tables lists tables and columns; .help lists all commands.";
 /// The exit code for SIGINT, which distinguishes Ctrl-C from other signals.
 const CTRL_C: u8 = 130;
 
@@ -65,7 +65,7 @@ async fn execute_until_signal(text: &str, options: &Options, ctx: &mut Context) 
         result = Box::pin(execute(text, options, Some(Arc::clone(&interrupt)), ctx)) => result,
         interrupted = interrupt.recv() => Err(interrupted.into()),
     };
-    // A signal that came during printing still counts.
+    // Also report a signal that arrived during printing.
     interrupt.try_recv().map_or(result, |interrupted| Err(interrupted.into()))
 }
 

@@ -71,7 +71,7 @@ struct Summary<'a> {
     storage_url: &'a str,
     /// The reporting member's storage error, if any.
     storage_trouble: Option<&'a str>,
-    /// The error from a job whose worker could not find the object storage, if any.
+    /// The storage error that a worker reported for a job, if any.
     worker_storage_trouble: Option<&'a str>,
     /// Number of missing or corrupt objects that are not repaired yet.
     damaged_objects: u64,
@@ -273,7 +273,8 @@ fn summary<'a>(reference: &'a v1::StatusResponse, rows: &[Row]) -> Summary<'a> {
 
 fn show_site(summary: &Summary<'_>, out: &mut Out) -> Result<()> {
     out.line("site     reached through a router; `dragnet tenant list` shows its cells")?;
-    let missing = |cell: &String| out.line(format!("cell     {} did not respond and is left out", one_line(cell)));
+    let missing =
+        |cell: &String| out.line(format!("cell     {} did not respond, so its data is omitted", one_line(cell)));
     summary.missing_cells.iter().try_for_each(missing)
 }
 

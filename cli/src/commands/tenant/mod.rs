@@ -25,7 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// List the site's cells, and its tenants with their moves
+    /// List the site's cells, tenants and tenant moves
     #[command(after_help = "\
 Examples:
   dragnet tenant list
@@ -49,7 +49,7 @@ created on the cell.
 Example:
   dragnet tenant pin red b")]
     Pin {
-        /// The tenant
+        /// Name of the tenant
         name: Tenant,
         /// The cell, as `dragnet tenant list` shows it
         cell: Name,
@@ -57,10 +57,10 @@ Example:
     /// Remove a tenant's pin. The tenant stays where it is
     #[command(after_help = "Example:\n  dragnet tenant unpin red")]
     Unpin {
-        /// The tenant
+        /// Name of the tenant
         name: Tenant,
     },
-    /// Allow a tenant's corpora only in some directories or bucket prefixes
+    /// Restrict a tenant's corpora to the given directories or bucket prefixes
     #[command(after_help = "\
 Requires an admin of all tenants. Connect to a cluster, or to the tenant's cell. The list replaces the previous one. \
 Corpora outside it are suspended, and their findings remain. In a site, `allowed_prefixes` in the site file overrides \
@@ -70,7 +70,7 @@ Examples:
   dragnet tenant restrict red s3://samples/red /srv/samples/red
   dragnet tenant restrict red --anywhere")]
     Restrict {
-        /// The tenant
+        /// Name of the tenant
         name: Tenant,
         /// Directories, or URLs that begin with file://, s3://, gs:// or az://
         #[arg(value_name = "PREFIX", required_unless_present = "anywhere")]

@@ -28,7 +28,7 @@ const SILENCE_WARNING: Duration = Duration::from_secs(10);
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The tenant
+    /// Name of the tenant
     name: Tenant,
 
     /// The cell to move the tenant to
@@ -129,7 +129,8 @@ async fn follow(tenant: &Tenant, mut state: v1::TenantMove, ctx: &mut Context) -
         if next.updated_at_ms != state.updated_at_ms {
             reported_at = Some(responded_at);
         } else if reported_at.take_if(|at| at.elapsed() >= SILENCE_WARNING).is_some() {
-            display.warn("warning: no controller is reporting on the move; check that `dragnet site control` runs");
+            display
+                .warn("warning: no controller is reporting on the move; check that `dragnet site control` is running");
         }
         state = next;
     }

@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 pub struct RuleTest {
     /// The sample of each corpus that the hunt would cover, sorted by name.
     pub corpora: Vec<RuleTestSample>,
-    /// Null if the request named no known-good corpus.
+    /// The sample of the known-good corpus. Null if the request did not name one.
     #[schema(required)]
     pub known_good: Option<RuleTestSample>,
     /// Up to 200 findings in `corpora`, divided evenly among the rules. The counts in `corpora` and `rules` are not
@@ -33,15 +33,15 @@ pub struct RuleTestSample {
     pub corpus: String,
     pub files: u64,
     pub bytes: u64,
-    /// Equals `files` if the test covered the whole corpus.
+    /// The number of files in the sample. Equals `files` if the test covered the whole corpus.
     pub sampled_files: u64,
     pub sampled_bytes: u64,
-    /// The sampled files with at least one finding.
+    /// The number of sampled files with at least one finding.
     pub matched_files: u64,
-    /// The sampled files that have no result, or only a partial one.
+    /// The number of sampled files that have no result, or only a partial one.
     pub unscanned_files: u64,
     pub findings: u64,
-    /// The reason why sampling failed or ended early, other than the test's budget.
+    /// The reason why sampling failed or ended early. Reaching the test's limits is not an error.
     #[schema(required)]
     pub error: Option<String>,
 }
@@ -92,13 +92,14 @@ pub struct RuleTestRule {
     pub findings: u64,
     /// Findings in the sample of the known-good corpus.
     pub false_positives: u64,
-    /// The findings to expect from the full hunt.
+    /// The estimated number of findings in the full hunt.
     pub estimated_findings: u64,
     /// The number of files and archive members on which the rule ran. The prefilter skipped the others.
     pub ran_on_files: u64,
     /// The time that the engine spent on the rule.
     pub seconds: f64,
-    /// The files on which the rule nearly always runs, such as "nearly every ELF file". Null for a selective rule.
+    /// The files that the prefilter cannot exclude for this rule, such as "nearly every ELF file". Null for a selective
+    /// rule.
     #[schema(required)]
     pub slow: Option<String>,
     /// The share of the indexed bytes that a hunt with only this rule would read, from 0 to 1. Null if no sampled corpus

@@ -1,4 +1,4 @@
-//! A destination's settings, receipt and status, and their conversions to and from messages.
+//! A destination's settings, receipt and status, and their conversions to and from protobuf messages.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! A feed's settings, revisions and status, and their conversions to and from messages.
+//! A feed's settings, revisions and status, and their conversions to and from protobuf messages.
 
 use std::{fmt, time::Duration};
 
@@ -18,7 +18,7 @@ pub struct FeedSettings {
     pub interval: Option<Duration>,
     /// The corpora to hunt in. An empty list means all of the tenant's corpora.
     pub corpora: Vec<Name>,
-    /// A corpus of harmless files. If an update's rules match any of these files, the update is held until a user
+    /// A corpus of known-good files. If a new or changed rule matches any of them, the update is held until a user
     /// accepts it.
     pub known_good: Option<Name>,
     /// Maximum percentage of the rules that an update may remove. An update that removes more is held until a user

@@ -25,7 +25,7 @@ impl<'a> ObjectReader<'a> {
         Self { cluster, reads_storage: true, stores: BTreeMap::new() }
     }
 
-    /// Reads every object through the leader.
+    /// Creates a reader that reads every object through the leader.
     pub fn through_leader(cluster: &'a Cluster) -> Self {
         Self { reads_storage: false, ..Self::new(cluster) }
     }

@@ -14,8 +14,7 @@ use super::{
 };
 use crate::{Error, Result};
 
-/// A reader of findings that have not been printed yet. It makes one pass over the leader's list of findings objects.
-/// It skips objects that are fully printed according to the cursor.
+/// One pass over the leader's list of findings objects, which yields the findings that have not been printed yet.
 pub struct Unseen<'a> {
     filter: &'a Filter,
     /// A description of the filters that select which findings to print.

@@ -24,7 +24,7 @@ pub(super) fn update(layout: &Layout, cells: &[LocalCell]) -> Result<()> {
     };
     let text = match &stored {
         Some(text) => add_cells(text, layout.root(), cells)
-            .context(UsageError(format!("failed to use {}; correct it, or remove it to reset it", path.display())))?,
+            .context(UsageError(format!("failed to use {}; fix it, or delete it to regenerate it", path.display())))?,
         None => TEMPLATE.to_owned() + &cells.iter().map(|cell| entry(cell, "  ", "\n")).collect::<String>(),
     };
     if stored.as_ref() == Some(&text) {
@@ -50,7 +50,7 @@ fn add_cells(text: &str, dir: &Path, cells: &[LocalCell]) -> Result<String> {
     let entries: String = missing.iter().map(|cell| entry(cell, indent, newline)).collect();
     let text = [before.concat(), entries, after.concat()].concat();
     if !SiteFile::parse(&text, dir).is_ok_and(|file| cells.iter().all(|cell| is_listed(&file, cell))) {
-        bail!("the `cells` map lacks this entry: {}", entry(first, "", ""));
+        bail!("failed to add this entry to the `cells` map: {}", entry(first, "", ""));
     }
     Ok(text)
 }

@@ -63,7 +63,7 @@ pub(super) async fn start(config: &mut ClusterConfig, processes: &mut ProcessGro
 
 /// Starts each cell's orchestrator, and bootstraps the cells that are new. Returns the cells that are ready.
 async fn start_cells(config: &mut ClusterConfig, processes: &mut ProcessGroup) -> Result<Vec<LocalCell>> {
-    // Save the count and fix the port first, so that cells whose bootstrap is interrupted are started again.
+    // Save the cell count and lock in the port first, so that a cell is started again if its bootstrap is interrupted.
     config.settings.bootstrapped = true;
     let ClusterConfig { layout, settings, .. } = &*config;
     layout.save(settings)?;

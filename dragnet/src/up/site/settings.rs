@@ -57,11 +57,11 @@ impl Settings {
             }
             (None, Some(total)) => CellCounts { total, bootstrapped: 0 },
             (Some(_), _) if self.orchestrators != 1 => {
-                return refuse("this directory has a site, whose cells have 1 member; omit --orchestrators".to_owned());
+                return refuse("this directory has a site with 1 member per cell; omit --orchestrators".to_owned());
             }
             (Some(CellCounts { total, .. }), Some(fewer)) if fewer < total => {
                 return refuse(format!(
-                    "the site in this directory has {total} cells, and fewer would lose their tenants; omit --cells, \
+                    "the site in this directory has {total} cells, and removing one would lose its tenants; omit --cells, \
                      or start another site with --dir"
                 ));
             }
@@ -70,7 +70,7 @@ impl Settings {
         Ok(Self { format: Self::SITE_FORMAT, orchestrators: 1, cells: Some(counts), ..self })
     }
 
-    /// Returns the cells of a site, which are named `a`, `b` and so on. Returns none for a standalone cluster.
+    /// Returns the cells of a site, which are named `a`, `b` and so on. The list is empty for a standalone cluster.
     pub(crate) fn local_cells(&self) -> Vec<LocalCell> {
         let Some(CellCounts { total, bootstrapped }) = self.cells else { return Vec::new() };
         let cell = |(index, name): (u16, char)| LocalCell {

@@ -1,4 +1,4 @@
-//! The arguments of `dragnet dataset build`, and their translation to the library's configuration.
+//! The arguments of `dragnet dataset build`, and their conversion to a build configuration.
 
 use std::path::PathBuf;
 

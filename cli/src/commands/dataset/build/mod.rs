@@ -26,8 +26,7 @@ use crate::{
     signals::StopSignals,
 };
 
-/// Age at which an unfinished build's files are pruned. The build can be resumed until its files are pruned. This age
-/// exceeds the duration of any build.
+/// Age at which an unfinished build's files are pruned. Until then, the build can be resumed. No build runs this long.
 const UNFINISHED_BUILD_MAX_AGE: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Time allowed for cleanup after a termination signal. Kubernetes sends SIGKILL after 30 s.

@@ -25,8 +25,8 @@ const HEADER: &str = "dragnet-cursor 1 since=";
 /// Maximum length of a line in a cursor file. This limit avoids reading much data if the user names an unrelated file
 /// by mistake.
 const MAX_LINE_BYTES: u64 = 64;
-/// Number of obsolete lines that a cursor file may always keep. Above this number, the file is rewritten once most of
-/// its lines are obsolete.
+/// Threshold for rewriting a cursor file. The file is rewritten when its obsolete lines exceed both this number and the
+/// number of live lines.
 const MAX_OBSOLETE_LINES: usize = 1_000;
 
 #[derive(Debug, thiserror::Error)]
@@ -37,7 +37,7 @@ pub enum CursorError {
     Locked { path: PathBuf },
     #[error("{} is not a cursor file; name a file that does not exist yet to start a new cursor", path.display())]
     NotACursor { path: PathBuf },
-    #[error("line {line} of the cursor file {} is damaged; delete that line, or the file to start again", path.display())]
+    #[error("line {line} of the cursor file {} is damaged; delete that line, or delete the whole file", path.display())]
     Damaged { path: PathBuf, line: u64 },
 }
 

@@ -26,9 +26,9 @@ use arc_swap::ArcSwap;
 use dataset::Manifest;
 
 pub use read_mode::MemoryBudget;
-pub use serving::{Route, Serving, Slot};
+pub use serving::{Route, ServedDataset, Serving};
 pub(crate) use version::get_nonblocking;
-pub use version::{OpenError, Part, ShardSelection, Version};
+pub use version::{OpenError, ShardSelection, Version, VersionShard};
 
 /// Configuration of one dataset.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,7 +89,7 @@ impl Catalog {
         Ok(Self { specs, selection, memory, serving, generation: AtomicU64::new(0), switching, listeners })
     }
 
-    /// Returns the datasets in command-line order, which is also their order in [`Serving::slots`].
+    /// Returns the datasets in command-line order, which is also their order in [`Serving::datasets`].
     pub fn specs(&self) -> &[DatasetSpec] {
         &self.specs
     }
@@ -111,8 +111,9 @@ impl Catalog {
             }
         }
         let serving = self.serving();
-        let others = serving.slots().iter().enumerate().filter(|(other, _)| Some(*other) != index);
-        let other_bytes = others.filter_map(|(_, slot)| slot.current.as_ref()).map(|version| version.bytes()).sum();
+        let others = serving.datasets().iter().enumerate().filter(|(other, _)| Some(*other) != index);
+        let other_bytes =
+            others.filter_map(|(_, dataset)| dataset.current.as_ref()).map(|version| version.bytes()).sum();
         Version::open(dir, manifest, &self.selection, &self.memory, other_bytes)
     }
 

@@ -9,13 +9,13 @@ use super::{DatasetSpec, Version};
 #[derive(Clone)]
 pub struct Serving {
     generation: u64,
-    slots: Vec<Slot>,
+    datasets: Vec<ServedDataset>,
     routes: Arc<Routes>,
 }
 
 /// The serving state of one dataset.
 #[derive(Clone, Default)]
-pub struct Slot {
+pub struct ServedDataset {
     pub current: Option<Arc<Version>>,
     /// Time of the switch to `current`.
     pub since: Option<SystemTime>,
@@ -50,7 +50,7 @@ impl Serving {
         for database in &mut routes {
             database.sort_by_key(|(prefix, _)| std::cmp::Reverse(prefix.len()));
         }
-        Self { generation: 0, slots: vec![Slot::default(); specs.len()], routes: Arc::new(Routes(routes)) }
+        Self { generation: 0, datasets: vec![ServedDataset::default(); specs.len()], routes: Arc::new(Routes(routes)) }
     }
 
     /// Copies this snapshot, making the dataset at `index` serve `version`. Returns the copy and the version that was
@@ -58,9 +58,9 @@ impl Serving {
     pub(super) fn with_version(&self, index: usize, version: Arc<Version>) -> (Self, Option<Arc<Version>>) {
         let mut next = self.clone();
         next.generation += 1;
-        let slot = &mut next.slots[index];
-        slot.since = Some(SystemTime::now());
-        let replaced = slot.current.replace(version);
+        let dataset = &mut next.datasets[index];
+        dataset.since = Some(SystemTime::now());
+        let replaced = dataset.current.replace(version);
         (next, replaced)
     }
 
@@ -70,8 +70,8 @@ impl Serving {
     }
 
     /// Returns all datasets, in the order of [`super::Catalog::specs`].
-    pub fn slots(&self) -> &[Slot] {
-        &self.slots
+    pub fn datasets(&self) -> &[ServedDataset] {
+        &self.datasets
     }
 
     /// Returns the highest database number in use, plus 1.
@@ -80,9 +80,9 @@ impl Serving {
     }
 
     /// Returns the prefixes and datasets of one database, longest prefix first.
-    pub fn in_database(&self, db: usize) -> impl ExactSizeIterator<Item = (&[u8], usize, &Slot)> {
+    pub fn in_database(&self, db: usize) -> impl ExactSizeIterator<Item = (&[u8], usize, &ServedDataset)> {
         let routes = self.routes.0.get(db).map_or(&[][..], Vec::as_slice);
-        routes.iter().map(|(prefix, index)| (prefix.as_slice(), *index, &self.slots[*index]))
+        routes.iter().map(|(prefix, index)| (prefix.as_slice(), *index, &self.datasets[*index]))
     }
 
     /// Returns the version that serves `key`, using the longest matching prefix.
@@ -91,7 +91,7 @@ impl Serving {
         let Some(routes) = self.routes.0.get(db) else { return Route::NoDataset };
         for (prefix, index) in routes {
             if let Some(key) = key.strip_prefix(prefix.as_slice()) {
-                return match &self.slots[*index].current {
+                return match &self.datasets[*index].current {
                     Some(version) => Route::Version { version, key },
                     None => Route::Loading,
                 };

@@ -63,7 +63,7 @@ pub struct Version {
     manifest: Option<Arc<Manifest>>,
     dir: PathBuf,
     /// All shards in slot order, including those that this server does not hold.
-    parts: Vec<Part>,
+    all_shards: Vec<VersionShard>,
     keys: u64,
     bytes: u64,
     /// Number of shadowed keys, computed on first use. A key is shadowed if it also matches the longer prefix of
@@ -72,7 +72,7 @@ pub struct Version {
 }
 
 /// One shard of a version: a range of hash slots.
-pub struct Part {
+pub struct VersionShard {
     index: u32,
     slots: SlotRange,
     /// The open shard, or `None` if this server does not hold the shard.
@@ -112,7 +112,7 @@ impl Version {
         // time at 16 requests per batch.
         let verify_checksums = manifest.is_none() && matches!(read_mode, ReadMode::Cached(_));
         let options = OpenOptions { read_mode, verify_checksums, ..OpenOptions::default() };
-        let mut parts = Vec::new();
+        let mut all_shards = Vec::new();
         for (index, dir, slots) in layout {
             let open = || Shard::open(&dir, &options);
             let failed = |source| OpenError::Shard { index, dir: dir.clone(), source };
@@ -121,7 +121,7 @@ impl Version {
             let counted =
                 manifest.as_ref().and_then(|manifest| Some(manifest.shards.get(usize::try_from(index).ok()?)?.keys));
             let keys = shard.as_ref().map_or(0, |shard| counted.unwrap_or_else(|| shard.keys()));
-            parts.push(Part {
+            all_shards.push(VersionShard {
                 index,
                 slots,
                 shard,
@@ -131,9 +131,9 @@ impl Version {
                 counting: Mutex::new(()),
             });
         }
-        let keys = parts.iter().map(Part::keys).sum();
+        let keys = all_shards.iter().map(VersionShard::keys).sum();
         let (dir, shadowed) = (dir.to_owned(), OnceLock::new());
-        let version = Self { manifest, dir, parts, keys, bytes, shadowed };
+        let version = Self { manifest, dir, all_shards, keys, bytes, shadowed };
         version.check_residency(|| ControlFlow::Continue(()));
         Ok(version)
     }
@@ -182,30 +182,30 @@ impl Version {
     }
 
     /// Returns all shards in hash slot order, including the shards that this server does not hold.
-    pub fn parts(&self) -> &[Part] {
-        &self.parts
+    pub fn all_shards(&self) -> &[VersionShard] {
+        &self.all_shards
     }
 
     /// Returns the open shards.
     pub fn shards(&self) -> impl Iterator<Item = &Shard> {
-        self.parts.iter().filter_map(Part::shard)
+        self.all_shards.iter().filter_map(VersionShard::shard)
     }
 
     /// Returns the shard that `key` belongs to. The key must include the dataset's prefix, which affects the hash slot.
     #[inline]
-    pub fn part_for(&self, key: &[u8]) -> &Part {
-        match &self.parts[..] {
+    pub fn shard_for(&self, key: &[u8]) -> &VersionShard {
+        match &self.all_shards[..] {
             [only] => only,
-            parts => {
+            all_shards => {
                 let slot = hash_slot(key);
-                &parts[parts.partition_point(|part| part.slots.last < slot)]
+                &all_shards[all_shards.partition_point(|entry| entry.slots.last < slot)]
             }
         }
     }
 
     /// Returns the shard that covers hash slot `slot`, followed by all later shards.
-    pub fn parts_from(&self, slot: u16) -> &[Part] {
-        &self.parts[self.parts.partition_point(|part| part.slots.last < slot)..]
+    pub fn shards_from(&self, slot: u16) -> &[VersionShard] {
+        &self.all_shards[self.all_shards.partition_point(|entry| entry.slots.last < slot)..]
     }
 
     /// Measures how much of each memory-mapped shard is in the page cache, to decide whether event loops may read the
@@ -215,19 +215,19 @@ impl Version {
     /// shard. `throttle` is called between steps and may sleep or cancel the check.
     pub fn check_residency(&self, mut throttle: impl FnMut() -> ControlFlow<()>) -> bool {
         let mut all_checked = true;
-        for part in &self.parts {
-            let Some(shard) = part.shard.as_ref().filter(|shard| shard.is_mapped()) else { continue };
+        for entry in &self.all_shards {
+            let Some(shard) = entry.shard.as_ref().filter(|shard| shard.is_mapped()) else { continue };
             // If the file system cannot report residency, assume that the shard is resident.
             let resident = shard.resident_fraction(&mut throttle);
             let resident = resident.map(|fraction| fraction.is_none_or(|it| it >= MIN_RESIDENT_FRACTION));
             all_checked &= resident.is_ok();
-            part.is_nonblocking.store(resident.unwrap_or(true), Ordering::Relaxed);
+            entry.is_nonblocking.store(resident.unwrap_or(true), Ordering::Relaxed);
         }
         all_checked
     }
 }
 
-impl Part {
+impl VersionShard {
     pub fn index(&self) -> u32 {
         self.index
     }
@@ -294,12 +294,12 @@ impl Part {
 /// Reads the stored key `key`, unless the read is expected to block on the disk.
 #[inline]
 pub(crate) fn get_nonblocking<R>(
-    part: &Part,
+    entry: &VersionShard,
     shard: &Shard,
     key: &[u8],
     read: impl FnOnce(Option<&[u8]>) -> R,
 ) -> Result<InMemory<R>, shard::Error> {
-    if !part.is_nonblocking.load(Ordering::Relaxed) {
+    if !entry.is_nonblocking.load(Ordering::Relaxed) {
         return Ok(InMemory::MayNeedDisk);
     }
     shard.get_in_memory(key, read)

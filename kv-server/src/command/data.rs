@@ -4,7 +4,7 @@ use resp::Reply;
 use shard::{InMemory, Shard};
 
 use super::{Flow, executor::Context};
-use crate::catalog::{Part, Route, Serving, Version, get_nonblocking};
+use crate::catalog::{Route, Serving, Version, VersionShard, get_nonblocking};
 
 /// Reply for a failed shard read. The cause goes to the log, not to the client.
 const READ_FAILED: &str = "ERR the dataset could not be read; the server's log says why";
@@ -43,24 +43,24 @@ pub(super) fn batch<'a>(
     keys: impl ExactSizeIterator<Item = &'a [u8]>,
     may_block: bool,
 ) -> Option<Batch<'a>> {
-    let mut batch: Option<(&Version, &Part, Batch<'a>)> = None;
+    let mut batch: Option<(&Version, &VersionShard, Batch<'a>)> = None;
     let count = keys.len();
     for key in keys {
         let Route::Version { version, key: stored } = serving.find(db, key) else { return None };
         match &mut batch {
-            Some((first_version, part, batch)) => {
-                let same = std::ptr::eq(*first_version, version) && std::ptr::eq(*part, version.part_for(key));
+            Some((first_version, entry, batch)) => {
+                let same = std::ptr::eq(*first_version, version) && std::ptr::eq(*entry, version.shard_for(key));
                 if !same {
                     return None;
                 }
                 batch.keys.push(stored);
             }
             None => {
-                let part = version.part_for(key);
-                let shard = part.shard().filter(|_| may_block || part.is_in_memory())?;
+                let entry = version.shard_for(key);
+                let shard = entry.shard().filter(|_| may_block || entry.is_in_memory())?;
                 let mut keys = Vec::with_capacity(count);
                 keys.push(stored);
-                batch = Some((version, part, Batch { shard, keys }));
+                batch = Some((version, entry, Batch { shard, keys }));
             }
         }
     }
@@ -77,14 +77,14 @@ impl Context<'_> {
             Route::NoDataset => return Fetched::Done(read(None, &mut self.reply())),
             Route::Loading => return self.fail(LOADING),
         };
-        let part = version.part_for(key);
-        let Some(shard) = part.shard() else { return self.fail(CLUSTER_DOWN) };
+        let entry = version.shard_for(key);
+        let Some(shard) = entry.shard() else { return self.fail(CLUSTER_DOWN) };
         let may_block = self.may_block;
         let mut reply = self.reply();
         let read = |value: Option<&[u8]>| read(value, &mut reply);
         let fetched = match may_block {
             true => shard.get(stored, read).map(InMemory::Done),
-            false => get_nonblocking(part, shard, stored, read),
+            false => get_nonblocking(entry, shard, stored, read),
         };
         match fetched {
             Ok(InMemory::Done(result)) => Fetched::Done(result),

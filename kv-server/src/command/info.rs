@@ -86,7 +86,7 @@ fn clients(context: &Context<'_>, text: &mut String) {
 }
 
 fn memory(context: &Context<'_>, text: &mut String) {
-    let serving = context.serving.slots().iter().filter_map(|slot| slot.current.as_ref());
+    let serving = context.serving.datasets().iter().filter_map(|dataset| dataset.current.as_ref());
     let (mut tables, mut cache) = (0, 0);
     for shard in serving.clone().flat_map(|version| version.shards()) {
         let memory = shard.memory();
@@ -101,7 +101,7 @@ fn memory(context: &Context<'_>, text: &mut String) {
 }
 
 fn persistence(context: &Context<'_>, text: &mut String) {
-    let loading = context.serving.slots().iter().any(|slot| slot.current.is_none());
+    let loading = context.serving.datasets().iter().any(|dataset| dataset.current.is_none());
     line(text, "loading", u8::from(loading));
     line(text, "async_loading", 0);
     line(text, "rdb_changes_since_last_save", 0);
@@ -167,8 +167,8 @@ fn keyspace(context: &Context<'_>, text: &mut String) {
 }
 
 fn datasets(context: &Context<'_>, text: &mut String) {
-    for (spec, slot) in context.shared.catalog.specs().iter().zip(context.serving.slots()) {
-        let version = slot.current.as_ref().map_or_else(|| "none".to_owned(), |version| version.label());
+    for (spec, dataset) in context.shared.catalog.specs().iter().zip(context.serving.datasets()) {
+        let version = dataset.current.as_ref().map_or_else(|| "none".to_owned(), |version| version.label());
         line(text, &format!("dataset_{}", spec.name), format_args!("version={version},db={}", spec.db));
     }
 }

@@ -20,10 +20,10 @@ pub(super) const MAX_SCANNED_KEYS: usize = 1_000_000;
 /// Maximum effective `COUNT` of a `SCAN`.
 const MAX_COUNT: usize = 100_000;
 /// Maximum `COUNT` for a `SCAN` on the read pool. A larger `SCAN` runs on the scan pool.
-const SMALL_COUNT: usize = 1000;
+const MAX_READ_POOL_COUNT: usize = 1000;
 /// Maximum number of steps that `RANDOMKEY` takes to choose a key. Each step picks one more byte of the key at random
 /// and takes about 20 seeks. 30 steps are enough for 1 billion keys, even if the keys contain only the digits 0 and 1.
-const MAX_CHOICES: usize = 64;
+const MAX_RANDOM_KEY_STEPS: usize = 64;
 const PATTERN_TOO_LONG: &str = "ERR the pattern is longer than 1024 bytes";
 /// Default `COUNT` of a `SCAN`, as in Redis.
 const DEFAULT_COUNT: usize = 10;
@@ -80,16 +80,16 @@ struct DatasetView<'a> {
 /// Returns the datasets of a database. Fails if any dataset is not open yet, because the client would mistake a partial
 /// result for a complete one.
 fn dataset_views<'a>(serving: &'a Serving, db: usize) -> Result<Vec<DatasetView<'a>>, &'static str> {
-    let is_open = serving.in_database(db).all(|(.., slot)| slot.current.is_some());
+    let is_open = serving.in_database(db).all(|(.., served)| served.current.is_some());
     if is_open { Ok(open_views(serving, db)) } else { Err(LOADING) }
 }
 
 fn open_views(serving: &Serving, db: usize) -> Vec<DatasetView<'_>> {
-    let views = serving.in_database(db).enumerate().filter_map(|(index, (prefix, dataset, slot))| {
+    let views = serving.in_database(db).enumerate().filter_map(|(index, (prefix, dataset, served))| {
         // Longer prefixes come before shorter ones.
         let earlier = serving.in_database(db).take(index);
         let shadowing = earlier.filter_map(|(longer, ..)| longer.strip_prefix(prefix)).collect();
-        Some(DatasetView { prefix, dataset, version: slot.current.as_deref()?, shadowing })
+        Some(DatasetView { prefix, dataset, version: served.current.as_deref()?, shadowing })
     });
     views.collect()
 }
@@ -138,7 +138,7 @@ pub(super) fn scan(context: &mut Context<'_>, request: Request<'_>) -> Flow {
         Ok(options) => options,
         Err(text) => return context.error(text),
     };
-    let needed = if options.count > SMALL_COUNT { Lane::ScanPool } else { Lane::ReadPool };
+    let needed = if options.count > MAX_READ_POOL_COUNT { Lane::ScanPool } else { Lane::ReadPool };
     if let Some(flow) = context.require_lane(needed) {
         return flow;
     }
@@ -181,12 +181,12 @@ fn scan_page(
     let first = from.as_ref().and_then(|from| views.iter().position(|view| view.dataset == from.dataset)).unwrap_or(0);
     for view in &views[first..] {
         let first_slot = from.as_ref().map_or(0, |from| from.slots.first);
-        for part in view.version.parts_from(first_slot) {
+        for entry in view.version.shards_from(first_slot) {
             // The server may have switched to a version with different shards since the last page. If this shard covers
             // different slots, the cursor's key does not show how much of it was scanned, so restart the shard. SCAN
             // may repeat keys but must not miss any.
-            let after = from.take().filter(|from| from.slots == part.slots()).map(|from| from.after);
-            let Some(shard) = part.shard() else { continue };
+            let after = from.take().filter(|from| from.slots == entry.slots()).map(|from| from.after);
+            let Some(shard) = entry.shard() else { continue };
             let bound = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
             let mut last: Option<Box<[u8]>> = None;
             let _flow = shard.scan_from(bound, |key, _| {
@@ -201,7 +201,7 @@ fn scan_page(
                 ControlFlow::Break(())
             })?;
             if let Some(after) = last {
-                return Ok(Some(Position { dataset: view.dataset, slots: part.slots(), after }));
+                return Ok(Some(Position { dataset: view.dataset, slots: entry.slots(), after }));
             }
         }
     }
@@ -312,9 +312,9 @@ pub(super) fn randomkey(context: &mut Context<'_>, _request: Request<'_>) -> Flo
     };
     let shards: Vec<_> = views
         .iter()
-        .flat_map(|view| view.version.parts().iter().map(move |part| (view, part)))
+        .flat_map(|view| view.version.all_shards().iter().map(move |entry| (view, entry)))
         // Use a weight of at least 1, because an estimated key count can be 0 for a non-empty shard.
-        .filter_map(|(view, part)| Some((view, part.shard()?, part.keys().max(1))))
+        .filter_map(|(view, entry)| Some((view, entry.shard()?, entry.keys().max(1))))
         .collect();
     let all: u64 = shards.iter().map(|(_, _, keys)| keys).sum();
     let mut ticket = random().checked_rem(all).unwrap_or(0);
@@ -348,7 +348,7 @@ fn random_key_in(view: &DatasetView<'_>, shard: &shard::Shard) -> Result<Option<
     let Some(mut chosen) = first_from(view, shard, &[])? else { return Ok(None) };
     // The candidates are the keys that share the first `fixed_len` bytes of `chosen`, which is the smallest of them.
     let mut fixed_len = 0;
-    for _ in 0..MAX_CHOICES {
+    for _ in 0..MAX_RANDOM_KEY_STEPS {
         // Binary search for the longest prefix that all candidates share. There is no choice to make within it.
         let (mut common_len, mut upper_len) = (fixed_len, chosen.len() + 1);
         while upper_len - common_len > 1 {
@@ -453,8 +453,8 @@ impl KeyList {
 pub(super) fn count_slot(context: &Context<'_>, slot: u16) -> Result<Option<u64>, ScanError> {
     let mut count = 0;
     for view in dataset_views(context.serving, context.session.db).map_err(ScanError::Rejected)? {
-        let part = &view.version.parts_from(slot)[0];
-        let counted = part.keys_in_slot(view.prefix, slot, |key| view.shadowed_by(key).is_none());
+        let entry = &view.version.shards_from(slot)[0];
+        let counted = entry.keys_in_slot(view.prefix, slot, |key| view.shadowed_by(key).is_none());
         match counted.map_err(ScanError::Read)? {
             Some(keys) => count += keys,
             None => return Ok(None),
@@ -473,7 +473,7 @@ pub(super) fn scan_slot(
     let (mut remaining, mut limit_reached) = (MAX_SCANNED_KEYS, false);
     let mut requested = Vec::new();
     for view in dataset_views(context.serving, context.session.db).map_err(ScanError::Rejected)? {
-        let Some(shard) = view.version.parts_from(slot)[0].shard() else { continue };
+        let Some(shard) = view.version.shards_from(slot)[0].shard() else { continue };
         let scanned = shard.scan_from(Bound::Unbounded, |key, _| {
             limit_reached = remaining == 0;
             if limit_reached {

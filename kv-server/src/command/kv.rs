@@ -15,7 +15,8 @@ pub(super) fn version(context: &mut Context<'_>, request: Request<'_>) -> Flow {
         _more => return context.error("ERR wrong number of arguments for 'kv.version' command"),
     };
     let Some(index) = index else { return context.error("ERR no such dataset") };
-    let version = context.serving.slots().get(index).and_then(|slot| slot.current.as_ref()).map(|it| it.label());
+    let version =
+        context.serving.datasets().get(index).and_then(|dataset| dataset.current.as_ref()).map(|it| it.label());
     match version {
         Some(version) => context.reply().bulk(version.as_bytes()),
         None => context.reply().null(),

@@ -55,16 +55,16 @@ impl Datasets {
     /// Returns the status of every dataset, in command-line order.
     pub fn statuses(&self) -> Vec<Status> {
         let serving = self.catalog.serving();
-        let datasets = self.catalog.specs().iter().zip(serving.slots());
-        let statuses = datasets.map(|(spec, slot)| match self.managed.get(&spec.name) {
+        let datasets = self.catalog.specs().iter().zip(serving.datasets());
+        let statuses = datasets.map(|(spec, dataset)| match self.managed.get(&spec.name) {
             Some(versions) => versions.status(),
             None => Status {
                 name: spec.name.clone(),
                 report: Report { state: State::Fixed, ..Report::default() },
-                keys: slot.current.as_ref().map_or(0, |version| version.keys()),
-                bytes: slot.current.as_ref().map_or(0, |version| version.bytes()),
+                keys: dataset.current.as_ref().map_or(0, |version| version.keys()),
+                bytes: dataset.current.as_ref().map_or(0, |version| version.bytes()),
                 serving_created_at_ms: None,
-                serving_since_ms: slot.since.and_then(|at| since_epoch(at).as_millis().try_into().ok()),
+                serving_since_ms: dataset.since.and_then(|at| since_epoch(at).as_millis().try_into().ok()),
                 ..Status::default()
             },
         });

@@ -32,7 +32,7 @@ pub(super) async fn watch_residency(catalog: Arc<Catalog>, stop: CancellationTok
     while !is_stopped_within(&stop, POLL_INTERVAL).await {
         let (serving, stop) = (catalog.serving(), stop.clone());
         let check = tokio::task::spawn_blocking(move || {
-            for version in serving.slots().iter().filter_map(|slot| slot.current.as_ref()) {
+            for version in serving.datasets().iter().filter_map(|dataset| dataset.current.as_ref()) {
                 version.check_residency(|| {
                     std::thread::sleep(RESIDENCY_STEP_DELAY);
                     if stop.is_cancelled() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }

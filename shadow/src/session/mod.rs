@@ -29,7 +29,7 @@ use self::{
     replies::ReplyScanner,
     reply_queue::ReplyQueue,
     requests::RequestScanner,
-    state::{Claim, State},
+    state::{AuthCheck, State},
 };
 use crate::{buffer::Buffer, command::Change, metrics::Metrics};
 
@@ -88,7 +88,7 @@ enum Expected<'a> {
     Read {
         read: Read<'a>,
         sent_at: Instant,
-        claim: Claim,
+        auth_check: AuthCheck,
     },
     /// The reply to a read that the candidate server answers entirely. The proxy does not wait for the `--current`
     /// server to answer this read.
@@ -108,7 +108,7 @@ pub(crate) struct Session<'a> {
     /// When the candidate server answers a read, the proxy sometimes sends the read to the `--current` server too. This
     /// confirms that the client is still authorized (see the `state` module). The extra reply arrives before the
     /// replies in `expected`, and is discarded.
-    renewal: Option<Claim>,
+    renewal: Option<AuthCheck>,
     pub(crate) to_server: Buffer,
     pub(crate) replies: ReplyQueue<'a>,
 }

@@ -6,7 +6,7 @@ use enrichment::dark::Side;
 use resp::{Framer, parse_values};
 use tokio::time::Instant;
 
-use super::{Error, Expected, MAX_LIVE_REPLY, REFUSED_WRITE, Session, read::Read, state::Claim};
+use super::{Error, Expected, MAX_LIVE_REPLY, REFUSED_WRITE, Session, read::Read, state::AuthCheck};
 use crate::buffer::Buffer;
 
 /// Maximum size of a reply that is copied for comparison. Larger replies are only forwarded.
@@ -132,7 +132,7 @@ impl<'a> Session<'a> {
     fn finish_reply(&mut self, is_push: bool, now: Instant) {
         if let Handling::Discard { is_accepted } = self.reply_scanner.handling {
             return match self.renewal.take() {
-                Some(claim) if is_accepted => self.state.prove(claim, now),
+                Some(auth_check) if is_accepted => self.state.prove(auth_check, now),
                 _ => self.state.start_epoch(),
             };
         }
@@ -143,7 +143,9 @@ impl<'a> Session<'a> {
         }
         let answered = if is_push { None } else { self.pop_expected() };
         let is_replaced = match answered {
-            Some(Expected::Read { read, sent_at, claim }) => self.finish_read(read, reply, sent_at, claim, now),
+            Some(Expected::Read { read, sent_at, auth_check }) => {
+                self.finish_read(read, reply, sent_at, auth_check, now)
+            }
             Some(Expected::Change { change, .. }) => {
                 self.state.complete(change, reply);
                 false
@@ -176,7 +178,14 @@ impl<'a> Session<'a> {
 
     /// Handles the `--current` server's reply to a read, and queues the returned values for comparison. Returns `true`
     /// if the reply will be rewritten with values from the candidate server.
-    fn finish_read(&mut self, read: Read<'a>, reply: &[u8], sent_at: Instant, claim: Claim, now: Instant) -> bool {
+    fn finish_read(
+        &mut self,
+        read: Read<'a>,
+        reply: &[u8],
+        sent_at: Instant,
+        auth_check: AuthCheck,
+        now: Instant,
+    ) -> bool {
         let shared = self.shared;
         if self.state.reads_dataset() && self.reply_scanner.handling == Handling::Forward {
             read.drop_comparisons(shared); // the reply was too large to copy
@@ -186,7 +195,7 @@ impl<'a> Session<'a> {
             shared.metrics.bypassed_reads.inc();
             return false;
         };
-        self.state.prove(claim, now);
+        self.state.prove(auth_check, now);
         shared.dataset.record_latency(Side::Current, now - sent_at);
         read.compare_current(&values, shared);
         let is_live = read.has_live_keys();

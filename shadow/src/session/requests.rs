@@ -150,19 +150,19 @@ impl<'a> Session<'a> {
 
     fn route_read(&mut self, request: &Request, is_mget: bool, percentages: Percentages, now: Instant) -> bool {
         self.shared.metrics.reads.inc();
-        let (claim, proof_age) = (self.state.claim(is_mget), self.state.proof_age(is_mget, now));
+        let (auth_check, proof_age) = (self.state.auth_check(is_mget), self.state.proof_age(is_mget, now));
         match Read::select(request, is_mget, percentages, self.shared) {
             None => self.expect(Expected::Plain(1)),
             Some(_) if !self.state.is_paired() => _ = self.shared.metrics.bypassed_reads.inc(),
             Some(read) if read.is_all_live() && proof_age.is_some() => {
                 let renews = proof_age >= Some(RENEWAL_AGE) && self.renewal.is_none() && self.expected.is_empty();
                 if renews {
-                    self.renewal = Some(claim);
+                    self.renewal = Some(auth_check);
                 }
                 self.expect(Expected::Live(read));
                 return renews;
             }
-            Some(read) => self.expect(Expected::Read { read, sent_at: now, claim }),
+            Some(read) => self.expect(Expected::Read { read, sent_at: now, auth_check }),
         }
         true
     }

@@ -31,7 +31,7 @@ pub(super) const PROOF_LIFETIME: Duration = Duration::from_secs(10);
 /// If the read succeeds, the client is authorized to run that command. The result is ignored if a command such as
 /// `AUTH` or `SELECT` has since started a new epoch.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Claim {
+pub(super) struct AuthCheck {
     is_mget: bool,
     epoch: u64,
 }
@@ -81,10 +81,10 @@ impl State {
         self.protocol
     }
 
-    /// Returns a `Claim` for a read that is about to be sent. If the read succeeds, pass the claim to `prove` to record
-    /// that the client is authorized.
-    pub(super) fn claim(&self, is_mget: bool) -> Claim {
-        Claim { is_mget, epoch: self.epoch }
+    /// Returns an `AuthCheck` for a read that is about to be sent. If the read succeeds, pass the check to `prove` to
+    /// record that the client is authorized.
+    pub(super) fn auth_check(&self, is_mget: bool) -> AuthCheck {
+        AuthCheck { is_mget, epoch: self.epoch }
     }
 
     pub(super) fn is_paired(&self) -> bool {
@@ -116,9 +116,9 @@ impl State {
 
     /// Records that the client is authorized. Call this after the `--current` server has successfully answered a read
     /// of the dataset.
-    pub(super) fn prove(&mut self, claim: Claim, now: Instant) {
-        if claim.epoch == self.epoch {
-            self.proven_at[usize::from(claim.is_mget)] = Some(now);
+    pub(super) fn prove(&mut self, auth_check: AuthCheck, now: Instant) {
+        if auth_check.epoch == self.epoch {
+            self.proven_at[usize::from(auth_check.is_mget)] = Some(now);
         }
     }
 

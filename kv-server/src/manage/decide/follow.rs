@@ -66,9 +66,9 @@ impl Inputs<'_> {
             Some(_) => None,
             None => self.best_local(target),
         };
-        let escape = || self.escape_from_bad(target?);
+        let replacement = || self.replacement_for_bad(target?);
         local_version
-            .or_else(escape)
+            .or_else(replacement)
             .or_else(|| self.superseded(target?))
             .or_else(|| self.active_fallback(target?))
             .or(target)
@@ -78,7 +78,7 @@ impl Inputs<'_> {
     /// replacement is the newest good version that is already open.
     ///
     /// Returns `None` in manual switch mode, or if `target` was pinned or chosen manually.
-    fn escape_from_bad(&self, target: VersionId) -> Option<VersionId> {
+    fn replacement_for_bad(&self, target: VersionId) -> Option<VersionId> {
         let Observed { serving, opened, .. } = self.observed;
         let is_ready = opened.contains(&target) || *serving == Some(target);
         let stays = is_ready || self.is_explicit(target) || self.switch == SwitchMode::Manual;

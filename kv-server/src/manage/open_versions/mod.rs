@@ -218,7 +218,7 @@ impl OpenVersions {
             WarmUp::AtRate(_) if self.lock().serving.is_none() => WarmUp::Unthrottled(true),
             warm => warm,
         };
-        let is_idle = self.catalog.serving().slots().iter().all(|slot| slot.current.is_none());
+        let is_idle = self.catalog.serving().datasets().iter().all(|dataset| dataset.current.is_none());
         let throttle = if is_idle { Throttle::unlimited() } else { Throttle::background(limit(0)) };
         // Stop warming if the caller goes away, so that other callers do not wait for the lock.
         let abandoned = CancellationToken::new();
@@ -362,7 +362,7 @@ fn warming_rate(warm: WarmUp, bytes: u64) -> u64 {
 /// Returns the size of the keys and values in the open shards, according to the manifest.
 fn record_bytes(version: &Version) -> u64 {
     let Some(manifest) = version.manifest() else { return version.bytes() };
-    let held = version.parts().iter().zip(&manifest.shards).filter(|(part, _)| part.shard().is_some());
+    let held = version.all_shards().iter().zip(&manifest.shards).filter(|(entry, _)| entry.shard().is_some());
     held.map(|(_, shard)| shard.bytes).sum()
 }
 

@@ -57,7 +57,7 @@ pub fn run(bundle: &Bundle) -> ExitCode {
     // One thread is enough, since the program mostly waits. Child processes must also be spawned from the main thread,
     // because Linux sends their parent-death signal when the spawning thread exits.
     let mut builder = tokio::runtime::Builder::new_current_thread();
-    let runtime = match builder.on_thread_start(signals::leave_to_main_thread).enable_all().build() {
+    let runtime = match builder.on_thread_start(signals::block_in_current_thread).enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
             return report::print_error(&anyhow::Error::new(error).context("failed to start the async runtime"));

@@ -33,7 +33,7 @@ pub fn is_ignored(signal: Signal) -> bool {
 ///
 /// An [`Interrupt`] cannot block signals in threads that already exist, such as a DNS resolver thread. If such a thread
 /// received the signal, the process would exit immediately.
-pub(crate) fn leave_to_main_thread() {
+pub(crate) fn block_in_current_thread() {
     // This cannot fail for valid signals.
     let _ = SigSet::from_iter(TERMINATION_SIGNALS).thread_block();
 }
@@ -71,7 +71,7 @@ pub struct Interrupt {
 
 impl Interrupt {
     /// Blocks the termination signals in the calling thread. All other existing threads must have called
-    /// `leave_to_main_thread`.
+    /// `block_in_current_thread`.
     pub fn listen() -> Result<Self> {
         let signals: SigSet = TERMINATION_SIGNALS.into_iter().filter(|signal| !is_ignored(*signal)).collect();
         let listen = || {

@@ -25,7 +25,7 @@ pub fn format_finding(finding: &Finding, rule: &str, all_matches: bool) -> Strin
     let mut text = format!("{}/{rule}{severity}  {file}", finding.ruleset);
     for fact in &finding.enrichment {
         text.push_str("  ");
-        text.push_str(&format_fact(fact));
+        text.push_str(&format_enrichment(fact));
     }
     let shown = if all_matches { finding.matches.len() } else { 1 };
     for found in finding.matches.iter().take(shown) {
@@ -57,7 +57,7 @@ fn format_match(found: &Match) -> String {
 }
 
 /// Formats a dataset value, such as `packages: coreutils 9.1-1`. Values are untrusted, so they are escaped.
-fn format_fact(fact: &Enrichment) -> String {
+fn format_enrichment(fact: &Enrichment) -> String {
     let source = if fact.is_from_candidate() { " (candidate)" } else { "" };
     format!("{}{source}: {}", fact.dataset, escape_bytes(fact.summary().as_bytes(), MAX_VALUE_BYTES))
 }
@@ -310,7 +310,7 @@ mod tests {
         let notes: Vec<_> = summary.dataset_notes().collect();
         assert_eq!(notes, ["1 finding was recorded while dataset mailboxes was unavailable"]);
         let live = Enrichment { source: "candidate".to_owned(), ..fact("domains", LookupResult::Missing) };
-        assert_eq!(format_fact(&live), "domains (candidate): -");
+        assert_eq!(format_enrichment(&live), "domains (candidate): -");
     }
 
     #[test]

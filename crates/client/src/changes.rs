@@ -32,7 +32,7 @@ impl Cluster {
 
 /// Splits `changes` into parts that each fit in one call. Always returns at least one part.
 fn split(v1::Changes { keys, objects, relist }: v1::Changes) -> Vec<v1::Changes> {
-    let mut parts = Parts { full: Vec::new(), last: v1::Changes { relist, ..v1::Changes::default() }, bytes: 0 };
+    let mut parts = Batcher { full: Vec::new(), last: v1::Changes { relist, ..v1::Changes::default() }, bytes: 0 };
     // The cluster ignores an overlong key, so there is no need to send all of it.
     for mut key in keys {
         key.truncate(MAX_KEY_BYTES + 1);
@@ -47,14 +47,14 @@ fn split(v1::Changes { keys, objects, relist }: v1::Changes) -> Vec<v1::Changes>
     parts.full
 }
 
-struct Parts {
+struct Batcher {
     full: Vec<v1::Changes>,
     last: v1::Changes,
     /// Encoded size of `last`.
     bytes: usize,
 }
 
-impl Parts {
+impl Batcher {
     fn with_room_for(&mut self, bytes: usize) -> &mut v1::Changes {
         if self.last.count() == MAX_CHANGES || self.bytes + bytes > MAX_CALL_BYTES {
             self.full.push(std::mem::take(&mut self.last));

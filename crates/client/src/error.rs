@@ -9,7 +9,7 @@ use protocol::{
 use tonic::{Code, Status};
 use types::Name;
 
-use crate::{site::whereabouts, storage::OpenError, text::plural};
+use crate::{site::moved_hint_of, storage::OpenError, text::plural};
 
 /// A result whose error is an [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -95,7 +95,7 @@ impl Error {
     /// Returns the category of this error.
     pub fn kind(&self) -> ErrorKind {
         match self {
-            Self::Request { .. } if self.tenant_whereabouts() == Some(Moved::Pending) => ErrorKind::Unavailable,
+            Self::Request { .. } if self.moved_hint() == Some(Moved::Pending) => ErrorKind::Unavailable,
             Self::Request { source: CallError::Rejected(status), .. } | Self::AccessDenied(status) => {
                 ErrorKind::from_code(status.code())
             }
@@ -131,9 +131,9 @@ impl Error {
 
     /// Returns a hint about where the tenant has moved. The hint is present only if a cell rejected the request because
     /// it does not serve the tenant.
-    pub fn tenant_whereabouts(&self) -> Option<Moved> {
+    pub fn moved_hint(&self) -> Option<Moved> {
         let Self::Request { source, .. } = self else { return None };
-        whereabouts(source)
+        moved_hint_of(source)
     }
 
     /// Returns a constructor of [`Error::Request`], for use with `map_err`.

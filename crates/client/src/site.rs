@@ -27,7 +27,7 @@ impl Cluster {
         let started = Instant::now();
         loop {
             match self.leader().call(time_limit, &call).await {
-                Err(error) if whereabouts(&error) == Some(Moved::Pending) && started.elapsed() < MOVE_TIMEOUT => {}
+                Err(error) if moved_hint_of(&error) == Some(Moved::Pending) && started.elapsed() < MOVE_TIMEOUT => {}
                 result => return result,
             }
             sleep(MOVE_BACKOFF).await;
@@ -37,7 +37,7 @@ impl Cluster {
 
 /// Extracts the tenant's new location from `error`, if present. A cell sends this hint only when it rejects a call
 /// because it does not serve the tenant.
-pub(crate) fn whereabouts(error: &CallError) -> Option<Moved> {
+pub(crate) fn moved_hint_of(error: &CallError) -> Option<Moved> {
     let CallError::Rejected(status) = error else { return None };
     moved_hint(status)
 }
@@ -71,7 +71,7 @@ mod tests {
     async fn call_waits_for_a_cut_over_but_not_for_a_tenant_that_has_left() {
         assert_eq!(call(vec![Err(moving("red")), Ok(7)]).await.unwrap(), 7);
         let error = call(vec![Err(moving("red")), Err(moved("red", "b")), Ok(7)]).await.unwrap_err();
-        assert_eq!(error.tenant_whereabouts(), Some(Moved::To("b".to_owned())));
+        assert_eq!(error.moved_hint(), Some(Moved::To("b".to_owned())));
     }
 
     #[test]

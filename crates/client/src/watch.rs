@@ -79,7 +79,7 @@ impl<'a> HuntWatch<'a> {
                         && disconnected_at.is_some_and(|at| at.elapsed() < WATCH_RETRY_TIMEOUT) =>
                 {
                     if !std::mem::replace(&mut has_warned, true) {
-                        self.cluster.notify(match error.tenant_whereabouts() {
+                        self.cluster.notify(match error.moved_hint() {
                             Some(_) => Notice::WaitingForMove { timeout: WATCH_RETRY_TIMEOUT },
                             None => Notice::WaitingForLeader { timeout: WATCH_RETRY_TIMEOUT },
                         });
@@ -95,7 +95,7 @@ impl<'a> HuntWatch<'a> {
     /// Before the first successful connection, transport errors such as an untrusted certificate count as permanent. A
     /// refused connection is the exception.
     fn may_recover(&self, error: &Error) -> bool {
-        if error.tenant_whereabouts() == Some(Moved::Pending) {
+        if error.moved_hint() == Some(Moved::Pending) {
             return true;
         }
         let Error::Request { source: CallError::NoLeader { source, .. }, .. } = error else { return false };

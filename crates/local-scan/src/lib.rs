@@ -1,7 +1,7 @@
 //! Scans local files without a cluster, using one sandboxed scanner process per core. Prints nothing.
 //!
 //! ```text
-//!  files ──► Queue ──► Slot (thread) ──fds──► scanner process (this executable in scanner mode)
+//!  files ──► Queue ──► ScannerSlot (thread) ──fds──► scanner process (this executable in scanner mode)
 //!                        └── FileReport ──► bounded reordering into file order ──► the caller
 //! ```
 //!
@@ -39,7 +39,7 @@ use tokio::time::Instant;
 
 use queue::Queue;
 use reorder::ReorderBuffer;
-use slot::Slot;
+use slot::ScannerSlot;
 
 /// Capacity of the result channel. When the channel is full, the threads that drive the scanners block.
 const RESULT_CHANNEL_CAPACITY: usize = 256;
@@ -117,7 +117,7 @@ pub fn scan<E: From<Error>>(
             queue.close();
         });
         for number in 0..plan.scanners {
-            let slot = Slot::new(plan, &queue, sender.clone());
+            let slot = ScannerSlot::new(plan, &queue, sender.clone());
             let thread = thread::Builder::new().name(format!("slot-{number}"));
             thread.spawn_scoped(scope, move || slot.run()).map_err(Error::Thread)?;
         }

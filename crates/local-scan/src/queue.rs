@@ -23,7 +23,7 @@ pub(crate) struct QueuedFile {
 /// A blocking queue of files to scan.
 #[derive(Debug)]
 pub(crate) struct Queue {
-    slots: usize,
+    scanners: usize,
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -48,8 +48,8 @@ impl Drop for StopOnDrop<'_> {
 }
 
 impl Queue {
-    pub(crate) fn new(slots: usize) -> Self {
-        Self { slots, state: Mutex::default(), changed: Condvar::new() }
+    pub(crate) fn new(scanners: usize) -> Self {
+        Self { scanners, state: Mutex::default(), changed: Condvar::new() }
     }
 
     /// Adds a file, blocking while the queue is full. Returns `false` if the queue has been stopped.
@@ -78,7 +78,7 @@ impl Queue {
         if state.stopped {
             return Vec::new();
         }
-        let share = usize::try_from(state.taken).unwrap_or(usize::MAX) / (2 * self.slots);
+        let share = usize::try_from(state.taken).unwrap_or(usize::MAX) / (2 * self.scanners);
         let max_files = share.clamp(1, MAX_FILES_PER_BATCH);
         let (mut count, mut bytes) = (0, 0_u64);
         for waiting in state.files.iter().take(max_files) {

@@ -44,7 +44,7 @@ const LOAD_TIMEOUT: Duration = Duration::from_secs(3600);
 const PROGRAM: ProgramId = ProgramId(1);
 
 /// One scanner and the state of the thread that drives it.
-pub(crate) struct Slot<'a> {
+pub(crate) struct ScannerSlot<'a> {
     plan: &'a ScanPlan,
     queue: &'a Queue,
     /// The channel to the calling thread. An error ends the scan.
@@ -61,7 +61,7 @@ pub(crate) struct Slot<'a> {
 /// Signals that the slot must stop. Any error has already been reported.
 struct Stopped;
 
-impl<'a> Slot<'a> {
+impl<'a> ScannerSlot<'a> {
     pub(crate) fn new(plan: &'a ScanPlan, queue: &'a Queue, reports: SyncSender<Result<FileReport, Error>>) -> Self {
         let limits = Limits { load_timeout: LOAD_TIMEOUT, ..Limits::for_file_timeout(plan.launcher.file_timeout) };
         let driver = Driver::new(limits, POLL_INTERVAL);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 use client::{
     Cluster, ErrorKind,
-    findings::{Cursor, Filter, ObjectReader, ReadSummary, Unseen, UnseenBatch, incomplete},
+    findings::{Cursor, Filter, ObjectReader, ReadSummary, UnseenBatch, UnseenReader, incomplete},
     text::error_chain,
 };
 use findings::Finding;
@@ -25,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// unreadable earlier may have been repaired in the meantime.
 const IDLE_PASS_INTERVAL: Duration = Duration::from_secs(60);
 
-pub(super) struct Follower<'a, 'p> {
+pub(super) struct IncrementalPrinter<'a, 'p> {
     args: &'a Args,
     cluster: &'a Cluster,
     reader: ObjectReader<'a>,
@@ -34,7 +34,7 @@ pub(super) struct Follower<'a, 'p> {
     out: &'a mut Out,
 }
 
-impl<'a, 'p> Follower<'a, 'p> {
+impl<'a, 'p> IncrementalPrinter<'a, 'p> {
     pub(super) fn new(
         args: &'a Args,
         cluster: &'a Cluster,
@@ -116,7 +116,7 @@ impl<'a, 'p> Follower<'a, 'p> {
     async fn pass(&mut self, filter: &Filter) -> Result<ReadSummary> {
         self.printer.update_triage(self.cluster).await?;
         let states: Vec<_> = self.args.state.iter().map(|state| state.as_str()).collect();
-        let mut unseen = Unseen::start(&self.reader, filter, &states.join(",")).await?;
+        let mut unseen = UnseenReader::start(&self.reader, filter, &states.join(",")).await?;
         while let Some(batch) = unseen.next(&mut self.reader, &self.cursor).await? {
             self.print(&batch)?;
             if self.printer.has_reached_limit() {

@@ -19,7 +19,7 @@ use client::{
 use findings_index::RuleIndex;
 use types::Name;
 
-use self::{follow::Follower, print::Printer, since::Since};
+use self::{follow::IncrementalPrinter, print::Printer, since::Since};
 use super::Context;
 use crate::{
     dirs, parse,
@@ -138,7 +138,7 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let unfinished = incomplete::reasons(&hunts).join("; ");
     let mut printer = Printer::new(&args, format);
     let read = if is_incremental {
-        Box::pin(Follower::new(&args, cluster, &mut printer, out)?.run()).await?
+        Box::pin(IncrementalPrinter::new(&args, cluster, &mut printer, out)?.run()).await?
     } else {
         Box::pin(print_all(&args, cluster, &mut printer, out)).await?
     };

@@ -80,7 +80,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
             }
         };
     }
-    conclude(&state, args.abort, &mut ctx.out)
+    print_outcome(&state, args.abort, &mut ctx.out)
 }
 
 fn follow_flags(state: &v1::TenantMove) -> String {
@@ -107,9 +107,9 @@ async fn send(args: &Args, ctx: &Context) -> Result<v1::TenantMove> {
 
 /// Shows a tenant move's progress until the move ends or pauses because of `--hold`. Returns the move's last state.
 async fn follow(tenant: &Tenant, mut state: v1::TenantMove, ctx: &mut Context) -> Result<v1::TenantMove> {
-    let mut display = Display::new(&ctx.out);
+    let mut display = MoveProgress::new(&ctx.out);
     let (mut responded_at, mut reported_at) = (Instant::now(), Some(Instant::now()));
-    while !is_at_rest(&state) {
+    while !is_finished_or_held(&state) {
         display.show(&state, &mut ctx.out)?;
         sleep(POLL_INTERVAL).await;
         let placed = match fetch_tenant(ctx, tenant).await {
@@ -137,14 +137,14 @@ async fn follow(tenant: &Tenant, mut state: v1::TenantMove, ctx: &mut Context) -
     Ok(state)
 }
 
-fn is_at_rest(state: &v1::TenantMove) -> bool {
+fn is_finished_or_held(state: &v1::TenantMove) -> bool {
     matches!(state.stage(), MoveStage::Completed | MoveStage::Aborted)
         || (state.stage() == MoveStage::Held && state.hold)
 }
 
 /// Prints the last state of a tenant move. Fails if the move was aborted unexpectedly, or if it completed despite
 /// `--abort`.
-fn conclude(state: &v1::TenantMove, wants_abort: bool, out: &mut Out) -> Result<()> {
+fn print_outcome(state: &v1::TenantMove, wants_abort: bool, out: &mut Out) -> Result<()> {
     let v1::TenantMove { tenant, from, to, error, .. } = state;
     if out.is_json() {
         out.object(&row::json(state))?;
@@ -170,13 +170,13 @@ fn conclude(state: &v1::TenantMove, wants_abort: bool, out: &mut Out) -> Result<
 }
 
 /// The progress display of a move: a bar on a terminal, and otherwise a periodic line of text or JSON.
-struct Display {
+struct MoveProgress {
     bar: Option<ProgressBar>,
     /// The move's stage and error as last printed, and the time of printing.
     printed: Option<(MoveStage, String, Instant)>,
 }
 
-impl Display {
+impl MoveProgress {
     fn new(out: &Out) -> Self {
         let bar = out.has_bars().then(|| {
             let style = ProgressStyle::with_template("  {prefix} {bar:20} {wide_msg}");
@@ -220,7 +220,7 @@ impl Display {
     }
 }
 
-impl Drop for Display {
+impl Drop for MoveProgress {
     fn drop(&mut self) {
         self.bar.iter().for_each(ProgressBar::finish_and_clear);
     }
@@ -250,6 +250,6 @@ mod tests {
     #[test]
     fn a_released_hold_is_followed_to_the_end() {
         let held = |hold| v1::TenantMove { stage: MoveStage::Held.into(), hold, ..v1::TenantMove::default() };
-        assert!(is_at_rest(&held(true)) && !is_at_rest(&held(false)));
+        assert!(is_finished_or_held(&held(true)) && !is_finished_or_held(&held(false)));
     }
 }

@@ -15,4 +15,4 @@ pub use glob::Glob;
 pub use objects::ObjectReader;
 pub use read::{Filter, ReadSummary, RuleNames, read, read_indexed};
 pub use skipped::{SkippedObjects, is_lost_object, report_lost_object};
-pub use unseen::{Unseen, UnseenBatch};
+pub use unseen::{UnseenBatch, UnseenReader};

@@ -46,7 +46,7 @@ impl<'a> ObjectReader<'a> {
         // The tenant may have moved since the object was listed, and its old cell may have deleted its copy.
         if matches!(source, store::Error::NotFound { .. }) {
             match cluster.read_findings(object).await {
-                Err(error) if error.tenant_whereabouts().is_none() => {}
+                Err(error) if error.moved_hint().is_none() => {}
                 result => return result,
             }
         }

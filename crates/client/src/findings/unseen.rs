@@ -15,7 +15,7 @@ use super::{
 use crate::{Error, Result};
 
 /// One pass over the leader's list of findings objects, which yields the findings that have not been printed yet.
-pub struct Unseen<'a> {
+pub struct UnseenReader<'a> {
     filter: &'a Filter,
     /// A description of the filters that select which findings to print.
     selection: String,
@@ -31,7 +31,7 @@ pub struct UnseenBatch {
     pub findings: Vec<Finding>,
 }
 
-impl<'a> Unseen<'a> {
+impl<'a> UnseenReader<'a> {
     /// Starts a pass over the findings objects. `extra_filter` describes any additional filter that the caller applies.
     /// If the description differs from that of earlier passes, all objects are read again.
     pub async fn start(reader: &ObjectReader<'_>, filter: &'a Filter, extra_filter: &str) -> Result<Self> {

@@ -61,8 +61,8 @@ impl Settings {
             }
             (Some(CellCounts { total, .. }), Some(fewer)) if fewer < total => {
                 return refuse(format!(
-                    "the site in this directory has {total} cells, and removing one would lose its tenants; omit --cells, \
-                     or start another site with --dir"
+                    "the site in this directory has {total} cells, and removing one would lose its tenants; \
+                     omit --cells, or start another site with --dir"
                 ));
             }
             (Some(stored), requested) => CellCounts { total: requested.unwrap_or(stored.total), ..stored },

@@ -39,7 +39,7 @@ const MAX_RESET_STREAMS: usize = 1024;
 /// The first byte of a TLS handshake. Plaintext HTTP/2 starts with a letter.
 const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 
-/// The way in which a server identifies its callers.
+/// A server's method of authenticating callers.
 #[derive(Debug)]
 pub enum Authenticator {
     /// No authentication.

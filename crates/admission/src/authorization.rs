@@ -65,7 +65,7 @@ fn resolve_caller(context: &RequestContext, headers: &HeaderMap) -> Result<Calle
     let Some(value) = values.next() else { return Ok(context.caller.clone()) };
     check_authenticated(&context.caller)?;
     if values.next().is_some() {
-        return Err(Status::permission_denied(format!("the request has more than one {CALLER_METADATA}")));
+        return Err(Status::permission_denied(format!("the request has more than one {CALLER_METADATA} header")));
     }
     context.caller.on_behalf_of(value.as_bytes(), context.allows_anonymous)
 }

@@ -21,11 +21,11 @@ pub(crate) const ACCOUNT_PREFIX: &str = "account ";
 /// The caller of a request, as determined by authentication. `Display` formats it as it appears in the audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Caller {
-    /// Anonymous, with full access, because authentication is not required.
+    /// An unauthenticated caller. It has full access, because the server does not require authentication.
     Anonymous,
-    /// An allowed local user, by name.
+    /// A local user who is allowed to connect. Holds the account name.
     LocalUser(Arc<str>),
-    /// The identity in a valid client certificate.
+    /// A caller with a valid client certificate.
     Certified(Arc<CertificateInfo>),
     /// A user that a router or a web server has authenticated.
     Forwarded(Arc<ForwardedCaller>),

@@ -56,7 +56,7 @@ impl ForwardedCaller {
         }
     }
 
-    /// Returns the user and the user's token.
+    /// Formats the user, followed by the ID of the API token if there is one.
     fn subject(&self) -> String {
         match &self.token_id {
             Some(id) => format!("{}{WITH_TOKEN}{id}", self.user),
@@ -128,7 +128,7 @@ impl Caller {
             }
             Self::Forwarded(_) => return Err(Status::permission_denied("a call can be forwarded at most twice")),
             Self::MissingCertificate(_) | Self::Rejected(_) => {
-                return Err(Status::permission_denied("only calls of authenticated users can be forwarded"));
+                return Err(Status::permission_denied("only calls from authenticated users can be forwarded"));
             }
         };
         name.parse().map_err(|_| Status::internal(format!("failed to encode the caller {name:?}")))
@@ -160,8 +160,8 @@ impl Caller {
         {
             return Err(may_not_forward(origin));
         }
-        // A router may use weaker authentication than this cell, and must not let callers bypass the cell's. Check both
-        // the user and the web server that the call came from (`origin`), because a web server can name any user.
+        // A router with weaker authentication must not let callers bypass this cell's authentication. Check both the
+        // user and the web server that the call came from (`origin`), because a web server can name any user.
         let is_authenticated = |principal: &Principal| match principal {
             Principal::Certified(_) => true,
             Principal::Account(_) => allows_anonymous || matches!(self, Self::LocalUser(_)),
@@ -214,7 +214,7 @@ fn may_not_forward(caller: &impl fmt::Display) -> Status {
 }
 
 fn not_a_user(identity: &Identity) -> Status {
-    Status::permission_denied(format!("a router forwards only the calls of users; {identity} must connect to a cell"))
+    Status::permission_denied(format!("a router forwards only calls from users; {identity} must connect to a cell"))
 }
 
 #[cfg(test)]

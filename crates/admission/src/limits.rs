@@ -30,8 +30,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for receiving a ruleset push. Allows 64 MiB at 10 Mbit/s.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Path prefixes of the calls whose requests are not buffered. These calls either are streams or transfer a tenant's
-/// state, and they have their own per-message size limits.
+/// Path prefixes of the calls whose requests are not buffered: streaming calls and transfers of a tenant's state. These
+/// calls have their own per-message size limits.
 const UNBUFFERED: [&str; 4] =
     ["/dragnet.v1.Raft/", "/dragnet.v1.Worker/", "/dragnet.v1.OnDemand/", "/dragnet.v1.Tenancies/"];
 /// The calls that can carry rulesets.

@@ -1,6 +1,6 @@
 //! The description of a listed file.
 
-/// One file of a corpus, in the state in which a listing found it.
+/// The key, size and etag of a file, as reported by a listing.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FileEntry {
     /// Path relative to the corpus root, with `/` as separator. Not necessarily UTF-8.

@@ -4,7 +4,7 @@ use types::{MAX_SEGMENT_BYTES, MAX_SEGMENT_FILES};
 
 use crate::{FileEntry, Manifest};
 
-/// Number of segments to create before each doubling of the segment size limit.
+/// The segment size limit doubles each time a corpus gains this many segments.
 const SEGMENTS_PER_SIZE: usize = 64;
 /// Number of times that the segment size limit doubles before it reaches its maximum.
 const DOUBLINGS: usize = 4;

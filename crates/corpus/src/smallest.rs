@@ -1,6 +1,6 @@
 //! Selects the smallest items of a stream, using bounded memory.
 
-/// Sampling rate for discarded items. Out of every `capacity` discarded items, this many are kept as samples.
+/// Approximate number of samples to keep for every `capacity` discarded items.
 const SAMPLES_PER_CAPACITY: usize = 64;
 
 /// Keeps the smallest items that were pushed, and a sample of the others. Each push takes amortized constant time.

@@ -49,7 +49,8 @@ pub struct ListingSummary {
     /// Keys of directories that were wholly or partly unreadable. The status of files in these directories is unknown.
     /// The empty key stands for the root.
     pub unreadable: Vec<Vec<u8>>,
-    /// The corpus root and each non-empty mount point below it. Filled in only if [`Listing::track_mounts`] was called.
+    /// The corpus root and each non-empty mount point below it. A `Listing` fills this in only if
+    /// [`Listing::track_mounts`] was called.
     pub mounts: Vec<Mount>,
     /// Keys of directories whose volume seems to be unmounted. The status of files below them is unknown.
     pub unmounted: Vec<Vec<u8>>,

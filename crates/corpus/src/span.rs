@@ -42,7 +42,7 @@ pub struct ListedFile {
 /// the range.
 #[derive(Debug, Default)]
 pub struct SpanListing {
-    /// Sorted by key.
+    /// The listed files, sorted by key.
     pub files: Vec<ListedFile>,
     /// Split points for the part of the span that remains to be listed, in ascending order. That part starts at the
     /// first entry. Empty if the whole span was listed.

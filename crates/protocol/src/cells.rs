@@ -39,7 +39,7 @@ fn not_here(message: String, cell: &str) -> Status {
     status
 }
 
-/// Returns the tenant's whereabouts if `status` is from [`moved`] or [`moving`].
+/// Returns the tenant's location if `status` was created by [`moved`] or [`moving`].
 pub fn moved_hint(status: &Status) -> Option<Moved> {
     let cell = status.metadata().get(MOVED_METADATA).filter(|_| status.code() == Code::FailedPrecondition)?;
     Some(match cell.to_str() {

@@ -69,8 +69,8 @@ pub fn leader_hint(status: &Status) -> Option<String> {
     Some(status.metadata().get(LEADER_METADATA)?.to_str().ok()?.to_owned())
 }
 
-/// Extracts a node's existing cluster ID and node ID from a gRPC error. A node returns this error if a bootstrap
-/// request conflicts with its existing identity.
+/// Extracts a node's cluster ID and node ID from a gRPC error. A node includes them when it rejects a bootstrap request
+/// that conflicts with its existing identity.
 pub fn identity_hint(status: &Status) -> Option<(String, u64)> {
     let text = |key: &str| status.metadata().get(key)?.to_str().ok();
     Some((text(CLUSTER_ID_METADATA)?.to_owned(), text(NODE_ID_METADATA)?.parse().ok()?))

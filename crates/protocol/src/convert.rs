@@ -54,7 +54,7 @@ pub fn names(field: &'static str, names: Vec<String>) -> Result<Vec<Name>, Conve
     names.into_iter().map(name).collect()
 }
 
-/// Parses a text field in which an empty string means none.
+/// Returns `None` for an empty string, and the text otherwise.
 pub fn non_empty(text: String) -> Option<String> {
     Some(text).filter(|text| !text.is_empty())
 }

@@ -1,4 +1,4 @@
-//! Conversions between the messages of alert destinations and `types`.
+//! Converts alert destination settings between Protobuf messages and `types`.
 
 use types::{AlertFilter, AlertFormat, DestinationSpec, Name, Sealed, Severity};
 
@@ -72,7 +72,7 @@ impl From<&DestinationSpec> for v1::DestinationSettings {
 }
 
 impl v1::DestinationSettings {
-    /// Returns the format, which is required.
+    /// Returns the alert format. Fails if it is missing or unknown.
     pub fn alert_format(&self) -> Result<AlertFormat, ConvertError> {
         let format = AlertFormat::ALL.into_iter().find(|it| i32::from(v1::AlertFormat::from(*it)) == self.format);
         format.ok_or(match self.format {

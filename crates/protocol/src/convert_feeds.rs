@@ -1,4 +1,4 @@
-//! Conversions between the messages of rule feeds and `types`.
+//! Converts feed settings between Protobuf messages and `types`.
 
 use types::{CorpusSelection, FeedRevision, FeedSource, FeedSpec, Name};
 

@@ -61,7 +61,7 @@ impl Dialer {
         Self { tunnel, ..self }
     }
 
-    /// Makes every call on behalf of `caller`, which is a [`caller_name`](crate::caller_name).
+    /// Makes every call on behalf of a user. Create `caller` with [`caller_name`](crate::caller_name).
     #[must_use]
     pub fn on_behalf_of(self, caller: HeaderValue) -> Self {
         Self { caller: Some(caller), ..self }

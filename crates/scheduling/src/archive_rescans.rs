@@ -1,4 +1,4 @@
-//! Chooses the incomplete archives that a rescan could open further.
+//! Decides when to rescan archives that were only partly extracted.
 //!
 //! | problem | rescanned when |
 //! |---|---|

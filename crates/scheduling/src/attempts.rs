@@ -18,8 +18,7 @@ pub struct Attempts {
     pub last_error: Option<String>,
 }
 
-/// Backoff after a transient failure. It doubles with each consecutive transient failure, at most [`MAX_DOUBLINGS`]
-/// times.
+/// Backoff after a transient failure. It doubles with each further transient failure, at most [`MAX_DOUBLINGS`] times.
 const TRANSIENT_BACKOFF_MS: u64 = 1_000;
 const MAX_DOUBLINGS: u32 = 6;
 

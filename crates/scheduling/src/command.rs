@@ -453,7 +453,7 @@ pub struct SegmentGrant {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Work {
-    /// Scans one segment with all its pending ruleset versions.
+    /// Scans one segment with the ruleset versions in `targets`.
     Scan {
         corpus: CorpusId,
         segment: SegmentOrdinal,
@@ -472,7 +472,7 @@ pub enum Work {
     /// Checks the files reported by change notifications. Their keys are not stored in the Raft log. Added in log
     /// format 11.
     LookUp { corpus: CorpusId },
-    /// Merges segments, which are in ascending order. Added in log format 11.
+    /// Merges the segments in `sources`, which must be in ascending order. Added in log format 11.
     Compact { corpus: CorpusId, sources: Vec<SegmentOrdinal> },
     /// Builds the content index of a segment. Added in log format 11.
     Index { corpus: CorpusId, segment: SegmentOrdinal },

@@ -15,10 +15,10 @@ pub const MAX_FEEDS: usize = if cfg!(test) { 2 } else { 100 };
 /// Maximum length of the message that explains why a revision was blocked. Longer messages are truncated.
 pub const MAX_FEED_REASON_CHARS: usize = 4_096;
 
-/// A tenant's feeds by the names of their rulesets.
+/// A tenant's feeds, keyed by ruleset name.
 pub(crate) type Feeds = BTreeMap<Name, Feed>;
 
-/// A feed. Its ruleset need not exist before the first update.
+/// A feed's configuration and update status. Its ruleset need not exist before the first update.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Feed {
     pub spec: FeedSpec,

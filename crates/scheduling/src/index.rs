@@ -72,7 +72,7 @@ impl IndexState {
         }
     }
 
-    /// Forgets a segment's index and failures.
+    /// Removes the records of a segment's index and of its failed index jobs.
     pub(crate) fn forget(&mut self, segment: SegmentOrdinal) {
         self.remove(segment);
         if self.backoffs.contains_key(&segment) {

@@ -50,7 +50,7 @@ impl Reasons {
         }
     }
 
-    /// Estimates the bytes in a log entry.
+    /// Estimates the encoded size in bytes.
     pub(crate) fn estimated_size(&self) -> usize {
         self.iter().map(|(reason, files)| 8 + reason.len() + files.len() * 3).sum()
     }

@@ -28,7 +28,7 @@ pub struct Rechecks {
     listings: BTreeMap<CorpusId, Listing>,
 }
 
-/// The actions that are due.
+/// The listings and rescans that are due to resolve missing files.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct DueRechecks {
     /// Corpora to list ahead of their schedule.
@@ -98,7 +98,7 @@ impl Rechecks {
                 }
                 continue;
             }
-            // A failed listing is repeated with a backoff of its own.
+            // A failed listing has its own retry backoff.
             let is_idle = !corpus.is_listing() && corpus.listing.failed == 0;
             let is_due = self.corpora.get(&id).is_none_or(|recheck| now >= recheck.list_at);
             if is_idle && is_due && state.awaits_confirmation(id) {

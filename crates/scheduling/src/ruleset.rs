@@ -27,12 +27,12 @@ impl fmt::Display for RulesetState {
 /// The scheduling priority of a ruleset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Priority {
-    /// Runs before all other work, including new files for other rulesets.
+    /// Takes priority over other scans, including scans of new files for other rulesets.
     Urgent,
     /// Scans new files first, then existing ones.
     #[default]
     Sweep,
-    /// Runs after all other work.
+    /// Has the lowest priority, but still gets a minimum share of the tenant's scans.
     Background,
 }
 

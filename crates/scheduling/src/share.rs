@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 pub struct Share {
     /// Relative share of worker time under contention, from 1 to [`Share::MAX_WEIGHT`].
     pub weight: u32,
-    /// Maximum number of concurrent scan jobs, even if workers are idle.
+    /// Maximum number of concurrent scan jobs. The limit applies even if workers are idle.
     #[serde(rename = "most_jobs")]
     pub max_jobs: Option<u32>,
 }

@@ -15,7 +15,7 @@ pub(crate) const MAX_TOKENS_PER_OWNER: usize = if cfg!(test) { 2 } else { 100 };
 const MAX_NAME_CHARS: usize = 100;
 const MAX_LIFETIME_DAYS: u64 = 366;
 
-/// A tenant's tokens by their digests.
+/// A tenant's tokens, keyed by digest.
 pub(crate) type Tokens = BTreeMap<Digest, Token>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,7 +67,7 @@ impl TokenCommand {
     pub fn check(&self) -> Result<(), String> {
         let Self::Create { name, owner, lifetime_ms, .. } = self else { return Ok(()) };
         if name.trim().is_empty() || name.chars().nth(MAX_NAME_CHARS).is_some() {
-            return Err(format!("a token's name has 1 to {MAX_NAME_CHARS} characters"));
+            return Err(format!("a token's name must have 1 to {MAX_NAME_CHARS} characters and must not be blank"));
         }
         if !(1..=MAX_LIFETIME_DAYS * 24 * 3_600_000).contains(lifetime_ms) {
             return Err(format!("a token's lifetime must be positive and at most {MAX_LIFETIME_DAYS} days"));

@@ -101,7 +101,7 @@ pub struct PendingWork {
     pub bytes: u64,
 }
 
-/// Describes the pending segments of one hunt that failed on their most recent attempt.
+/// A summary of one hunt's segments that failed and still need a retry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Retries {
     pub segments: u64,
@@ -184,13 +184,13 @@ impl State {
         demands.into_iter().filter(|(_, demand)| demand.jobs() > 0).collect()
     }
 
-    /// Returns the hunt's segments that are being retried. A segment is included even while its retry is running,
-    /// because the retry may fail too.
+    /// Returns the number of the hunt's segments that are being retried, with one of their errors. Returns `None` if
+    /// there are none. A segment counts even while its retry is running, because the retry may fail too.
     ///
     /// Runs in O(segments with a failed or repeated attempt).
     pub fn retries(&self, corpus: CorpusId, ruleset: RulesetId) -> Option<Retries> {
         let (coverage, version) = (self.coverage(corpus, ruleset)?, self.ruleset(ruleset)?.current().number);
-        // Every backoff ends after time 0, so this also finds those that have expired.
+        // Every backoff ends after time 0, so this also returns segments whose backoff has already ended.
         let failed = || coverage.attempts.backing_off(Timestamp(0)).filter(|(it, _)| coverage.is_pending(*it, version));
         let (longest, _) = failed().max_by_key(|(_, end)| *end)?;
         Some(Retries { segments: failed().count() as u64, last_error: coverage.attempts_of(longest).last_error? })
@@ -323,7 +323,7 @@ impl State {
         })
     }
 
-    /// Counts a tenant's leased segments.
+    /// Counts a tenant's running scans.
     pub fn jobs_of(&self, tenant: &Tenant) -> u64 {
         let corpora = self.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant);
         corpora.map(|(_, corpus)| corpus.scan_jobs()).sum()

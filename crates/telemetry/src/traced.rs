@@ -89,8 +89,8 @@ fn provider(service: &'static str) -> Result<SdkTracerProvider, Box<dyn Error + 
     Ok(SdkTracerProvider::builder().with_batch_exporter(exporter).with_resource(resource).build())
 }
 
-/// Returns a layer that exports spans at `info` and above. Library spans are excluded, because exporting the exporter's
-/// own spans would loop forever.
+/// Returns a layer that exports spans at `info` and above. Excludes the spans of openraft and of the libraries that the
+/// exporter uses. Exporting the exporter's own spans would loop forever.
 fn span_layer<S>(provider: &SdkTracerProvider, service: &'static str) -> impl Layer<S>
 where
     S: Subscriber + for<'a> LookupSpan<'a>,

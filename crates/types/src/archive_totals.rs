@@ -1,4 +1,4 @@
-//! The part of a receipt that accounts for archives.
+//! Archive counts for a hunt's receipt.
 
 use std::collections::BTreeMap;
 

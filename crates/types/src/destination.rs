@@ -9,7 +9,7 @@ use crate::{
     endpoint::{check_ca_pem, check_url},
 };
 
-/// The protocol and payload with which alerts are sent.
+/// The protocol and payload format of a destination's alerts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum AlertFormat {

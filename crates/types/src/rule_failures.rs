@@ -23,7 +23,8 @@ impl RuleFailures {
 
     pub fn add(&mut self, other: &Self) {
         if other.is_empty() {
-            return; // log entries omit rules without files, so the proposing node must ignore them too
+            // Log entries omit a value whose `files` is 0. The leader must ignore its rules too, or it would diverge.
+            return;
         }
         self.files += other.files;
         self.add_rules(other.rules.iter().map(|(rule, reason)| (rule.as_str(), reason.as_str())));

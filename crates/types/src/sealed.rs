@@ -1,4 +1,4 @@
-//! Encrypted secrets. The `outbound` crate seals and opens them.
+//! Encrypted secrets. The `outbound` crate encrypts and decrypts them.
 
 use std::fmt;
 

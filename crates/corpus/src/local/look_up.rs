@@ -46,7 +46,7 @@ impl LocalDir {
 }
 
 impl<'k> Parent<'k> {
-    /// Enters each directory above `file`, as a listing would.
+    /// Opens the directory that contains `file`. Enters each ancestor in turn, as a listing would.
     fn open(tree: &Tree, file: &'k [u8], recorded: &[Mount]) -> Self {
         let mut mounts = MountTracker::new(recorded.to_vec());
         let mut dir = Err(NotEntered::Vanished);

@@ -24,7 +24,7 @@ struct SpanWalk<'a> {
     limit: usize,
     /// Number of directory entries visited in the key range. Entries of all types count.
     visited: usize,
-    /// The open directories, from the root down. Only the last has a descriptor.
+    /// The current directory and its ancestors, starting at the root. Only the current directory is kept open.
     levels: Vec<Level>,
     descriptor: Option<OwnedFd>,
     mounts: MountTracker,
@@ -93,8 +93,8 @@ impl SpanWalk<'_> {
             Err(reason) => return self.skip_directory(&prefix, reason),
         };
         self.mounts.enter(key, &descriptor);
-        // Keep 2 names more than the limit allows: the directory that contains the span's start, which does not count
-        // as visited, and the entry at which the walk stops.
+        // Keep 2 extra names. One is for the directory that contains the span's start, which does not count as visited.
+        // The other is for the entry at which the walk stops.
         let mut names = Smallest::new((self.limit - self.visited).saturating_add(2));
         if self.read_names(&descriptor, &prefix, &mut names).is_err() {
             self.skip_directory(&prefix, NotEntered::Unreadable);

@@ -45,7 +45,7 @@ impl Backlog {
         self.changed.notify_one();
     }
 
-    /// Waits for changes, and removes the oldest `limit` keys.
+    /// Waits for changes, then removes and returns up to `limit` keys, oldest first.
     pub(super) async fn take(&self, limit: usize) -> Changes {
         loop {
             let changes = self.take_now(limit);

@@ -60,7 +60,7 @@ enum Error {
     Overflow,
     #[error("failed to watch a directory")]
     Io(#[source] io::Error),
-    #[error("the watching thread panicked")]
+    #[error("the inotify thread panicked")]
     Thread(#[from] JoinError),
 }
 

@@ -54,7 +54,7 @@ pub enum Handshake {
 /// A parsed notification. It is empty for a test event, and for events that do not change a file's content.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Notification {
-    /// Sorted, and without duplicates.
+    /// The reported changes. Keys and objects are sorted and have no duplicates.
     pub changes: Changes,
     pub handshake: Option<Handshake>,
 }

@@ -47,7 +47,7 @@ pub enum Error {
     Rejected { action: &'static str, code: String },
     #[error("the response to SQS {action} is invalid or too large")]
     Response { action: &'static str },
-    #[error("the cluster did not commit the events: {0}")]
+    #[error("failed to deliver SQS events to the cluster: {0}")]
     Deliver(String),
 }
 

@@ -20,7 +20,7 @@ const MAX_RESPONSE_BYTES: usize = 32 << 20;
 
 pub(super) struct Message {
     pub(super) body: String,
-    /// Identifies this delivery of the message, for deleting it.
+    /// Identifies this delivery of the message. SQS requires it to delete the message.
     pub(super) receipt_handle: String,
 }
 
@@ -52,7 +52,7 @@ impl Queue {
         response["Messages"].as_array().into_iter().flatten().take(MAX_MESSAGES).map(message).collect()
     }
 
-    /// Deletes the messages of one call of [`Self::receive`].
+    /// Deletes up to 10 messages that [`Self::receive`] returned.
     pub(super) async fn delete(&self, receipt_handles: &[String]) -> Result<(), Error> {
         let action = "DeleteMessageBatch";
         let entry = |(id, handle): (usize, &String)| json!({"Id": id.to_string(), "ReceiptHandle": handle});

@@ -22,8 +22,8 @@ pub(crate) struct SegmentHistory {
     pub(crate) replaced: Vec<ReplacedFindings>,
 }
 
-/// A findings object from an earlier scan of a segment. It is kept for the files that have failed all later scans,
-/// because it holds their last successful result.
+/// A findings object from an earlier scan of a segment. It holds the last successful result of files that have failed
+/// every scan since.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ReplacedFindings {
     pub(crate) object: FindingsObject,

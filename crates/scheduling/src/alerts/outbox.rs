@@ -50,7 +50,7 @@ pub struct OutboxEntry {
     /// Whether the result comes from live scanning rather than a retrohunt. True only for the first scan of a segment
     /// that arrived after the hunt began.
     pub live: bool,
-    /// If this entry replays earlier alerts, the destination to send them to. Other destinations skip the entry.
+    /// The only destination of a replayed entry. Other destinations skip the entry. `None` unless this is a replay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replay_for: Option<Name>,
 }
@@ -86,7 +86,9 @@ impl OutboxEntry {
     }
 }
 
-/// A tenant's entries, with consecutive sequence numbers. The numbers restart when the last destination is deleted.
+/// A tenant's queue of scan results that await alert delivery.
+///
+/// Entries have consecutive sequence numbers. The numbers restart when the last destination is deleted.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Outbox {
     /// The sequence number of the oldest entry, or `next` if there is none.

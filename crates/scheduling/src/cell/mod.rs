@@ -1,4 +1,4 @@
-//! The types with which a cluster acts as one cell of a site.
+//! Types for running a cluster as one cell of a site, and for moving tenants between cells.
 //!
 //! ```text
 //! source:  Serving ─► Exporting ─► Draining ─► Frozen ─► Moved        Abort leads back to Serving

@@ -12,15 +12,15 @@ pub enum Phase {
     #[default]
     Absent,
     Serving,
-    /// Serving, while the tenant is copied.
+    /// The cell serves the tenant while its state is copied to another cell.
     Exporting,
-    /// Serving, but no jobs start.
+    /// The cell serves the tenant but starts no new jobs for it.
     Draining,
     /// The tenant is read-only in this cell, so its state does not change.
     Frozen,
-    /// Handed to another cell.
+    /// The tenant has moved to another cell.
     Moved,
-    /// Staging a copy, which is not served.
+    /// The cell is receiving a copy of the tenant's state. This staged copy is not served yet.
     Importing,
     /// The staged copy is complete and sealed.
     Prepared,

@@ -12,7 +12,8 @@ use types::{CorpusId, MAX_SEGMENT_BYTES, MAX_SEGMENT_FILES, SegmentDescriptor, S
 use super::MAX_MERGE_SOURCES;
 use crate::{Corpus, Coverage, State};
 
-/// Number of small segments that must accumulate before they are merged while new files are still arriving.
+/// Minimum number of small segments in a merge while new files are still arriving. Fewer are enough if they fill a
+/// segment.
 const PILE: usize = 16;
 /// Maximum number of findings per ruleset in one merge. The worker holds them in memory.
 const MAX_FINDINGS: u64 = 50_000;

@@ -28,7 +28,7 @@ pub struct MergeSource {
     pub omit: Vec<FileOrdinal>,
 }
 
-/// One ruleset's objects to merge.
+/// The stored results of one ruleset that a compaction must merge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MergeTarget {
     pub ruleset: RulesetId,

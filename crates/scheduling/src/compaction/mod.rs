@@ -69,7 +69,7 @@ impl Compaction {
         }
     }
 
-    /// Forgets a dropped segment.
+    /// Removes the backoff of a dropped segment.
     pub(crate) fn forget(&mut self, segment: SegmentOrdinal) {
         if self.backoffs.contains_key(&segment) {
             Arc::make_mut(&mut self.backoffs).remove(&segment);

@@ -23,7 +23,8 @@ pub struct MergePlanner {
 
 #[derive(Clone, Debug, Default)]
 struct Watch {
-    /// Number of segments added to the corpus by listing jobs. `arrived_at` records when this number last changed.
+    /// Number of segments that were added to the corpus other than by a merge. `arrived_at` records when this number
+    /// last changed.
     arrivals: u64,
     arrived_at: Timestamp,
     /// The corpus's merge count when the planner last searched for segments to merge.

@@ -53,7 +53,7 @@ impl Coverage {
             }
             Some(rescan) => rescan.files.clone(),
         };
-        // Do not rescan an archive that matched and no longer exists, so that it keeps its findings.
+        // Skip archives that matched but no longer exist. A rescan would discard their findings.
         repeated.retain(|file| excepted.contains(file) || !corpus.is_gone(segment, *file));
         repeated
     }

@@ -54,8 +54,8 @@ pub struct Coverage {
     /// For each segment, the number of files on which a rule failed. Segments without failures have no entry.
     #[serde(rename = "gaps", default, skip_serializing_if = "BTreeMap::is_empty")]
     rule_failures: BTreeMap<SegmentOrdinal, u64>,
-    /// The start time of the first hunt. It is saved here when that hunt is deleted, because later ruleset versions
-    /// still reuse the hunt's results.
+    /// The start time of the first hunt, saved when that hunt is deleted. It is still needed because later ruleset
+    /// versions reuse that hunt's results.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     first_started_at: Option<Timestamp>,
     /// Number of missing files in each segment. Zero counts are omitted. A file is missing if a scan did not find it,

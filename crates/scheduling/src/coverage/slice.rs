@@ -8,7 +8,7 @@ use types::SegmentOrdinal;
 use super::{Coverage, Hunt};
 use crate::{Attempts, Corpus, paged::PagedMap};
 
-/// Segments, each with its new ordinal.
+/// An iterator over pairs of a segment's old and new ordinals.
 pub(crate) trait Renumbering: Iterator<Item = (SegmentOrdinal, SegmentOrdinal)> + Clone {}
 
 impl<I: Iterator<Item = (SegmentOrdinal, SegmentOrdinal)> + Clone> Renumbering for I {}

@@ -162,7 +162,7 @@ impl Discovery {
         self.ranges.values().filter_map(|range| range.catalog)
     }
 
-    /// Forgets a dropped segment.
+    /// Removes a dropped segment from `catalogued`.
     pub(crate) fn forget(&mut self, segment: SegmentOrdinal) {
         if self.catalogued.contains(segment.0) {
             Arc::make_mut(&mut self.catalogued).remove(segment.0);

@@ -108,7 +108,7 @@ impl Discovery {
         Ok(())
     }
 
-    /// Delays the ranges of a failed job.
+    /// Records a failure for each of the job's ranges, which starts their retry backoff.
     pub(crate) fn fail_job(&mut self, job: &RangeJob, now: Timestamp) {
         let own = Arc::make_mut(&mut self.ranges).range_mut(job.start.clone()..);
         for (_, range) in own.take_while(|(start, _)| contains(&job.start, job.end.as_deref(), start)) {

@@ -25,7 +25,7 @@ pub(super) fn check(step: &Step<'_>) {
         assert!(is.epoch >= was.epoch && is.aborted_through >= was.aborted_through, "{was:?} became {is:?}");
         assert_eq!(after.staging(tenant).is_some(), is.phase.is_importing());
         if was.phase.is_owner() && is.phase.is_owner() && (was.phase == Phase::Frozen || was.suspended) {
-            assert!(before.export(tenant) == after.export(tenant), "tenant {tenant} changed behind its fence");
+            assert!(before.export(tenant) == after.export(tenant), "tenant {tenant} changed while frozen or suspended");
         }
     }
 }

@@ -9,8 +9,8 @@ const SLOTS: u32 = 3;
 
 /// Checks that the state accepts every planned grant, and that the plan fills as many slots as it can.
 ///
-/// If the step's log index is even, the worker is configured to support all kinds of job, and the number of filled
-/// slots is not checked.
+/// At even log indexes, the simulated worker supports all kinds of job. The number of filled slots is checked only at
+/// odd indexes.
 pub(super) fn check(step: &Step<'_>) {
     let Some((session, _)) = step.after.sessions().next() else {
         return;

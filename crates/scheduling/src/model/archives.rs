@@ -53,8 +53,8 @@ impl Model {
         rescans
     }
 
-    /// Compares the current result of `leased_rescans` with the earlier result `before`. Ends the scan lease of each
-    /// segment whose entry has changed.
+    /// Ends the scan lease of each segment whose archive rescan has changed. `before` holds the value that
+    /// `leased_rescans` returned before the change.
     pub(super) fn end_widened_scans(
         &mut self,
         corpus: CorpusId,
@@ -93,8 +93,8 @@ impl Model {
 }
 
 impl ResultRow {
-    /// Marks this result so that the files that failed to scan are scanned again. Returns whether the result was
-    /// `Validity::Valid` before the call.
+    /// Marks this result's unscanned files for a rescan. Returns whether the result was `Validity::Valid` before the
+    /// call.
     pub(super) fn mark_for_rescan(&mut self) -> bool {
         if let Some(rescan) = &mut self.archive_rescan {
             rescan.with_exceptions = true;

@@ -110,7 +110,7 @@ impl Model {
         tenant.is_some_and(|tenant| self.cell.fence(tenant, &[Phase::Serving, Phase::Exporting]).is_some())
     }
 
-    /// Returns whether `gate` rejects job grants for a corpus.
+    /// Returns whether job grants for a corpus are rejected because of its tenant's status or allowed prefixes.
     pub(crate) fn refuses_grants(&self, corpus: CorpusId) -> bool {
         self.is_halted(corpus) || self.is_outside(corpus)
     }

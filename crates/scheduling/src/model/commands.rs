@@ -247,7 +247,7 @@ impl Model {
         events
     }
 
-    /// Starts a full rescan, which discards the results from before `until`.
+    /// Discards all of the hunt's results to start a full rescan. Records `until` as the time of the reset.
     pub(super) fn discard_results(&mut self, corpus: CorpusId, ruleset: RulesetId, until: Timestamp) -> Vec<Event> {
         self.changed.insert((corpus, ruleset));
         self.reset_at.insert((corpus, ruleset), until);
@@ -369,7 +369,7 @@ impl Model {
         events
     }
 
-    /// Counts the loss of a job's worker.
+    /// Records that a job's worker was lost.
     fn lose_job(&mut self, lease: LeaseId, work: Work) -> Vec<Event> {
         let mut events = Vec::new();
         match work {

@@ -260,7 +260,7 @@ impl Model {
                         coverage.excepted_of(segment).collect::<Vec<_>>(),
                     );
                     let expected_value = (result.map(|row| row.version), found, excepted);
-                    differences.compare(format_args!("answer {key:?}"), &actual, &expected_value);
+                    differences.compare(format_args!("scan result {key:?}"), &actual, &expected_value);
                 }
             }
         }

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{CompactionResult, Event, IndexReport, MergedResult, Reasons, Rejection, ScanDone, Work};
 
-/// The files of a merge.
+/// A planned merge: its source segments, and the files that it keeps.
 pub(super) struct Merge {
     pub(super) corpus: CorpusId,
     pub(super) sources: Vec<SegmentOrdinal>,
@@ -160,8 +160,9 @@ impl Model {
             && reported.rule_failures <= files
     }
 
-    /// Combines one ruleset's results from all source segments of a merge. Files that the merge omits are still
-    /// counted.
+    /// Combines one ruleset's results from all source segments of a merge. Returns `None` if a source has no result.
+    ///
+    /// The counts still include omitted files, but the lists of exceptions and archives do not.
     fn concatenate(&self, merge: &Merge, ruleset: RulesetId) -> Option<ScanDone> {
         let (mut sum, mut archives) = (ScanDone::default(), SegmentArchives::default());
         let mut reasons = Reasons::default();

@@ -1,8 +1,8 @@
 //! The reference model: a simple, slow reimplementation of the scheduling rules over tables of plain rows.
 //!
-//! It shares only `types`, the commands and the events with the core, so a bug goes unnoticed only if both
-//! implementations have the same bug. Tests compare the core with the model after every command, and a member replays
-//! its log against the model on request.
+//! It shares data types and some input checks with the core, but implements the rules independently. A bug in a rule
+//! goes unnoticed only if both implementations have it. Tests compare the core with the model after every command, and
+//! a member replays its log against the model on request.
 //!
 //! Each row of `results` is the result of one ruleset version for one segment. Everything that the core keeps as
 //! bitmaps and running totals is recomputed from these rows on each query. Impossible states panic.

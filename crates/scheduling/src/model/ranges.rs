@@ -42,7 +42,7 @@ impl CorpusRow {
         self.discovery.ranges.values().map(|range| range.backoff.failures).max().unwrap_or(0)
     }
 
-    /// Returns the first segment that at least one key range has not yet included in its catalog.
+    /// Returns the first segment that is not covered by the catalogs of all key ranges.
     pub(super) fn first_uncovered(&self) -> SegmentOrdinal {
         self.discovery.ranges.values().map(|range| range.through).min().unwrap_or_default()
     }

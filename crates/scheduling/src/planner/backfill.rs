@@ -71,9 +71,10 @@ impl Backfill {
     }
 }
 
-/// Returns an index job for the oldest segment that lacks an index of this format. Skips segments that are about to be
-/// scanned, because a scan writes the index anyway. Also skips segments that are about to be merged, because the merge
-/// would discard the index.
+/// Returns an index job for the oldest segment that lacks an index in `format` or a newer format.
+///
+/// Skips segments that are about to be scanned, because a scan writes the index anyway. Also skips segments that are
+/// about to be merged, because the merge would discard the index.
 fn next_job(round: Round<'_>, (id, corpus): (CorpusId, &Corpus), format: u32, grants: &[Grant]) -> Option<Work> {
     let Round { state, reservations, now, .. } = round;
     let mut missing = corpus.live() - corpus.index.at_least(format) - &corpus.index.running - &corpus.leased;

@@ -19,7 +19,7 @@ const SWEEP_TAIL_SEGMENTS: u32 = 1_024;
 
 const CLASSES: usize = WorkClass::ALL.len();
 
-/// The pending work of all corpora.
+/// A cache of the pending work of all corpora.
 #[derive(Clone, Debug)]
 pub(super) struct BacklogCache {
     pub(super) corpora: Vec<CorpusBacklog>,

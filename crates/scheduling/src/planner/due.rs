@@ -33,7 +33,7 @@ pub(super) struct DueJobs {
     planned: Vec<Grant>,
 }
 
-/// The inputs of one plan.
+/// The inputs of one planning pass.
 #[derive(Clone, Copy)]
 pub(super) struct Round<'a> {
     pub(super) state: &'a State,
@@ -44,8 +44,8 @@ pub(super) struct Round<'a> {
 }
 
 impl DueJobs {
-    /// Returns the jobs that may start in a corpus, in the order in which to grant them. Granting one job may prevent
-    /// the later ones from starting.
+    /// Returns the jobs that may start in a corpus, in priority order. Granting one job may prevent the later ones from
+    /// starting.
     pub(super) fn of(&mut self, round: Round<'_>, id: CorpusId, corpus: &Corpus) -> Vec<Work> {
         let Round { state, reservations, now, capable } = round;
         let is_reserved = reservations.listings_of(id).any(|work| !matches!(work, Work::ListRange { .. }));
@@ -95,7 +95,7 @@ impl DueJobs {
         }
     }
 
-    /// Forgets deleted corpora.
+    /// Removes the entries of deleted corpora.
     pub(super) fn prune(&mut self, state: &State) {
         self.turns.retain(|id, _| state.corpus(*id).is_some());
     }

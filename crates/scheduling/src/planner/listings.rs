@@ -68,7 +68,8 @@ impl<'a> Listings<'a> {
         }
     }
 
-    /// Takes the tenant's most overdue listing. Must be called before [`Self::next`].
+    /// Takes the tenant's next listing that passes `is_eligible`, regardless of the tenant's share. All calls must
+    /// precede the first call to [`Self::next`].
     pub(super) fn next_of(
         &mut self,
         tenant: &Tenant,

@@ -224,8 +224,8 @@ impl Planner {
         self.due.look_ups = corpora;
     }
 
-    /// Records whether a session's worker can open archives. The default is true. Workers without this ability are not
-    /// assigned to corpora with archive scanning enabled.
+    /// Records whether a session's worker can open archives. The default is true. A worker that cannot open them gets
+    /// no jobs for corpora with archive scanning enabled.
     pub fn set_opens_archives(&mut self, session: SessionId, opens_archives: bool) {
         if opens_archives {
             self.outdated.remove(&session);
@@ -300,7 +300,7 @@ impl Planner {
         Self { backlog: None, ..self.clone() }
     }
 
-    /// Starts measuring the time of a planned job that was granted.
+    /// Starts measuring a job's run time. Call this when a planned grant has been committed.
     pub fn on_granted(&mut self, state: &State, lease: LeaseId) {
         let Some(tenant) = state.lease(lease).and_then(|lease| tenant_of(state, &lease.work)) else { return };
         let is_scan = state.lease(lease).is_some_and(|lease| matches!(lease.work, Work::Scan { .. }));
@@ -444,7 +444,7 @@ fn by_tenant<'a>(
 /// Counts a tenant's leased or reserved scans.
 fn jobs_of(state: &State, reservations: &Reservations, tenant: &Tenant) -> u64 {
     let jobs = |(id, corpus): (CorpusId, &Corpus)| match reservations.segments(id) {
-        Some(reserved) => corpus.scan_jobs() + reserved.difference_len(&corpus.leased), // briefly, one is in both
+        Some(reserved) => corpus.scan_jobs() + reserved.difference_len(&corpus.leased), // the sets briefly overlap
         None => corpus.scan_jobs(),
     };
     state.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant).map(jobs).sum()

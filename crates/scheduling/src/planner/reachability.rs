@@ -10,12 +10,13 @@ use types::{CorpusId, Exception, LeaseId, SessionId, Timestamp};
 use super::FreeSlots;
 use crate::{AttemptResult, Command, IndexResult, ListingResult, State, Work};
 
-/// Initial backoff after a worker fails to reach a corpus. During the backoff, the worker gets no jobs of that corpus.
-/// The backoff doubles up to 64 s.
+/// Initial backoff after a worker fails to reach a corpus. It doubles with each failure, up to 64 s.
+///
+/// During the backoff, the worker gets no jobs for that corpus if a healthy worker could run them.
 const PAUSE_MS: u64 = 1_000;
 const MAX_DOUBLINGS: u32 = 6;
 
-/// Tracks the workers that failed to reach a corpus's files in their last job for that corpus.
+/// Tracks, for each corpus, the workers whose last job failed to reach its files.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Reachability {
     suspects: BTreeMap<CorpusId, BTreeMap<SessionId, Suspect>>,

@@ -35,8 +35,8 @@ impl Selectivity {
         self.0.get(&(corpus, ruleset)).is_some_and(|sample| sample.version == version && sample.is_weak())
     }
 
-    /// Records a worker's result before the state applies it. Returns whether any hunt's classification as weak has
-    /// changed. A hunt is weak if the content index excludes less than half of its files.
+    /// Records a worker's result before the state applies it. Returns `true` if a hunt became weak or stopped being
+    /// weak. A hunt is weak if the content index excludes less than half of its files.
     pub(super) fn observe(&mut self, state: &State, lease: LeaseId, command: &Command) -> bool {
         let (Some(Work::Scan { corpus: id, segment, .. }), Command::SettleAttempt { results, .. }) =
             (state.lease(lease).map(|lease| &lease.work), command)
@@ -62,7 +62,7 @@ impl Selectivity {
         has_changed
     }
 
-    /// Forgets deleted hunts.
+    /// Removes the statistics of deleted hunts.
     pub(super) fn prune(&mut self, state: &State) {
         self.0.retain(|(corpus, ruleset), _| state.coverage(*corpus, *ruleset).is_some());
     }

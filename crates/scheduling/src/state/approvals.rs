@@ -182,7 +182,7 @@ impl State {
         }
     }
 
-    /// Ends the corpus's running jobs, so that their results are rejected, and marks its listing as failed.
+    /// Ends the corpus's running jobs, so that their results are rejected. Stores `error` as its listing error.
     pub(super) fn suspend(&mut self, id: CorpusId, error: &str, events: &mut Vec<Event>) {
         let running = self.leases().filter_map(|(lease, job)| (job.work.corpus() == id).then_some(lease));
         for lease in running.collect::<Vec<_>>() {

@@ -43,10 +43,10 @@ impl State {
         scans.collect()
     }
 
-    /// Ends each running scan of a hunt if more of its archives now need a rescan. `before` holds the archives that
-    /// each scan was previously due to rescan.
+    /// Ends the hunt's running scans whose archive rescan now covers more files. `before` holds the value that
+    /// `running_scans` returned before the change.
     ///
-    /// The worker does not know about the added archives. If the scan continued, its result would wrongly mark them as
+    /// The worker does not know about the added files. If the scan continued, its result would wrongly mark them as
     /// rescanned.
     pub(super) fn end_widened_scans(
         &mut self,

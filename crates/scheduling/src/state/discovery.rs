@@ -115,8 +115,8 @@ impl State {
             return Err(Rejection::NotPending);
         }
         let attempt = self.grant_compaction(lease, id, sources)?;
-        // The merged segment will be in the tail even if its sources were catalogued, so add the files of those sources
-        // to the tail's size.
+        // No catalog will cover the merged segment. The files of catalogued sources therefore count as uncatalogued
+        // again.
         let now = self.now;
         let corpus = self.corpus_mut(id).ok_or(Rejection::UnknownCorpus)?;
         let covered = corpus.discovery.ranges().map(|it| it.range.through).min().unwrap_or_default();

@@ -31,7 +31,7 @@ impl<'de> Deserialize<'de> for State {
 }
 
 impl State {
-    /// Returns the files of a segment for which no ruleset has a result, or `None` if the segment was never scanned. An
+    /// Returns the segment's files that have no result from any ruleset, or `None` if the segment was never scanned. An
     /// incomplete archive counts as having a result, because it was read.
     pub fn files_without_result(&self, corpus: CorpusId, segment: SegmentOrdinal) -> Option<Vec<FileOrdinal>> {
         let scanned = self.coverage_of(corpus).filter(|(_, coverage)| coverage.done_version(segment).is_some());

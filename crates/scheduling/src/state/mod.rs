@@ -44,8 +44,8 @@ pub(crate) use cell::conflict;
 
 /// Number of non-transient failures after which a segment is abandoned for a ruleset.
 pub const FAILED_ATTEMPTS_LIMIT: u32 = 3;
-/// Maximum number of attempts to scan a segment that may end with a lost worker. At the limit, the scheduler assumes
-/// that the segment causes workers to crash, and abandons it.
+/// Number of lost workers after which a segment is abandoned for a ruleset. At this point, the scheduler assumes that
+/// the segment causes workers to crash.
 ///
 /// This is much higher than [`FAILED_ATTEMPTS_LIMIT`], because workers are usually lost through host or network
 /// failures.
@@ -455,6 +455,8 @@ fn next_id(last: u32) -> Result<u32, Rejection> {
     last.checked_add(1).ok_or_else(|| malformed("ids are used up".to_owned()))
 }
 
+/// Returns the rejection for an invalid command. `what` may be stored in a replicated audit record, so changing its
+/// text can make members on different releases diverge.
 fn malformed(what: String) -> Rejection {
     Rejection::Malformed { what }
 }

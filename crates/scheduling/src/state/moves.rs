@@ -235,8 +235,8 @@ impl State {
         let queued = copy.0.alerts.iter().flat_map(|alerts| alerts.objects()).map(|(.., object)| object.lease);
         let leases = findings.map(|(_, found)| found.lease).chain(queued);
         let floor = leases.map(|lease| lease.index + 1).fold(lease_floor, u64::max);
-        // Use the whole floor as the offset, regardless of the current log index. If this cell is restored from a
-        // backup and activates the tenant again, it then still avoids the lease IDs that it granted before the restore.
+        // Do not subtract the current log index from the floor. This cell may be restored from a backup and activate
+        // the tenant again. It must then still avoid the lease IDs that it granted before the restore.
         let cell = self.cell_mut().ok_or(Rejection::NotACell)?;
         cell.lease_offset = cell.lease_offset.max(floor);
         self.insert_tenant(&copy, events);

@@ -55,7 +55,8 @@ impl State {
         }
     }
 
-    /// Remembers a hunt's exceptions before a full rescan discards them.
+    /// Saves a hunt's exceptions in its alert history, so that they are not reported twice. Call this before a full
+    /// rescan discards them.
     pub(super) fn remember_exceptions(&mut self, corpus: CorpusId, ruleset: RulesetId) {
         let Some(hunt) = self.alerted_hunt(corpus, ruleset) else { return };
         let histories = hunt.coverage.excepted().map(|(segment, files)| {

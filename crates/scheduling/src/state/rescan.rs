@@ -95,8 +95,8 @@ impl State {
         }
     }
 
-    /// Cancels a segment's rescan and restores its previous result. Returns `false` if the segment has no result for
-    /// this ruleset version.
+    /// Cancels a segment's rescan and restores its previous result. Returns `false` if the segment is not marked for a
+    /// rescan, or has no result for this ruleset version.
     pub(super) fn cancel_rescan(&mut self, corpus: CorpusId, segment: SegmentOrdinal, target: Target) -> bool {
         let now = self.now;
         let (Some(stored), Some(coverage)) =

@@ -99,7 +99,8 @@ impl State {
         self.ended.iter().map(|(hunt, at)| (*hunt, *at))
     }
 
-    /// Returns whether the ruleset is retired or no longer selects the corpus.
+    /// Returns whether a hunt has ended. It ends when its ruleset is retired, or is active but no longer selects the
+    /// corpus.
     pub fn has_ended(&self, (corpus, ruleset): (CorpusId, RulesetId)) -> bool {
         let ended = |ruleset: &Ruleset, corpus: &Corpus| match ruleset.state {
             RulesetState::Retired => true,

@@ -10,7 +10,7 @@ use types::{CorpusId, Exception, FileOrdinal, LeaseId, SegmentDescriptor, Segmen
 use super::{FAILED_ATTEMPTS_LIMIT, State, archives, truncate_error};
 use crate::{AttemptResult, Attempts, Coverage, Event, Rejection, RulesetResult, ScanDone, Target, Work};
 
-/// Backoff after a failed attempt. It doubles with each counted failure, up to 32 s.
+/// Initial backoff after a failed attempt. It doubles with each non-transient failure, until the segment is abandoned.
 const BACKOFF_MS: u64 = 1_000;
 
 impl State {
@@ -136,7 +136,8 @@ impl State {
     }
 
     /// Gives up scanning a segment with one ruleset version. Records every file as an exception, so that no file counts
-    /// as clean. For a rescan, keeps the segment's previous result instead.
+    /// as clean. If the segment already has a result for this version, cancels the rescan and keeps that result
+    /// instead.
     pub(super) fn abandon(
         &mut self,
         lease: LeaseId,

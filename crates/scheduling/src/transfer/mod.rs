@@ -1,4 +1,4 @@
-//! The form in which a tenant's state moves between cells.
+//! Serializes a tenant's state for a move between cells.
 //!
 //! ```text
 //! State::export ─► TenantState ─► chunks and manifest ─► Staging ─► TenantState ─► the target's State

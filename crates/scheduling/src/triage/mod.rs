@@ -58,10 +58,10 @@ impl SetTriage {
     /// Checks the sizes of the command's fields.
     pub fn check(&self) -> Result<(), String> {
         if !(1..=MAX_TRIAGE_BATCH).contains(&self.findings.len()) {
-            return Err(format!("a call triages 1 to {MAX_TRIAGE_BATCH} findings"));
+            return Err(format!("a triage request must contain 1 to {MAX_TRIAGE_BATCH} findings"));
         }
         if self.note.as_ref().is_some_and(|note| note.chars().nth(MAX_NOTE_CHARS).is_some()) {
-            return Err(format!("a note has at most {MAX_NOTE_CHARS} characters"));
+            return Err(format!("the note is too long; use at most {MAX_NOTE_CHARS} characters"));
         }
         check_user(&self.user)
     }

@@ -110,7 +110,7 @@ impl Slice {
     }
 }
 
-/// Returns a command that repeats the full state's deletions of hunts and ruleset versions in a slice.
+/// Returns a command that deletes the same hunts and ruleset versions from a slice as were deleted from the full state.
 ///
 /// A slice cannot decide what to delete, because another slice may still refer to the hunt or version.
 fn deletions(events: &[Event]) -> Command {

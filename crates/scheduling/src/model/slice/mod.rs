@@ -26,11 +26,11 @@ pub use totals::SliceTotals;
 
 use crate::{Command, State, Work};
 
-/// Number of tracked files that take about as much memory as one model row. Used to estimate the memory for files that
-/// are gone or have an exception.
+/// Number of file records that use about as much memory as one model row. A file has a record if it is gone or has an
+/// exception.
 const FILES_PER_ROW: u64 = 16;
 
-/// One of several disjoint selections of segments.
+/// A subset of the state's segments: every `count`th segment of each corpus.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Slice {
     number: u32,

@@ -11,8 +11,8 @@ Examples:
 
 /// Run a router, which sends each tenant's calls to that tenant's cell
 ///
-/// Clients connect to a router as they would to a cluster. It keeps no state, so any number of routers can serve one
-/// site. Workers and cluster administration connect to a cell directly.
+/// Clients connect to a router as they would to a cluster. Routers are stateless, so any number of them can serve one
+/// site. Workers and cluster administration commands must connect directly to a cell.
 #[derive(Debug, Parser)]
 #[command(name = "router", bin_name = "dragnet router", display_name = "dragnet-router")]
 #[command(version, after_help = EXAMPLES)]
@@ -29,8 +29,8 @@ pub struct Args {
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) advertise: Option<String>,
 
-    /// Accept only local connections from the current user, root and, if this directory's mode grants group access,
-    /// members of its group [default: disabled]
+    /// Accept only local connections from the current user and root. If DIR is group-readable, also accept members of
+    /// its group [default: disabled]
     #[arg(long, value_name = "DIR")]
     pub(crate) local_auth: Option<PathBuf>,
 
@@ -39,8 +39,8 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_ACCESS", value_enum, default_value_t = Access::Open)]
     pub(crate) access: Access,
 
-    /// Directory with the certificate that this router presents to clients, its key, and the CAs that sign clients'
-    /// certificates (tls.crt, tls.key, ca.crt). Required for --access both and strict
+    /// Directory with the router's server certificate and key (tls.crt, tls.key), and the CAs for client certificates
+    /// (ca.crt). Required for --access both and strict
     #[arg(long, env = "DRAGNET_IDENTITY", value_name = "DIR")]
     pub(crate) identity: Option<PathBuf>,
 

@@ -50,7 +50,7 @@ impl Metrics {
         let mut registry = Registry::with_prefix("dragnet_router");
         registry.register("requests", "Calls, by method and initial gRPC status code", self.requests.clone());
         registry.register("request_duration_seconds", "Time until a call's response begins", self.durations.clone());
-        registry.register("redirects", "Replies from cells that a tenant has moved", self.redirects.clone());
+        registry.register("redirects", "Redirects from cells for tenants that have moved", self.redirects.clone());
 
         let up = Family::<[(&str, String); 1], Gauge>::default();
         for (cell, is_up) in cells {

@@ -16,7 +16,8 @@ pub(crate) struct Route {
 
 #[derive(Clone, Copy)]
 pub(crate) enum Rule {
-    /// Goes to the cell of the tenant that the request names.
+    /// A write request, which is routed to its tenant's cell. `Effect` specifies what happens if the tenant does not
+    /// exist.
     Write(TenantField, Effect),
     /// A read request, which is routed to its tenant's cell. `WithoutTenant` specifies how to handle a request that
     /// names no tenant.

@@ -115,7 +115,10 @@ impl<'a> Search<'a> {
         if self.effect == Effect::Read {
             return Ok(());
         }
-        Err(failing(format!("tenant {} is not placed, but a cell may have it; see `dragnet tenant list`", self.tenant)))
+        Err(failing(format!(
+            "tenant {} is not assigned to a cell, but may already exist in one; see `dragnet tenant list`",
+            self.tenant
+        )))
     }
 
     async fn place(&self, time_limit: Duration) -> Result<(), Status> {

@@ -59,7 +59,8 @@ pub(crate) async fn serve(
     admission::server().add_routes(routes).serve_with_incoming_shutdown(authenticator.incoming(listener), stop).await
 }
 
-/// Counts every call, and reports those that are denied.
+/// Records metrics for every call, and logs denied calls. If the caller lacks the required role, also records the
+/// denial in a cell's audit log.
 async fn observe(State(router): State<Arc<Router>>, request: Request, next: Next) -> Response {
     let (started, path) = (Instant::now(), request.uri().path().to_owned());
     let response = next.run(request).await;

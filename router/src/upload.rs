@@ -1,4 +1,4 @@
-//! The messages of a request, which may have to be sent to several servers in turn.
+//! Buffers the messages of a request, so that they can be resent to another server after a redirect.
 
 use std::{
     pin::Pin,

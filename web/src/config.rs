@@ -17,7 +17,8 @@ Examples:
 
 /// Serve the web UI and the HTTP API
 ///
-/// The server authenticates users and calls a cluster or a router on their behalf. `dragnet up` starts one.
+/// The server authenticates users and calls a cluster or a router on their behalf. `dragnet up` starts a web server
+/// automatically.
 #[derive(Debug, Parser)]
 #[command(name = "web", bin_name = "dragnet web", display_name = "dragnet-web")]
 #[command(version, after_help = EXAMPLES, args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
@@ -35,7 +36,7 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_IDENTITY", value_name = "DIR")]
     pub(crate) identity: Option<PathBuf>,
 
-    /// Directory for the findings index, the used login links and, by default, the key
+    /// Directory for the findings index, records of used login links, and the default key file
     #[arg(long, env = "DRAGNET_WEB_STATE_DIR", value_name = "DIR", required = true)]
     pub(crate) state_dir: Option<PathBuf>,
 
@@ -51,7 +52,8 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_WEB_PUBLIC_URL", value_name = "URL", value_parser = parse_public_url)]
     pub(crate) public_url: Option<Url>,
 
-    /// Host name to accept in addition to the public URL's and loopback names. May be repeated
+    /// Additional host name to accept in the Host header. The host of --public-url and loopback names are always
+    /// accepted. May be repeated
     #[arg(long = "allowed-host", value_name = "NAME", value_parser = url::Host::parse)]
     pub(crate) allowed_hosts: Vec<url::Host>,
 
@@ -73,7 +75,7 @@ pub struct Args {
     #[arg(value_parser = parse::positive_duration)]
     pub(crate) session_lifetime: Duration,
 
-    /// Requests per second for each user and each API token. Bursts may be 10 times as large
+    /// Maximum requests per second for each user and each API token. Bursts of 10 times this number are allowed
     #[arg(long, env = "DRAGNET_WEB_RATE_LIMIT", value_name = "N", default_value = "100")]
     pub(crate) rate_limit: NonZeroU32,
 

@@ -56,7 +56,7 @@ impl ErrorCode {
 #[error("{message}")]
 pub(crate) struct ApiError {
     pub(crate) code: ErrorCode,
-    /// A description for people. Its wording may change between releases.
+    /// A human-readable description. Its wording may change between releases.
     pub(crate) message: String,
 }
 
@@ -110,7 +110,8 @@ impl From<client::Error> for ApiError {
     fn from(error: client::Error) -> Self {
         let code = match error.kind() {
             ErrorKind::InvalidInput => ErrorCode::InvalidInput,
-            // The cluster rejected the web server's certificate, so logging in again would not help the user.
+            // `Unauthenticated` means that the cluster rejected the web server's certificate, so logging in again would
+            // not help the user.
             ErrorKind::Unauthenticated | ErrorKind::Unavailable => ErrorCode::Unavailable,
             ErrorKind::PermissionDenied => ErrorCode::PermissionDenied,
             ErrorKind::NotFound => ErrorCode::NotFound,

@@ -27,9 +27,9 @@ Examples:
   dragnet web login --user oncall --role analyst --tenant red
   dragnet web login --state-dir /var/lib/dragnet/web        for a server that was started separately";
 
-/// Print a link that logs one browser in to the web UI
+/// Print a single-use login link for the web UI
 ///
-/// The link works once. Creating it requires read access to the server's key.
+/// Requires read access to the server's key.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
@@ -65,10 +65,10 @@ pub(crate) struct Args {
 /// A failure to create a login link.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("failed to find the data directory, because HOME is not set; name it with --dir")]
+    #[error("failed to find the data directory, because HOME is not set; specify it with --dir")]
     NoHome,
     #[error(
-        "found no web server in {}; start one with `dragnet up`, or name its directory with --dir or --state-dir",
+        "found no web server in {}; start one with `dragnet up`, or specify its directory with --dir or --state-dir",
         .dir.display()
     )]
     NoServer { dir: PathBuf, source: io::Error },

@@ -6,7 +6,7 @@
 //! D/revoked/   login links that were used, and sessions that were logged out
 //! ```
 //!
-//! Features of the API keep further directories in it.
+//! API modules add their own subdirectories, such as `findings/`.
 
 use std::{
     fs::{self, DirBuilder},

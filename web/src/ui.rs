@@ -55,7 +55,7 @@ pub(crate) async fn serve(method: Method, uri: Uri, headers: HeaderMap) -> Resul
         return Err(ApiError::not_found("the API has no such path; see /api/v1/openapi.json"));
     }
     if method != Method::GET && method != Method::HEAD {
-        let error = ApiError::new(ErrorCode::MethodNotAllowed, "the paths of the API start with /api/v1");
+        let error = ApiError::new(ErrorCode::MethodNotAllowed, "method not allowed; API paths start with /api/v1");
         return Ok(([(header::ALLOW, "GET,HEAD")], error).into_response());
     }
     match ASSETS.iter().find(|asset| asset.path == path) {

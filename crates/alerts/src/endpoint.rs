@@ -53,7 +53,7 @@ impl Endpoint {
             let url = secrets.url().map_err(|error| error.to_string())?;
             // Administrators approve `spec.origin` without seeing the secret URL, so the two must agree.
             if outbound::origin(&url) != spec.origin {
-                return Err("the stored URL does not have the destination's origin; set the URL again".to_owned());
+                return Err("the stored URL does not match the destination's origin; set the URL again".to_owned());
             }
             let client = Client::new(url, spec.ca_pem.as_deref(), Reach::Internal, REQUEST_TIMEOUT);
             Ok(Arc::new(Self { client: client.map_err(|error| error.to_string())?, key, spec, web_url, secrets }))

@@ -58,7 +58,7 @@ pub struct TestOutcome {
     pub elapsed: Duration,
 }
 
-/// The error for a test that was not attempted.
+/// The reason why a test alert could not be attempted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TestError {
     #[error("there is no such destination; `dragnet alerts list` shows them")]

@@ -27,8 +27,7 @@ impl Queue {
         self.end = self.end.max(cursor);
     }
 
-    /// Appends items read from the outbox. The read must have started at [`Self::end`]. The argument `end` is the
-    /// position where it stopped.
+    /// Appends items read from the outbox. The read must have started at the queue's current end, and stopped at `end`.
     pub(crate) fn extend(&mut self, items: Vec<Item>, end: Cursor) {
         self.items.extend(items);
         self.end = end;

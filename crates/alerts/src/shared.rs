@@ -41,7 +41,8 @@ pub(crate) struct Signal {
     pub(crate) end: Cursor,
     /// Whether the destination is approved and not paused.
     pub(crate) is_active: bool,
-    /// The number of test alerts that the receiver has accepted. Each accepted test ends the current retry backoff.
+    /// The number of test alerts that the receiver has accepted. Each accepted test ends the current retry backoff,
+    /// unless the receiver requested the delay with `Retry-After`.
     pub(crate) passed_tests: u64,
 }
 

@@ -58,7 +58,7 @@ pub enum Error {
     Generate(#[from] rcgen::Error),
 }
 
-/// The completed step of a CA rotation.
+/// The step of a CA rotation that has just been completed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RotationStep {
     /// The new CA has been added to the trust bundle that is issued with each certificate. The old CA still signs the

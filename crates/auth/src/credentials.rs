@@ -170,7 +170,8 @@ impl Credentials {
         Ok((Box::new(stream), caller))
     }
 
-    /// Performs the client side of the handshake. Fails unless the server is a member of this cluster.
+    /// Performs the client side of the handshake. Fails unless the server is an orchestrator or a router in this
+    /// program's trust domain.
     pub async fn connect(&self, stream: TcpStream) -> io::Result<Stream> {
         let loaded = self.current();
         let expires_at = loaded.certificate.expires_at;

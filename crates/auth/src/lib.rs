@@ -7,7 +7,7 @@
 //!                     authority: the CA that issues certificates
 //! ```
 //!
-//! `tls` serves ports whose clients have no Dragnet identity: datasets and metrics.
+//! `tls` configures TLS for clients without a Dragnet identity, such as Redis clients, Prometheus and browsers.
 //!
 //! Cryptography is left to rustls, and request handling to the servers.
 

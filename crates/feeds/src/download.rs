@@ -109,7 +109,7 @@ async fn follow_redirects(
             _ => return Ok(response),
         }
     }
-    Err(FetchError::Redirect(format!("there are more than {MAX_REDIRECTS}")))
+    Err(FetchError::Redirect(format!("there are more than {MAX_REDIRECTS} redirects")))
 }
 
 async fn read_body(mut response: Response, limit: usize) -> Result<Vec<u8>, FetchError> {

@@ -32,7 +32,7 @@ pub enum FetchError {
     Git { command: &'static str, message: String },
     #[error("the repository has no branch or tag {0:?}")]
     UnknownReference(String),
-    #[error("the repository has no default branch; name a branch or tag")]
+    #[error("the repository has no default branch; specify a branch or tag")]
     NoDefaultBranch,
     #[error("{0:?} is both a branch and a tag; use refs/heads/{0} or refs/tags/{0}")]
     AmbiguousReference(String),

@@ -15,7 +15,9 @@ const RUNS_PER_MERGE: usize = 4;
 /// Row count at which a run (index file) counts as large. Large runs are not merged with other runs.
 const LARGE_ROWS: u64 = 16_384;
 
-/// Returns the next set of runs (index files) to merge into one. The set is empty if no compaction is needed.
+/// Returns the next runs (index files) to merge into one, or an empty list if no compaction is needed.
+///
+/// A run whose rows are mostly obsolete is returned alone, so that it is rewritten without them.
 pub(crate) fn plan(snapshot: &Snapshot) -> Vec<&LiveRun> {
     let mut tiers: BTreeMap<u32, Vec<&LiveRun>> = BTreeMap::new();
     for live in &snapshot.runs {

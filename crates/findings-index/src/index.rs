@@ -133,7 +133,7 @@ impl Index {
         snapshot.get_or_insert_with(|| Arc::new(Snapshot::new(runs, rules.rules(), listing, unreadable))).clone()
     }
 
-    /// Locks the state in order to change it.
+    /// Locks the state for an update, and discards the cached snapshot.
     fn change(&self) -> MutexGuard<'_, State> {
         let mut state = self.lock();
         state.snapshot = None;

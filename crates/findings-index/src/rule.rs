@@ -16,7 +16,7 @@ pub struct Rule {
     pub ruleset: String,
     pub namespace: String,
     pub name: String,
-    /// The severity that the rule states, in lowercase and at most 40 characters long.
+    /// The severity from the rule's metadata, in lowercase and at most 40 characters long.
     pub severity: Option<String>,
     pub tags: Vec<String>,
 }

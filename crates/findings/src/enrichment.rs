@@ -55,8 +55,8 @@ impl Enrichment {
         }
     }
 
-    /// Returns a short summary of the looked-up value for display. If the value names a package and version, the
-    /// summary shows only those fields. Otherwise it shows the value itself, or a placeholder if there is no value.
+    /// Returns a short summary of the looked-up value for display. If the value names a package, the summary shows only
+    /// the package and its version, if any. Otherwise it shows the value itself, or a placeholder if there is no value.
     ///
     /// The text is untrusted and is not escaped.
     pub fn summary(&self) -> String {

@@ -14,9 +14,9 @@ use crate::{Error, Finding, parquet_file};
 /// The result of [`decode_rules`].
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Selection {
-    /// The findings of the wanted rules, in row order.
+    /// The findings of the selected rules, in row order.
     pub findings: Vec<Finding>,
-    /// Number of findings of all rules.
+    /// Number of findings for the requested version and segment, including those of rules that were not selected.
     pub rows: usize,
     /// The names of all rules that have findings.
     pub rules: BTreeSet<String>,

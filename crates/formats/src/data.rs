@@ -14,7 +14,7 @@ use crate::{
 
 /// Maximum number of bytes per match, as in `dragnet findings --json`.
 const MAX_MATCH_BYTES: usize = 120;
-/// Maximum number of rules that a summary names.
+/// Maximum number of rules listed in a retrohunt summary.
 const MAX_SUMMARY_RULES: usize = 10;
 
 /// Returns all fields of an event. Fields without a value are omitted.

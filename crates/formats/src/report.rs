@@ -26,7 +26,7 @@ pub struct ReportOptions {
     pub now: Timestamp,
 }
 
-/// A report in progress. Its methods return the text to append to the file.
+/// A streaming renderer for one report. Its methods return the text to append to the file.
 #[derive(Debug)]
 pub struct Report {
     format: ReportFormat,

@@ -1,4 +1,4 @@
-//! The triage of a finding, as reports show it.
+//! The triage decisions that reports include.
 
 use types::Timestamp;
 

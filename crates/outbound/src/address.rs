@@ -13,12 +13,12 @@ use crate::RequestError;
 const METADATA_V4: [Ipv4Addr; 3] =
     [Ipv4Addr::new(100, 100, 100, 200), Ipv4Addr::new(168, 63, 129, 16), Ipv4Addr::new(192, 0, 0, 192)];
 
-/// The addresses that a request may go to.
+/// The set of IP addresses that a request may connect to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Reach {
     /// Allows public, private and loopback addresses. Use this for URLs that an administrator has approved.
     Internal,
-    /// Public addresses only. For URLs that a remote server has chosen.
+    /// Allows only public addresses. Use this for URLs that a remote server chose, such as redirect targets.
     Public,
 }
 
@@ -66,7 +66,8 @@ pub(crate) fn literal(url: &Url) -> Option<IpAddr> {
     }
 }
 
-/// Returns the IPv4 address that an IPv4-mapped, IPv4-compatible, NAT64 or 6to4 address leads to.
+/// Extracts the IPv4 address from an IPv4-mapped, IPv4-compatible, NAT64 or 6to4 address. Returns any other address
+/// unchanged.
 fn unwrap_ipv4(address: IpAddr) -> IpAddr {
     let IpAddr::V6(v6) = address else { return address };
     let join = |high: u16, low: u16| IpAddr::V4(Ipv4Addr::from(u32::from(high) << 16 | u32::from(low)));

@@ -53,7 +53,7 @@ pub struct Keyring {
     dir: Option<PathBuf>,
 }
 
-/// Returns the contents of a new key file.
+/// Generates a random key, and returns it as the contents of a key file.
 pub fn generate_key() -> String {
     BASE64_STANDARD.encode(random::<32>()) + "\n"
 }

@@ -14,7 +14,7 @@ pub const MAX_SECRET_BYTES: usize = 1024;
 const ROTATION_MS: u64 = 24 * 60 * 60 * 1000;
 const SPLUNK_EVENT_PATH: &str = "/services/collector/event";
 
-/// Text that `Debug` does not print.
+/// A string that is redacted in `Debug` output.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Secret(String);
@@ -51,7 +51,7 @@ pub enum SecretsError {
     UnusedSecret,
     #[error("the {field} must be one line of 1 to {MAX_SECRET_BYTES} bytes")]
     InvalidText { field: &'static str },
-    #[error("a HEC token consists of ASCII characters without spaces; omit the prefix \"Splunk\"")]
+    #[error("the HEC token must consist of ASCII characters without spaces; omit the prefix \"Splunk\"")]
     InvalidToken,
     #[error("the user name must not contain a colon")]
     InvalidUsername,

@@ -1,4 +1,4 @@
-//! The source of time.
+//! A replaceable clock, and helpers for timeouts.
 
 use std::{pin::pin, time::Duration};
 
@@ -38,7 +38,7 @@ impl Clock for SystemClock {
     }
 }
 
-/// Runs two futures until one completes, and drops the other. Always polls `first` first.
+/// Runs two futures until one completes, and drops the other. If both are ready, `first` wins.
 pub(crate) async fn race<T>(first: impl Future<Output = T>, second: impl Future<Output = T>) -> T {
     match select(pin!(first), pin!(second)).await {
         Either::Left((value, _)) | Either::Right((value, _)) => value,

@@ -101,7 +101,7 @@ fn check_cells(cells: &BTreeMap<Name, CellConfig>) -> Result<(), String> {
         for address in &cell.addresses {
             parse::address(address).map_err(|error| format!("cells.{name}.addresses: {address:?}: {error}"))?;
             if let Some(other) = owners.insert(address, name).filter(|other| *other != name) {
-                return Err(format!("cells {other} and {name} both list {address}; each cell is a separate cluster"));
+                return Err(format!("cells {other} and {name} both list {address}; cells must be separate clusters"));
             }
         }
     }

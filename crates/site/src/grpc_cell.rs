@@ -41,7 +41,8 @@ impl GrpcCell {
             let response = method(client, request.clone());
             async move {
                 match response.await {
-                    // `LeaderClient` would retry these, but the caller must see them to decide again or report them.
+                    // Hide these errors from `LeaderClient`, which would retry them. The caller must see them, so that
+                    // it can choose another step or report the failure.
                     Err(status) if status.code() == Code::Aborted || is_storage_failure(&status) => Ok(Err(status)),
                     result => result.map(Ok),
                 }
@@ -113,7 +114,7 @@ impl Cell for GrpcCell {
                     None => {}
                 }
             }
-            Ok((manifest.ok_or_else(|| Status::internal("the export has no manifest"))?, chunks))
+            Ok((manifest.ok_or_else(|| Status::internal("the tenant's exported state has no manifest"))?, chunks))
         })
     }
 

@@ -1,4 +1,4 @@
-//! A site: several cells, the placement of tenants on them, and the controller that moves tenants.
+//! Assigns tenants to the cells (clusters) of a site, and moves tenants between cells.
 //!
 //! ```text
 //! site file ──► Site ◄── routers: place new tenants, open and abort moves
@@ -11,8 +11,8 @@
 //! Each cell's Raft state decides which tenants it serves. The placement only records that, along with what
 //! administrators have requested, so it can be rebuilt from the cells. Any number of controllers may run.
 //!
-//! [`Site`] and [`Controller`] reach the outside only through [`Cells`], [`SiteStore`] and [`Clock`], and spawn no
-//! tasks, so that they also run in a deterministic simulation.
+//! [`Site`] and [`Controller`] do all I/O through [`Cells`], [`SiteStore`] and [`Clock`], and spawn no tasks. They can
+//! therefore also run in a deterministic simulation.
 
 mod cell;
 mod clock;

@@ -62,7 +62,7 @@ impl Site {
         self.cells.cell(cell)?.claim_tenant(request).await
     }
 
-    /// Lists the cells, and the tenants with their moves.
+    /// Lists the site's cells and tenants, including each tenant's current or most recent move.
     pub async fn list_tenants(&self, request: v1::ListTenantsRequest) -> Result<v1::ListTenantsResponse, Status> {
         let only: Option<Tenant> = parse_optional(&request.tenant)?;
         let (file, placement) = (self.file(), self.existing_placement().await?);

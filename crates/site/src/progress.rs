@@ -6,7 +6,7 @@ use types::Tenant;
 
 use crate::{Move, Outcome, PlacedTenant};
 
-/// The stage of an open move.
+/// The stage of a tenant move that is in progress.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Stage {

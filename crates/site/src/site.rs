@@ -20,7 +20,7 @@ const PLACEMENT_KEY: &str = "placement.json";
 /// succeeded.
 const MAX_UPDATE_ATTEMPTS: usize = 64;
 
-/// A mistake in a program's site settings.
+/// An error from opening a site, such as an invalid site file.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     #[error("cannot use the site file {}: {reason}", path.display())]
@@ -31,7 +31,7 @@ pub enum OpenError {
     Storage(#[from] store::Error),
 }
 
-/// A site, as its routers and controllers see it. Clones are cheap.
+/// A handle to a site's configuration, cells and storage, used by routers and controllers. Clones are cheap.
 #[derive(Clone)]
 pub struct Site {
     file: Arc<WatchedFile>,
@@ -100,7 +100,7 @@ impl Site {
                 return Ok(after);
             }
         }
-        Err(Status::unavailable("the placement is changing too often; try again"))
+        Err(Status::unavailable("failed to update the tenant placement: too many concurrent changes; try again"))
     }
 
     pub(crate) async fn get(&self, key: &str) -> Result<Option<Vec<u8>>, Status> {

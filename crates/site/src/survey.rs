@@ -15,7 +15,7 @@ const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The state of one cell.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CellReport {
-    /// Empty if the cluster has not joined a site.
+    /// The ID of the site that the cluster has joined, or empty if it has not joined one.
     pub(crate) site_id: String,
     pub(crate) storage: String,
     pub(crate) format: u32,

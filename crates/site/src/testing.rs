@@ -40,7 +40,7 @@ pub(crate) fn order(to: &str) -> MoveOrder {
     MoveOrder::new(name(to), "ada".to_owned(), 0)
 }
 
-/// Returns a tenancy of the tenant `red`.
+/// Returns the state of the tenant `red` in one cell.
 pub(crate) fn tenancy(phase: TenancyPhase, epoch: u64, move_epoch: u64, peer: &str) -> v1::Tenancy {
     let (tenant, peer) = ("red".to_owned(), peer.to_owned());
     v1::Tenancy { tenant, phase: phase.into(), epoch, move_epoch, peer, ..v1::Tenancy::default() }

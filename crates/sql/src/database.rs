@@ -265,13 +265,13 @@ impl Database {
         manifests.map(|digest| digest?.parse().map_err(|_| Error::InvalidResponse)).collect()
     }
 
-    /// Returns whether a file in the `exceptions` table has no name.
+    /// Returns whether any row of the `exceptions` table has a manifest but still lacks its file name.
     pub(crate) fn has_unnamed_exceptions(&self) -> Result<bool> {
         let query = "select exists (select 1 from exceptions where manifest is not null and name is null)";
         Ok(self.connection.query_row(query, [], |row| row.get(0))?)
     }
 
-    /// Returns the tenants that have exceptions.
+    /// Returns the tenants that have exceptions. Also indexes the `exceptions` table for `set_exception_names`.
     pub(crate) fn exception_tenants(&self) -> Result<Vec<String>> {
         self.index_exceptions()?;
         let mut select = self.connection.prepare("select distinct tenant from exceptions")?;

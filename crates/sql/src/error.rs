@@ -14,7 +14,7 @@ pub enum Error {
     /// The tables could not be fetched from the cluster.
     #[error(transparent)]
     Client(#[from] client::Error),
-    #[error("the member sent an invalid response")]
+    #[error("failed to load the tables: the member sent an invalid response")]
     InvalidResponse,
     #[error("the member runs a newer release and sent data that this client cannot read; upgrade the client")]
     UnknownPart,
@@ -23,7 +23,7 @@ pub enum Error {
     Database(#[from] rusqlite::Error),
 }
 
-/// An error in the text of a query, or in a value that it computes.
+/// An error caused by the query itself, such as invalid syntax or an arithmetic overflow.
 #[derive(Debug, thiserror::Error)]
 pub enum QueryError {
     #[error("the query is empty")]

@@ -35,7 +35,7 @@ type Outcome = Result<Response<Responses>, Status>;
 /// The cells that are missing from a merged response.
 type Missing = BTreeSet<Name>;
 
-/// A call whose caller has the required role.
+/// An incoming gRPC call that has passed the role check.
 #[derive(Clone)]
 pub(crate) struct Call {
     router: Arc<Router>,

@@ -1,4 +1,4 @@
-//! The `Site` service.
+//! Handles the calls of the `Site` gRPC service, which list, move and pin tenants.
 
 use bytes::Bytes;
 use protocol::v1;

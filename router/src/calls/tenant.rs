@@ -84,7 +84,8 @@ impl Call {
         Ok(Search::new(&self.router, tenant, effect, hold))
     }
 
-    /// Checks that the caller may access the tenant named in `request`. An empty name means the caller's own tenant.
+    /// Checks that the caller may access the tenant `named`, and audits `request` if not. An empty name means the
+    /// caller's own tenant, or all tenants if the caller is not limited to one.
     pub(super) async fn scope(&self, named: String, request: &Bytes) -> Result<Scope, Status> {
         if named.is_empty() {
             return Ok(self.caller.tenant().cloned().map_or(Scope::All, Scope::One));

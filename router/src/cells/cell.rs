@@ -43,8 +43,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(25);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Response timeout for polling a feed. It exceeds the cell's own limit of 10 minutes.
 const POLL_TIMEOUT: Duration = Duration::from_secs(11 * 60);
-/// Timeout for a cell to respond to an upload. It is longer than the cell's own timeout. That timeout is sized for
-/// uploading the largest file at the minimum rate.
+/// Timeout for a cell to respond to an upload. It exceeds the cell's own timeout, which allows for the largest file at
+/// the minimum upload rate.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3 * 3600);
 
 pub(crate) struct Cell {

@@ -1,4 +1,4 @@
-//! The router's knowledge of a cell's leader.
+//! Tracks the address of a cell's leader, and whether the cell is down.
 
 use std::time::Duration;
 

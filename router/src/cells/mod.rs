@@ -1,4 +1,4 @@
-//! The cells of the site, as the site file currently lists them.
+//! Keeps a client for each cell in the site file, and updates the set when the file changes.
 
 mod cell;
 mod leader;

@@ -41,7 +41,7 @@ async fn poll_member(cell: &Cell, address: &str) {
 async fn probe(cell: &Cell, address: &str) -> Option<String> {
     let status = timeout(DOWN_AFTER, member_status(cell, address)).await;
     let problem = match status.unwrap_or_else(|_| Err(Status::deadline_exceeded("no response"))) {
-        Ok(status) if status.log_format < MIN_LOG_FORMAT => format!("{address} runs a release without cells"),
+        Ok(status) if status.log_format < MIN_LOG_FORMAT => format!("{address} runs a release without cell support"),
         Ok(status) if !status.cell.is_empty() && status.cell != cell.name.as_str() => {
             format!("{address} belongs to cell {}; correct the site file", status.cell)
         }

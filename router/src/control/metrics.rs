@@ -39,7 +39,7 @@ fn register_state(registry: &mut Registry, health: &Health) {
     );
     registry.register(
         "move_age_seconds",
-        "Time that an open move has spent in its current stage",
+        "Time that an unfinished tenant move has spent in its current stage",
         gauges(health.moves.iter().map(|(tenant, open)| {
             let labels = [label("tenant", tenant), label("stage", &open.stage.as_str())];
             (labels.concat(), open.time_in_stage.as_secs_f64())
@@ -47,7 +47,7 @@ fn register_state(registry: &mut Registry, health: &Health) {
     );
     registry.register(
         "move_blocked",
-        "1 while the steps or checks of an open move fail",
+        "1 while a tenant move is blocked by a failing step or check",
         gauges(health.moves.iter().map(|(tenant, open)| (label("tenant", tenant), f64::from(open.is_blocked)))),
     );
     registry.register(
@@ -57,7 +57,7 @@ fn register_state(registry: &mut Registry, health: &Health) {
     );
     registry.register(
         "tenant_needs_spare_cell",
-        "1 for a tenant that is due for isolation while there is no spare cell for it",
+        "1 if the tenant needs a dedicated cell, but no spare cell is available",
         gauges(health.needs_spare_cell.iter().map(|tenant| (label("tenant", tenant), 1.0))),
     );
 }
@@ -69,8 +69,8 @@ fn register_totals(registry: &mut Registry, totals: &Totals) {
     }
     registry.register("moves", "Moves that have ended, by outcome", moves);
     for (name, help, count) in [
-        ("copied_objects", "Objects that the backfills of ended moves copied or found at the target", totals.objects),
-        ("copied_bytes", "Bytes that the backfills of ended moves copied", totals.bytes),
+        ("copied_objects", "Objects backfilled by ended moves, including those already at the target", totals.objects),
+        ("copied_bytes", "Bytes backfilled by ended moves", totals.bytes),
     ] {
         let counter = Counter::<u64>::default();
         counter.inc_by(count);
@@ -78,7 +78,7 @@ fn register_totals(registry: &mut Registry, totals: &Totals) {
     }
     registry.register(
         "last_fence_seconds",
-        "Duration of the write fence of the last completed move; 0 before the first",
+        "Time for which the last completed move blocked the tenant's writes; 0 until a move completes",
         gauge(totals.last_fence.unwrap_or_default().as_secs_f64()),
     );
 }

@@ -19,9 +19,11 @@ Examples:
 
 /// Run a controller, which joins cells to a site and moves tenants between them
 ///
-/// It also rebuilds a lost placement, confirms the tenants of a restored cell, applies allowed prefixes, and moves
-/// large tenants to spare cells. It keeps no state, and may be stopped at any time. Run two, so that one takes over
-/// when the other fails.
+/// The controller also moves large tenants to spare cells, and applies each tenant's allowed_prefixes. It rebuilds the
+/// placement (the map from tenants to cells) if that is lost. After a cell is restored from a backup, it checks which
+/// tenants the cell may serve.
+///
+/// Controllers are stateless and may be stopped at any time. Run two for failover.
 #[derive(Debug, Parser)]
 #[command(name = "control", bin_name = "dragnet site control", display_name = "dragnet-site-control")]
 #[command(version, after_help = EXAMPLES)]

@@ -38,9 +38,9 @@ struct SearchFiles {
 
 /// Search files
 ///
-/// Searches the next part of the corpora for about 2 s, and returns the files that contain the pattern. Files are read
-/// unless the content index rules them out. Repeat the request with `next_cursor` until `next_cursor` is null. A file
-/// that compaction moves between two requests may be reported twice. The audit log records the pattern's SHA-256.
+/// Each request searches for about 2 s, and returns the files that contain the pattern. To continue, repeat the request
+/// with `next_cursor` until it is null. Files are read unless the content index rules them out. A file may be reported
+/// twice if compaction moves it between requests. The audit log records the pattern's SHA-256.
 #[utoipa::path(post, path = "/tenants/{tenant}/search", operation_id = "search_files", tag = "files",
     request_body = SearchFiles,
     responses(

@@ -40,7 +40,7 @@ impl Origins {
         Err(ApiError::new(ErrorCode::UnknownHost, message))
     }
 
-    /// Checks that a browser sent an API request from this server's own page.
+    /// Rejects an API request that a browser sent from another origin's page.
     ///
     /// `SameSite` cookies are not enough, because they treat other ports and sibling domains as the same site.
     pub(super) fn check_origin(&self, request: &Parts) -> Result<(), ApiError> {
@@ -55,7 +55,7 @@ impl Origins {
         let is_foreign = text(request, header::ORIGIN.as_str()).is_some_and(|origin| !is_own(origin))
             || matches!(text(request, "sec-fetch-site"), Some("cross-site" | "same-site"));
         if is_foreign && !is_link_target {
-            return Err(ApiError::forbidden("requests from the pages of other origins are not allowed"));
+            return Err(ApiError::forbidden("cross-origin requests are not allowed"));
         }
         Ok(())
     }

@@ -42,7 +42,7 @@ impl Tls {
         if loaded.checked_at.elapsed() >= RELOAD_INTERVAL {
             loaded.checked_at = Instant::now();
             if let Err(error) = loaded.reload(&self.dir) {
-                tracing::warn!(error = telemetry::chain(&error), "keeping the previous certificate");
+                tracing::warn!(error = telemetry::chain(&error), "reload failed; keeping the previous certificate");
             }
         }
         TlsAcceptor::from(Arc::clone(&loaded.config))

@@ -35,7 +35,7 @@ pub enum KeyError {
     Create { path: PathBuf, source: io::Error },
     #[error("the key file {} has fewer than 32 bytes; create one with `openssl rand -hex 32`", .path.display())]
     Short { path: PathBuf },
-    #[error("failed to encode a value")]
+    #[error("failed to encode a cookie or login link")]
     Encode(#[from] serde_json::Error),
     #[error("a cryptographic operation failed")]
     Crypto(#[from] Unspecified),

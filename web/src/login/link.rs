@@ -16,7 +16,7 @@ pub(crate) struct Link {
     pub(super) user: Name,
     #[serde(rename = "g")]
     pub(super) grant: Grant,
-    /// The maximum lifetime of the session.
+    /// The maximum lifetime of the session that the link starts.
     #[serde(rename = "s", default, skip_serializing_if = "Option::is_none")]
     pub(super) session: Option<Duration>,
 }

@@ -34,7 +34,7 @@ use crate::{ApiError, AppState, StateDir, config::Args, http::Peer};
 pub(crate) enum Error {
     #[error(transparent)]
     Key(#[from] KeyError),
-    #[error("failed to read {}", .dir.display())]
+    #[error("failed to load revoked sessions and used login links from {}", .dir.display())]
     Revoked { dir: PathBuf, source: io::Error },
     #[error("failed to load the OpenID Connect configuration {}", .path.display())]
     Oidc { path: PathBuf, source: oidc::ConfigError },

@@ -27,7 +27,7 @@ pub(crate) enum Key {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Reply {
     Accepted,
-    /// The receiver objects to the request's contents.
+    /// The receiver rejected the request's body, with status 400, 413 or 422.
     Rejected,
     /// Any other failure.
     Unavailable,

@@ -122,8 +122,8 @@ impl Reader {
 
     /// Reads an object, or returns `None` if it is missing.
     ///
-    /// Returns an error if the storage is unmounted. The store detects this by checking for the cluster's marker
-    /// object.
+    /// Returns an error if the read fails or times out. Unmounted storage is also an error, and is not mistaken for a
+    /// missing object. The store detects this case by checking for the cluster's marker object.
     async fn get(&self, key: &str) -> Result<Option<Bytes>, ReadError> {
         let failed = |reason| ReadError { key: key.to_owned(), reason };
         let read = timeout(READ_TIMEOUT, self.store.get_optional(key)).await;

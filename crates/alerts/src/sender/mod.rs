@@ -41,7 +41,8 @@ enum Next {
 pub(crate) struct Sender<'a> {
     context: &'a Context,
     shared: &'a Shared,
-    /// The destination's revision and settings. They are recorded each time the sender's other fields are reset.
+    /// The destination's revision and settings as of the last round. A new revision resets the endpoint, the queue and
+    /// the ledger's batching state.
     settings: Option<(u64, DestinationSpec)>,
     /// The client for the destination's receiver. It is created only when there is something to send.
     endpoint: Option<Arc<Endpoint>>,
@@ -181,7 +182,7 @@ impl<'a> Sender<'a> {
         });
         let Some((first, object)) = lost.next() else { return };
         let alerts = first + lost.map(|(alerts, _)| alerts).sum::<u64>();
-        tracing::error!(destination = %self.shared.key, alerts, %object, "alerts lost with a missing or corrupt object");
+        tracing::error!(destination = %self.shared.key, alerts, %object, "alerts lost: object is missing or corrupt");
         self.shared.observed().last_loss = Some(format!("the object {object} is missing or corrupt"));
         self.shared.recount();
     }

@@ -60,7 +60,8 @@ impl Git {
         let dir = tempfile::Builder::new().prefix("dragnet-feed-").tempdir();
         let dir = dir.map_err(FetchError::io("create a temporary directory for git"))?;
         // The rules may be confidential.
-        rustix::fs::chmod(dir.path(), rustix::fs::Mode::RWXU).map_err(FetchError::io("protect git's directory"))?;
+        rustix::fs::chmod(dir.path(), rustix::fs::Mode::RWXU)
+            .map_err(FetchError::io("make git's directory private"))?;
         Ok(Self { dir, config: CONFIG.map(|(key, value)| (key, value.into())).into(), max_file_bytes })
     }
 
@@ -142,7 +143,7 @@ async fn read_errors(mut stderr: impl AsyncRead + Unpin) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&errors).into_owned())
 }
 
-/// A running git and its helper processes. They are killed on drop.
+/// A git process and its helper processes. They are killed on drop.
 struct ProcessGroup(Option<Pid>);
 
 impl ProcessGroup {

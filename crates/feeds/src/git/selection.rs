@@ -9,7 +9,8 @@ use super::output::Blob;
 
 const MAX_FILES: usize = 20_000;
 
-/// The files below a feed's configured directory. File paths are relative to that directory.
+/// The files to read from a commit, with running totals for the size limits. Paths are relative to the feed's
+/// configured directory.
 pub(super) struct Selection {
     pub(super) rules: Vec<Blob>,
     /// The remaining files, which are not rule files and have not been selected for an `include` directive.

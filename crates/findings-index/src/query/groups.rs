@@ -35,7 +35,7 @@ impl Group {
 }
 
 impl Snapshot {
-    /// Returns `limit` groups that come after `cursor`, ordered by their newest finding.
+    /// Returns up to `limit` groups that come after `cursor`, ordered by their newest finding.
     pub fn groups(
         &self,
         by: GroupBy,
@@ -54,7 +54,7 @@ impl Snapshot {
     }
 
     fn group_by_rule(&self, filter: &Filter, triage: &Triage, visit: impl FnMut(&Group)) -> Result<()> {
-        // Rules with the same ruleset and name use the group of the first one.
+        // Rules with the same ruleset and name share one group, which is stored under the first such rule's number.
         let mut first = HashMap::default();
         let rules = self.rules.iter().enumerate();
         let numbers: Vec<usize> =

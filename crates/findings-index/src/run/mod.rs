@@ -1,4 +1,4 @@
-//! The format of a run, which is an immutable file with the findings of some objects.
+//! The format of a run, which is an immutable file that indexes one or more findings objects.
 //!
 //! ```text
 //! 64 × (keys | file hashes | member hashes | paths) | records | record table | footer | trailer

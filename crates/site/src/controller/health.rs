@@ -53,7 +53,7 @@ pub struct Totals {
     seen: BTreeMap<Tenant, u64>,
 }
 
-/// The part of [`Health`] that one pass of the reconciler determines.
+/// The results of one reconciliation pass, which are copied into [`Health`].
 #[derive(Debug, Default)]
 pub(super) struct Diagnosis {
     pub(super) cells: BTreeMap<Name, Option<String>>,

@@ -55,13 +55,13 @@ pub(super) fn follow_pins(placement: &mut Placement, file: &SiteFile, survey: &S
         may_start(placed, PIN_RETRY, now_ms).then(|| (tenant.clone(), pin.clone()))
     });
     for (tenant, pin) in misplaced.collect::<Vec<_>>() {
-        // This fails while the cell is dedicated to another tenant, and is tried again.
+        // This fails while the cell is dedicated to another tenant. The next reconciliation pass tries again.
         let _ = placement.open_move(file, &tenant, &MoveOrder::new(pin, "pin".to_owned(), now_ms));
     }
 }
 
 /// Starts moving a large tenant to a spare cell. Chooses the first tenant in `due` that still needs a dedicated cell.
-/// Does nothing while another move is running.
+/// Does nothing while another move is running, unless that move is held or being aborted.
 pub(super) fn isolate(placement: &mut Placement, file: &SiteFile, survey: &Survey, due: &[Tenant], now_ms: u64) {
     if placement.open_moves().any(|(_, open)| !open.hold && open.abort.is_none()) {
         return;

@@ -41,7 +41,7 @@ pub(super) fn admissible(placement: &Placement, survey: &Survey, problems: &mut 
             problems.insert(format!("cell {cell} cannot join: {}", shared_storage(cell, other)));
         } else if let Some((tenant, other)) = report.tenancies.keys().find_map(elsewhere) {
             problems.insert(format!(
-                "cell {cell} cannot join: it has a tenant {tenant}, and so does cell {other}; tenant names must be \
+                "cell {cell} cannot join: its tenant {tenant} also exists in cell {other}; tenant names must be \
                  unique in a site"
             ));
         } else {

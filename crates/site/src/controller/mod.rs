@@ -123,7 +123,7 @@ impl Controller {
         }
     }
 
-    /// Runs a driver for each open move.
+    /// Runs a `Driver` for each unfinished tenant move. Never returns.
     async fn drive_moves(&self) {
         let mut drivers = FuturesUnordered::new();
         loop {

@@ -1,4 +1,4 @@
-//! Brings the placement in line with what the cells report.
+//! Updates the tenant placement to match the state that the cells report.
 
 use std::collections::BTreeSet;
 

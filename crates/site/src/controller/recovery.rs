@@ -41,9 +41,9 @@ pub(super) fn corrections(
         let is_unknown = tenancies.iter().all(|(_, tenancy)| tenancy.phase() == TenancyPhase::Unspecified);
         if !file.cells.contains_key(&placed.cell) {
             let cell = &placed.cell;
-            diagnosis
-                .problems
-                .insert(format!("tenant {tenant} is on cell {cell}; add that cell to the site file again"));
+            diagnosis.problems.insert(format!(
+                "tenant {tenant} is on cell {cell}, which is no longer listed; add that cell to the site file again"
+            ));
         } else if is_reachable && is_unknown && placed.epoch == FIRST_EPOCH {
             corrections.push((placed.cell.clone(), Correction::Claim));
         } else if is_reachable && servers.is_empty() && evidence.is_stable(tenant) {
@@ -110,7 +110,7 @@ fn resolve_suspension(
     }
     if let Some((rival, _)) = others.iter().find(|(_, it)| has_tenant(it) && (!it.suspended || it.epoch == copy_epoch))
     {
-        return Err(format!("cell {rival} also has it; restore one of them from a different backup"));
+        return Err(format!("cell {rival} also has the tenant; restore one of the two cells from a different backup"));
     }
     // The cell may have handed the tenant off after its backup was taken, so a target with a staged copy could still
     // activate it. Discard that copy before confirming. A target cannot both discard and activate a copy.

@@ -148,7 +148,7 @@ impl Driver<'_> {
         }
     }
 
-    /// Requests that this move is aborted.
+    /// Records a request to abort this move in the placement.
     async fn give_up(&self, reason: &str) -> Result<(), Status> {
         let update = self.controller.site.update(|placement| {
             let open = placement.tenants.get_mut(self.tenant).and_then(|placed| placed.open_move.as_mut());

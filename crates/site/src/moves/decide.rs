@@ -63,7 +63,7 @@ pub(super) fn decide(open: &Move, source: &Reading, target: &Reading) -> Action 
     let staged = target.as_ref().ok().filter(|target| is_copy_of(open, target));
     if source.epoch >= *epoch || source.aborted_through >= *epoch || source.move_epoch > *epoch {
         let timed_out = || format!("cell {from} gave up, because the cut-over stalled or another attempt replaced it");
-        // A target that cannot be reached is cleaned up when it returns.
+        // If the target is unreachable, its staged copy is discarded once the target is reachable again.
         return match staged {
             Some(_) if source.epoch == *epoch && source.phase() != TenancyPhase::Moved => {
                 blocked(format!("cannot determine whether cell {from} handed the tenant to cell {to}"))
@@ -97,7 +97,7 @@ fn before_handoff(open: &Move, source: &v1::Tenancy, target: &v1::Tenancy) -> Ac
     let Move { from, to, epoch, .. } = open;
     if source.suspended || target.suspended {
         let cell = if source.suspended { from } else { to };
-        return blocked(format!("cell {cell} was restored, and its tenants are not confirmed yet"));
+        return blocked(format!("cell {cell} was restored from a backup, and its tenants are not confirmed yet"));
     }
     if has_tenant(target) {
         return blocked(format!("cell {to} already serves a tenant with this name"));
@@ -121,7 +121,9 @@ fn after_handoff(open: &Move, source: &v1::Tenancy, target: &Reading) -> Action 
     match target {
         Err(error) => blocked(format!("the tenant was handed to cell {to}, which is unavailable: {error}")),
         Ok(target) if target.epoch > *epoch => Action::CloseCompleted,
-        Ok(target) if target.suspended => blocked(format!("cell {to} was restored, and is not confirmed yet")),
+        Ok(target) if target.suspended => {
+            blocked(format!("cell {to} was restored from a backup, and its tenants are not confirmed yet"))
+        }
         Ok(target) if is_copy_of(open, target) && target.phase() == TenancyPhase::Prepared => {
             Action::Activate { digest: target.digest.clone(), lease_floor: source.lease_floor }
         }

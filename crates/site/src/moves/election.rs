@@ -37,7 +37,7 @@ impl Driver<'_> {
                 }
             }
             if !is_reported && let Err(status) = self.activate_if_committed(&open).await {
-                debug!(tenant = %self.tenant, error = status.message(), "failed to activate");
+                debug!(tenant = %self.tenant, error = status.message(), "failed to activate the tenant");
             }
             clock.sleep(settings.poll).await;
         }
@@ -71,7 +71,7 @@ impl Driver<'_> {
                 Err(status) => Err(status),
             };
             if let Err(status) = result {
-                debug!(tenant = %self.tenant, error = status.message(), "failed to report progress");
+                debug!(tenant = %self.tenant, error = status.message(), "failed to report move progress");
             }
         }
     }

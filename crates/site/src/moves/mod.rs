@@ -37,7 +37,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// stored timestamps, which move with the tenant.
 const MAX_CLOCK_SKEW_MS: u128 = 5 * 60 * 1000;
 
-/// One controller's work on one move.
+/// Runs one tenant move on behalf of a controller.
 pub(crate) struct Driver<'a> {
     pub(crate) controller: &'a Controller,
     pub(crate) tenant: &'a Tenant,
@@ -45,7 +45,7 @@ pub(crate) struct Driver<'a> {
     pub(crate) tracker: &'a Tracker,
 }
 
-/// The state of a move's two cells.
+/// The tenant's state in the source and target cells of a move.
 struct Observation {
     source: Reading,
     target: Reading,

@@ -1,4 +1,4 @@
-//! The progress of one move in this controller's memory.
+//! Tracks the progress of a tenant move in memory.
 
 use std::{sync::Mutex, time::Duration};
 

@@ -104,7 +104,8 @@ impl Placement {
         };
         let Header { format } = serde_json::from_slice(json).map_err(corrupt)?;
         if format > FORMAT {
-            let message = format!("placement.json has format {format}, but this release reads {FORMAT}; upgrade it");
+            let message =
+                format!("placement.json has format {format}, but this release reads {FORMAT}; upgrade this program");
             return Err(protocol::client::failing(message));
         }
         serde_json::from_slice(json).map_err(corrupt)

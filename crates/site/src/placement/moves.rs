@@ -1,4 +1,4 @@
-//! Opens, changes and closes moves, and pins tenants.
+//! Updates the placement to start, change, abort and finish tenant moves, and to pin tenants to cells.
 
 use serde::{Deserialize, Serialize};
 use tonic::Status;
@@ -167,7 +167,7 @@ impl Placement {
         if matches!(closed.outcome, Outcome::Completed { .. }) && open.epoch >= placed.epoch {
             (placed.cell, placed.epoch) = (open.to.clone(), open.epoch);
         }
-        // Cleaning up after an earlier attempt does not replace the record of how the latest one ended.
+        // Keep the outcome of the latest attempt if this move only cleaned up after an earlier one.
         if placed.last_move.as_ref().is_none_or(|last| last.request.epoch < open.epoch) {
             placed.last_move = Some(ClosedMove { request: open, ..closed.clone() });
         }

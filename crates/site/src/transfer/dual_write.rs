@@ -42,7 +42,7 @@ impl DualWrite {
         let known = &self.export.chunks;
         let export = Export::fetch(link, known).await?;
         let mut changed = None;
-        // Under the write fence the state is usually unchanged, and is then not decoded again.
+        // Skip decoding if the state is unchanged, as it usually is while the tenant is frozen.
         if export.manifest.digest != self.export.manifest.digest {
             let state = export.decode()?;
             let keys: BTreeSet<_> = state.objects_since(&self.state).iter().map(objects::key).collect();
@@ -115,12 +115,12 @@ impl Export {
             }
             missing = parse_digests(&staged.missing_chunks)?;
         }
-        Err(Status::aborted(format!("cell {} keeps dropping staged chunks", link.to)))
+        Err(Status::aborted(format!("failed to copy the tenant: cell {} keeps dropping staged chunks", link.to)))
     }
 }
 
 fn parse_digests(digests: &[Vec<u8>]) -> Result<Vec<Digest>, Status> {
     let parsed: Result<_, _> =
         digests.iter().map(|bytes| bytes.as_slice().try_into().map(Digest::from_bytes)).collect();
-    parsed.map_err(|_| Status::data_loss("a chunk's digest does not have 32 bytes"))
+    parsed.map_err(|_| Status::data_loss("invalid digest of a state chunk: expected 32 bytes"))
 }

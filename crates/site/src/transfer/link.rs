@@ -9,7 +9,7 @@ use types::{Name, Tenant};
 
 use crate::{Cell, Clock, Move, Site, cell::failed_to};
 
-/// Clients of a move's source and target.
+/// The clients for the source and target cells of one tenant move.
 pub(crate) struct Link {
     pub(crate) id: v1::MoveId,
     pub(crate) from: Name,
@@ -33,7 +33,7 @@ impl Link {
         })
     }
 
-    /// Performs a step of the move that takes no arguments.
+    /// Performs one step of the move. Use this for steps that need no digest or lease floor.
     pub(crate) async fn step(&self, step: MoveStep) -> Result<v1::Tenancy, Status> {
         self.step_at(step, self.id.epoch).await
     }

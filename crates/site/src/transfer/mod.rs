@@ -83,7 +83,7 @@ pub(crate) async fn verify(link: &Link, thorough: bool) -> Result<Vec<String>, S
     let (at_source, _) = objects::compare(link, result.missing_objects.into_iter().collect()).await?;
     if at_source.len() < missing {
         let objects = missing - at_source.len();
-        warn!(tenant = link.id.tenant, cell = %link.from, objects, "source has lost objects");
+        warn!(tenant = link.id.tenant, cell = %link.from, objects, "objects are missing from the source cell");
     }
     result.problems.extend(at_source.first().map(|key| format!("object {key} is missing after it was copied")));
     Ok(result.problems)

@@ -56,7 +56,7 @@ impl Call {
         }
     }
 
-    /// Makes a call for each tenant. Returns the responses, sorted by tenant.
+    /// Makes a call for each tenant. Returns the responses, sorted by tenant, and the names of any unavailable cells.
     pub(super) async fn gather(
         &self,
         tenants: BTreeMap<Name, Vec<Tenant>>,

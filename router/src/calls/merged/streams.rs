@@ -21,7 +21,7 @@ const PING_TIMEOUT: Duration = Duration::from_secs(4);
 /// The reachable cells and their tenants. A merged response stream includes only these.
 pub(super) struct Reachable {
     pub(super) cells: Vec<Arc<Cell>>,
-    /// Sorted by name.
+    /// The tenants of the reachable cells, sorted by name.
     pub(super) tenants: Vec<Tenant>,
     pub(super) missing: Missing,
 }

@@ -37,8 +37,8 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
 
 /// List the audit log
 ///
-/// Returns the tenant's records, newest first. Requires the role admin. `dragnet audit` also shows the records about
-/// the whole cluster. Behind a router, the log is that of the tenant's current cell.
+/// Returns the tenant's records, newest first. Requires the admin role. Use `dragnet audit` to also see cluster-wide
+/// records. Behind a router, only the log of the tenant's current cell is listed.
 #[utoipa::path(get, path = "/tenants/{tenant}/audit", operation_id = "list_audit_records", tag = "cluster",
     params(AuditQuery), responses((status = 200, description = "The records", body = Page<AuditRecord>)))]
 async fn list(scope: Scope, Query(query): Query<AuditQuery>) -> Result<Json<Page<AuditRecord>>, ApiError> {

@@ -167,7 +167,7 @@ pub(crate) struct PutCorpus {
 /// The effect of removing a corpus.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct DeletedCorpus {
-    /// The corpora that this removal suspended. Analysts had added them in locations that only the removed corpus's
-    /// approval covered.
+    /// The corpora that were suspended because their locations are no longer approved. Analysts had added them under
+    /// the removed corpus's approval.
     pub(crate) suspended: Vec<String>,
 }

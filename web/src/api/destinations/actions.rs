@@ -81,7 +81,7 @@ pub(super) async fn rotate_secret(
     let settings = scope.cluster().destination(&name).await?.settings;
     let format = settings.format;
     if !format.is_webhook() {
-        return Err(ApiError::conflict(format!("destination {name} has the format {format}, which is not signed")));
+        return Err(ApiError::conflict(format!("destination {name} has no signing secret: {format} is not signed")));
     }
     let secret = generate_signing_secret();
     let put = PutDestination {

@@ -157,8 +157,8 @@ pub(super) struct PutDestination {
     /// Fail with status 409 instead of changing an existing destination.
     #[serde(default)]
     pub(super) create_only: bool,
-    /// Do not approve the destination, even if the user is an admin. As for an analyst, changing the URL's origin,
-    /// `ca_pem` or `include_matches` then withdraws an existing approval.
+    /// Do not approve the destination automatically, even if the user is an admin. Changing the URL's origin, `ca_pem`
+    /// or `include_matches` then withdraws an existing approval.
     #[serde(default)]
     pub(super) request_approval: bool,
 }

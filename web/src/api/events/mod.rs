@@ -38,7 +38,7 @@ struct EventsAccepted {
     accepted: u32,
     /// The number of reported files that were ignored because they are outside the corpus.
     ignored: u32,
-    /// The code of an Event Grid subscription validation.
+    /// The validation code from the request, if it was an Event Grid subscription handshake.
     #[serde(rename = "validationResponse", skip_serializing_if = "Option::is_none")]
     validation_response: Option<String>,
 }
@@ -47,8 +47,8 @@ struct EventsAccepted {
 ///
 /// Accepts notifications from S3 and compatible servers, SNS, EventBridge, Pub/Sub and Event Grid, or
 /// `{"keys": ["relative/path"], "relist": false}`, with any `Content-Type`. The limits are 2 MiB and 10,000 keys. The
-/// response follows once the files have been looked up and the result is committed. The API token may also be the
-/// password of Basic authentication, or the query parameter `token`.
+/// server responds after the files have been looked up and the result is committed. The API token may also be sent as
+/// the Basic authentication password or in the `token` query parameter.
 #[utoipa::path(post, path = "/tenants/{tenant}/corpora/{name}/events", operation_id = "notify_changes", tag = "corpora",
     params(EventsPath), request_body(content = Object, content_type = "application/json"),
     responses(

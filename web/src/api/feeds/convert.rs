@@ -41,7 +41,7 @@ fn source(
     match kind {
         FeedKind::Git => Ok(FeedSource::Git { url, reference, path }),
         FeedKind::Url if reference.is_empty() && path.is_empty() => Ok(FeedSource::Url { url }),
-        FeedKind::Url => Err(ApiError::invalid("reference and path require the kind git")),
+        FeedKind::Url => Err(ApiError::invalid("reference and path can be set only if kind is git")),
     }
 }
 

@@ -144,7 +144,7 @@ pub(super) struct PutFeed {
     /// Fail with status 409 instead of changing an existing feed.
     #[serde(default)]
     pub(super) create_only: bool,
-    /// Do not approve the feed, even if the user is an admin. As for an analyst, changing the source or `ca_pem` then
+    /// Do not approve the feed automatically, even if the user is an admin. Changing the source or `ca_pem` then
     /// withdraws an existing approval.
     #[serde(default)]
     pub(super) request_approval: bool,

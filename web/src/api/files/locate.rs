@@ -62,7 +62,8 @@ fn named(corpus: Name, path: &str, sha256: Digest) -> Candidate {
 }
 
 /// Calls `read` on each candidate file until a call succeeds. Tries the next file only if the current file is gone or
-/// its corpus is suspended. If all calls fail, returns the first error.
+/// the cluster reports a conflict, such as a suspended corpus. Returns the first error if no candidate is left or
+/// `MAX_ATTEMPTS` calls have failed.
 ///
 /// The second argument of `read` is true if the content is an archive member inside the stored file.
 pub(super) async fn read_first<T, Fut: Future<Output = client::Result<T>>>(

@@ -25,8 +25,8 @@ use crate::AppState;
 #[derive(Debug, clap::Args)]
 #[group(id = "files")]
 pub(crate) struct Args {
-    /// Store uploaded files below URL/TENANT, which becomes the tenant's corpus `uploads`. Workers must be able to read
-    /// it. Without this option, files can be scanned but not stored
+    /// Store uploaded files under URL/TENANT, which becomes the tenant's `uploads` corpus. Workers must be able to read
+    /// this location. Without this option, files can be scanned but not stored
     #[arg(long, env = "DRAGNET_WEB_UPLOADS", value_name = "URL")]
     uploads: Option<String>,
     /// Size limit for a file that is scanned or uploaded, at most 512MiB
@@ -37,7 +37,7 @@ pub(crate) struct Args {
 
 fn parse_max_upload_size(text: &str) -> Result<u64, String> {
     let bytes = parse::positive_size(text).map_err(|error| error.to_string())?;
-    if bytes > MAX_UPLOAD_BYTES { Err("a cluster accepts files of at most 512MiB".to_owned()) } else { Ok(bytes) }
+    if bytes > MAX_UPLOAD_BYTES { Err("the size limit must be at most 512MiB".to_owned()) } else { Ok(bytes) }
 }
 
 /// The settings and state of file uploads and downloads.

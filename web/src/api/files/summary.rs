@@ -73,6 +73,6 @@ pub(super) fn location(finding: &FindingSummary, sha256: &str) -> FileLocation {
 
 impl FilePath {
     pub(super) fn digest(&self) -> Result<Digest, ApiError> {
-        self.sha256.to_ascii_lowercase().parse().map_err(|_| ApiError::invalid("a SHA-256 has 64 hex digits"))
+        self.sha256.to_ascii_lowercase().parse().map_err(|_| ApiError::invalid("sha256 must be 64 hex digits"))
     }
 }

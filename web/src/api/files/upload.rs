@@ -42,7 +42,9 @@ impl Uploads {
             Some(corpus) if corpus.url.trim_end_matches('/') == url => return Ok(()),
             Some(corpus) => {
                 let other = &corpus.url;
-                return Err(ApiError::conflict(format!("corpus {CORPUS} is at {other} instead of {url}; remove it")));
+                return Err(ApiError::conflict(format!(
+                    "cannot store the upload: corpus {CORPUS} is at {other} instead of {url}; remove it and try again"
+                )));
             }
             None => {}
         }
@@ -80,9 +82,9 @@ fn storage_error(error: &dyn std::error::Error) -> ApiError {
 
 /// Upload a file
 ///
-/// Scans the request body and stores it in the tenant's corpus `uploads`, where hunts scan it like any other file. The
-/// first upload adds that corpus, which an analyst may do only in an approved location. The audit log records every
-/// upload.
+/// Scans the request body and stores it in the tenant's `uploads` corpus, where hunts scan it like any other file. The
+/// first upload creates the corpus. An analyst can make the first upload only if the upload location is approved. The
+/// audit log records every upload.
 #[utoipa::path(
     post,
     path = "/tenants/{tenant}/uploads",

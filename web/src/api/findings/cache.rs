@@ -77,7 +77,7 @@ struct Listing {
     indexer: Option<Arc<Indexer>>,
     /// The indexer's task, if it has been started and not yet joined.
     task: JoinSet<()>,
-    /// A summary of the cluster's state, recorded just before each fetch of the list of findings objects.
+    /// The cluster's state just before the list of findings objects was last fetched.
     progress: Progress,
     check: Timer,
     relist: Timer,

@@ -49,7 +49,7 @@ pub(crate) async fn load(scope: &Scope, id: &str) -> Result<Loaded, ApiError> {
             Err(error) if !is_lost_object(&error) => return Err(error.into()),
             Err(error) if is_retry => {
                 let cause = telemetry::chain(&error);
-                return Err(ApiError::unavailable(format!("the object with finding {id} is unreadable: {cause}")));
+                return Err(ApiError::unavailable(format!("failed to read finding {id} from storage: {cause}")));
             }
             // The object may have been replaced since it was listed.
             Err(_) => scope.state().features.findings.tenant(scope.tenant()).invalidate().await,

@@ -76,7 +76,7 @@ impl FindingFilter {
             return Err(ApiError::invalid(format!("a filter may have at most {MAX_LIST_VALUES} values per field")));
         }
         if lists.into_iter().flatten().chain(&path).any(|value| value.len() > MAX_VALUE_BYTES) {
-            return Err(ApiError::invalid(format!("a filter's values may have at most {MAX_VALUE_BYTES} bytes")));
+            return Err(ApiError::invalid(format!("each filter value must be at most {MAX_VALUE_BYTES} bytes long")));
         }
         Ok(Filter {
             rules: rule.iter().flat_map(|rule| rule.parse()).collect(),

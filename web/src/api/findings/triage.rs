@@ -39,7 +39,7 @@ pub(super) async fn triage_findings(
     scope.require("Triage/SetTriage")?;
     let TriageRequest { ids, filter, expected, state, note } = request;
     if note.as_ref().is_some_and(|note| note.chars().count() > MAX_NOTE_CHARS) {
-        return Err(ApiError::invalid(format!("a note may have at most {MAX_NOTE_CHARS} characters")));
+        return Err(ApiError::invalid(format!("note must be at most {MAX_NOTE_CHARS} characters long")));
     }
     let mut ids = match (ids, filter) {
         (Some(ids), None) => existing(&scope, &ids).await?,

@@ -25,8 +25,7 @@ pub(crate) struct FindingFilter {
     /// Rule names. `*` matches any characters and `?` matches one.
     #[param(required = false)]
     pub(crate) rule: Vec<String>,
-    /// Severities as the rules state them, compared case-insensitively. `none` also selects rules that state no
-    /// severity.
+    /// Severities from the rules' metadata, compared case-insensitively. `none` also selects rules without a severity.
     #[param(required = false)]
     pub(crate) severity: Vec<String>,
     /// Rule tags.
@@ -89,7 +88,7 @@ pub(crate) struct FindingSummary {
     pub(crate) ruleset: String,
     pub(crate) namespace: String,
     pub(crate) rule: String,
-    /// The severity that the rule states, in lowercase: a word such as `high`, or a score such as `75`.
+    /// The severity from the rule's metadata, in lowercase: a word such as `high`, or a score such as `75`.
     #[schema(required)]
     pub(crate) severity: Option<String>,
     pub(crate) tags: Vec<String>,

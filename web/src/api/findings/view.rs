@@ -25,7 +25,7 @@ const FEW_PENDING_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum time to wait for indexing when a request needs every finding.
 const COMPLETE_TIMEOUT: Duration = Duration::from_secs(20);
 const COMPLETE_POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Maximum number of damaged index files that one request discards before it gives up.
+/// Maximum number of attempts at a query. Each failed attempt discards one damaged index file.
 const MAX_ATTEMPTS: usize = 8;
 
 /// A snapshot of a tenant's findings and triage decisions.

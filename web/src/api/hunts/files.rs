@@ -54,8 +54,7 @@ pub(super) async fn list(
     };
     let mut segments = Exceptions::read(scope.cluster(), request).await?;
     if let Some(reason) = segments.why_rule_failures_omitted() {
-        page.warnings
-            .push(format!("failed rules, and matched files that were not fully scanned, are omitted: {reason}"));
+        page.warnings.push(format!("this list omits rule failures and partly scanned files with matches: {reason}"));
     }
     while page.next_cursor.is_none()
         && let Some(segment) = segments.next().await?
@@ -106,7 +105,7 @@ impl TryFrom<String> for ReceiptPart {
             "gone" => Ok(Self::Gone),
             "abandoned" => Ok(Self::Abandoned),
             "partial" => Ok(Self::Partial),
-            "matched" => Err("matched files are listed by findings/groups?by=file&ruleset=NAME&corpus=NAME"),
+            "matched" => Err("to list matched files, use findings/groups?by=file&ruleset=NAME&corpus=NAME"),
             "clean" | "pending" => {
                 Err("clean and pending files cannot be listed, because the cluster only counts them")
             }

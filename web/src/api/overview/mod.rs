@@ -122,7 +122,7 @@ fn warnings(status: &v1::StatusResponse) -> Vec<String> {
     let damaged = status.damaged_objects;
     let warnings = [
         non_empty(status.not_ready_reason.clone()),
-        storage_error.map(|error| format!("the object storage is unavailable, so jobs wait: {error}")),
+        storage_error.map(|error| format!("jobs are waiting because the object storage is unavailable: {error}")),
         worker_error.map(|error| format!("the object storage was unavailable to a worker: {error}")),
         (damaged > 0).then(|| format!("{}; run `dragnet cluster storage`", plural(damaged, "damaged object"))),
     ];

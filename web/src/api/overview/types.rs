@@ -5,7 +5,7 @@ use utoipa::ToSchema;
 
 use crate::Time;
 
-/// The state of the cluster, as far as it concerns the tenant.
+/// The state of the cluster from one tenant's point of view.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Overview {
     /// The release of the leader or the router.

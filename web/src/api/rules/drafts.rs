@@ -51,8 +51,8 @@ fn problem(problem: Problem) -> RuleProblem {
 
 /// Test rules
 ///
-/// Runs the sources on a random sample of each corpus and of a known-good corpus for a few seconds, and estimates the
-/// full hunt. Stores no findings and starts no hunt. The test is recorded in the audit log.
+/// Runs the rules for a few seconds on a random sample of each corpus, including the known-good corpus. Uses the
+/// results to estimate the full hunt. Stores no findings and starts no hunt. The test is recorded in the audit log.
 #[utoipa::path(post, path = "/tenants/{tenant}/rules/test", operation_id = "test_rules", tag = "rules",
     request_body = TestRules,
     responses(

@@ -1,4 +1,4 @@
-//! Rulesets and their versions, and the checks and tests of a rule editor.
+//! Routes that manage rulesets and their versions, and that check and test rules for the editor.
 
 mod compiler;
 mod drafts;
@@ -13,8 +13,8 @@ use utoipa_axum::{
 pub(super) use self::compiler::Compiler;
 use crate::{AppState, json_limit};
 
-/// Size limit of a request that contains rule sources. It allows for the largest ruleset with every byte JSON-escaped,
-/// plus the file paths.
+/// Size limit of a request that contains rule sources. It fits the largest ruleset and its file paths, even if JSON
+/// escaping doubles the size of the sources.
 const MAX_BODY_BYTES: u64 = 2 * ::types::MAX_RULESET_BYTES as u64 + (4 << 20);
 
 pub(super) fn routes() -> OpenApiRouter<AppState> {

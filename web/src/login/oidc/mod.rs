@@ -112,7 +112,7 @@ impl Oidc {
         config.name.as_deref().or_else(|| config.issuer.url().host_str()).unwrap_or_default()
     }
 
-    /// Starts a login that ends at the page `return_to`.
+    /// Starts a login. After the login, the browser is redirected to `return_to`.
     pub(crate) async fn start(&self, return_to: Option<String>) -> Result<Step, Failure> {
         let _permit = self.admit()?;
         let (url, challenge) = self.provider.authorize().await?;
@@ -139,7 +139,7 @@ impl Oidc {
         })?;
         // Compare digests, so that the comparison's timing does not reveal how much of the state matches.
         if Digest::of(state.as_bytes()) != Digest::of(challenge.state.secret().as_bytes()) {
-            return Err(FailureKind::Expired.because("the state belongs to another login"));
+            return Err(FailureKind::Expired.because("the `state` parameter belongs to another login"));
         }
         let _permit = self.admit()?;
         let claims = Box::pin(self.provider.redeem(code, challenge)).await?;

@@ -90,7 +90,7 @@ impl Provider {
         let client = self.client(METADATA_TTL).await?;
         let request = client.exchange_code(AuthorizationCode::new(code)).map_err(failed("find the token endpoint"))?;
         let tokens = request.set_pkce_verifier(challenge.verifier).request_async(&self.transport).await;
-        let tokens = tokens.map_err(failed("exchange the code"))?;
+        let tokens = tokens.map_err(failed("exchange the authorization code"))?;
         let id_token = tokens.id_token().ok_or_else(|| FailureKind::Failed.because("the provider sent no ID token"))?;
 
         // Fetch the provider's signing keys for every login, so that new and withdrawn keys take effect immediately.

@@ -34,7 +34,7 @@ fn recorded(before: &Placement, survey: &Survey) -> Placement {
 #[test]
 fn duplicate_tenant_name_keeps_a_cluster_out() {
     let (admitted, problems) = admit(&placement(&[]), survey([("b", serving(0)), ("c", serving(0))]));
-    assert!(admitted == ["b"] && problems.contains("cell c cannot join: it has a tenant red"), "{problems}");
+    assert!(admitted == ["b"] && problems.contains("cell c cannot join: its tenant red also exists"), "{problems}");
     let (admitted, _) = admit(&placement(&[("red", "a", 1)]), without(survey([("b", serving(0))]), "a"));
     assert_eq!(admitted, ["c"]);
 }

@@ -68,7 +68,7 @@ fn restored_tenant_is_given_up_if_it_has_moved() {
 fn restored_tenant_stays_suspended_while_another_cell_may_serve_it() {
     for (survey, expected) in [
         (without(survey([("a", suspended(serving(1)))]), "b"), "cell b may have a newer copy"),
-        (survey([("a", suspended(serving(3))), ("b", serving(2))]), "cell b also has it"),
+        (survey([("a", suspended(serving(3))), ("b", serving(2))]), "cell b also has the tenant"),
     ] {
         let (corrections, diagnosis) = plan(("red", "b", 2), &survey, &survey);
         assert_eq!(corrections, []);

@@ -36,7 +36,7 @@ const MAX_REQUESTS: u8 = 2;
 pub struct ArchiveRescans {
     workers: BTreeMap<SessionId, Worker>,
     /// The corpora that have archive scanning enabled.
-    corpora: BTreeMap<CorpusId, Watch>,
+    corpora: BTreeMap<CorpusId, RescanTracker>,
     /// Whether `corpora` is up to date with the workers and settings.
     is_current: bool,
 }
@@ -49,7 +49,7 @@ struct Worker {
 }
 
 #[derive(Debug)]
-struct Watch {
+struct RescanTracker {
     conditions: Conditions,
     /// The segments whose results have not been compared with `conditions` yet, by ruleset.
     unchecked: BTreeMap<RulesetId, BTreeSet<SegmentOrdinal>>,
@@ -125,7 +125,9 @@ impl ArchiveRescans {
     /// passwords the workers support.
     pub fn due_by_limits(state: &State, corpus: CorpusId) -> Vec<Command> {
         let conditions = state.corpus(corpus).and_then(|corpus| Conditions::new(corpus, BTreeSet::new()));
-        conditions.map(|conditions| Watch::new(state, corpus, conditions).take_due(state, corpus)).unwrap_or_default()
+        conditions
+            .map(|conditions| RescanTracker::new(state, corpus, conditions).take_due(state, corpus))
+            .unwrap_or_default()
     }
 
     fn update_conditions(&mut self, state: &State) {
@@ -138,13 +140,13 @@ impl ArchiveRescans {
             let serving = [None, Some(&corpus.key.tenant)].into_iter().filter_map(|tenant| by_tenant.get(&tenant));
             let Some(conditions) = Conditions::new(corpus, serving.flatten().copied().collect()) else { continue };
             let unchanged = before.remove(&id).filter(|watch| watch.conditions == conditions);
-            self.corpora.insert(id, unchanged.unwrap_or_else(|| Watch::new(state, id, conditions)));
+            self.corpora.insert(id, unchanged.unwrap_or_else(|| RescanTracker::new(state, id, conditions)));
         }
         self.is_current = true;
     }
 }
 
-impl Watch {
+impl RescanTracker {
     fn new(state: &State, corpus: CorpusId, conditions: Conditions) -> Self {
         let hunts = state.active_hunts(corpus);
         let unchecked = hunts.map(|(ruleset, ..)| (ruleset, segments_with_archives(state, corpus, ruleset))).collect();

@@ -170,7 +170,7 @@ pub enum Rejection {
     Malformed { what: String },
     /// The cell does not serve the tenant. If `moved_to` is `None`, the tenant is frozen, suspended, unclaimed or not
     /// yet active.
-    #[error("tenant {tenant} {}", whereabouts(.moved_to.as_ref()))]
+    #[error("tenant {tenant} {}", not_here_message(.moved_to.as_ref()))]
     NotHere { tenant: Tenant, moved_to: Option<Name> },
     /// The request conflicts with the tenant's current state in this cell (its epoch or phase).
     #[error("{what}")]
@@ -216,7 +216,7 @@ pub enum Rejection {
     ApprovalMismatch { current: String },
 }
 
-fn whereabouts(moved_to: Option<&Name>) -> String {
+fn not_here_message(moved_to: Option<&Name>) -> String {
     match moved_to {
         Some(cell) => format!("has moved to cell {cell}; send the request through the site's router"),
         None => "is not served by this cell at the moment; retry through the site's router".to_owned(),

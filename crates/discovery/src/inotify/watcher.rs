@@ -41,7 +41,7 @@ pub(super) fn run(
     let inotify =
         inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK).map_err(|errno| Error::Init(errno.into()))?;
     let tree = Tree::new(inotify.as_fd(), directory, stop)?;
-    let mut watcher = Watcher { tree, backlog, unsettled: HashSet::new() };
+    let mut watcher = Watcher { tree, backlog, maybe_open: HashSet::new() };
     // Request a full listing, because changes made before the watches existed caused no events.
     backlog.relist();
     started();
@@ -59,7 +59,7 @@ pub(super) fn run(
         }
         if checked_at.elapsed() >= TICK {
             watcher.tree.check_root()?;
-            watcher.report_settled();
+            watcher.report_quiet_files();
             checked_at = Instant::now();
         }
     }
@@ -71,7 +71,7 @@ struct Watcher<'w> {
     backlog: &'w Backlog,
     /// Files that may still be open for writing. Each is reported when it is closed or when the quiet period ends. The
     /// quiet period is needed because `link` and `utimes` cause no close event.
-    unsettled: HashSet<Vec<u8>>,
+    maybe_open: HashSet<Vec<u8>>,
 }
 
 impl Watcher<'_> {
@@ -87,9 +87,9 @@ impl Watcher<'_> {
             return self.handle_directory([key, vec![b'/']].concat(), flags);
         }
         if flags.intersects(ReadFlags::CREATE | ReadFlags::ATTRIB) {
-            defer(&mut self.unsettled, self.backlog, key);
+            defer(&mut self.maybe_open, self.backlog, key);
         } else {
-            self.unsettled.remove(&key);
+            self.maybe_open.remove(&key);
             self.backlog.push(key);
         }
         Ok(())
@@ -100,7 +100,7 @@ impl Watcher<'_> {
         let is_new = flags.intersects(ReadFlags::CREATE | ReadFlags::MOVED_TO)
             || (flags.contains(ReadFlags::ATTRIB) && !self.tree.contains(&prefix));
         if is_new {
-            self.tree.add(prefix, &mut |key| defer(&mut self.unsettled, self.backlog, key))?;
+            self.tree.add(prefix, &mut |key| defer(&mut self.maybe_open, self.backlog, key))?;
         } else if flags.contains(ReadFlags::MOVED_FROM) {
             // Only a listing can find the keys that are now gone.
             self.tree.remove(&prefix);
@@ -109,16 +109,16 @@ impl Watcher<'_> {
         Ok(())
     }
 
-    fn report_settled(&mut self) {
-        for key in self.unsettled.extract_if(|key| !changed_recently(&self.tree.path(key))) {
+    fn report_quiet_files(&mut self) {
+        for key in self.maybe_open.extract_if(|key| !changed_recently(&self.tree.path(key))) {
             self.backlog.push(key);
         }
     }
 }
 
-fn defer(unsettled: &mut HashSet<Vec<u8>>, backlog: &Backlog, key: Vec<u8>) {
-    if unsettled.len() < MAX_KEYS {
-        unsettled.insert(key);
+fn defer(maybe_open: &mut HashSet<Vec<u8>>, backlog: &Backlog, key: Vec<u8>) {
+    if maybe_open.len() < MAX_KEYS {
+        maybe_open.insert(key);
     } else {
         backlog.relist();
     }

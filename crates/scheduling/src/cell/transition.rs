@@ -12,8 +12,8 @@ impl Tenancy {
     /// `lease_floor` must be higher than the index of every lease that the cell has granted.
     pub(crate) fn after(&self, epoch: u64, step: &MoveStep, lease_floor: u64) -> Option<Self> {
         match step {
-            MoveStep::Abort => self.give_up(epoch, self.phase.is_owner()),
-            MoveStep::Discard => self.give_up(epoch, self.phase.is_importing()),
+            MoveStep::Abort => self.abort(epoch, self.phase.is_owner()),
+            MoveStep::Discard => self.abort(epoch, self.phase.is_importing()),
             MoveStep::Confirm => (epoch == self.epoch).then(|| Self { suspended: false, ..self.clone() }),
             MoveStep::Relinquish { peer } => self.relinquish(epoch, peer, lease_floor),
             _ if self.suspended || epoch == 0 => None,
@@ -32,7 +32,7 @@ impl Tenancy {
         };
         let redirect =
             self.peer.clone().map(|peer| Redirect { peer, digest: self.digest, lease_floor: self.lease_floor });
-        Some(Self { move_epoch, peer: Some(peer.clone()), redirect, ..self.at_rest(phase, self.epoch) })
+        Some(Self { move_epoch, peer: Some(peer.clone()), redirect, ..self.without_move(phase, self.epoch) })
     }
 
     /// Performs a step of the move in progress.
@@ -48,7 +48,7 @@ impl Tenancy {
                 Some(Self { phase: Phase::Prepared, digest: Some(*digest), ..self.clone() })
             }
             (Phase::Prepared, MoveStep::Activate { digest, .. }) if self.digest == Some(*digest) => {
-                Some(self.at_rest(Phase::Serving, self.move_epoch))
+                Some(self.without_move(Phase::Serving, self.move_epoch))
             }
             _ => self.has_passed(step).then(|| self.clone()),
         }
@@ -88,7 +88,7 @@ impl Tenancy {
 
     /// Aborts a move that has not committed. The abort is recorded even if the move has not begun in this cell. A
     /// delayed request to begin the move is then rejected.
-    fn give_up(&self, epoch: u64, is_own_side: bool) -> Option<Self> {
+    fn abort(&self, epoch: u64, is_own_side: bool) -> Option<Self> {
         if epoch <= self.epoch {
             return None;
         }
@@ -99,7 +99,7 @@ impl Tenancy {
         } else if let Some(Redirect { peer, digest, lease_floor }) = self.redirect.clone() {
             self.moved(self.epoch, peer, digest, lease_floor)
         } else {
-            self.at_rest(if self.phase.is_owner() { Phase::Serving } else { Phase::Absent }, self.epoch)
+            self.without_move(if self.phase.is_owner() { Phase::Serving } else { Phase::Absent }, self.epoch)
         };
         Some(Self { aborted_through: self.aborted_through.max(epoch), ..rest })
     }
@@ -116,11 +116,11 @@ impl Tenancy {
     }
 
     fn moved(&self, epoch: u64, peer: Name, digest: Option<Digest>, lease_floor: u64) -> Self {
-        Self { peer: Some(peer), digest, lease_floor, ..self.at_rest(Phase::Moved, epoch) }
+        Self { peer: Some(peer), digest, lease_floor, ..self.without_move(Phase::Moved, epoch) }
     }
 
     /// Returns a copy of the tenancy with the given phase and epoch. Clears any move in progress and any redirect.
-    fn at_rest(&self, phase: Phase, epoch: u64) -> Self {
+    fn without_move(&self, phase: Phase, epoch: u64) -> Self {
         let Self { aborted_through, suspended, since, .. } = *self;
         Self { phase, epoch, aborted_through, suspended, since, ..Self::default() }
     }

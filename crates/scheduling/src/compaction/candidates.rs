@@ -14,7 +14,7 @@ use crate::{Corpus, Coverage, State};
 
 /// Minimum number of small segments in a merge while new files are still arriving. Fewer are enough if they fill a
 /// segment.
-const PILE: usize = 16;
+const MIN_SOURCES_WHILE_GROWING: usize = 16;
 /// Maximum number of findings per ruleset in one merge. The worker holds them in memory.
 const MAX_FINDINGS: u64 = 50_000;
 /// The [size] of a full segment.
@@ -42,7 +42,7 @@ impl State {
             return None;
         }
         let idle = self.idle_segments(id, corpus, &small | &shrinkable, now);
-        let min_sources = if is_quiet { 2 } else { PILE };
+        let min_sources = if is_quiet { 2 } else { MIN_SOURCES_WHILE_GROWING };
         let merge = self.groups(id, corpus, &idle & small).into_iter().find_map(|it| self.choose(id, &it, min_sources));
         merge.or_else(|| (idle & shrinkable).min().map(|segment| vec![SegmentOrdinal(segment)]))
     }

@@ -6,16 +6,16 @@ use super::MergeSource;
 use crate::Corpus;
 
 /// The sources of a merge, in order.
-pub(crate) struct Layout(Vec<Part>);
+pub(crate) struct Layout(Vec<PlacedSource>);
 
 /// A source segment, and the position of its files in the merged segment.
-pub(crate) struct Part {
+pub(crate) struct PlacedSource {
     source: MergeSource,
     /// Number of files that precede this source's files in the merged segment.
     offset: u32,
 }
 
-impl Part {
+impl PlacedSource {
     pub(crate) fn ordinal(&self) -> SegmentOrdinal {
         self.source.ordinal
     }
@@ -38,16 +38,16 @@ impl Part {
 impl Layout {
     /// Computes the layout for merging `sources`. Returns `None` if a source is not a live segment.
     pub(crate) fn new(corpus: &Corpus, sources: &[SegmentOrdinal]) -> Option<Self> {
-        let mut parts: Vec<Part> = Vec::with_capacity(sources.len());
+        let mut parts: Vec<PlacedSource> = Vec::with_capacity(sources.len());
         for ordinal in sources.iter().copied() {
             let omit = corpus.files_to_omit(ordinal).into_iter().flatten().map(FileOrdinal).collect();
             let source = MergeSource { ordinal, segment: *corpus.segment(ordinal)?, omit };
-            parts.push(Part { source, offset: parts.last().map_or(0, Part::end) });
+            parts.push(PlacedSource { source, offset: parts.last().map_or(0, PlacedSource::end) });
         }
         Some(Self(parts))
     }
 
-    pub(crate) fn parts(&self) -> impl Iterator<Item = &Part> {
+    pub(crate) fn parts(&self) -> impl Iterator<Item = &PlacedSource> {
         self.0.iter()
     }
 
@@ -57,11 +57,11 @@ impl Layout {
 
     /// Returns the number of files in the merged segment.
     pub(crate) fn files(&self) -> u32 {
-        self.0.last().map_or(0, Part::end)
+        self.0.last().map_or(0, PlacedSource::end)
     }
 
     pub(crate) fn omitted(&self) -> u32 {
-        self.parts().map(Part::omitted).sum()
+        self.parts().map(PlacedSource::omitted).sum()
     }
 
     /// Returns the total size of the sources, including omitted files.

@@ -18,11 +18,11 @@ const SEARCH_INTERVAL_MS: u64 = 1_000;
 /// Finds the next compaction of each corpus.
 #[derive(Clone, Debug, Default)]
 pub struct MergePlanner {
-    corpora: BTreeMap<CorpusId, Watch>,
+    corpora: BTreeMap<CorpusId, MergeSearch>,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Watch {
+struct MergeSearch {
     /// Number of segments that were added to the corpus other than by a merge. `arrived_at` records when this number
     /// last changed.
     arrivals: u64,
@@ -45,7 +45,7 @@ impl MergePlanner {
         if !self.corpora.contains_key(&id) {
             self.corpora.retain(|id, _| state.corpus(*id).is_some());
         }
-        let watch = self.corpora.entry(id).or_insert_with(|| Watch { arrived_at: now, ..Watch::default() });
+        let watch = self.corpora.entry(id).or_insert_with(|| MergeSearch { arrived_at: now, ..MergeSearch::default() });
         let merges = corpus.compaction.merges;
         let arrivals = u64::from(corpus.next_ordinal().0).saturating_sub(merges);
         if arrivals != watch.arrivals {

@@ -34,7 +34,7 @@ impl Backfill {
         self.planned.retain(|grant| round.reservations.indexes.contains(&grant.work));
         let mut corpora: Vec<_> =
             state.corpora().filter(|(id, it)| it.spec.index.is_some() && state.is_schedulable(*id)).collect();
-        if !fleet.allows_new_jobs() || corpora.is_empty() {
+        if !fleet.supports_scale() || corpora.is_empty() {
             return;
         }
         let mut complete = BTreeSet::new();

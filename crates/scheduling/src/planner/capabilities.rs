@@ -26,7 +26,7 @@ pub(super) struct Fleet {
 impl Fleet {
     /// Returns whether the cluster supports the job kinds added in log format 11: range listings, look-ups, compactions
     /// and index jobs.
-    pub(super) fn allows_new_jobs(&self) -> bool {
+    pub(super) fn supports_scale(&self) -> bool {
         self.format >= SCALE_FORMAT
     }
 

@@ -62,7 +62,7 @@ pub struct Planner {
     /// Sessions that serve only one tenant.
     dedicated: BTreeMap<SessionId, Tenant>,
     /// Sessions whose workers cannot open archives.
-    outdated: BTreeSet<SessionId>,
+    lack_archives: BTreeSet<SessionId>,
     /// Cached pending work, or `None` after an event invalidated it.
     backlog: Option<BacklogCache>,
     reachability: Reachability,
@@ -160,16 +160,16 @@ impl Planner {
         let jobs = state.jobs() + reservations.len() + sessions.len() as u64;
         let fleet = std::mem::take(&mut self.fleet);
         let is_capable =
-            |free: &&FreeSlots| fleet.allows_new_jobs() && free.slots > 0 && fleet.of(free.session).incremental;
+            |free: &&FreeSlots| fleet.supports_scale() && free.slots > 0 && fleet.of(free.session).incremental;
         let round = Round { state, reservations, now, capable: free.iter().filter(is_capable).count() };
         let mut listings = Listings::new(round, &mut self.due, waiting, jobs);
         let (reachability, dedicated) = (std::mem::take(&mut self.reachability), std::mem::take(&mut self.dedicated));
-        let outdated = std::mem::take(&mut self.outdated);
+        let lack_archives = std::mem::take(&mut self.lack_archives);
         let avoids = |session, id, work: Option<&Work>| {
             let Some(corpus) = state.corpus(id) else { return false };
             let can_serve = |session| {
                 dedicated.get(&session).is_none_or(|tenant| *tenant == corpus.key.tenant)
-                    && (corpus.spec.archives.is_none() || !outdated.contains(&session))
+                    && (corpus.spec.archives.is_none() || !lack_archives.contains(&session))
                     && work.is_none_or(|work| fleet.can_run(session, corpus, work))
             };
             !can_serve(session) || reachability.avoids(state, now, free, can_serve, session, id)
@@ -201,7 +201,8 @@ impl Planner {
         self.backfill.plan(round, &fleet, free, is_eligible, &mut grants);
         grants.iter().for_each(|grant| self.due.on_planned(grant));
         self.backlog = Some(pending);
-        (self.reachability, self.dedicated, self.outdated, self.fleet) = (reachability, dedicated, outdated, fleet);
+        (self.reachability, self.dedicated, self.lack_archives, self.fleet) =
+            (reachability, dedicated, lack_archives, fleet);
         grants
     }
 
@@ -228,9 +229,9 @@ impl Planner {
     /// no jobs for corpora with archive scanning enabled.
     pub fn set_opens_archives(&mut self, session: SessionId, opens_archives: bool) {
         if opens_archives {
-            self.outdated.remove(&session);
+            self.lack_archives.remove(&session);
         } else {
-            self.outdated.insert(session);
+            self.lack_archives.insert(session);
         }
     }
 
@@ -265,7 +266,7 @@ impl Planner {
             }
             Event::SessionEnded { session } => {
                 self.dedicate(*session, None);
-                self.outdated.remove(session);
+                self.lack_archives.remove(session);
                 self.fleet.sessions.remove(session);
             }
             Event::CorpusPut { .. }

@@ -13,7 +13,7 @@ use crate::{AttemptResult, Command, IndexResult, ListingResult, State, Work};
 /// Initial backoff after a worker fails to reach a corpus. It doubles with each failure, up to 64 s.
 ///
 /// During the backoff, the worker gets no jobs for that corpus if a healthy worker could run them.
-const PAUSE_MS: u64 = 1_000;
+const BACKOFF_MS: u64 = 1_000;
 const MAX_DOUBLINGS: u32 = 6;
 
 /// Tracks, for each corpus, the workers whose last job failed to reach its files.
@@ -57,7 +57,7 @@ impl Reachability {
         suspect.last_failure = self.sequence;
         // Jobs that fail together count once.
         if matches!(evidence, Evidence::Failed) && state.now() >= suspect.paused_until {
-            suspect.paused_until = state.now().plus_ms(PAUSE_MS << suspect.pauses.min(MAX_DOUBLINGS));
+            suspect.paused_until = state.now().plus_ms(BACKOFF_MS << suspect.pauses.min(MAX_DOUBLINGS));
             suspect.pauses = suspect.pauses.saturating_add(1);
         }
     }

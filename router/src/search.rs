@@ -23,17 +23,17 @@ use crate::{
 /// Maximum time that a call waits for its tenant to move to another cell. After that, the client is told to retry.
 ///
 /// The value exceeds the 2 s base timeout of a move's freeze phase.
-pub(crate) const HOLD: Duration = Duration::from_secs(3);
+pub(crate) const MOVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum time to wait for a moving tenant. Applies only to calls that clients do not retry. It is shorter than the
 /// client's 10 s timeout for reading tables.
-pub(crate) const LONG_HOLD: Duration = Duration::from_secs(9);
+pub(crate) const LONG_MOVE_TIMEOUT: Duration = Duration::from_secs(9);
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// Poll interval while a call waits for a tenant to move. Each poll checks whether another cell now serves the tenant.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 const SURVEY_TIMEOUT: Duration = Duration::from_millis(500);
 const PLACE_TIMEOUT: Duration = Duration::from_secs(15);
 
-pub(crate) struct Search<'a> {
+pub(crate) struct CellLookup<'a> {
     router: &'a Router,
     tenant: &'a Tenant,
     effect: Effect,
@@ -45,7 +45,7 @@ pub(crate) struct Search<'a> {
     checked_at: Instant,
 }
 
-impl<'a> Search<'a> {
+impl<'a> CellLookup<'a> {
     pub(crate) fn new(router: &'a Router, tenant: &'a Tenant, effect: Effect, hold: Duration) -> Self {
         Self { router, tenant, effect, hold, owner: None, held_since: None, checked_at: Instant::now() }
     }

@@ -27,7 +27,7 @@ pub(crate) enum Activity {
 
 /// A destination's progress through the outbox.
 #[derive(Clone, Copy)]
-pub(crate) struct Horizon {
+pub(crate) struct OutboxProgress {
     /// The time of the oldest unhandled scan result in the outbox, or the current time if all results are handled.
     pub(crate) at: Timestamp,
     /// Whether the destination has handled every scan result in the outbox.
@@ -51,21 +51,22 @@ enum Source {
 pub(crate) fn due(
     policy: Policy,
     tallies: &Tallies,
-    horizon: Horizon,
+    progress: OutboxProgress,
     activity: &dyn Fn(&Name, Option<&Name>) -> Activity,
 ) -> Vec<Notice> {
     let caps = tallies.windows.iter().filter(|(rule, window)| {
         let is_first = window.sent <= policy.cap;
-        let is_quiet = || horizon.is_drained && activity(&rule.ruleset, None) != Activity::Running;
-        let is_ready = || horizon.at >= window.started_at.plus_ms(FIRST_NOTICE_MS) || is_quiet();
-        window.held_back > 0 && (has_ended(window, horizon.at) || is_first && is_ready())
+        let is_quiet = || progress.is_drained && activity(&rule.ruleset, None) != Activity::Running;
+        let is_ready = || progress.at >= window.started_at.plus_ms(FIRST_NOTICE_MS) || is_quiet();
+        window.held_back > 0 && (has_ended(window, progress.at) || is_first && is_ready())
     });
     let summaries = tallies.hunts.iter().filter_map(|(hunt, tally)| {
-        let activity = if horizon.is_drained { activity(&hunt.ruleset, Some(&hunt.corpus)) } else { Activity::Running };
-        let is_due = activity != Activity::Running || horizon.at >= tally.started_at.plus_ms(SUMMARY_INTERVAL_MS);
-        is_due.then(|| Notice::summary(hunt, tally, activity == Activity::CaughtUp, horizon.at))
+        let activity =
+            if progress.is_drained { activity(&hunt.ruleset, Some(&hunt.corpus)) } else { Activity::Running };
+        let is_due = activity != Activity::Running || progress.at >= tally.started_at.plus_ms(SUMMARY_INTERVAL_MS);
+        is_due.then(|| Notice::summary(hunt, tally, activity == Activity::CaughtUp, progress.at))
     });
-    caps.map(|(rule, window)| Notice::cap(rule, window, policy, horizon.at)).chain(summaries).collect()
+    caps.map(|(rule, window)| Notice::cap(rule, window, policy, progress.at)).chain(summaries).collect()
 }
 
 /// Returns whether any held-back alerts have yet to be reported in a notice.

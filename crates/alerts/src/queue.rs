@@ -8,7 +8,7 @@ use crate::reader::Item;
 ///
 /// Reading from the outbox stops once the queue holds this many alerts. The last read may take the queue over the
 /// limit.
-pub(crate) const WINDOW: usize = 4_000;
+pub(crate) const MAX_ROUND_ALERTS: usize = 4_000;
 
 #[derive(Default)]
 pub(crate) struct Queue {
@@ -38,12 +38,12 @@ impl Queue {
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.items.len() >= WINDOW
+        self.items.len() >= MAX_ROUND_ALERTS
     }
 
     /// Returns the queued alerts for the next delivery round.
     pub(crate) fn window(&self) -> &[Item] {
-        &self.items[..self.items.len().min(WINDOW)]
+        &self.items[..self.items.len().min(MAX_ROUND_ALERTS)]
     }
 
     /// Returns the outbox position at which delivery resumes. `handled` is the number of alerts processed from the

@@ -11,7 +11,7 @@ use types::{Name, NameError, Tenant};
 use crate::{
     PlacedTenant, Placement, Site,
     cell::{has_tenant, is_race},
-    placement::{FIRST_EPOCH, MoveOrder, no_such_tenant},
+    placement::{FIRST_EPOCH, MoveRequest, no_such_tenant},
     progress::{Progress, describe},
 };
 
@@ -103,11 +103,11 @@ impl Site {
         requested_by: &str,
     ) -> Result<v1::TenantMove, Status> {
         let (file, tenant) = (self.file(), parse(&request.tenant)?);
-        let order = MoveOrder {
+        let order = MoveRequest {
             hold: request.hold,
             bytes_per_second: request.max_bytes_per_second,
             objects_per_second: request.max_objects_per_second,
-            ..MoveOrder::new(parse(&request.to)?, requested_by.to_owned(), self.clock.now_ms())
+            ..MoveRequest::new(parse(&request.to)?, requested_by.to_owned(), self.clock.now_ms())
         };
         let placement = self.update(|placement| placement.open_move(&file, &tenant, &order)).await?;
         self.current_move(&placement, &tenant).await
@@ -132,7 +132,7 @@ impl Site {
     ) -> Result<v1::PinTenantResponse, Status> {
         let (file, tenant) = (self.file(), parse(&request.tenant)?);
         let order = parse_optional(&request.cell)?;
-        let order = order.map(|cell| MoveOrder::new(cell, requested_by.to_owned(), self.clock.now_ms()));
+        let order = order.map(|cell| MoveRequest::new(cell, requested_by.to_owned(), self.clock.now_ms()));
         self.update(|placement| match &order {
             Some(order) => placement.pin(&file, &tenant, order),
             None => placement.unpin(&tenant),

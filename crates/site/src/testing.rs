@@ -5,7 +5,7 @@ use std::path::Path;
 use protocol::v1::{self, TenancyPhase};
 use types::{Name, Tenant};
 
-use crate::{JoinedCell, PlacedTenant, Placement, SiteFile, placement::MoveOrder};
+use crate::{JoinedCell, PlacedTenant, Placement, SiteFile, placement::MoveRequest};
 
 pub(crate) fn name(name: &str) -> Name {
     name.parse().unwrap()
@@ -36,8 +36,8 @@ pub(crate) fn placement(tenants: &[(&str, &str, u64)]) -> Placement {
     placement
 }
 
-pub(crate) fn order(to: &str) -> MoveOrder {
-    MoveOrder::new(name(to), "ada".to_owned(), 0)
+pub(crate) fn order(to: &str) -> MoveRequest {
+    MoveRequest::new(name(to), "ada".to_owned(), 0)
 }
 
 /// Returns the state of the tenant `red` in one cell.

@@ -18,7 +18,7 @@ use crate::{
     codec::{decode, encode},
     error::{Error, for_client},
     rules::Effect,
-    search::LONG_HOLD,
+    search::LONG_MOVE_TIMEOUT,
     upload::Source,
 };
 
@@ -85,7 +85,7 @@ impl Call {
     ) -> Result<(), Error> {
         let creates = pending.iter().any(|(_, write)| effect(write) == Effect::Create);
         let mut search =
-            self.search_for_write(tenant, if creates { Effect::Create } else { Effect::Change }, LONG_HOLD)?;
+            self.search_for_write(tenant, if creates { Effect::Create } else { Effect::Change }, LONG_MOVE_TIMEOUT)?;
         loop {
             let Some(cell) = search.cell().await? else {
                 let deleted = batch_result::Result::DeleteCorpus(v1::DeleteCorpusResponse::default());

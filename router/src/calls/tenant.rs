@@ -17,7 +17,7 @@ use crate::{
     codec::decode,
     error::Error,
     rules::{Effect, TenantField, WithoutTenant},
-    search::{HOLD, Search},
+    search::{CellLookup, MOVE_TIMEOUT},
     upload::Source,
 };
 
@@ -38,7 +38,7 @@ impl Call {
         let Scope::One(tenant) = self.scope((field.get)(&request)?, &request).await? else {
             return self.forward_to_any_cell(&Source::Message(request)).await;
         };
-        let mut search = self.search_for_write(&tenant, effect, HOLD)?;
+        let mut search = self.search_for_write(&tenant, effect, MOVE_TIMEOUT)?;
         if search.cell().await?.is_none() {
             return without_tenant(&tenant, effect).map(|()| Response::new(once(Bytes::new())));
         }
@@ -65,7 +65,7 @@ impl Call {
             Scope::All => Tenant::default(),
             Scope::Invalid => return self.forward_to_any_cell(&source).await,
         };
-        let search = Search::new(&self.router, &tenant, Effect::Read, HOLD);
+        let search = CellLookup::new(&self.router, &tenant, Effect::Read, MOVE_TIMEOUT);
         Ok(Response::new(self.send(search, self.route.path, &source).await?.boxed()))
     }
 
@@ -77,11 +77,11 @@ impl Call {
         tenant: &'a Tenant,
         effect: Effect,
         hold: Duration,
-    ) -> Result<Search<'a>, Status> {
+    ) -> Result<CellLookup<'a>, Status> {
         if effect == Effect::Create && self.router.directory.owner(tenant).is_none() {
             self.router.cells.check_authentication(&self.caller)?;
         }
-        Ok(Search::new(&self.router, tenant, effect, hold))
+        Ok(CellLookup::new(&self.router, tenant, effect, hold))
     }
 
     /// Checks that the caller may access the tenant `named`, and audits `request` if not. An empty name means the
@@ -110,14 +110,14 @@ impl Call {
     }
 
     pub(super) async fn read_tenant(&self, tenant: &Tenant, request: Bytes) -> Result<Reply, Error> {
-        let search = Search::new(&self.router, tenant, Effect::Read, HOLD);
+        let search = CellLookup::new(&self.router, tenant, Effect::Read, MOVE_TIMEOUT);
         self.send(search, self.route.path, &Source::Message(request)).await
     }
 
     /// Sends a request to the cell that `search` finds.
     pub(super) async fn send(
         &self,
-        mut search: Search<'_>,
+        mut search: CellLookup<'_>,
         path: &'static str,
         source: &Source,
     ) -> Result<Reply, Error> {

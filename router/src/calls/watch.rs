@@ -80,7 +80,7 @@ impl Call {
     ///
     /// A client can start watching a tenant before the tenant exists. If the tenant is then created in a different
     /// cell, `cell` does not notice and never ends the watch stream.
-    async fn left(&self, tenant: &Tenant, cell: Name) {
+    async fn wait_until_moved(&self, tenant: &Tenant, cell: Name) {
         while self.router.directory.owner(tenant).is_none_or(|owner| owner.cell == cell) {
             sleep(OWNER_CHECK_INTERVAL).await;
         }
@@ -90,10 +90,10 @@ impl Call {
 impl Relay {
     async fn next(mut self) -> Result<Option<(Bytes, Self)>, Status> {
         loop {
-            let left = self.call.left(&self.tenant, self.reply.cell.name.clone());
+            let moved = self.call.wait_until_moved(&self.tenant, self.reply.cell.name.clone());
             let message = tokio::select! {
                 biased;
-                () = left => None,
+                () = moved => None,
                 message = self.reply.next_from_leader() => message,
             };
             if let Some(message) = message {

@@ -101,7 +101,8 @@ impl Cell {
         let permit = Arc::clone(permits).try_acquire_owned().map_err(busy)?;
         let mut first_failure = None;
         loop {
-            let address = self.leader.other_than(None).await.ok_or_else(|| self.unavailable(&self.leader.problem()))?;
+            let address =
+                self.leader.wait_for_address(None).await.ok_or_else(|| self.unavailable(&self.leader.problem()))?;
             if caller.is_some() && !self.has_joined() {
                 return Err(self.unavailable("it has not joined the site; see the log of `dragnet site control`"));
             }
@@ -114,7 +115,7 @@ impl Cell {
             let sent = tokio::select! {
                 biased;
                 sent = timeout(time_limit, self.send(&address, path, request)) => sent,
-                _ = self.leader.other_than(Some(&address)) => continue,
+                _ = self.leader.wait_for_address(Some(&address)) => continue,
             };
             let status = match sent.map_err(|_| self.unavailable("the call timed out"))? {
                 Ok((messages, connection)) => {
@@ -190,7 +191,7 @@ impl Reply {
     pub(crate) async fn next_from_leader(&mut self) -> Option<Bytes> {
         tokio::select! {
             message = self.messages.next() => message?.ok(),
-            _ = self.cell.leader.other_than(Some(&self.connection.address)) => None,
+            _ = self.cell.leader.wait_for_address(Some(&self.connection.address)) => None,
         }
     }
 }

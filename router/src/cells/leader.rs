@@ -80,7 +80,7 @@ impl Leader {
     }
 
     /// Waits until the leader's address is known and differs from `old`. Returns `None` once the cell is down.
-    pub(super) async fn other_than(&self, old: Option<&str>) -> Option<String> {
+    pub(super) async fn wait_for_address(&self, old: Option<&str>) -> Option<String> {
         let mut changes = self.0.subscribe();
         loop {
             let (address, down_at) = {
@@ -113,7 +113,7 @@ mod tests {
         leader.confirm("alias:1", 7);
         assert_eq!(leader.0.borrow().address.as_deref(), Some("one:1"));
         leader.confirm("two:1", 8);
-        assert_eq!(leader.other_than(Some("one:1")).await.unwrap(), "two:1");
+        assert_eq!(leader.wait_for_address(Some("one:1")).await.unwrap(), "two:1");
     }
 
     #[tokio::test]
@@ -121,8 +121,8 @@ mod tests {
         let leader = Leader::new();
         leader.confirm("one:1", 7);
         leader.0.send_modify(|state| (state.contact, state.down_at) = (None, Instant::now()));
-        assert_eq!(leader.other_than(None).await, None);
+        assert_eq!(leader.wait_for_address(None).await, None);
         leader.confirm("restored:1", 1);
-        assert_eq!(leader.other_than(None).await.unwrap(), "restored:1");
+        assert_eq!(leader.wait_for_address(None).await.unwrap(), "restored:1");
     }
 }

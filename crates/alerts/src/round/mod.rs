@@ -14,7 +14,7 @@ use scheduling::Tallies;
 
 use crate::{
     ledger::{Key, Ledger, Outcome},
-    notices::{Horizon, Notice},
+    notices::{Notice, OutboxProgress},
     policy::{self, Policy, Verdict},
     reader::{Content, Item},
 };
@@ -37,7 +37,7 @@ pub(crate) struct Outgoing {
 
 /// The result of a delivery round. Counts only the alerts ahead of the first one that still has to be sent.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Settled {
+pub(crate) struct RoundResult {
     /// The number of completed items at the front of the queue.
     pub(crate) items: usize,
     pub(crate) delivered: u64,
@@ -52,11 +52,11 @@ impl Round {
         tenant: &str,
         policy: Policy,
         mut tallies: Tallies,
-        horizon: Horizon,
+        progress: OutboxProgress,
         notices: Vec<Notice>,
         false_positives: Vec<bool>,
     ) -> Self {
-        tallies.windows.retain(|_, window| window.held_back > 0 || !policy::has_ended(window, horizon.at));
+        tallies.windows.retain(|_, window| window.held_back > 0 || !policy::has_ended(window, progress.at));
         let notices = notices.into_iter().map(|notice| (Key::Notice(notice.alert.id(tenant)), notice)).collect();
         Self { policy, tallies, notices, false_positives }
     }
@@ -95,8 +95,8 @@ impl Round {
         Outgoing { keys, alerts }
     }
 
-    pub(crate) fn settle(&self, window: &[Item], ledger: &Ledger) -> Settled {
-        let mut settled = Settled::default();
+    pub(crate) fn settle(&self, window: &[Item], ledger: &Ledger) -> RoundResult {
+        let mut settled = RoundResult::default();
         let mut tallies = self.tallies.clone();
         for (index, item) in window.iter().enumerate().take(self.false_positives.len()) {
             match (&item.content, ledger.outcome(Key::Alert(item.position)), self.decide(&mut tallies, index, item)) {

@@ -50,9 +50,10 @@ impl Delivery {
             Content::Alert(candidate) => Some(candidate.alert.at),
             Content::Lost { .. } => None,
         });
-        let horizon = Horizon { at: first.unwrap_or(Timestamp(minute * MINUTE)), is_drained: first.is_none() };
-        let due = notices::due(self.policy, &self.tallies, horizon, &|_, _| self.activity);
-        let mut round = Round::new("t", self.policy, self.tallies.clone(), horizon, due, vec![false; self.queue.len()]);
+        let progress = OutboxProgress { at: first.unwrap_or(Timestamp(minute * MINUTE)), is_drained: first.is_none() };
+        let due = notices::due(self.policy, &self.tallies, progress, &|_, _| self.activity);
+        let mut round =
+            Round::new("t", self.policy, self.tallies.clone(), progress, due, vec![false; self.queue.len()]);
         round.end_before_next_notice(&self.queue);
         self.notice_keys.extend(round.notice_keys());
         let Outgoing { mut keys, alerts } = round.outgoing(&self.queue);

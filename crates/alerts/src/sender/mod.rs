@@ -12,11 +12,11 @@ use types::{AlertFormat, DestinationSpec, Timestamp};
 use crate::{
     endpoint::{Attempt, Endpoint},
     ledger::{Ledger, Limits},
-    notices::{self, Horizon},
+    notices::{self, OutboxProgress},
     policy::Policy,
     queue::Queue,
     reader::{Content, Item, ReadError, ReadPlan},
-    round::{Round, Settled},
+    round::{Round, RoundResult},
     shared::{Context, Shared},
 };
 
@@ -83,7 +83,7 @@ impl<'a> Sender<'a> {
             // the tenant before the engine notices, and then the signal would never change.
             return if self.shared.signal.borrow().is_active { Next::Poll } else { Next::Idle };
         };
-        self.adopt(&destination);
+        self.sync_with(&destination);
         let read_error = self.fill(&destination.spec).await.err();
         let now = self.context.host.now();
         let round = self.context.host.read(|state| self.plan(state, &destination, now));
@@ -100,7 +100,7 @@ impl<'a> Sender<'a> {
     }
 
     /// Updates the sender to match the destination's current settings and its committed position in the outbox.
-    fn adopt(&mut self, destination: &Destination) {
+    fn sync_with(&mut self, destination: &Destination) {
         let Destination { spec, revision, cursor, .. } = destination;
         if self.settings.as_ref().is_none_or(|(known, _)| known != revision) {
             if self
@@ -137,8 +137,8 @@ impl<'a> Sender<'a> {
     fn plan(&self, state: &State, destination: &Destination, now: Timestamp) -> Round {
         let (tenant, policy) = (&self.shared.key.tenant, Policy::of(&destination.spec));
         let first = state.outbox(tenant).and_then(|outbox| outbox.get(self.queue.position_after(0).sequence));
-        let horizon = Horizon { at: first.map_or(now, |entry| entry.at), is_drained: first.is_none() };
-        let notices = notices::due(policy, &destination.tallies, horizon, &|ruleset, corpus| {
+        let progress = OutboxProgress { at: first.map_or(now, |entry| entry.at), is_drained: first.is_none() };
+        let notices = notices::due(policy, &destination.tallies, progress, &|ruleset, corpus| {
             notices::activity(state, tenant, ruleset, corpus)
         });
         let triage = state.triage(tenant);
@@ -149,7 +149,7 @@ impl<'a> Sender<'a> {
             decision.is_some_and(|decision| decision.state == TriageState::FalsePositive)
         };
         let false_positives = self.queue.window().iter().map(is_false_positive).collect();
-        Round::new(tenant.0.as_str(), policy, destination.tallies.clone(), horizon, notices, false_positives)
+        Round::new(tenant.0.as_str(), policy, destination.tallies.clone(), progress, notices, false_positives)
     }
 
     fn prepare(&mut self, mut round: Round, cursor: Cursor) -> Round {
@@ -163,8 +163,8 @@ impl<'a> Sender<'a> {
     }
 
     /// Commits a round's result. Returns false if there was nothing to commit.
-    async fn commit(&self, destination: &Destination, settled: Settled) -> Result<bool, String> {
-        let Settled { items, delivered, held_back, failed, tallies } = settled;
+    async fn commit(&self, destination: &Destination, settled: RoundResult) -> Result<bool, String> {
+        let RoundResult { items, delivered, held_back, failed, tallies } = settled;
         let (from, to) = (destination.cursor, self.queue.position_after(items));
         if from == to && tallies.is_none() {
             return Ok(false);

@@ -10,7 +10,7 @@ use std::{
 use types::{Name, Tenant};
 
 use crate::{
-    CellKind, Outcome, PlacedTenant, Placement, SiteFile, cell::has_tenant, clock::millis, placement::MoveOrder,
+    CellKind, Outcome, PlacedTenant, Placement, SiteFile, cell::has_tenant, clock::millis, placement::MoveRequest,
     survey::Survey,
 };
 
@@ -19,11 +19,11 @@ const PIN_RETRY: Duration = Duration::from_secs(10);
 
 /// Tracks how long each tenant has had enough files to need a dedicated cell.
 #[derive(Debug, Default)]
-pub(super) struct Growth {
+pub(super) struct IsolationTimers {
     above_since: BTreeMap<Tenant, Duration>,
 }
 
-impl Growth {
+impl IsolationTimers {
     /// Returns the tenants that are due to move to a dedicated cell, largest first. A tenant is due once its file count
     /// has exceeded the isolation threshold for long enough.
     pub(super) fn due(
@@ -49,14 +49,14 @@ impl Growth {
 
 /// Starts a move for each pinned tenant that is on the wrong cell. This happens if an earlier move to the pinned cell
 /// was aborted.
-pub(super) fn follow_pins(placement: &mut Placement, file: &SiteFile, survey: &Survey, now_ms: u64) {
+pub(super) fn move_pinned_tenants(placement: &mut Placement, file: &SiteFile, survey: &Survey, now_ms: u64) {
     let misplaced = placement.tenants.iter().filter_map(|(tenant, placed)| {
         let pin = placed.pinned_to.as_ref().filter(|pin| **pin != placed.cell && survey.cells.contains_key(*pin))?;
         may_start(placed, PIN_RETRY, now_ms).then(|| (tenant.clone(), pin.clone()))
     });
     for (tenant, pin) in misplaced.collect::<Vec<_>>() {
         // This fails while the cell is dedicated to another tenant. The next reconciliation pass tries again.
-        let _ = placement.open_move(file, &tenant, &MoveOrder::new(pin, "pin".to_owned(), now_ms));
+        let _ = placement.open_move(file, &tenant, &MoveRequest::new(pin, "pin".to_owned(), now_ms));
     }
 }
 
@@ -72,7 +72,7 @@ pub(super) fn isolate(placement: &mut Placement, file: &SiteFile, survey: &Surve
     if let Some((tenant, spare)) = due.iter().find(is_ready).zip(spares(placement, file, survey).into_iter().next()) {
         let reason = format!("isolation above {} files", file.isolate_above_files);
         // This fails only if the placement does not list the spare cell yet.
-        let _ = placement.open_move(file, tenant, &MoveOrder::new(spare, reason, now_ms));
+        let _ = placement.open_move(file, tenant, &MoveRequest::new(spare, reason, now_ms));
     }
 }
 

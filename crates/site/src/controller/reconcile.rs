@@ -11,9 +11,9 @@ use types::{Digest, Name, Tenant};
 
 use super::{
     health::{Diagnosis, NOT_JOINED},
-    isolation::{self, Growth},
+    isolation::{self, IsolationTimers},
     membership,
-    records::{Evidence, record},
+    records::{Observations, record},
     recovery::{Correction, corrections},
 };
 use crate::{Placement, Site, cell::is_race, survey::Survey};
@@ -30,12 +30,18 @@ pub(super) struct Reconciler {
     id: String,
     started_at: Duration,
     previous: Survey,
-    growth: Growth,
+    isolation_timers: IsolationTimers,
 }
 
 impl Reconciler {
     pub(super) fn new(site: Site, id: String) -> Self {
-        Self { started_at: site.clock.elapsed(), site, id, previous: Survey::default(), growth: Growth::default() }
+        Self {
+            started_at: site.clock.elapsed(),
+            site,
+            id,
+            previous: Survey::default(),
+            isolation_timers: IsolationTimers::default(),
+        }
     }
 
     /// Runs one reconciliation pass. Returns the conditions that need attention, and whether a cell or the placement
@@ -72,7 +78,7 @@ impl Reconciler {
         let new_id = || Digest::of(format!("{} {} {}", self.site.file().storage, self.id, clock.now_ms()).as_bytes());
         let empty = Placement::new(existing.unwrap_or_else(|| new_id().short()));
         let mut placement = empty.clone();
-        record(&mut placement, &Evidence { placement: &empty, survey, previous: &self.previous }, clock.now_ms());
+        record(&mut placement, &Observations { placement: &empty, survey, previous: &self.previous }, clock.now_ms());
         self.site.create_placement(&placement).await?;
         info!(is_rebuilt, tenants = placement.tenants.len(), "placement created");
         Ok(true)
@@ -88,13 +94,13 @@ impl Reconciler {
         let mut has_acted = false;
         for cell in membership::admissible(placement, survey, &mut diagnosis.problems) {
             let result = join(site, &cell, &placement.site_id).await;
-            has_acted |= note(result, || format!("cell {cell} failed to join"), diagnosis);
+            has_acted |= record_result(result, || format!("cell {cell} failed to join"), diagnosis);
         }
 
-        let evidence = Evidence { placement, survey, previous: &self.previous };
+        let observations = Observations { placement, survey, previous: &self.previous };
         let mut planned = Vec::new();
-        for tenant in evidence.tenants() {
-            let corrections = corrections(&file, &evidence, tenant, diagnosis).into_iter();
+        for tenant in observations.tenants() {
+            let corrections = corrections(&file, &observations, tenant, diagnosis).into_iter();
             planned.extend(corrections.map(|(cell, correction)| (cell, tenant.clone(), correction)));
         }
         planned.truncate(MAX_CORRECTIONS);
@@ -104,13 +110,15 @@ impl Reconciler {
         }
         let results = join_all(calls).await;
         for ((cell, tenant, _), result) in planned.iter().zip(results) {
-            has_acted |= note(result, || format!("failed to update tenant {tenant} in cell {cell}"), diagnosis);
+            has_acted |=
+                record_result(result, || format!("failed to update tenant {tenant} in cell {cell}"), diagnosis);
         }
 
-        let (due, now_ms) = (self.growth.due(&file, placement, survey, site.clock.elapsed()), site.clock.now_ms());
+        let (due, now_ms) =
+            (self.isolation_timers.due(&file, placement, survey, site.clock.elapsed()), site.clock.now_ms());
         let change = |placement: &mut Placement| {
-            record(placement, &evidence, now_ms);
-            isolation::follow_pins(placement, &file, survey, now_ms);
+            record(placement, &observations, now_ms);
+            isolation::move_pinned_tenants(placement, &file, survey, now_ms);
             isolation::isolate(placement, &file, survey, &due, now_ms);
             Ok(())
         };
@@ -127,7 +135,7 @@ impl Reconciler {
 
 /// Returns whether `result` is `Ok`, and otherwise adds the error to `diagnosis`. Omits errors caused by races or
 /// outages, because the next reconciliation pass detects those itself.
-fn note(result: Result<(), Status>, context: impl Fn() -> String, diagnosis: &mut Diagnosis) -> bool {
+fn record_result(result: Result<(), Status>, context: impl Fn() -> String, diagnosis: &mut Diagnosis) -> bool {
     let Err(status) = result else { return true };
     if !is_race(&status) && status.code() != Code::Unavailable {
         diagnosis.problems.insert(format!("{}: {}", context(), status.message()));

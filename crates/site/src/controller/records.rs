@@ -15,14 +15,14 @@ use crate::{
 ///
 /// Holds the placement and the last two surveys. A survey is a snapshot of all cells. The inputs are compared to decide
 /// which observations are reliable.
-pub(super) struct Evidence<'a> {
+pub(super) struct Observations<'a> {
     /// The placement as it was before the survey began.
     pub(super) placement: &'a Placement,
     pub(super) survey: &'a Survey,
     pub(super) previous: &'a Survey,
 }
 
-impl Evidence<'_> {
+impl Observations<'_> {
     /// Returns whether the last two snapshots of the cells agree on a tenant's state. Cells are read at different
     /// times, so a single snapshot can miss a moving tenant or show the tenant in two cells.
     pub(super) fn is_stable(&self, tenant: &Tenant) -> bool {
@@ -54,22 +54,22 @@ impl Evidence<'_> {
 
 /// Updates the placement from the cells' reports. Adds the cells that have joined, their tenants, and any unrecorded
 /// tenant moves.
-pub(super) fn record(placement: &mut Placement, evidence: &Evidence<'_>, now_ms: u64) {
-    for (cell, report) in evidence.survey.members() {
+pub(super) fn record(placement: &mut Placement, observations: &Observations<'_>, now_ms: u64) {
+    for (cell, report) in observations.survey.members() {
         placement.cells.insert(cell.clone(), JoinedCell { storage: report.storage.clone() });
     }
-    for tenant in evidence.tenants() {
+    for tenant in observations.tenants() {
         // Skip a tenant whose placement has changed since the survey began, because the survey may be out of date.
-        if placement.tenants.get(tenant) != evidence.placement.tenants.get(tenant) {
+        if placement.tenants.get(tenant) != observations.placement.tenants.get(tenant) {
             continue;
         }
-        let tenancies = evidence.survey.tenancies(tenant);
+        let tenancies = observations.survey.tenancies(tenant);
         let Some(mut placed) = placement.tenants.get(tenant).cloned().or_else(|| adopt(&tenancies)) else { continue };
         let epochs = tenancies.iter().flat_map(|(_, it)| [it.epoch, it.move_epoch, it.aborted_through]);
         placed.last_epoch = epochs.fold(placed.last_epoch, u64::max);
         if placed.open_move.is_none() {
-            if let [(cell, tenancy)] = evidence.servers(tenant)[..]
-                && (tenancy.epoch > placed.epoch || (evidence.is_complete() && evidence.is_stable(tenant)))
+            if let [(cell, tenancy)] = observations.servers(tenant)[..]
+                && (tenancy.epoch > placed.epoch || (observations.is_complete() && observations.is_stable(tenant)))
             {
                 (placed.cell, placed.epoch) = (cell.clone(), tenancy.epoch);
             }

@@ -9,7 +9,7 @@ use protocol::v1::{self, TenancyPhase};
 use scheduling::location;
 use types::{Name, Tenant};
 
-use super::{health::Diagnosis, records::Evidence};
+use super::{health::Diagnosis, records::Observations};
 use crate::{
     SiteFile,
     cell::{has_tenant, is_staging},
@@ -30,14 +30,14 @@ pub(super) enum Correction {
 /// administrator to `diagnosis`.
 pub(super) fn corrections(
     file: &SiteFile,
-    evidence: &Evidence<'_>,
+    observations: &Observations<'_>,
     tenant: &Tenant,
     diagnosis: &mut Diagnosis,
 ) -> Vec<(Name, Correction)> {
-    let (tenancies, servers) = (evidence.survey.tenancies(tenant), evidence.servers(tenant));
+    let (tenancies, servers) = (observations.survey.tenancies(tenant), observations.servers(tenant));
     let mut corrections = Vec::new();
-    if let Some(placed) = evidence.placement.tenants.get(tenant) {
-        let is_reachable = evidence.survey.members().any(|(cell, _)| *cell == placed.cell);
+    if let Some(placed) = observations.placement.tenants.get(tenant) {
+        let is_reachable = observations.survey.members().any(|(cell, _)| *cell == placed.cell);
         let is_unknown = tenancies.iter().all(|(_, tenancy)| tenancy.phase() == TenancyPhase::Unspecified);
         if !file.cells.contains_key(&placed.cell) {
             let cell = &placed.cell;
@@ -46,7 +46,7 @@ pub(super) fn corrections(
             ));
         } else if is_reachable && is_unknown && placed.epoch == FIRST_EPOCH {
             corrections.push((placed.cell.clone(), Correction::Claim));
-        } else if is_reachable && servers.is_empty() && evidence.is_stable(tenant) {
+        } else if is_reachable && servers.is_empty() && observations.is_stable(tenant) {
             diagnosis.unavailable.insert(tenant.clone());
         }
     }
@@ -57,14 +57,14 @@ pub(super) fn corrections(
         });
         corrections.extend(outdated.map(|(cell, _)| ((*cell).clone(), Correction::Restrict(wanted.clone()))));
     }
-    if !evidence.is_stable(tenant) {
+    if !observations.is_stable(tenant) {
         return corrections;
     }
     if let [(first, _), (second, _), ..] = servers[..] {
         diagnosis.problems.insert(format!("cells {first} and {second} both serve a tenant named {tenant}"));
     }
     for (cell, tenancy) in tenancies.iter().filter(|(_, tenancy)| tenancy.suspended) {
-        match resolve_suspension(evidence, tenant, cell, tenancy) {
+        match resolve_suspension(observations, tenant, cell, tenancy) {
             Ok(correction) => corrections.push(correction),
             Err(reason) => {
                 diagnosis.problems.insert(format!("tenant {tenant} is suspended in cell {cell}: {reason}"));
@@ -81,7 +81,7 @@ fn urls(prefixes: &v1::AllowedPrefixes) -> BTreeSet<String> {
 /// Decides what to do with a tenant that is suspended because its cell was restored from a backup. Returns the next
 /// step, or the reason why the tenant must stay suspended.
 fn resolve_suspension(
-    evidence: &Evidence<'_>,
+    observations: &Observations<'_>,
     tenant: &Tenant,
     cell: &Name,
     restored: &v1::Tenancy,
@@ -93,16 +93,16 @@ fn resolve_suspension(
         // The cell has no copy of the tenant that it could serve, so confirming is safe.
         _ => return Ok(confirm),
     };
-    let mut others = evidence.survey.tenancies(tenant);
+    let mut others = observations.survey.tenancies(tenant);
     others.retain(|(other, _)| *other != cell);
-    let owners = others.iter().filter_map(|(other, tenancy)| Some((owned_since(evidence, tenancy)?, *other)));
+    let owners = others.iter().filter_map(|(other, tenancy)| Some((owned_since(observations, tenancy)?, *other)));
     if let Some((epoch, to)) = owners.max().filter(|(epoch, _)| *epoch > copy_epoch) {
         return Ok((cell.clone(), Correction::Relinquish { epoch, to: to.clone() }));
     }
 
-    let placed = evidence.placement.tenants.get(tenant);
+    let placed = observations.placement.tenants.get(tenant);
     let is_expected = placed.is_some_and(|it| (&it.cell, it.epoch) == (cell, copy_epoch) && it.open_move.is_none());
-    if let Some(silent) = evidence.survey.failures.keys().next().filter(|_| !is_expected) {
+    if let Some(silent) = observations.survey.failures.keys().next().filter(|_| !is_expected) {
         return Err(format!("cell {silent} may have a newer copy, and does not respond"));
     }
     if !has_tenant(restored) {
@@ -124,10 +124,10 @@ fn resolve_suspension(
 ///
 /// During a move, the target cell becomes the owner when it has a complete copy and the source cell has committed the
 /// handoff.
-fn owned_since(evidence: &Evidence<'_>, tenancy: &v1::Tenancy) -> Option<u64> {
+fn owned_since(observations: &Observations<'_>, tenancy: &v1::Tenancy) -> Option<u64> {
     if has_tenant(tenancy) {
         return Some(tenancy.epoch);
     }
-    let source = evidence.survey.tenancy(&tenancy.peer.parse().ok()?, &tenancy.tenant.parse().ok()?)?;
+    let source = observations.survey.tenancy(&tenancy.peer.parse().ok()?, &tenancy.tenant.parse().ok()?)?;
     (tenancy.phase() == TenancyPhase::Prepared && source.epoch == tenancy.move_epoch).then_some(tenancy.move_epoch)
 }

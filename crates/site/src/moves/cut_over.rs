@@ -136,7 +136,7 @@ impl Driver<'_> {
                     let now = link.clock.elapsed();
                     verify_at = now + VERIFY_INTERVAL;
                     if now >= *failing_since.get_or_insert(now) + VERIFY_TIMEOUT {
-                        self.give_up(&problems).await?;
+                        self.request_abort(&problems).await?;
                     }
                 } else if is_held() {
                     self.tracker.set_stage(Stage::Held);
@@ -149,7 +149,7 @@ impl Driver<'_> {
     }
 
     /// Records a request to abort this move in the placement.
-    async fn give_up(&self, reason: &str) -> Result<(), Status> {
+    async fn request_abort(&self, reason: &str) -> Result<(), Status> {
         let update = self.controller.site.update(|placement| {
             let open = placement.tenants.get_mut(self.tenant).and_then(|placed| placed.open_move.as_mut());
             if let Some(open) = open.filter(|open| open.epoch == self.epoch) {

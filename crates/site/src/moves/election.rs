@@ -17,7 +17,7 @@ const BLOCKED_TAKEOVER: Duration = Duration::from_secs(30);
 
 impl Driver<'_> {
     /// Waits until this controller is elected to run the move. Returns `false` if the move ends first.
-    pub(super) async fn stand_by(&self) -> bool {
+    pub(super) async fn wait_until_elected(&self) -> bool {
         let (clock, settings) = (&self.controller.site.clock, &self.controller.settings);
         let (mut changed_at, mut unblocked_at) = (clock.elapsed(), clock.elapsed());
         while let Some(open) = self.request() {

@@ -56,7 +56,7 @@ struct Observation {
 impl Driver<'_> {
     /// Runs the move until it ends. Waits on standby while another controller is running the move.
     pub(crate) async fn run(&self) {
-        while self.stand_by().await {
+        while self.wait_until_elected().await {
             race(Box::pin(self.drive()), self.report_until_replaced()).await;
         }
     }

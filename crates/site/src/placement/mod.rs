@@ -11,7 +11,7 @@ use tonic::Status;
 use types::{Name, Tenant};
 
 use crate::SiteFile;
-pub(crate) use moves::MoveOrder;
+pub(crate) use moves::MoveRequest;
 pub use moves::{ClosedMove, Limits, Move, Outcome};
 
 /// The format version of the JSON document. A program rejects a newer version, because rewriting the document would

@@ -81,7 +81,7 @@ pub enum Outcome {
 
 /// A request to move a tenant.
 #[derive(Clone, Debug)]
-pub(crate) struct MoveOrder {
+pub(crate) struct MoveRequest {
     pub(crate) to: Name,
     pub(crate) hold: bool,
     /// The byte rate limit. If `None`, a move in progress keeps its limit, and a new move gets the default.
@@ -91,7 +91,7 @@ pub(crate) struct MoveOrder {
     pub(crate) now_ms: u64,
 }
 
-impl MoveOrder {
+impl MoveRequest {
     pub(crate) fn new(to: Name, requested_by: String, now_ms: u64) -> Self {
         Self { to, hold: false, bytes_per_second: None, objects_per_second: None, requested_by, now_ms }
     }
@@ -102,7 +102,7 @@ impl Placement {
     /// and rate limits instead.
     ///
     /// Does nothing if the tenant's last move already reached the requested cell, so that a request can be retried.
-    pub(crate) fn open_move(&mut self, file: &SiteFile, tenant: &Tenant, order: &MoveOrder) -> Result<(), Status> {
+    pub(crate) fn open_move(&mut self, file: &SiteFile, tenant: &Tenant, order: &MoveRequest) -> Result<(), Status> {
         let refuse = |message: String| Err(Status::failed_precondition(message));
         let to = &order.to;
         self.check_destination(file, tenant, to)?;
@@ -174,7 +174,7 @@ impl Placement {
     }
 
     /// Pins a tenant to `order.to`, and moves it there if necessary. A new tenant is created on that cell.
-    pub(crate) fn pin(&mut self, file: &SiteFile, tenant: &Tenant, order: &MoveOrder) -> Result<(), Status> {
+    pub(crate) fn pin(&mut self, file: &SiteFile, tenant: &Tenant, order: &MoveRequest) -> Result<(), Status> {
         let to = &order.to;
         self.check_listed(file, tenant)?;
         self.check_destination(file, tenant, to)?;

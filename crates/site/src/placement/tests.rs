@@ -3,7 +3,7 @@
 use super::*;
 use crate::testing::{file, name, order, placement, tenant};
 
-fn open(placement: &mut Placement, who: &str, order: &MoveOrder) -> Result<Option<Move>, String> {
+fn open(placement: &mut Placement, who: &str, order: &MoveRequest) -> Result<Option<Move>, String> {
     placement.open_move(&file(), &tenant(who), order).map_err(|status| status.message().to_owned())?;
     Ok(placement.tenants[&tenant(who)].open_move.clone())
 }
@@ -74,7 +74,7 @@ fn each_attempt_has_a_new_epoch_and_only_its_own_outcome_closes_it() {
 #[test]
 fn repeating_a_move_releases_its_hold_and_keeps_its_limits() {
     let mut placement = placement(&[("red", "a", 1)]);
-    let held = MoveOrder { hold: true, bytes_per_second: Some(5), ..order("b") };
+    let held = MoveRequest { hold: true, bytes_per_second: Some(5), ..order("b") };
     let held = open(&mut placement, "red", &held).unwrap().unwrap();
     assert_eq!((held.hold, held.limits.bytes_per_second), (true, 5));
     assert_eq!(open(&mut placement, "red", &order("b")), Ok(Some(Move { hold: false, ..held })));
@@ -120,12 +120,12 @@ fn pin_moves_a_tenant_and_an_abort_removes_it() {
 fn move_waits_for_an_older_one_that_shares_a_cell_unless_that_is_held() {
     let mut placement = placement(&[("red", "a", 1), ("blue", "b", 1), ("green", "c", 1)]);
     let red = open(&mut placement, "red", &order("b")).unwrap().unwrap();
-    let blue = open(&mut placement, "blue", &MoveOrder { now_ms: 2, ..order("a") }).unwrap().unwrap();
-    let green = open(&mut placement, "green", &MoveOrder { now_ms: 1, ..order("s") }).unwrap().unwrap();
+    let blue = open(&mut placement, "blue", &MoveRequest { now_ms: 2, ..order("a") }).unwrap().unwrap();
+    let green = open(&mut placement, "green", &MoveRequest { now_ms: 1, ..order("s") }).unwrap().unwrap();
     let waits =
         [("red", &red), ("blue", &blue), ("green", &green)].map(|(who, it)| placement.must_wait(&tenant(who), it));
     assert_eq!(waits, [false, true, false]);
-    open(&mut placement, "red", &MoveOrder { hold: true, ..order("b") }).unwrap();
+    open(&mut placement, "red", &MoveRequest { hold: true, ..order("b") }).unwrap();
     assert!(!placement.must_wait(&tenant("blue"), &blue));
 }
 

@@ -20,7 +20,7 @@ use crate::{
     codec::{decode, encode},
     error::Error,
     rules::{Effect, TenantField, WithoutTenant},
-    search::{HOLD, Search},
+    search::{CellLookup, MOVE_TIMEOUT},
     upload::Source,
 };
 
@@ -107,7 +107,7 @@ impl Call {
         request: RequestFor<'_>,
     ) -> Result<(Tenant, Bytes), Error> {
         let (search, source) =
-            (Search::new(&self.router, tenant, Effect::Read, HOLD), Source::Message(request(tenant)));
+            (CellLookup::new(&self.router, tenant, Effect::Read, MOVE_TIMEOUT), Source::Message(request(tenant)));
         let response = timeout(TENANT_TIMEOUT, async { self.send(search, path, &source).await?.single().await }).await;
         let timed_out = |_| Error::Unavailable { cell: cell.clone(), message: format!("cell {cell} timed out") };
         Ok((tenant.clone(), response.map_err(timed_out)??))

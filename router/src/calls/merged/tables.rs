@@ -15,7 +15,7 @@ use crate::{
     cells::{Cell, Reply},
     codec::{decode, encode},
     rules::Effect,
-    search::{LONG_HOLD, Search},
+    search::{CellLookup, LONG_MOVE_TIMEOUT},
     upload::Source,
 };
 
@@ -75,7 +75,9 @@ impl Call {
 
     async fn tenant_tables(&self, tenant: &Tenant, request: v1::ReadTablesRequest) -> Result<Reply, Status> {
         let source = Source::Message(encode(&v1::ReadTablesRequest { tenant: tenant.to_string(), ..request }));
-        Ok(self.send(Search::new(&self.router, tenant, Effect::Read, LONG_HOLD), self.route.path, &source).await?)
+        Ok(self
+            .send(CellLookup::new(&self.router, tenant, Effect::Read, LONG_MOVE_TIMEOUT), self.route.path, &source)
+            .await?)
     }
 
     async fn cell_tables(&self, cell: &Arc<Cell>, tables: Vec<String>) -> Result<Reply, Status> {

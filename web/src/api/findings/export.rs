@@ -23,8 +23,8 @@ use crate::{ApiError, ErrorCode, Scope, Time};
 const CHUNK_FINDINGS: usize = 500;
 /// Maximum number of passes over the index in one export. Each pass loads one page of findings into memory. Fewer
 /// passes would mean larger pages, and therefore more memory.
-const MAX_SCANS: u64 = 32;
-const MIN_SCAN_FINDINGS: u64 = 10_000;
+const MAX_PASSES: u64 = 32;
+const MIN_PASS_FINDINGS: u64 = 10_000;
 
 const CSV_COLUMNS: [&str; 18] = [
     "id",
@@ -171,7 +171,7 @@ impl Export {
 }
 
 fn scan(view: &View, filter: &Filter, cursor: Option<Cursor>) -> findings_index::Result<Page<Hit>> {
-    let limit = (view.snapshot.coverage().indexed / MAX_SCANS).max(MIN_SCAN_FINDINGS);
+    let limit = (view.snapshot.coverage().indexed / MAX_PASSES).max(MIN_PASS_FINDINGS);
     view.snapshot.page(filter, &view.triage, cursor, usize::try_from(limit).unwrap_or(usize::MAX))
 }
 

@@ -7,7 +7,7 @@ use protocol::v1;
 use super::{survey, without};
 use crate::{
     ClosedMove, Outcome, Placement,
-    controller::isolation::{Growth, follow_pins, isolate, without_spare},
+    controller::isolation::{IsolationTimers, isolate, move_pinned_tenants, without_spare},
     testing::{file, order, placement, serving, tenant},
 };
 
@@ -24,12 +24,16 @@ fn abort_red(placement: &mut Placement) {
 
 #[test]
 fn tenant_is_due_after_ten_uninterrupted_minutes_above_the_threshold() {
-    let (placement, mut growth) = (placement(&[("red", "a", 1)]), Growth::default());
+    let (placement, mut isolation_timers) = (placement(&[("red", "a", 1)]), IsolationTimers::default());
     for (secs, files, is_due) in
         [(0, 101, false), (599, 100, false), (600, 101, false), (1199, 500, false), (1200, 101, true)]
     {
         let survey = survey([("a", v1::Tenancy { files, ..serving(1) })]);
-        assert_eq!(!growth.due(&file(), &placement, &survey, Duration::from_secs(secs)).is_empty(), is_due, "{secs}");
+        assert_eq!(
+            !isolation_timers.due(&file(), &placement, &survey, Duration::from_secs(secs)).is_empty(),
+            is_due,
+            "{secs}"
+        );
     }
 }
 
@@ -60,7 +64,7 @@ fn aborted_automatic_moves_are_retried_after_a_pause() {
     placement.pin(&file(), &tenant("red"), &order("s")).unwrap();
     abort_red(&mut placement);
     for (now_ms, expected) in [(9_999, 0), (10_000, 1)] {
-        follow_pins(&mut placement, &file(), &survey, now_ms);
+        move_pinned_tenants(&mut placement, &file(), &survey, now_ms);
         assert_eq!(moves(&placement).len(), expected);
     }
 }

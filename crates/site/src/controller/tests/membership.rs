@@ -9,7 +9,7 @@ use crate::{
     Placement,
     controller::{
         membership::{admissible, existing_site_id},
-        records::{Evidence, record},
+        records::{Observations, record},
     },
     survey::Survey,
     testing::{file, name, order, placement, serving, tenancy, tenant},
@@ -27,7 +27,7 @@ fn admit(placement: &Placement, mut survey: Survey) -> (Vec<String>, String) {
 
 fn recorded(before: &Placement, survey: &Survey) -> Placement {
     let mut placement = before.clone();
-    record(&mut placement, &Evidence { placement: before, survey, previous: survey }, 0);
+    record(&mut placement, &Observations { placement: before, survey, previous: survey }, 0);
     placement
 }
 
@@ -85,6 +85,6 @@ fn placement_follows_the_cells_but_not_an_outdated_survey() {
     let mut before = placement(&[("red", "a", 1)]);
     before.open_move(&file(), &red, &order("b")).unwrap();
     let mut current = ahead.clone();
-    record(&mut current, &Evidence { placement: &before, survey: &restored, previous: &restored }, 0);
+    record(&mut current, &Observations { placement: &before, survey: &restored, previous: &restored }, 0);
     assert_eq!(current, ahead);
 }

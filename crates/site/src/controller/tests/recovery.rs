@@ -9,7 +9,7 @@ use super::{survey, without};
 use crate::{
     controller::{
         health::Diagnosis,
-        records::Evidence,
+        records::Observations,
         recovery::{Correction, corrections},
     },
     survey::Survey,
@@ -19,8 +19,8 @@ use crate::{
 /// Returns the corrections for a tenant with the given place in the placement.
 fn plan(placed: (&str, &str, u64), previous: &Survey, survey: &Survey) -> (Vec<(types::Name, Correction)>, Diagnosis) {
     let (placement, mut diagnosis) = (placement(&[placed]), Diagnosis::default());
-    let evidence = Evidence { placement: &placement, survey, previous };
-    (corrections(&file(), &evidence, &tenant(placed.0), &mut diagnosis), diagnosis)
+    let observations = Observations { placement: &placement, survey, previous };
+    (corrections(&file(), &observations, &tenant(placed.0), &mut diagnosis), diagnosis)
 }
 
 fn plan_red(cell: &str, epoch: u64, survey: &Survey) -> Vec<(types::Name, Correction)> {

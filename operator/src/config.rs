@@ -135,7 +135,7 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_MEMORY_MIB", value_name = "MIB")]
     pub memory_mib: Option<u64>,
 
-    /// Exit between two writes, for tests: `all`, or comma-separated names of fail points
+    /// Fail points at which to exit, for crash tests: `all`, or comma-separated names
     #[arg(long, env = "DRAGNET_FAIL_POINTS", value_name = "NAMES", hide = true)]
     pub fail_points: Option<String>,
 

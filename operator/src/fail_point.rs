@@ -30,7 +30,7 @@ points! {
     AFTER_SCALE_OUT = "after-scale-out": "the StatefulSet has more replicas; the new pods have not joined yet",
     AFTER_REMOVE_MEMBER = "after-remove-member": "a member was removed; its pod still runs",
     AFTER_SCALE_IN = "after-scale-in": "the StatefulSet has fewer replicas; volumes are still there",
-    AFTER_REPLACED_REMOVED = "after-replaced-removed": "the member of a lost volume was removed; its successor is not there yet",
+    AFTER_REPLACED_REMOVED = "after-replaced-removed": "the member of a lost volume was removed; its replacement has not joined",
     AFTER_CLAIM_RESIZE = "after-claim-resize": "one PVC was expanded; the others were not",
     AFTER_SET_ORPHANED = "after-set-orphaned": "the StatefulSet was deleted without its pods, to be recreated with larger volumes",
     AFTER_SET_DELETED = "after-set-deleted": "a lost cluster's StatefulSet was deleted on request; its volumes still exist",

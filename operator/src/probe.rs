@@ -21,7 +21,7 @@ enum Error {
     Request { address: String, source: std::io::Error },
     #[error("request to {address} timed out")]
     Timeout { address: String },
-    #[error("the response is {status}")]
+    #[error("unexpected response: {status}")]
     Status { status: String },
 }
 

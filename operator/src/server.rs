@@ -93,7 +93,7 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<(), Error> {
         let (health, metrics) = (health.clone(), metrics.clone());
         serving.spawn(async move {
             http::serve(listener, health, metrics, metrics_auth).await;
-            Error::TaskStopped("the http server")
+            Error::TaskStopped("the HTTP server")
         });
     }
 
@@ -157,7 +157,7 @@ async fn inaccessible_namespaces(client: &Client, namespaces: &[String]) -> Vec<
             let cause = status.message;
             error!(
                 namespace,
-                cause, "skipping inaccessible namespace; if it exists, `helm upgrade` recreates its Role"
+                cause, "skipping inaccessible namespace; if it exists, run `helm upgrade` to recreate its Role"
             );
             inaccessible.push(namespace.clone());
         }

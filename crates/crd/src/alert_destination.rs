@@ -186,7 +186,7 @@ pub struct AlertReceipt {
     pub due: i64,
     /// Number of alerts that the receiver accepted.
     pub delivered: i64,
-    /// Number of alerts that wait for delivery.
+    /// Number of alerts waiting for delivery.
     pub pending: i64,
     /// Number of alerts that were not sent because they are false positives, exceed `maxPerRulePerHour` or were
     /// summarized.

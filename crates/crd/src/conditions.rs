@@ -85,14 +85,14 @@ impl ConditionType {
                 "the resource works, possibly with its previous spec; Progressing shows whether the last change is \
                  in effect"
             }
-            Progressing => "the operator is changing something, or waits for a change to take effect",
+            Progressing => "the operator is applying a change or waiting for it to take effect",
             Degraded => "something needs attention; the message gives the problem and the remedy",
             Paused => "reconciliation is suspended by spec.paused; the status is still updated",
             QuorumHealthy => "a majority of members responds, agrees on a leader and has caught up",
             BackupHealthy => "the newest backup is not older than twice the backup interval",
             StorageHealthy => "the leader can access object storage; lastTransitionTime shows when that last changed",
             Secured => "members require a client certificate (mTLS)",
-            ScalingActive => "the number of pods follows the backlog",
+            ScalingActive => "the autoscaler adjusts the number of pods to the backlog",
             SourceBuilt => "the newest build of the source succeeded",
             Fresh => "the served version is no older than spec.maxAge or spec.build.schedule allows",
             CellsHealthy => "every cell has joined the site and responds to the router",
@@ -165,7 +165,7 @@ pub mod reason {
     pub const INVALID_SPEC: &str = "InvalidSpec";
     /// A referenced object does not exist.
     pub const REFERENCE_NOT_FOUND: &str = "ReferenceNotFound";
-    /// No Orchestrator is specified, and the namespace does not have exactly one.
+    /// No Orchestrator is specified, and the namespace has more than one.
     pub const ORCHESTRATOR_AMBIGUOUS: &str = "OrchestratorAmbiguous";
     /// The Orchestrator does not respond.
     pub const ORCHESTRATOR_UNREACHABLE: &str = "OrchestratorUnreachable";
@@ -234,8 +234,8 @@ pub mod reason {
     pub const VERSION_NOT_FOUND: &str = "VersionNotFound";
     /// No version exists yet.
     pub const NO_VERSION: &str = "NoVersion";
-    /// An Orchestrator cannot join the Site as a cell because of a setting in the Orchestrator's spec. The message
-    /// names the field.
+    /// An Orchestrator is unsuitable as a cell of the Site. It accepts unauthenticated clients, shares the Site's
+    /// storage, or belongs to another Site.
     pub const CELL_UNSUITABLE: &str = "CellUnsuitable";
     /// A cell has not joined the site yet, or does not respond.
     pub const CELL_UNREACHABLE: &str = "CellUnreachable";

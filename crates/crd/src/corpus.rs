@@ -172,8 +172,8 @@ pub struct CorpusStatus {
     /// Number of segments.
     #[serde(default)]
     pub segments: i64,
-    /// Number of entries that listings skipped, for example because they are not regular files, are unreadable or are
-    /// too recent.
+    /// Number of entries that listings skipped: special files, links, unreadable entries, files deleted during the
+    /// listing, and files filtered out by `spec.include` and `spec.exclude`.
     #[serde(default)]
     pub skipped: i64,
     /// Number of files that were deleted or changed after they were listed.

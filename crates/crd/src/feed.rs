@@ -8,7 +8,7 @@ use crate::{LocalRef, Span, schemas};
 /// A git repository or URL that is polled for rules.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = ("has(self.git) != has(self.url)", "a feed has either git or url"))]
+#[x_kube(validation = ("has(self.git) != has(self.url)", "set exactly one of feed.git and feed.url"))]
 pub struct Feed {
     /// Git repository that holds the rules.
     #[serde(skip_serializing_if = "Option::is_none")]

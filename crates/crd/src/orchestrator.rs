@@ -30,7 +30,7 @@ use crate::{ObjectCredentials, PodOverrides, Resources, Span, StorageLocation, V
          resource and migrate to it")
 )]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = ("has(self.bootstrap) == has(oldSelf.bootstrap) && (!has(self.bootstrap) || self.bootstrap == oldSelf.bootstrap)", "bootstrap is only for a new resource; to restore a cluster that lost its quorum, use the annotation dragnet.dev/recover-from"))]
+#[x_kube(validation = ("has(self.bootstrap) == has(oldSelf.bootstrap) && (!has(self.bootstrap) || self.bootstrap == oldSelf.bootstrap)", "bootstrap cannot change after creation; to restore a cluster that lost its quorum, use the annotation dragnet.dev/recover-from"))]
 pub struct OrchestratorSpec {
     /// Number of members: 1, 3 or 5. Use 1 only for evaluation, because replacing the member causes downtime.
     #[serde(default = "default_replicas")]
@@ -74,7 +74,7 @@ pub struct OrchestratorSpec {
     /// `open` for a cluster created before this field existed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access: Option<Access>,
-    /// A server for the web UI and the HTTP API, in front of this cluster. `{}` enables it with the defaults. Default: none.
+    /// A server for this cluster's web UI and HTTP API. `{}` enables it with the defaults. Default: none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub web: Option<Web>,
     /// URL prefixes of trusted rule feeds, such as `https://github.com/acme`. A YaraRuleset's feed is approved
@@ -112,7 +112,7 @@ pub enum Access {
 }
 
 impl Access {
-    /// Returns the value as the programs' `--access` flag takes it.
+    /// Returns the value for the `--access` flag.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Open => "open",
@@ -201,7 +201,7 @@ pub struct Recovery {
     /// several clusters.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
-    #[x_kube(validation = ("self.matches('^[a-z0-9-]{1,63}$')", "bootstrap.recovery.clusterId must be the name of a cluster: a-z, 0-9 and dashes, as in the names of its backups"))]
+    #[x_kube(validation = ("self.matches('^[a-z0-9-]{1,63}$')", "bootstrap.recovery.clusterId must be a cluster ID (a-z, 0-9 and dashes), as shown in status.clusterId and in backup names"))]
     pub cluster_id: Option<String>,
 }
 
@@ -223,8 +223,8 @@ pub struct OrchestratorStatus {
     /// ignored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub adopted: bool,
-    /// Recovery in progress. Once started, it completes even if the `dragnet.dev/recover-from` annotation is changed or
-    /// removed.
+    /// Recovery in progress. Removing the `dragnet.dev/recover-from` annotation cancels the recovery only if nothing
+    /// has been deleted yet. Changing the annotation selects another backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recovery: Option<RecoveryStatus>,
     /// Last completed recovery request. The operator records the request so as not to run the same recovery twice. This
@@ -247,7 +247,7 @@ pub struct OrchestratorStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub members: Vec<MemberStatus>,
-    /// Number of segments that wait for a worker, in all priority classes.
+    /// Approximate number of segments waiting for a worker, in all priority classes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backlog_segments: Option<i64>,
     /// Number of waiting segments per priority class.

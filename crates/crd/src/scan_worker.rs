@@ -30,7 +30,7 @@ use crate::{
     cel,
     validation = Rule::new("self.metadata.name.size() <= 39").message("metadata.name must have at most 39 characters: pod names are derived from it"),
     validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')").message("metadata.name must begin with a letter and have only a-z, 0-9 and dashes"),
-    validation = Rule::new("has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name").message("orchestratorRef cannot change to a value other than status.orchestrator, which these pods work for: create another \
+    validation = Rule::new("has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name").message("orchestratorRef cannot change to a value other than status.orchestrator, which this pool takes jobs from: create another \
          ScanWorker for another Orchestrator")
 )]
 #[serde(rename_all = "camelCase")]
@@ -142,7 +142,8 @@ pub struct Autoscaling {
     #[serde(default = "default_target_backlog")]
     #[x_kube(validation = ("self >= 1 && self <= 1000000", "autoscaling.targetBacklog must be between 1 and 1000000"))]
     pub target_backlog: i32,
-    /// Time for which the pool must be too large before it scales down. A manually set size is also kept for this long.
+    /// Stabilization window. The pool scales down only if fewer pods would have been enough for this long. A manually
+    /// set size is also kept for this long.
     #[serde(default = "default_stabilization")]
     #[x_kube(validation = ("duration(self) <= duration('24h')", "autoscaling.stabilization must be at most 24h"))]
     pub stabilization: Span,
@@ -196,7 +197,7 @@ pub struct ScanWorkerStatus {
     /// Approximate number of files scanned per second by all pods.
     #[serde(default)]
     pub files_per_second: i64,
-    /// Approximate number of segments that wait for a worker.
+    /// Approximate number of segments waiting for a worker.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backlog_segments: Option<i64>,
     /// Number of pods needed for the backlog, limited by `minReplicas` and `maxReplicas`. Absent without `autoscaling`.

@@ -56,7 +56,7 @@ pub struct SiteSpec {
     /// The site controller, which adds cells to the site and moves tenants between cells.
     #[serde(default)]
     pub controller: SiteComponent,
-    /// A server for the web UI and the HTTP API, in front of the router. `{}` enables it with the defaults. Default: none.
+    /// A server for this site's web UI and HTTP API. `{}` enables it with the defaults. Default: none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub web: Option<Web>,
     /// URL prefixes of trusted rule feeds, such as `https://github.com/acme`. Any tenant's feed is approved
@@ -189,7 +189,7 @@ pub struct SiteStatus {
 pub struct SiteCellStatus {
     /// Name of the Orchestrator.
     pub name: String,
-    /// Use of the cell: `shared`, `spare` or `dedicated`. Absent until it has joined the site.
+    /// Kind of cell: `shared`, `spare` or `dedicated`. Absent until the cell has joined the site.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kind: Option<String>,
     /// Whether the cell responds to the router.

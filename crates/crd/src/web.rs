@@ -1,4 +1,4 @@
-//! The web server that an Orchestrator or a Site can have.
+//! Settings of the optional web server of an Orchestrator or Site.
 
 use std::collections::BTreeMap;
 
@@ -100,7 +100,7 @@ pub struct Oidc {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub groups_claim: Option<String>,
-    /// The roles of the provider's groups. A user in none of these groups cannot log in.
+    /// Mapping from the provider's groups to Dragnet roles. A user in none of these groups cannot log in.
     #[schemars(length(min = 1, max = 500))]
     pub grants: Vec<GroupGrant>,
 }

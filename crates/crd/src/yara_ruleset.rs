@@ -33,7 +33,7 @@ use crate::{Engine, Feed, FeedStatus, OrchestratorRef, SiteRef, schemas};
 #[x_kube(validation = ("!has(self.orchestratorRef) || !has(self.siteRef)", "set either orchestratorRef or siteRef, not both"))]
 #[x_kube(validation = ("has(self.sources) || has(self.feed)", "sources must have at least one entry, unless feed is set"))]
 #[x_kube(validation = ("!has(self.sources) || !has(self.feed)", "set either sources or feed, not both"))]
-#[x_kube(validation = ("!has(self.feed) || !has(self.priorityClass) || self.priorityClass == 'sweep'", "a ruleset with a feed always has the priorityClass sweep"))]
+#[x_kube(validation = ("!has(self.feed) || !has(self.priorityClass) || self.priorityClass == 'sweep'", "priorityClass must be sweep when feed is set"))]
 pub struct YaraRulesetSpec {
     /// Orchestrator that manages this ruleset. Default: the only Orchestrator in the namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -81,7 +81,7 @@ pub struct YaraRulesetSpec {
 /// One rule file, given inline or in a ConfigMap.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = ("has(self.inline) != has(self.configMap)", "a source has either inline or configMap"))]
+#[x_kube(validation = ("has(self.inline) != has(self.configMap)", "a source must set exactly one of inline and configMap"))]
 pub struct RuleSource {
     /// File name that errors and findings show, such as `ransomware.yar`.
     #[schemars(length(min = 1, max = 128))]
@@ -312,8 +312,8 @@ mod tests {
     #[test]
     fn validation_messages_give_a_remedy() {
         let map = || Some(ConfigMapKey { name: "rules".into(), key: None });
-        assert!(rejection(|spec| spec.sources[0].config_map = map()).contains("either inline or configMap"));
-        assert!(rejection(|spec| spec.sources[0].inline = None).contains("either inline or configMap"));
+        assert!(rejection(|spec| spec.sources[0].config_map = map()).contains("one of inline and configMap"));
+        assert!(rejection(|spec| spec.sources[0].inline = None).contains("one of inline and configMap"));
         assert!(rejection(|spec| spec.sources[0].name = "../x".into()).contains("begin with a letter or digit"));
         assert!(rejection(|spec| spec.sources.clear()).contains("at least one entry"));
     }

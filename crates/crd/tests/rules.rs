@@ -144,7 +144,7 @@ fn invalid_orchestrator_is_rejected() {
     rejects(json!({ "bootstrap": { "recovery": { "url": "file:///x" } } }), "bootstrap.recovery.url must be");
     rejects(
         json!({ "bootstrap": { "recovery": { "url": "s3://bucket/b", "clusterId": "Not one" } } }),
-        "bootstrap.recovery.clusterId must be the name of a cluster",
+        "bootstrap.recovery.clusterId must be a cluster ID",
     );
 }
 
@@ -165,7 +165,7 @@ fn an_orchestrator_may_change_within_limits() {
     rejects(volume("10Gi", "slow"), "cannot change after volumes are created");
     rejects(json!({ "volume": { "size": "10Gi" } }), "cannot change after volumes are created");
     rejects(json!({ "storage": { "url": "s3://other/x" } }), "storage.url cannot change");
-    rejects(json!({ "bootstrap": { "recovery": { "url": "s3://bucket/b" } } }), "only for a new resource");
+    rejects(json!({ "bootstrap": { "recovery": { "url": "s3://bucket/b" } } }), "cannot change after creation");
     let change = merged(&orchestrator(), &volume("20Gi", "fast"));
     assert_eq!(rejections::<Orchestrator>("x", &change, Some(&orchestrator())), [""; 0]);
     let change = merged(&orchestrator(), &json!({ "replicas": 5 }));
@@ -295,9 +295,9 @@ fn invalid_datasets_corpora_and_rulesets_are_rejected() {
     assert_rejects_change::<Corpus>(&corpus, &json!({ "url": "s3://bucket/others" }), "url cannot change");
     let rules = json!({ "sources": [{ "name": "a.yar", "inline": "rule a { condition: true }" }] });
     assert_rejects::<YaraRuleset>(&rules, &json!({ "sources": [] }), "at least one entry");
-    assert_rejects::<YaraRuleset>(&rules, &json!({ "sources": [{ "name": "a.yar" }] }), "either inline or configMap");
+    assert_rejects::<YaraRuleset>(&rules, &json!({ "sources": [{ "name": "a.yar" }] }), "one of inline and configMap");
     let both = json!({ "sources": [{ "name": "a.yar", "inline": "x", "configMap": { "name": "c", "key": "k" } }] });
-    assert_rejects::<YaraRuleset>(&rules, &both, "either inline or configMap");
+    assert_rejects::<YaraRuleset>(&rules, &both, "one of inline and configMap");
     assert_rejects::<YaraRuleset>(
         &rules,
         &json!({ "sources": [{ "name": "../a", "inline": "x" }] }),
@@ -441,8 +441,8 @@ fn invalid_feed_is_rejected() {
     let git = json!({ "git": { "url": "https://git.example/acme/rules.git", "ref": "main", "path": "yara" } });
     let ruleset = json!({ "feed": git });
     for (feed, words) in [
-        (json!({}), "either git or url"),
-        (merged(&git, &json!({ "url": "https://rules.example/all.zip" })), "either git or url"),
+        (json!({}), "one of feed.git and feed.url"),
+        (merged(&git, &json!({ "url": "https://rules.example/all.zip" })), "one of feed.git and feed.url"),
         (json!({ "git": { "url": "git@git.example:acme/rules.git" } }), "feed.git.url must be https://host/path"),
         (json!({ "url": "https://rules.example/all.zip?key=x" }), "put credentials in feed.credentialsSecret"),
         (merged(&git, &json!({ "interval": "1s" })), "feed.interval must be between"),
@@ -453,11 +453,7 @@ fn invalid_feed_is_rejected() {
     }
     let sources = json!({ "sources": [{ "name": "a.yar", "inline": "x" }] });
     assert_rejects::<YaraRuleset>(&ruleset, &sources, "either sources or feed");
-    assert_rejects::<YaraRuleset>(
-        &ruleset,
-        &json!({ "priorityClass": "urgent" }),
-        "always has the priorityClass sweep",
-    );
+    assert_rejects::<YaraRuleset>(&ruleset, &json!({ "priorityClass": "urgent" }), "priorityClass must be sweep");
     let neither = rejections::<YaraRuleset>("x", &json!({ "paused": true }), None);
     assert_eq!(neither, ["sources must have at least one entry, unless feed is set"]);
 

@@ -48,7 +48,7 @@ impl Problem {
                 (reason::ORCHESTRATOR_NOT_READY, format!("{target} is too old to support {subject}; upgrade it"))
             }
             Some(_) if error.has_code(Code::FailedPrecondition) || error.has_code(Code::PermissionDenied) => {
-                (reason::ORCHESTRATOR_NOT_READY, format!("{target} refuses the request; retrying: {error}"))
+                (reason::ORCHESTRATOR_NOT_READY, format!("{target} refused the request; retrying: {error}"))
             }
             Some(transient) => transient,
         };
@@ -80,7 +80,7 @@ impl UserSecret {
             }
             Err(kube::Error::Api(status)) if status.code == 403 => {
                 let message = format!(
-                    "{field}: the operator may not read Secret {name}; use a name in the chart's value \
+                    "{field}: the operator lacks permission to read Secret {name}; use a name listed in the Helm value \
                      rbac.userSecrets, or give the operator's ServiceAccount `get` on this Secret"
                 );
                 Err(Problem::new(reason::SECRET_FORBIDDEN, message))
@@ -97,7 +97,7 @@ impl UserSecret {
         let problem = |text: &str| Problem::new(reason::SECRET_MISSING, format!("{field}: {text}"));
         let value = data.get(key).ok_or_else(|| problem(&format!("Secret {name} has no key {key}; add it")))?;
         match str::from_utf8(&value.0).map(str::trim) {
-            Ok("") | Err(_) => Err(problem(&format!("key {key} of Secret {name} must hold UTF-8 text"))),
+            Ok("") | Err(_) => Err(problem(&format!("key {key} of Secret {name} is empty or not valid UTF-8"))),
             Ok(text) => Ok(v1::Secret::new(text)),
         }
     }
@@ -150,7 +150,7 @@ mod tests {
         assert_eq!(secret.get("file").unwrap().expose(), "hunter2");
         assert_eq!(secret.get("url").unwrap_err().message, "spec.urlFrom: Secret keys has no key url; add it");
         for key in ["blank", "binary"] {
-            let expected = format!("spec.urlFrom: key {key} of Secret keys must hold UTF-8 text");
+            let expected = format!("spec.urlFrom: key {key} of Secret keys is empty or not valid UTF-8");
             assert_eq!(secret.get(key).unwrap_err(), Problem::new(reason::SECRET_MISSING, expected));
         }
     }
@@ -173,7 +173,7 @@ mod tests {
         };
         assert_eq!(problem(Code::InvalidArgument).reason, reason::INVALID_SPEC);
         assert_eq!(problem(Code::Unimplemented).message, "Orchestrator main is too old to support alerts; upgrade it");
-        let waiting = "Orchestrator main refuses the request; retrying: no keyring";
+        let waiting = "Orchestrator main refused the request; retrying: no keyring";
         assert_eq!(problem(Code::FailedPrecondition), Problem::new(reason::ORCHESTRATOR_NOT_READY, waiting));
     }
 }

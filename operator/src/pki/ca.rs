@@ -32,9 +32,9 @@ const TRUST_PROPAGATION_DELAY: SignedDuration = SignedDuration::from_hours(9);
 
 /// Annotation that triggers a CA rotation whenever its value changes.
 const REPLACE: &str = "dragnet.dev/replace-authority";
-/// Annotations that track CA rotation. `REPLACED` holds the last handled value of [`REPLACE`]. [`STEP_AT`] holds the
-/// time of the last rotation step.
+/// Annotation that records the last handled value of [`REPLACE`].
 const REPLACED: &str = "dragnet.dev/replaced-authority";
+/// Annotation that records the time of the last CA rotation step.
 const STEP_AT: &str = "dragnet.dev/authority-step-at";
 /// Annotation that names the source Secret of the current or next CA. Absent if the operator created the CA.
 const ISSUED: &str = "dragnet.dev/authority-from";
@@ -68,7 +68,7 @@ struct CaPem {
     issued: Option<String>,
 }
 
-/// Returns the CA, cached for at most [`CACHE_TTL`].
+/// Returns the CA, and reads it again once it is older than [`CACHE_TTL`]. If that read fails, returns the cached CA.
 pub(super) async fn get_cached(
     client: &Client,
     location: &CaLocation,
@@ -87,7 +87,7 @@ pub(super) async fn get_cached(
         }
         Err(error) => match cache {
             Some(CachedCa { authority, .. }) => {
-                warn!(error = error.message(), "keeping the current CA");
+                warn!(error = error.message(), "failed to reload the CA; keeping the current CA");
                 Ok(Arc::clone(authority))
             }
             None => Err(error),
@@ -151,7 +151,7 @@ fn wanted(location: &CaLocation, issued: Result<Option<CaPem>, Error>) -> Desire
         (Ok(None), Some(issued)) => not_issued(&location.namespace, issued),
         (Err(error), _) => error.message(),
     };
-    warn!(error = cause, "keeping the current CA");
+    warn!(error = cause, "failed to load the CA from cert-manager; keeping the current CA");
     DesiredCa::Current
 }
 

@@ -240,7 +240,7 @@ impl Pki {
         let mut entries = Vec::new();
         if let Some(file) = &settings.metrics_token {
             let failed =
-                |error| Error::Other(format!("failed to read the token for metrics in {}: {error}", file.display()));
+                |error| Error::Other(format!("failed to read the metrics token from {}: {error}", file.display()));
             entries.push(SecretEntry {
                 key: METRICS_TOKEN.to_owned(),
                 subject: Subject::Token(std::fs::read(file).map_err(failed)?),

@@ -110,7 +110,8 @@ where
     Ok(true)
 }
 
-/// Deletes the object if its UID still matches. Succeeds if it is already gone.
+/// Deletes the object if its UID still matches. Succeeds if it is already gone. If `orphan` is set, the object's
+/// dependents are kept.
 pub async fn delete<K>(ctx: &Context, object: &K, orphan: bool) -> Result<(), Error>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,

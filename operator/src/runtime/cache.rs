@@ -50,7 +50,7 @@ where
         (Self { stores }, cache_tasks)
     }
 
-    /// Waits for the initial sync.
+    /// Waits for the initial sync. Returns `false` if a watch task ends first.
     pub async fn wait_for_sync(&self) -> bool {
         for store in &self.stores {
             if store.wait_until_ready().await.is_err() {

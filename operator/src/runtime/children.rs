@@ -123,7 +123,8 @@ impl Children {
         self.changes.subscribe()
     }
 
-    /// Waits for the initial sync. Until then, an object may exist even though it is not in the cache.
+    /// Waits for the initial sync, and returns whether it completed in time. Until then, an object may exist even
+    /// though it is not in the cache.
     pub async fn wait_for_sync(&self) -> bool {
         let all = async {
             let Self { pods, stateful_sets, deployments, claims, jobs, ingresses: _, changes: _ } = self;

@@ -1,5 +1,5 @@
-//! Common parts of all pods (security context, temporary volume, user overrides), and diagnosis of pods that do not
-//! start.
+//! Builds the parts that all pods share: the security context, a temporary volume and user overrides. Also diagnoses
+//! pods that fail to start.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -198,7 +198,7 @@ pub fn problem_reason(problem: &str) -> &'static str {
     }
 }
 
-/// Linux's error for an executable of another architecture.
+/// The error that Linux reports for an executable built for another architecture.
 const EXEC_FORMAT_ERROR: &str = "exec format error";
 
 /// Suggests which spec field to check when a pod fails to start.
@@ -233,8 +233,8 @@ pub fn remedy(problem: &str, storage_class: Option<&str>, secrets: &[(&str, &str
         let class =
             storage_class.map_or("the default storage class".to_owned(), |class| format!("storage class {class}"));
         return format!(
-            "; {class} (spec.volume.storageClassName) provisions no volume: check that the class exists and that its \
-             provisioner is running"
+            "; {class} (spec.volume.storageClassName) has not provisioned a volume: check that the class exists and \
+             that its provisioner is running"
         );
     }
     // The scheduler reports a node-local volume as "volume node affinity conflict" or "didn't match PersistentVolume's
@@ -286,7 +286,7 @@ pub fn startup_problem<'a>(pods: impl Iterator<Item = &'a k8s_openapi::api::core
 }
 
 /// Prefix of the message for pods that the API server refuses to create.
-const NOT_CREATED: &str = "pods are not created: ";
+const NOT_CREATED: &str = "cannot create pods: ";
 
 /// Returns the API server's error message if a Deployment's pods cannot be created.
 pub fn creation_error(deployment: &Deployment) -> Option<String> {

@@ -43,7 +43,7 @@ where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
 {
     let name = invalid.metadata.name.clone().unwrap_or_default();
-    let message = format!("this object cannot be read: {}; correct it, or delete it", invalid.error);
+    let message = format!("failed to parse this resource: {}; correct it, or delete it", invalid.error);
     let updates = [
         ConditionUpdate::no(crd::ConditionType::Ready, reason::INVALID_SPEC, message.clone()),
         ConditionUpdate::yes(crd::ConditionType::Degraded, reason::INVALID_SPEC, message),

@@ -27,10 +27,9 @@ pub(crate) const GENERATION: &str = "dragnet.dev/generation";
 /// Annotation with a digest of the pod template. On an orchestrator pod, it identifies the template from which the pod
 /// was created.
 pub(crate) const TEMPLATE: &str = "dragnet.dev/template";
-/// Annotations that track the pod template's dependencies on other resources. `DEPENDENCY_INPUTS` holds a digest of the
-/// values taken from the dependencies. [`DEPENDENCY_GENERATIONS`] holds a digest of the dependencies' names and
-/// generations.
+/// Annotation with a digest of the pod template inputs that come from other resources (the dependencies).
 const DEPENDENCY_INPUTS: &str = "dragnet.dev/surroundings";
+/// Annotation with a digest of the names and generations of the resources that the pod template depends on.
 const DEPENDENCY_GENERATIONS: &str = "dragnet.dev/surrounded-by";
 
 /// Maximum time for which one rolling update can keep other updates waiting.
@@ -91,7 +90,7 @@ impl Default for UpgradeLimiter {
 impl UpgradeLimiter {
     /// Returns whether the workload `key` must wait to upgrade. At most `limit` upgrades may run at once.
     ///
-    /// `settled` means that all of the workload's pods exist and use the existing template.
+    /// `settled` means that all of the workload's pods are ready and use the existing template.
     pub(crate) fn must_wait(
         &self,
         key: &Key,

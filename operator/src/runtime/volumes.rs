@@ -69,7 +69,7 @@ where
         match api.patch_metadata(&name, &PatchParams::default(), &Patch::Merge(&body)).await {
             Ok(_) => {}
             Err(kube::Error::Api(status)) if status.code == 404 => {}
-            Err(error) => return Err(Error::api(format!("protect {} {name}", K::kind(&())))(error)),
+            Err(error) => return Err(Error::api(format!("annotate {} {name}", K::kind(&())))(error)),
         }
     }
     Ok(())
@@ -168,7 +168,7 @@ pub(crate) fn resize_error(claim: &PersistentVolumeClaim) -> Option<String> {
     let cause = failed.next()?.message.clone().unwrap_or_default();
     let target = claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?.get("storage")?;
     Some(format!(
-        "volume {} cannot be expanded to {}: {cause}. It keeps its size; {FIELD} can be reverted as far as \
+        "volume {} cannot be expanded to {}: {cause}. Its size is unchanged; to cancel, lower {FIELD} to \
          status.volumeCapacity",
         claim.name_any(),
         target.0
@@ -194,7 +194,7 @@ where
     let selector = set.spec.as_ref().and_then(|spec| spec.selector.match_labels.clone()).unwrap_or_default();
     protect_all(ctx, &namespace, &ctx.children.pods.with_labels(&namespace, &selector)).await?;
     apply::delete(ctx, set, true).await?;
-    ctx.event(owner, "Resizing", "recreating the StatefulSet for larger volumes; pods keep running").await;
+    ctx.event(owner, "Resizing", "recreating the StatefulSet to resize volumes; pods keep running").await;
     Ok(())
 }
 

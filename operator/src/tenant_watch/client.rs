@@ -112,7 +112,7 @@ impl Error {
             }
             // The cell has not received a change of the Site's allowed prefixes yet.
             Self::Rejected { code: Code::PermissionDenied, message } if message.contains("allowed prefixes") => {
-                Some((reason::UNKNOWN, format!("{target} rejects the location; retrying: {message}")))
+                Some((reason::UNKNOWN, format!("{target} rejected the location; retrying: {message}")))
             }
             Self::Rejected { code: Code::PermissionDenied, message } if message.contains("RequestTimeTooSkewed") => {
                 let message = format!(
@@ -276,7 +276,8 @@ impl TenantClient {
         }
     }
 
-    /// Requests a rescan of files whose results are older than the given time.
+    /// Requests a rescan of files whose results are older than the given time. Returns the number of segments to
+    /// rescan.
     pub(crate) async fn rescan(&self, name: &str, answered_before_ms: u64) -> Result<u64, Error> {
         let ruleset = Some(self.wire_key(name));
         let request = v1::HuntAgainRequest { ruleset, answered_before_ms, ..v1::HuntAgainRequest::default() };

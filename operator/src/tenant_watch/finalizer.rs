@@ -62,7 +62,7 @@ pub(crate) fn check_cleanup(result: Result<(), tenant_watch::Error>, cleanup: &C
             (reason::ORCHESTRATOR_BUSY, format!("while {target} is overloaded"), BUSY_RETRY_DELAY)
         }
         tenant_watch::Error::Rejected { message, .. } => {
-            ("TakeBackRefused", format!("because {target} rejects the request ({message})"), RETRY_DELAY)
+            ("TakeBackRefused", format!("because {target} rejected the request ({message})"), RETRY_DELAY)
         }
     };
     let message =
@@ -172,7 +172,7 @@ mod tests {
         assert_eq!(reasons(rejected(Code::InvalidArgument), true), Some("TakeBackRefused"));
         let message = blocked_by(rejected(Code::Internal), true).unwrap().message;
         assert!(
-            message.contains("rejects the request (not so)") && message.contains("finalizer dragnet.dev/retire"),
+            message.contains("rejected the request (not so)") && message.contains("finalizer dragnet.dev/retire"),
             "{message}"
         );
     }

@@ -44,8 +44,7 @@ pub(super) struct TriggerSenders {
     pub(super) corpus: mpsc::Sender<ObjectRef<Corpus>>,
 }
 
-/// Watches a tenant until `client` is closed or the receivers of `senders` are dropped. See [`WATCH_IDLE_TIMEOUT`] for
-/// the meaning of `idle_timeout`.
+/// Watches a tenant until `client` is closed. The watch is reopened if it is silent for `idle_timeout`.
 pub(super) async fn watch_tenant(client: Arc<TenantClient>, senders: TriggerSenders, idle_timeout: Duration) {
     let mut watcher = Watcher {
         client: Arc::clone(&client),

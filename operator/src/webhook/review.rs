@@ -63,7 +63,7 @@ impl Reviewer {
             Outcome::Invalid { errors } => response.deny(rejection_message(&errors)),
             Outcome::Unknown { cause } => {
                 response.warnings =
-                    Some(vec![truncate_warning(&format!("not checked now: {cause}; see the status later"))]);
+                    Some(vec![truncate_warning(&format!("rules were not checked: {cause}; see the status later"))]);
                 response
             }
         }

@@ -66,7 +66,7 @@ impl Parameters {
     }
 }
 
-/// The bound listener.
+/// The webhook's listening socket.
 #[derive(Debug)]
 pub struct Server {
     listener: TcpListener,

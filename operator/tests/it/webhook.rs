@@ -217,7 +217,7 @@ async fn timed_out_check_admits_with_a_warning() {
     let broken = json!([{ "name": "web.yar", "inline": "rule a { condition: x }" }]);
     let response = webhook.send_with_timeout("0s", &create(broken)).await;
     assert_eq!(response["allowed"], true);
-    assert!(response["warnings"][0].as_str().unwrap().contains("not checked now"), "{response}");
+    assert!(response["warnings"][0].as_str().unwrap().contains("rules were not checked"), "{response}");
 }
 
 #[tokio::test]

@@ -68,7 +68,7 @@ pub enum OnDuplicate {
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Build {
-    /// Times at which to build again: a cron expression in UTC such as `30 2 * * *`, `@hourly`, `@daily`, `@weekly`,
+    /// Schedule for rebuilds: a cron expression in UTC such as `30 2 * * *`, `@hourly`, `@daily`, `@weekly`,
     /// `@monthly`, or an interval such as `@every 6h`. A scheduled build is skipped if the source's files have not
     /// changed. Default: build only when `source` changes.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -143,11 +143,11 @@ pub struct Rollout {
     #[serde(default = "default_canary_percent")]
     #[x_kube(validation = ("self >= 1 && self <= 100", "rollout.canaryPercent must be between 1 and 100"))]
     pub canary_percent: i32,
-    /// Time for which the canary servers serve the new version before the other servers switch.
+    /// How long the canary servers serve the new version before the other servers switch.
     #[serde(default = "default_rollout_wait")]
     #[x_kube(validation = ("duration(self) <= duration('168h')", "rollout.wait must be at most 168h"))]
     pub wait: Span,
-    /// Time limit for the servers to download and open the new version. The rollout stops if the limit is exceeded. The
+    /// Time limit for the servers to download and open the new version. The rollout fails if the limit is exceeded. The
     /// limit is suspended while a server does not respond or its pod is terminating.
     #[serde(default = "default_rollout_deadline")]
     #[x_kube(validation = ("duration(self) >= duration('5s') && duration(self) <= duration('168h')", "rollout.deadline must be between 5s and 168h"))]

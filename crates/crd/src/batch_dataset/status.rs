@@ -21,7 +21,7 @@ pub struct BatchDatasetStatus {
     /// Previously served version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub previous_version: Option<String>,
-    /// Version that is being rolled out.
+    /// Version that is being rolled out. When no rollout is in progress, this is normally the served version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub target_version: Option<String>,
     /// Versions whose rollout was stopped or rolled back, newest first. The operator never selects them again
@@ -151,9 +151,10 @@ pub struct Baseline {
     pub keys: i64,
     #[serde(default)]
     pub restarts: i32,
-    /// Number of requests since the server started; `errors` counts the failed ones.
+    /// Number of requests since the server started.
     #[serde(default)]
     pub requests: i64,
+    /// Number of failed reads since the server started.
     #[serde(default)]
     pub errors: i64,
 }

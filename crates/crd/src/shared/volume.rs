@@ -48,7 +48,7 @@ pub enum RetainPolicy {
 }
 
 impl RetainPolicy {
-    /// Returns the value as a StatefulSet's retention policy spells it.
+    /// Returns the value for a StatefulSet's PVC retention policy.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Retain => "Retain",

@@ -29,8 +29,8 @@ use crate::{
     },
 };
 
-/// Finalizer that ensures that a deleted corpus is removed from the Orchestrator. Otherwise, the Orchestrator would
-/// keep listing the corpus's files.
+/// Finalizer that removes a deleted corpus from the Orchestrator. Without it, the Orchestrator would keep listing the
+/// corpus's files.
 const FINALIZER: &str = "dragnet.dev/give-up";
 /// Requeue delay while waiting for the first status of a corpus.
 const PENDING_REQUEUE_DELAY: Duration = Duration::from_secs(5);

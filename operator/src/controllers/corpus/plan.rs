@@ -185,7 +185,7 @@ fn condition_updates(inputs: &StatusInputs<'_>) -> Vec<ConditionUpdate> {
     };
     let progressing = match inputs.state {
         State::Present(_) if listed.reason == reason::LISTING => {
-            ConditionUpdate::yes(Progressing, reason::LISTING, "the first listing is in progress or waits for a worker")
+            ConditionUpdate::yes(Progressing, reason::LISTING, "the first listing is running or waiting for a worker")
         }
         State::Pending | State::Unreachable => {
             ConditionUpdate::yes(Progressing, reason::UNKNOWN, "waiting for the Orchestrator")

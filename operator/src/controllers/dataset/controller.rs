@@ -289,7 +289,7 @@ async fn issue_credentials(dataset: &BatchDataset, key: &(String, String), ctx: 
     Ok(())
 }
 
-/// Applies all objects except the StatefulSet and the Jobs.
+/// Applies the dataset's NetworkPolicy, ServiceAccount, Services, ConfigMap and PodDisruptionBudget.
 async fn apply_objects(dataset: &BatchDataset, ctx: &Context, config_map: &ConfigMap) -> Result<(), Error> {
     let set = names::servers(&dataset.name_any());
     let is_new = ctx.children.stateful_sets.get(&dataset.namespace().unwrap_or_default(), &set).is_none();
@@ -451,7 +451,7 @@ async fn load_config_map(
     Ok(())
 }
 
-/// Computes the current topology.
+/// Computes the Redis Cluster topology from the ready pods, and caches it.
 fn current_topology(
     dataset: &BatchDataset,
     key: &(String, String),

@@ -68,7 +68,7 @@ pub(crate) fn host(namespace: &str, dataset: &str, pod: &str) -> String {
     format!("{pod}.{}.{namespace}.svc", nodes(dataset))
 }
 
-/// Returns the node ID that the server derives from `--cluster-node name:…`.
+/// Returns a pod's Redis Cluster node ID. The server derives the same ID from `--cluster-node name:…`.
 pub(crate) fn node_id(pod: &str) -> String {
     Digest::of(pod.as_bytes()).to_string()[..40].to_owned()
 }

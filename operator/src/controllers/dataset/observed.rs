@@ -63,8 +63,9 @@ pub(crate) struct ServerReport {
     /// Versions that are marked bad in object storage.
     pub(crate) bad: BTreeSet<String>,
     pub(crate) last_error: Option<VersionError>,
-    /// Number of requests since the server started. The next field, `errors`, counts the failed reads.
+    /// Number of requests since the server started.
     pub(crate) requests: i64,
+    /// Number of failed reads since the server started.
     pub(crate) errors: i64,
 }
 

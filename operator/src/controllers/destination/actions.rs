@@ -29,13 +29,13 @@ pub(super) async fn run(
                 }
                 status.test = Some(test);
             }
-            Err(error) => ctx.warning(resource, "TestFailed", format!("the test cannot be sent yet: {error}")).await,
+            Err(error) => ctx.warning(resource, "TestFailed", format!("cannot send the test alert yet: {error}")).await,
         }
     }
     if let Some(request) = new_request(resource, REPLAY, status.replayed.as_ref()) {
         match client.replay_destination(&name).await {
             Ok(()) => {
-                ctx.event(resource, "Replayed", "all current findings were queued").await;
+                ctx.event(resource, "Replayed", "queued alerts for all current findings").await;
                 status.replayed = Some(request);
             }
             Err(error) => ctx.warning(resource, "NotReplayed", format!("the replay cannot start yet: {error}")).await,

@@ -82,7 +82,7 @@ fn delivery_problem(destination: &v1::Destination, name: &str) -> Option<Problem
             Some(Problem::new(reason::NOT_APPROVED, message))
         }
         DeliveryState::Retrying => {
-            let message = format!("alerts for {origin} stay pending and are retried: {}", truncate(&status.error));
+            let message = format!("delivery to {origin} failed and will be retried: {}", truncate(&status.error));
             Some(Problem::new(reason::DELIVERY_FAILING, message))
         }
         DeliveryState::Unspecified | DeliveryState::Paused | DeliveryState::CaughtUp | DeliveryState::Delivering => {

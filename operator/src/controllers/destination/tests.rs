@@ -101,7 +101,7 @@ fn conditions_report_the_spec_first_and_then_delivery() {
     }
     assert_eq!(summary(synced(DeliveryState::Paused, None), true), "PausedBySpec: Paused");
     let failing = condition_updates(&synced(DeliveryState::Retrying, None), "siem", false);
-    assert_eq!(failing[0].message, "alerts for https://siem.example stay pending and are retried: HTTP 503");
+    assert_eq!(failing[0].message, "delivery to https://siem.example failed and will be retried: HTTP 503");
 }
 
 #[test]

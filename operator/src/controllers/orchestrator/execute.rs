@@ -1,4 +1,4 @@
-//! Executes a plan. Each step is one change that is safe to repeat, and publishes an Event when it is done.
+//! Executes a plan. Each step makes one change and is safe to repeat. Most steps publish a Kubernetes Event.
 
 use crd::{Orchestrator, OrchestratorStatus, RecoveryStatus};
 use k8s_openapi::api::{
@@ -81,14 +81,14 @@ pub(crate) async fn objects(ctx: &Context, observed: &Observed, plan: &Plan) -> 
 
 async fn report_scaling(ctx: &Context, orchestrator: &Orchestrator, before: Option<i32>, replicas: i32) {
     match before {
-        None => ctx.event(orchestrator, "Created", format!("StatefulSet with {replicas} pods")).await,
+        None => ctx.event(orchestrator, "Created", format!("created a StatefulSet with {replicas} pods")).await,
         Some(before) if before < replicas => {
             fail_point::hit(fail_point::AFTER_SCALE_OUT);
-            ctx.event(orchestrator, "ScaledOut", format!("from {before} to {replicas} pods")).await;
+            ctx.event(orchestrator, "ScaledOut", format!("scaled from {before} to {replicas} pods")).await;
         }
         Some(before) if before > replicas => {
             fail_point::hit(fail_point::AFTER_SCALE_IN);
-            ctx.event(orchestrator, "ScaledIn", format!("from {before} to {replicas} pods")).await;
+            ctx.event(orchestrator, "ScaledIn", format!("scaled from {before} to {replicas} pods")).await;
         }
         Some(_same) => {}
     }
@@ -106,11 +106,11 @@ pub(crate) async fn step(
     let status = orchestrator.status.clone().unwrap_or_default();
     let member_client = |ordinal: i32| {
         let host = host(ctx, orchestrator, ordinal)
-            .ok_or_else(|| Error::Other(format!("{} has no address", objects::pod_name(orchestrator, ordinal))))?;
+            .ok_or_else(|| Error::Other(format!("pod {} has no IP", objects::pod_name(orchestrator, ordinal))))?;
         MemberClient::new(&host, dialer)
     };
     let leader = || {
-        let (ordinal, _) = observed.leader().ok_or_else(|| Error::Other("the leader is gone".to_owned()))?;
+        let (ordinal, _) = observed.leader().ok_or_else(|| Error::Other("no leader is known".to_owned()))?;
         member_client(ordinal)
     };
     let pod_name = |ordinal: &i32| objects::pod_name(orchestrator, *ordinal);
@@ -231,7 +231,7 @@ pub(crate) async fn step(
             leader()?.remove(*node_id).await?;
             if *replaced {
                 fail_point::hit(fail_point::AFTER_REPLACED_REMOVED);
-                let message = format!("{name} returned without its volume; its old member ID was removed");
+                let message = format!("{name} restarted with an empty volume; its old member ID was removed");
                 ctx.warning(orchestrator, crd::reason::MEMBER_REPLACED, message).await;
             } else {
                 fail_point::hit(fail_point::AFTER_REMOVE_MEMBER);
@@ -279,7 +279,7 @@ async fn find_backup(
             credentials_hint(orchestrator)
         ))
     };
-    let mut last = Error::Other("no pod responds".to_owned());
+    let mut last = Error::Other("cannot list backups because no pod responds".to_owned());
     for ordinal in ordinals {
         let listed = match member_client(*ordinal) {
             Ok(mut member_client) => member_client.list_backups(backups::directory(from)).await,
@@ -309,7 +309,7 @@ async fn restore(
         let other = if is_recovery {
             format!("Specify another backup in the annotation {RECOVER_FROM}")
         } else {
-            "spec.bootstrap is only for a new resource: delete this Orchestrator and recreate it with correct settings"
+            "spec.bootstrap applies only at creation: delete this Orchestrator and recreate it with correct settings"
                 .to_owned()
         };
         Error::Other(format!("{what}. {other}, or correct {}", credentials_hint(orchestrator)))

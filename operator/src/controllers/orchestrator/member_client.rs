@@ -33,7 +33,7 @@ pub(crate) struct Load {
     /// Number of corpus listings that are due. Like scans, listings need workers. The `waiting` count does not reflect
     /// them, because files enter the backlog only after they are listed.
     pub(crate) listings: u64,
-    /// Number of leased segments and running listings.
+    /// Number of leased segments plus the number of running listings.
     pub(crate) working: u64,
 }
 

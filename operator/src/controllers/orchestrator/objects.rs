@@ -46,7 +46,7 @@ const GRACE_SECONDS: i64 = 45;
 /// Prefix of the environment variables for separate backup credentials.
 const BACKUP_ENV_PREFIX: &str = "DRAGNET_BACKUP_STORAGE_";
 
-/// All objects except the StatefulSet. They can be applied at any time.
+/// The objects that accompany the StatefulSet. They can be applied at any time.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct SupportingObjects {
     pub(crate) account: ServiceAccount,
@@ -178,10 +178,10 @@ pub(crate) fn template(settings: &Settings, orchestrator: &Orchestrator) -> PodT
         pods::from_field("POD_NAME", "metadata.name"),
         pods::from_field("POD_NAMESPACE", "metadata.namespace"),
         pods::variable("DRAGNET_LOG_FORMAT", "json"),
-        // For `dragnet` in this pod, which would otherwise try the three default local addresses.
+        // Point the `dragnet` CLI in this pod at the local member. By default, it tries three local addresses.
         pods::variable("DRAGNET_CLUSTER", &format!("127.0.0.1:{GRPC_PORT}")),
     ];
-    // The operator schedules backups. This is the default URL for manual ones.
+    // This variable sets the default URL of manual backups only. The operator runs the scheduled backups.
     env.extend(spec.backup.as_ref().map(|backup| pods::variable("DRAGNET_BACKUP_DEFAULT_URL", &backup.url)));
     // Use an environment variable rather than a flag, because an older image would reject an unknown flag.
     let forget_after = spec.forget_after.as_ref().map(|after| seconds(after, 0).to_string());

@@ -98,7 +98,8 @@ fn has_stale_owner(pod: &KubePod, set: Option<&StatefulSet>) -> bool {
     owner.is_some_and(|owner| set.and_then(|set| set.metadata.uid.as_ref()) != Some(&owner.uid))
 }
 
-/// Fetches the status of a pod whose member advertises `address`.
+/// Collects a pod's state and fetches the status of its member. `address` is the address that the member should
+/// advertise.
 async fn observe_pod(pod: &KubePod, address: &str, dialer: &Dialer) -> Pod {
     let annotations = pod.metadata.annotations.as_ref();
     let mut observed = Pod {

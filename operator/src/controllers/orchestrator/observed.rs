@@ -31,10 +31,10 @@ pub(crate) struct Observed {
     pub(crate) capacity: Option<Quantity>,
     /// Reason why a volume cannot be expanded.
     pub(crate) resize_error: Option<String>,
-    /// Kubernetes' reason why pods do not start.
+    /// The reason why pods cannot start, as reported by Kubernetes.
     pub(crate) problem: Option<String>,
     /// Time when this process first noticed that the cluster appears to have no quorum. `None` if the cluster appears
-    /// to have a quorum now, or if this is the first reconcile.
+    /// to have a quorum now, or is not bootstrapped yet.
     pub(crate) no_quorum_since: Option<Timestamp>,
     pub(crate) now: Timestamp,
 }
@@ -44,9 +44,9 @@ pub(crate) struct Set {
     pub(crate) replicas: i32,
     /// Authentication mode of the StatefulSet's pod template.
     pub(crate) access: Access,
-    /// Digest of the pod template that was last applied to the StatefulSet. The `requested` field covers only the
-    /// settings from which the template was built.
+    /// Digest of the pod template that was last applied to the StatefulSet.
     pub(crate) template: String,
+    /// Digest of the Orchestrator's settings from which that template was built.
     pub(crate) requested: String,
     /// Generation of the resource when the StatefulSet was applied.
     pub(crate) generation: Option<i64>,

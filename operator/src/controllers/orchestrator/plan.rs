@@ -1,4 +1,4 @@
-//! Pure decision on the next step for an Orchestrator.
+//! Decides the next step for an Orchestrator. Does no I/O.
 //!
 //! Each reconcile takes one step, chosen from the observed state alone. An interrupted step is therefore completed by
 //! the next reconcile, even in another process.
@@ -168,8 +168,8 @@ pub(crate) fn plan(observed: &Observed) -> Plan {
     Plan { set, resize, step: step(observed, staged), roll }
 }
 
-/// Returns whether a pod template update is deferred. This applies only to updates caused solely by an operator
-/// upgrade. They wait until the cluster is allowed to upgrade.
+/// Returns whether a pod template update is deferred until it is this cluster's turn to upgrade. An update that a user
+/// requested is never deferred.
 fn is_staged(observed: &Observed) -> bool {
     let Some(set) = &observed.set else { return false };
     // A changed digest alone does not prove that a user edited the spec, because a newer operator may compute the
@@ -320,7 +320,7 @@ fn bootstrap(observed: &Observed, chosen: Option<&str>, staged: bool) -> Step {
         return Step::Stuck {
             reason: reason::RECOVERY_FAILED,
             message: format!(
-                "the annotation {RECOVER_FROM} is for a cluster that lost its quorum, and this one was never \
+                "the annotation {RECOVER_FROM} applies only after a loss of quorum, but this cluster was never \
                  bootstrapped. To restore a backup, recreate the Orchestrator with spec.bootstrap.recovery; to start \
                  empty, remove the annotation"
             ),
@@ -626,7 +626,7 @@ fn transfer(
         }
         None => Step::Wait {
             reason: reason::MEMBER_UNHEALTHY,
-            message: "no other member has caught up and can become the leader".to_owned(),
+            message: "cannot transfer leadership: no other eligible member has caught up".to_owned(),
         },
     }
 }

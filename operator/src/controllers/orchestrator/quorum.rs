@@ -14,8 +14,7 @@ use super::{
 };
 use crate::runtime::{conditions, pods::problem_reason};
 
-/// Time for which a cluster may lack a leader before a problem is reported. An election or a pod restart takes only
-/// seconds.
+/// How long a cluster may lack a leader before a problem is reported. An election or a pod restart takes only seconds.
 const ELECTION_GRACE: SignedDuration = SignedDuration::from_secs(60);
 /// Grace period for a starting pod, which may have to read a large Raft log. The period equals the time that the
 /// startup probe allows.
@@ -57,8 +56,8 @@ pub(crate) fn quorum(observed: &Observed) -> Quorum {
             Quorum::Undecided { reason: reason::NO_LEADER, message: "the members are electing a leader".to_owned() }
         } else {
             let message = format!(
-                "{alive} of {count} voters respond but elect no leader; check that they can reach each other on port \
-                 7601, and see their logs"
+                "{alive} of {count} voters respond but cannot elect a leader; check that they can reach each other \
+                 on port 7601, and see their logs"
             );
             Quorum::Leaderless { message }
         };
@@ -152,7 +151,7 @@ fn lost_message(observed: &Observed, alive: usize, count: usize) -> String {
     let remedy = if observed.resource.annotations().get(RECOVER_FROM).is_some_and(|wanted| done == Some(wanted)) {
         format!(
             "specify another backup in the annotation {RECOVER_FROM}, or remove it and set it again, because its \
-             current value was already carried out"
+             current value was already used for a recovery"
         )
     } else {
         format!("set the annotation {RECOVER_FROM} to the URL of a backup, or of a directory of backups")

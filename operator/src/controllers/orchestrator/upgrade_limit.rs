@@ -2,7 +2,7 @@
 //!
 //! There is a fixed number of update slots. A healthy cluster must acquire a slot before its update starts, and
 //! releases the slot once it is healthy again. This keeps a broken pod template from spreading to other clusters. No
-//! slot is needed if members were already missing, or if a user triggered the update.
+//! slot is occupied if members were already missing, or if a user triggered the update.
 //!
 //! Worker pools and datasets use the simpler [`crate::runtime::upgrade_limit`]. Its slots expire, and are not recorded
 //! in a resource's status.
@@ -23,8 +23,8 @@ use super::{
 /// Namespace and name of an Orchestrator.
 type Key = (String, String);
 
-/// Maximum time that an unhealthy cluster waits for a free update slot. After this time the cluster is updated anyway,
-/// because the new pod template may fix it.
+/// How long to wait for an unhealthy cluster to recover before updating it anyway. The new pod template may fix the
+/// cluster. Its update starts only while a slot is free, but does not occupy that slot.
 const UNHEALTHY_GRACE: SignedDuration = SignedDuration::from_secs(60);
 
 /// Returns whether a rolling update is complete: every pod is up to date and healthy. Until then, the cluster counts
@@ -93,8 +93,8 @@ impl UpgradeLimiter {
 }
 
 impl State {
-    /// Returns whether `key` may be updated now. If `started` is true, the update is already running and continues
-    /// regardless of the limit.
+    /// Returns whether the cluster `key` may be updated now. If `started` is `Some`, the update is already running and
+    /// continues regardless of the limit.
     fn acquire(
         &mut self,
         key: &Key,

@@ -54,7 +54,7 @@ const EXIT_REJECTED: u8 = 3;
 /// Exit code of a compiler process that could not be sandboxed. The process writes the reason to stdout.
 const EXIT_NO_SANDBOX: u8 = 4;
 
-/// The work of a child process.
+/// The task that a compiler child process performs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Task {
     /// Check whether the rules compile
@@ -95,7 +95,7 @@ pub(crate) enum Error {
     #[error("the compiler sent an invalid response")]
     InvalidResponse(#[source] serde_json::Error),
     /// The compiler crashed, most likely because of these rules.
-    #[error("the compiler died on these rules ({status}){}", memory_hint(*.memory_mib))]
+    #[error("the compiler crashed on these rules ({status}){}", memory_hint(*.memory_mib))]
     Crashed { status: String, memory_mib: Option<u64> },
     #[error("{cause}")]
     Rejected { cause: String },

@@ -106,7 +106,7 @@ fn changed_maps(ctx: &Context, shared: Arc<Shared>) -> impl Stream<Item = Object
             }
             Ok(Event::Init) => Vec::new(),
             Err(error) => {
-                warn!(%error, "the watch of ConfigMaps was interrupted");
+                warn!(%error, "ConfigMap watch was interrupted");
                 Vec::new()
             }
         };

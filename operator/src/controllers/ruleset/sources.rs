@@ -57,7 +57,7 @@ fn gather_some<'a>(
             }
             (None, Some(wanted)) => gathered.add_map(&source.name, wanted, maps, &field)?,
             (Some(_), Some(_)) | (None, None) => {
-                let message = format!("{field} must have either inline or configMap");
+                let message = format!("{field} must set exactly one of inline and configMap");
                 return Err(Rejection { reason: reason::INVALID_SPEC, message });
             }
         }
@@ -65,7 +65,7 @@ fn gather_some<'a>(
     let bytes: usize = gathered.sources.iter().map(|source| source.text.len()).sum();
     if bytes > MAX_RULESET_BYTES {
         let message = format!(
-            "spec.sources have {bytes} bytes of rules in total, and the limit is {} MiB; divide them among several \
+            "spec.sources contains {bytes} bytes of rules, but the limit is {} MiB; divide them among several \
              YaraRulesets",
             MAX_RULESET_BYTES >> 20
         );

@@ -1,4 +1,4 @@
-//! Reconciles a ScanWorker: its Deployment, its status from the leader, and autoscaling.
+//! Reconciles a ScanWorker: applies its Deployment, autoscales it, and writes its status.
 
 use std::{
     collections::BTreeMap,
@@ -244,7 +244,7 @@ fn orchestrator(ctx: &Context, worker: &ScanWorker, unresolved: &mut Vec<Unresol
     }
 }
 
-/// Returns whether the ScanWorker belongs to that Orchestrator.
+/// Returns whether `worker` belongs to the Orchestrator with the given name.
 fn works_for(ctx: &Context, worker: &ScanWorker, orchestrator: &str) -> bool {
     let namespace = worker.namespace().unwrap_or_default();
     let before = worker.status.as_ref().and_then(|status| status.orchestrator.as_deref());
@@ -362,8 +362,8 @@ fn dependencies(
     }
     let certified = access::stage(ctx, orchestrator).certified_workers;
     if certified {
-        // Track the use of certificates as a separate dependency. Access changes are applied in stages, so it can
-        // change long after the Orchestrator's generation did.
+        // Track the use of certificates as a separate dependency. Access changes are applied in stages, so workers may
+        // get certificates long after the Orchestrator's generation changed.
         generations.insert(format!("certificates of {}", orchestrator.name_any()), 1);
     }
     Dependencies {
@@ -445,7 +445,7 @@ async fn scale(ctx: &Context, worker: &ScanWorker, replicas: i32) -> Result<(), 
     ctx.metrics.request("patch");
     let now = api.patch(&name, &PatchParams::default(), &Patch::Merge(&body)).await;
     ctx.last_writes.record(now.map_err(Error::api(format!("scale ScanWorker {name}")))?.meta());
-    let note = format!("from {} to {replicas} pods, to match the backlog", worker.spec.replicas);
+    let note = format!("scaled from {} to {replicas} pods to match the backlog", worker.spec.replicas);
     ctx.event(worker, "Scaled", note).await;
     Ok(())
 }
@@ -507,7 +507,7 @@ async fn execute(ctx: &Context, worker: &ScanWorker, dependencies: &Dependencies
     }
     apply::apply(ctx, &deployment).await?;
     if existing.is_none() {
-        ctx.event(worker, "Created", format!("Deployment with {} pods", worker.spec.replicas)).await;
+        ctx.event(worker, "Created", format!("created a Deployment with {} pods", worker.spec.replicas)).await;
     }
     if !keeps_template {
         for config_map in dark_reads::unused_config_maps(worker, &dependencies.candidates, template, &pods) {

@@ -41,7 +41,7 @@ pub(crate) struct Dependencies {
     pub(crate) orchestrators: Vec<String>,
     /// The Orchestrator's storage credentials, used unless the ScanWorker has its own.
     pub(crate) storage: ObjectCredentials,
-    /// Whether the members require or accept client certificates.
+    /// Whether the workers connect to the Orchestrator with a client certificate.
     pub(crate) certified: bool,
     /// Datasets, as `--kv` values.
     pub(crate) datasets: Vec<String>,

@@ -31,7 +31,7 @@ pub(crate) struct StatusInputs<'a> {
     /// References that could not be resolved.
     pub(crate) unresolved: Vec<Unresolved>,
     pub(crate) problem: Option<String>,
-    /// An operator upgrade changed the pod template, and the update is queued.
+    /// Whether an operator upgrade changed the pod template and the update is queued.
     pub(crate) staged: bool,
     /// Whether the cached Deployment is older than the last change. If so, its replica counts are stale.
     pub(crate) outdated: bool,
@@ -106,7 +106,7 @@ fn condition_updates(inputs: &StatusInputs<'_>) -> Vec<ConditionUpdate> {
         ConditionUpdate::yes(
             ConditionType::Progressing,
             reason::SCALING,
-            format!("from {} to {wanted} pods", deployed.replicas.unwrap_or(0)),
+            format!("scaling from {} to {wanted} pods", deployed.replicas.unwrap_or(0)),
         )
     } else {
         ConditionUpdate::no(ConditionType::Progressing, reason::AS_EXPECTED, "")
@@ -162,12 +162,11 @@ fn scaling(inputs: &StatusInputs<'_>) -> ConditionUpdate {
             ConditionUpdate::yes(condition, reason::SCALED_BY_HAND, message)
         }
         Some(Recommendation { limited: true, wanted, .. }) => {
-            let message =
-                format!("the backlog calls for a number of pods outside the limits, so it is limited to {wanted}");
+            let message = format!("the recommended size is clamped to {wanted} pods by minReplicas or maxReplicas");
             ConditionUpdate::yes(condition, reason::SCALING_LIMITED, message)
         }
         Some(Recommendation { wanted, .. }) => {
-            ConditionUpdate::yes(condition, reason::AS_EXPECTED, format!("the backlog calls for {wanted} pods"))
+            ConditionUpdate::yes(condition, reason::AS_EXPECTED, format!("the backlog needs {wanted} pods"))
         }
     }
 }
@@ -283,7 +282,7 @@ mod tests {
         let mut scaling = Scenario::new(json!({ "replicas": 4 }));
         (scaling.deployed().replicas, scaling.deployed().ready_replicas) = (Some(6), Some(4));
         assert!(scaling.conditions().contains("Progressing+Scaling"), "{}", scaling.conditions());
-        assert_eq!(scaling.message(ConditionType::Progressing), "from 6 to 4 pods");
+        assert_eq!(scaling.message(ConditionType::Progressing), "scaling from 6 to 4 pods");
         let staged = Scenario { staged: true, ..Scenario::new(json!({ "replicas": 4 })) };
         assert!(staged.conditions().contains("Progressing+UpgradeStaged"), "{}", staged.conditions());
         let changed = Scenario { outdated: true, ..Scenario::new(json!({ "replicas": 4 })) };
@@ -334,7 +333,7 @@ mod tests {
         assert_eq!(autoscaled_pool.status().recommended_replicas, Some(6));
         let limited = Scenario::autoscaled(Some(Recommendation { wanted: 8, limited: true, ..recommended }));
         assert!(limited.conditions().ends_with("ScalingActive+ScalingLimited"), "{}", limited.conditions());
-        assert!(limited.message(ConditionType::ScalingActive).contains("limited to 8"));
+        assert!(limited.message(ConditionType::ScalingActive).contains("clamped to 8"));
         let manual = Scenario::autoscaled(Some(Recommendation { limited: true, manual: true, ..recommended }));
         assert!(manual.conditions().ends_with("ScalingActive+ScaledByHand"), "{}", manual.conditions());
         let reported = manual.message(ConditionType::ScalingActive);

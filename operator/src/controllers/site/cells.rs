@@ -48,14 +48,15 @@ fn weak_access(cell: &Orchestrator) -> Option<Unresolved> {
     let access = cell.spec.access.or(recorded).filter(|access| *access != Access::Strict)?;
     let name = cell.name_any();
     Some(unsuitable(format!(
-        "Orchestrator {name} has access {access}, so any client can reach all its tenants; set its spec.access to strict"
+        "Orchestrator {name} is in {access} mode, so any client can reach all its tenants; set its spec.access \
+         to strict"
     )))
 }
 
 fn shared_storage(site: &Site, cell: &Orchestrator) -> Option<Unresolved> {
     site.spec.storage.below("").starts_with(&cell.spec.storage.below("")).then(|| {
         unsuitable(format!(
-            "spec.storage.url is within the storage of Orchestrator {}; recreate the Site with a prefix of its own",
+            "spec.storage.url is within the storage of Orchestrator {}; recreate the Site with a separate prefix",
             cell.name_any()
         ))
     })

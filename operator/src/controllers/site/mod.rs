@@ -122,7 +122,7 @@ async fn execute(ctx: &Context, site: &Site, file: &str) -> Result<(), Error> {
         apply::apply(ctx, &stateless::budget(site, program.component())).await?;
         network_policies::ensure_with_clients(ctx, site, program.component(), is_new, &clients).await?;
         if apply::apply(ctx, &objects::deployment(&ctx.settings, site, program)).await? && is_new {
-            ctx.event(site, "Created", format!("Deployment {}", program.name(site))).await;
+            ctx.event(site, "Created", format!("created Deployment {}", program.name(site))).await;
         }
     }
     Ok(())

@@ -97,8 +97,8 @@ fn ready(observed: &Observed<'_>, status: &SiteStatus) -> ConditionUpdate {
         (Err(_), None) if observed.router.ready == 0 => ConditionUpdate::no(
             Ready,
             reason::WAITING_FOR_PODS,
-            "no router is ready; a router needs spec.storage, and in a new site also a controller that has reached \
-             every cell; the pods' logs have details",
+            "no router is ready; routers need access to spec.storage, and in a new site a controller must first reach \
+             every cell; see the pods' logs",
         ),
         (Err(error), None) => ConditionUpdate::no(Ready, reason::ROUTER_UNREACHABLE, error.clone()),
         (Ok(_), _) if serving == 0 => ConditionUpdate::no(Ready, reason::CELL_UNREACHABLE, "no cell responds"),

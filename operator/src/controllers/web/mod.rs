@@ -131,7 +131,7 @@ impl<K: Resource<DynamicType = ()> + Debug> Server<'_, K> {
         apply::apply(ctx, &self.config_map(web)).await?;
         network_policies::ensure_with_clients(ctx, owner, component, is_new, &objects::more_clients(web)).await?;
         if apply::apply(ctx, &self.deployment(&ctx.settings, web)).await? && is_new {
-            ctx.event(owner, "Created", format!("Deployment {}", self.name())).await;
+            ctx.event(owner, "Created", format!("created Deployment {}", self.name())).await;
         }
         match &web.ingress {
             Some(ingress) => apply::apply(ctx, &self.ingress(ingress)).await.map(drop),

@@ -48,7 +48,7 @@ pub(crate) async fn run(ctx: Arc<Context>, stop: CancellationToken) {
             }
         }
         Ok(_handled) => {}
-        Err(error) => warn!(%error, "the watch of certificate requests was interrupted"),
+        Err(error) => warn!(%error, "CertificateSigningRequest watch was interrupted"),
     });
     tokio::select! { () = handling => {}, () = stop.cancelled() => {} }
 }

@@ -1,4 +1,4 @@
-//! Determines the identity that a user may have, by asking the API server for their permissions.
+//! Chooses the identity in a user's certificate, based on the user's RBAC permissions.
 
 use auth::identity::{Identity, Role};
 use k8s_openapi::api::{

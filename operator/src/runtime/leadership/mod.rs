@@ -141,7 +141,7 @@ impl Leadership {
                 self.election.record_read(now, lease.as_ref().map(lease_state));
             }
             Ok(Err(error)) => warn!(%error, lease = self.name, "failed to read the lease"),
-            Err(_) => warn!(lease = self.name, "the request to the API server timed out"),
+            Err(_) => warn!(lease = self.name, "request to read the lease timed out"),
         }
     }
 
@@ -164,7 +164,7 @@ impl Leadership {
             Ok(Ok(lease)) => self.election.record_write(sent, lease_state(&lease)),
             Ok(Err(kube::Error::Api(status))) if matches!(status.code, 404 | 409) => self.read().await,
             Ok(Err(error)) => warn!(%error, lease = self.name, "failed to write the lease"),
-            Err(_) => warn!(lease = self.name, "the request to the API server timed out"),
+            Err(_) => warn!(lease = self.name, "request to write the lease timed out"),
         }
     }
 

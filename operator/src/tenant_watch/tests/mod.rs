@@ -404,7 +404,7 @@ fn only_invalid_requests_are_permanent_errors() {
 fn denial_by_a_site_is_not_blamed_on_storage() {
     let site = Target::Site(SiteKey { namespace: "shared".to_owned(), name: "main".to_owned() });
     let outside = scheduling::Rejection::OutsideAllowedPrefixes { url: "s3://samples/blue".to_owned() };
-    for (message, words) in [(outside.to_string(), "rejects the location"), ("no".to_owned(), "returned an error")] {
+    for (message, words) in [(outside.to_string(), "rejected the location"), ("no".to_owned(), "returned an error")] {
         let denied = super::Error::Rejected { code: Code::PermissionDenied, message };
         let (reason, message) = denied.transient_reason(&site).unwrap();
         assert_eq!(reason, "Unknown");

@@ -43,7 +43,7 @@ pub(crate) enum ScheduleError {
     Field { text: String, field: &'static str, min: i8, max: i8 },
     #[error("@every needs a duration of at least {MIN_INTERVAL_SECONDS}s, such as 6h")]
     Interval,
-    #[error("none of the selected months has such a day")]
+    #[error("the schedule would never run: the selected day does not exist in any selected month")]
     Never,
 }
 
@@ -160,7 +160,7 @@ mod tests {
             ("*/0 * * * *", "minute"),
             ("0 0 * 1, *", "valid month"),
             ("0 0 * * monday", "day of the week"),
-            ("0 0 30 2 *", "none of the selected months"),
+            ("0 0 30 2 *", "does not exist in any selected month"),
             ("@every 9s", "at least 10s"),
         ] {
             let error = schedule.parse::<Schedule>().unwrap_err().to_string();

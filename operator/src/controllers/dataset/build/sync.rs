@@ -47,7 +47,7 @@ pub(crate) async fn sync_build(
                 }
             }
             if apply(ctx, &objects::build_job(&ctx.settings, dataset, source, &current)).await? {
-                ctx.event(dataset, "BuildStarted", format!("Job {build_name} builds a version from spec.source")).await;
+                ctx.event(dataset, "BuildStarted", format!("started Job {build_name} to build from spec.source")).await;
             }
         }
         Some(NextJob::Finish) => {

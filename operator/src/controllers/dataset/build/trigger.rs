@@ -16,7 +16,7 @@ pub(crate) fn schedule_of(spec: &BatchDatasetSpec) -> Result<Option<Schedule>, S
 
 /// Returns the time at which the next scheduled build is due. `build` is the previous build.
 pub(crate) fn next_build_time(spec: &BatchDatasetSpec, build: &BuildStatus) -> Option<Timestamp> {
-    // An older operator recorded no start time, so the next build is due immediately.
+    // Older operators recorded no start time. In that case, the next build is due immediately.
     let started = build.start_time.as_ref().and_then(|time| time.parse().ok()).unwrap_or(Timestamp::UNIX_EPOCH);
     schedule_of(spec).ok()??.next_after(started)
 }

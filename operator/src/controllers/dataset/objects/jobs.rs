@@ -26,7 +26,7 @@ use crate::{
 const SOURCE_ENV_PREFIX: &str = "DRAGNET_SOURCE_";
 /// Exit code for a usage error, which a retry cannot fix.
 const EXIT_USAGE: i32 = 64;
-/// Time for which a finished Job is kept for inspection: one day.
+/// How long a finished Job is kept for inspection: one day.
 const FINISHED_JOB_TTL_SECONDS: i32 = 86_400;
 
 /// Returns the indexed Job that builds one shard per pod.
@@ -268,7 +268,8 @@ fn job_spec(
     }
 }
 
-/// Returns the sort buffer size: half of the pod's memory limit, which leaves the rest for I/O.
+/// Returns the sort buffer size, in MiB. This is half of the pod's memory limit, which leaves the rest for I/O. The
+/// size is between 16 MiB and 16 GiB, and is 256 MiB if the pod has no limit.
 fn memory_mib(resources: &crd::Resources) -> u128 {
     let limit = resources.limits.get("memory").and_then(crd::bytes_of);
     limit.map_or(256, |limit| (limit / 2) >> 20).clamp(16, 16 << 10)

@@ -48,7 +48,7 @@ const MAX_BAD_VERSIONS: usize = 20;
 /// Inputs of the decision.
 pub(crate) struct RolloutInputs<'a> {
     pub(crate) rules: &'a Rollout,
-    /// Time for which the canaries serve the new version before the other servers switch. Parsed from `rules.wait`.
+    /// How long the canaries serve the new version before the other servers switch. Parsed from `rules.wait`.
     pub(crate) wait: Duration,
     pub(crate) deadline: Duration,
     /// Version that the spec pins.
@@ -278,7 +278,7 @@ fn roll_back(inputs: &RolloutInputs<'_>, rollout: &RolloutStatus, decision: Deci
     let RolloutStatus { version, from, .. } = rollout;
     let on_new_version = inputs.servers.iter().filter(|server| server.serves(version));
     let switch: BTreeMap<_, _> = on_new_version.map(|server| (server.pod.clone(), from.clone())).collect();
-    // A server that does not respond now is switched back when it returns with the wrong version.
+    // Do not wait for unresponsive servers. If one returns with the wrong version, it is switched back then.
     let rollout = (!switch.is_empty()).then(|| rollout.clone());
     Decision { switch, rollout, target: Some(from.clone()), requeue_after: Some(ACTIVE_POLL_INTERVAL), ..decision }
 }
@@ -408,7 +408,7 @@ fn failure(inputs: &RolloutInputs<'_>, rollout: &RolloutStatus) -> Option<BadVer
     let bad = |reason: &str, message: String| {
         Some(BadVersion { version: version.to_owned(), reason: reason.to_owned(), message })
     };
-    // The schema of `spec.version` also accepts names that no version can have, such as those with extra zeros.
+    // The schema of `spec.version` accepts some invalid version IDs, such as those with extra zeros.
     if let Err(error) = version.parse::<VersionId>() {
         return bad(reason::VERSION_NOT_FOUND, error.to_string());
     }
@@ -475,7 +475,7 @@ fn missed_deadline(inputs: &RolloutInputs<'_>, rollout: &RolloutStatus) -> Optio
     let cause = cause.map_or(String::new(), |error| format!(": {}", error.text));
     let is_late = time_in_phase(inputs, rollout) > inputs.deadline;
     is_late
-        .then(|| format!("{} did not serve it within rollout.deadline, {}{cause}", waiting.pod, inputs.rules.deadline))
+        .then(|| format!("{} did not serve it within rollout.deadline ({}){cause}", waiting.pod, inputs.rules.deadline))
 }
 
 #[cfg(test)]

@@ -31,7 +31,7 @@ pub(crate) struct StatusInputs<'a> {
     pub(crate) decision: &'a Decision,
     pub(crate) build: Option<BuildStatus>,
     pub(crate) topology_epoch: Option<u64>,
-    /// Kubernetes' reason why server pods do not start.
+    /// The reason why server pods cannot start, as reported by Kubernetes.
     pub(crate) problem: Option<&'a str>,
     /// The reason why the current build's pods cannot start, as reported by Kubernetes.
     pub(crate) build_problem: Option<&'a str>,
@@ -41,7 +41,7 @@ pub(crate) struct StatusInputs<'a> {
     pub(crate) staged: bool,
     /// The reason and message to report while the server pods are being changed.
     pub(crate) in_progress: Option<(&'static str, &'static str)>,
-    /// The API server's reason why the volumes cannot be expanded.
+    /// The reason why the volumes cannot be expanded, as reported by Kubernetes.
     pub(crate) resize_error: Option<&'a str>,
     pub(crate) before: &'a BatchDatasetStatus,
     pub(crate) now: Timestamp,
@@ -148,7 +148,7 @@ fn condition_updates(inputs: &StatusInputs<'_>, status: &BatchDatasetStatus, all
         }
         (Some(version), true, _) if rollout.is_none() && inputs.spec.pin().is_some_and(|pin| pin != version) => {
             let pin = inputs.spec.pin().unwrap_or_default();
-            let message = format!("version {version} is served, and spec.version is {pin}");
+            let message = format!("spec.version is {pin}, but version {version} is served");
             let exists = rejected_version(inputs).is_none_or(|bad| bad.reason != reason::VERSION_NOT_FOUND);
             ConditionUpdate::no(Ready, if exists { reason::ROLLED_BACK } else { reason::VERSION_NOT_FOUND }, message)
         }
@@ -248,7 +248,7 @@ fn source_condition(build: Option<&BuildStatus>) -> ConditionUpdate {
         return ConditionUpdate::yes(
             SourceBuilt,
             reason::NOT_CONFIGURED,
-            "there is no spec.source: versions are built elsewhere",
+            "spec.source is not set, so the operator does not build versions",
         );
     };
     match build.phase.as_str() {
@@ -306,11 +306,11 @@ fn no_version_message(inputs: &StatusInputs<'_>) -> String {
     let failing = inputs.servers.iter().find_map(|server| server.report.as_ref()?.last_error.as_ref());
     match (failing, &inputs.build) {
         (Some(error), _) if error.is_storage_error => format!(
-            "no version can be fetched: {}; check spec.versions, and the Secret that its credentialsSecret names; {}",
+            "failed to fetch a version: {}; check spec.versions and its credentialsSecret; {}",
             error.text,
             pods::KEY_REFRESH_HINT
         ),
-        (Some(error), _) => format!("no version can be fetched: {}", error.text),
+        (Some(error), _) => format!("failed to fetch a version: {}", error.text),
         (None, Some(_)) => "there is no version yet; the first one is being built".to_owned(),
         (None, None) => format!(
             "no version is announced at {}; create one with `dragnet dataset build --to {}`",

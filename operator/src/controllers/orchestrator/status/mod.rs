@@ -176,12 +176,12 @@ fn secured(observed: &Observed) -> ConditionUpdate {
         (_, Some(pool)) => ConditionUpdate::no(
             condition,
             reason::ACCESS_CHANGING,
-            format!("members switch to {wanted} once all pods of ScanWorker {pool} are replaced; see its conditions"),
+            format!("{wanted} mode starts once all pods of ScanWorker {pool} are replaced; see its conditions"),
         ),
         (_, None) if !reached => ConditionUpdate::no(
             condition,
             reason::ACCESS_CHANGING,
-            format!("members are being restarted in mode {members}, on the way to {wanted}"),
+            format!("changing spec.access to {wanted}: members are restarting in mode {members}"),
         ),
         (Access::Strict, None) => ConditionUpdate::yes(condition, reason::AS_EXPECTED, "clients need a certificate"),
         (Access::Both, None) => ConditionUpdate::no(
@@ -304,7 +304,7 @@ fn progress(observed: &Observed, plan: &Plan) -> (bool, &'static str, String) {
             (true, reason::RECOVERING, format!("recovery of cluster {lost_cluster_id} was cancelled: {cause}"))
         }
         Step::DeleteSet { .. } | Step::DeleteClaim { .. } => {
-            (true, reason::RECOVERING, "deleting the remains of the lost cluster".to_owned())
+            (true, reason::RECOVERING, "deleting the pods and volumes of the lost cluster".to_owned())
         }
         Step::Join { ordinal, .. } | Step::AddLearner { ordinal, .. } | Step::Promote { ordinal, .. } => {
             (true, reason::SCALING, format!("{name}-orchestrator-{ordinal} is joining the cluster"))
@@ -361,7 +361,7 @@ fn backups(observed: &Observed, backup: Option<&BackupStatus>) -> ConditionUpdat
         return ConditionUpdate::yes(condition, reason::NOT_CONFIGURED, message);
     };
     let Some(backup) = backup else {
-        let message = "no backup was due yet".to_owned();
+        let message = "waiting for the first backup".to_owned();
         return ConditionUpdate { condition, status: None, reason: reason::UNKNOWN, message };
     };
     if let Some(error) = &backup.error {
@@ -374,9 +374,9 @@ fn backups(observed: &Observed, backup: Option<&BackupStatus>) -> ConditionUpdat
         Some(since) if since > limit => ConditionUpdate::no(
             condition,
             reason::BACKUP_OVERDUE,
-            format!("the newest backup is older than twice {}", spec.interval),
+            format!("the newest backup is older than twice spec.backup.interval ({})", spec.interval),
         ),
-        Some(_) => ConditionUpdate::yes(condition, reason::AS_EXPECTED, format!("there are {} backups", backup.kept)),
+        Some(_) => ConditionUpdate::yes(condition, reason::AS_EXPECTED, format!("stored backups: {}", backup.kept)),
         None => ConditionUpdate {
             condition,
             status: None,

@@ -202,7 +202,7 @@ fn backup_health_depends_on_age_and_errors() {
         kept: 4,
         ..BackupStatus::default()
     };
-    assert_condition(&with_backup(None), BackupHealthy, "Unknown", reason::UNKNOWN, "no backup was due yet");
+    assert_condition(&with_backup(None), BackupHealthy, "Unknown", reason::UNKNOWN, "waiting for the first backup");
     assert_condition(
         &with_backup(Some(BackupStatus::default())),
         BackupHealthy,
@@ -210,19 +210,13 @@ fn backup_health_depends_on_age_and_errors() {
         reason::UNKNOWN,
         "there is no backup yet",
     );
-    assert_condition(
-        &with_backup(Some(written(119))),
-        BackupHealthy,
-        "True",
-        reason::AS_EXPECTED,
-        "there are 4 backups",
-    );
+    assert_condition(&with_backup(Some(written(119))), BackupHealthy, "True", reason::AS_EXPECTED, "stored backups: 4");
     assert_condition(
         &with_backup(Some(written(121))),
         BackupHealthy,
         "False",
         reason::BACKUP_OVERDUE,
-        "older than twice 1h",
+        "older than twice spec.backup.interval (1h)",
     );
     let failed = BackupStatus { error: Some("no such bucket".to_owned()), ..written(1) };
     assert_condition(&with_backup(Some(failed)), BackupHealthy, "False", reason::BACKUP_FAILED, "no such bucket");
@@ -292,7 +286,13 @@ fn recovery_reports_the_lost_cluster_and_the_backup() {
         reason::RECOVERING,
         "cluster x-1 is lost; a new one is being restored from s3://b/x/1.backup",
     );
-    assert_condition(&status, Progressing, "True", reason::RECOVERING, "deleting the remains of the lost cluster");
+    assert_condition(
+        &status,
+        Progressing,
+        "True",
+        reason::RECOVERING,
+        "deleting the pods and volumes of the lost cluster",
+    );
     assert_condition(&status, Ready, "False", reason::RECOVERING, "");
     assert_eq!(
         status.recovery,

@@ -69,11 +69,11 @@ fn feed_problem(feed: &v1::Feed, name: &str) -> Option<Problem> {
         ),
         FeedState::Held => (
             reason::UPDATE_HELD,
-            format!("revision {revision} is held: {cause}; `dragnet feeds accept {name} {revision}` applies it"),
+            format!("revision {revision} is held: {cause}; to apply it, run `dragnet feeds accept {name} {revision}`"),
         ),
         FeedState::Rejected => (reason::UPDATE_REJECTED, format!("revision {revision} was rejected: {cause}")),
         FeedState::Failing => {
-            (reason::FEED_FAILING, format!("the feed cannot be polled; retrying: {}", truncate(&status.error)))
+            (reason::FEED_FAILING, format!("failed to poll the feed; retrying: {}", truncate(&status.error)))
         }
     };
     Some(Problem::new(reason, message))

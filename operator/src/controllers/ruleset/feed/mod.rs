@@ -67,7 +67,7 @@ pub(super) async fn sync(
         };
         let wanted = request::request(&ruleset.spec, feed, secret.as_ref(), is_allowed)?;
         if let Some(source) = synced.put(key, step, wanted, resolved, sent).await? {
-            ctx.event(ruleset, "FeedChanged", format!("the ruleset follows {source}")).await;
+            ctx.event(ruleset, "FeedChanged", format!("rules are now fetched from {source}")).await;
         }
         Ok(())
     };

@@ -130,7 +130,7 @@ pub(crate) fn status(inputs: &StatusInputs<'_>) -> (YaraRulesetStatus, Vec<Condi
     };
     let mut updates = condition_updates(inputs, &status, &hunts, state);
     if previous_state.is_some() {
-        // The other conditions depend on hunts, and keep their values without an update.
+        // The other conditions depend on hunts, so leave them unchanged.
         updates.retain(|it| matches!(it.condition, Paused | RulesValid));
     }
     (status, updates)
@@ -244,7 +244,7 @@ fn state(inputs: &StatusInputs<'_>, hunts: &[&HuntStatus]) -> RulesetState {
     }
 }
 
-/// Returns `true` if the spec selects no existing corpus. A selected corpus need not have a hunt yet, because the
+/// Returns `true` if the spec selects no existing corpus. A corpus counts even if it has no hunt yet, because the
 /// cluster will report one shortly.
 fn has_no_corpus(inputs: &StatusInputs<'_>) -> bool {
     inputs.hunts.is_some()
@@ -316,7 +316,7 @@ fn condition_updates(
         true => ConditionUpdate::yes(
             Paused,
             reason::PAUSED_BY_SPEC,
-            "spec.paused is true; changed rules are pushed when it resumes",
+            "spec.paused is true; rule changes take effect when the ruleset is resumed",
         ),
         false => ConditionUpdate::no(Paused, reason::AS_EXPECTED, ""),
     };
@@ -391,7 +391,7 @@ fn completeness_condition(
                 }
                 _ if running.iter().any(|it| it.hunt.needs_newer_workers) => {
                     let message =
-                        "files are pending, but no worker's release can open archives; upgrade the ScanWorkers";
+                        "files are pending, but all workers are too old to open archives; upgrade the ScanWorkers";
                     no(reason::SCANNING, message.to_owned())
                 }
                 // The message has no counts, because each change to it would publish an Event.
@@ -464,7 +464,7 @@ fn waiting(inputs: &StatusInputs<'_>) -> (&'static str, String) {
 
 fn expired(inputs: &StatusInputs<'_>) -> String {
     format!(
-        "spec.expires was {}; set a later time to reactivate the ruleset",
+        "the ruleset expired at {}; set spec.expires to a later time to reactivate it",
         inputs.spec.expires.as_ref().map(|at| at.0.to_string()).unwrap_or_default()
     )
 }

@@ -42,7 +42,7 @@ pub enum Error {
     #[error("failed to listen on {address}")]
     Listen { address: SocketAddr, source: io::Error },
     #[error(transparent)]
-    Scraping(#[from] service::MetricsAuthError),
+    MetricsAuth(#[from] service::MetricsAuthError),
     #[error("failed to issue the metrics certificate")]
     Certificate(#[source] auth::authority::Error),
     #[error("failed to load the Kubernetes client configuration")]

@@ -79,7 +79,7 @@ impl AdminClient {
     }
 
     /// Tells a server which dataset versions to serve and prepare. The server must accept assignments from the operator
-    /// (see `ServerReport::is_owned`).
+    /// (see `ServerReport::accepts_assignments`).
     ///
     /// It is not an error if the server already has a newer generation of the desired state. The next reconcile detects
     /// that case from the server's status.
@@ -176,7 +176,7 @@ fn to_server_report(status: &Status, metrics: &str) -> ServerReport {
     ServerReport {
         serving: name(observed.serving),
         prepared: name(report.ready.or(next.filter(|version| observed.opened.contains(version)))),
-        is_owned: observed.owned,
+        accepts_assignments: observed.owned,
         desired: observed.desired.clone(),
         is_opening: matches!(report.state, State::Verifying | State::Opening),
         requested: name(version_override.map(|order| order.version)),

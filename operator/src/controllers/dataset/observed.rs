@@ -35,12 +35,13 @@ pub(crate) struct ServerReport {
     /// Whether the server serves only the dataset version that the operator assigns. This is false for servers from
     /// older Dragnet releases. Those servers use the version announced in object storage until they receive a switch
     /// request.
-    pub(crate) is_owned: bool,
-    /// The version assignment that the server has accepted from the operator. Applies only if `is_owned` is true.
+    pub(crate) accepts_assignments: bool,
+    /// The version assignment that the server has accepted from the operator. Applies only if `accepts_assignments` is
+    /// true.
     pub(crate) desired: Option<Desired>,
     /// Whether the server is verifying or opening a version that is on its disk.
     pub(crate) is_opening: bool,
-    /// Dataset version that the server was last asked to switch to. Applies only if `is_owned` is false.
+    /// Dataset version that the server was last asked to switch to. Applies only if `accepts_assignments` is false.
     pub(crate) requested: Option<String>,
     /// Description of the server's current activity.
     pub(crate) state: String,
@@ -103,8 +104,8 @@ impl ServerReport {
 }
 
 impl Server {
-    pub(crate) fn is_owned(&self) -> bool {
-        self.report.as_ref().is_some_and(|report| report.is_owned)
+    pub(crate) fn accepts_assignments(&self) -> bool {
+        self.report.as_ref().is_some_and(|report| report.accepts_assignments)
     }
 
     pub(crate) fn serving(&self) -> Option<&str> {

@@ -15,7 +15,7 @@ use super::{admin::AdminClient, observe::address, observed::Server, rollout::Dec
 
 #[derive(Debug, PartialEq, Eq)]
 enum Request {
-    Desire(Desired),
+    SetDesired(Desired),
     Switch(VersionId),
 }
 
@@ -33,7 +33,7 @@ pub(super) async fn push_versions(
         let address = address(pods.iter().find(|pod| pod.name_any() == server.pod)?)?;
         Some(async move {
             let result = match request {
-                Request::Desire(desired) => {
+                Request::SetDesired(desired) => {
                     info!(pod = server.pod, selection = ?desired.selection, "sending desired versions to server");
                     admin.send_desired(&address, &desired).await
                 }
@@ -54,9 +54,9 @@ pub(super) async fn push_versions(
 /// switch request instead. Both kinds of server may be running during a rolling update.
 fn request_for(server: &Server, decision: &Decision, assignment: Option<&Assignment>) -> Option<Request> {
     let report = server.report.as_ref()?;
-    if report.is_owned {
+    if report.accepts_assignments {
         let desired = assignment?.desired_for(server.uid.as_deref());
-        return (report.desired.as_ref() != Some(&desired)).then_some(Request::Desire(desired));
+        return (report.desired.as_ref() != Some(&desired)).then_some(Request::SetDesired(desired));
     }
     let version = decision.switch.get(&server.pod).filter(|version| !server.is_preparing(version))?;
     version.parse().ok().map(Request::Switch)
@@ -79,10 +79,11 @@ mod tests {
             let server = Server { pod: "kv-0".into(), uid: Some("uid".into()), report, ..Server::default() };
             request_for(&server, &decision, Some(&assignment))
         };
-        let (older, owned) = (ServerReport::default(), ServerReport { is_owned: true, ..ServerReport::default() });
+        let (older, owned) =
+            (ServerReport::default(), ServerReport { accepts_assignments: true, ..ServerReport::default() });
         assert_eq!(request(Some(older.clone())), Some(Request::Switch(version.parse().unwrap())));
         assert_eq!(request(Some(ServerReport { requested: Some(version.into()), ..older })), None);
-        assert_eq!(request(Some(owned.clone())), Some(Request::Desire(desired.clone())));
+        assert_eq!(request(Some(owned.clone())), Some(Request::SetDesired(desired.clone())));
         assert_eq!(request(Some(ServerReport { desired: Some(desired), ..owned })), None);
         assert_eq!(request(None), None);
     }

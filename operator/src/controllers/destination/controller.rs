@@ -30,8 +30,8 @@ const FINALIZER: &str = "dragnet.dev/stop-alerts";
 const PENDING_REQUEUE_DELAY: Duration = Duration::from_secs(5);
 
 /// A destination as reported by the cluster: `(settings, URL origin, is approved)`.
-type Visible = (Option<v1::DestinationSettings>, String, bool);
-type Sent = SentRequests<v1::PutDestinationRequest, Visible>;
+type ReportedSettings = (Option<v1::DestinationSettings>, String, bool);
+type Sent = SentRequests<v1::PutDestinationRequest, ReportedSettings>;
 
 pub(crate) async fn run(ctx: Arc<Context>, clients: Arc<TenantClients>, stop: CancellationToken) {
     let sent = Arc::new(Sent::new());
@@ -120,12 +120,12 @@ async fn sync(
             return Err(problem);
         }
     };
-    if existing.as_ref().is_some_and(|existing| sent.is_applied(key, &wanted, &visible(existing))) {
+    if existing.as_ref().is_some_and(|existing| sent.is_applied(key, &wanted, &reported_settings(existing))) {
         return Ok(());
     }
     let response = client.put_destination(&key.1, wanted.clone()).await.map_err(failed)?;
     let destination = existing.insert(response.destination.unwrap_or_default());
-    sent.record(key, wanted, visible(destination));
+    sent.record(key, wanted, reported_settings(destination));
     if response.created {
         ctx.event(resource, "Created", format!("the destination was added to {target}")).await;
     } else if response.changed {
@@ -134,7 +134,7 @@ async fn sync(
     Ok(())
 }
 
-fn visible(destination: &v1::Destination) -> Visible {
+fn reported_settings(destination: &v1::Destination) -> ReportedSettings {
     (destination.settings.clone(), destination.origin.clone(), destination.approval.is_some())
 }
 

@@ -19,14 +19,14 @@ pub(super) struct CompileQueue {
     max_wait: Duration,
     /// The compile lock of each namespace that is compiling rules. Unused locks are removed the next time any lock is
     /// requested.
-    slots: Mutex<BTreeMap<String, Arc<Slot>>>,
+    locks: Mutex<BTreeMap<String, Arc<NamespaceLock>>>,
 }
 
 /// Guard that holds a namespace's exclusive right to compile rules.
-pub(crate) type SlotGuard = OwnedMutexGuard<()>;
+pub(crate) type NamespaceGuard = OwnedMutexGuard<()>;
 
 #[derive(Debug)]
-struct Slot {
+struct NamespaceLock {
     lock: Arc<AsyncMutex<()>>,
     /// Time at which this namespace's compile lock was last acquired.
     acquired_at: Mutex<Instant>,
@@ -34,27 +34,27 @@ struct Slot {
 
 impl CompileQueue {
     pub(super) fn new(max_wait: Duration) -> Self {
-        Self { max_wait, slots: Mutex::default() }
+        Self { max_wait, locks: Mutex::default() }
     }
 
     /// Acquires the namespace's compile lock. Returns `None` on timeout, and the caller should then requeue.
     ///
     /// The timeout is `max_wait`. It is zero if the lock has already been held for at least `max_wait`.
-    pub(super) async fn acquire(&self, namespace: &str) -> Option<SlotGuard> {
-        let slot = self.slot(namespace);
-        let acquired_at = || slot.acquired_at.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(super) async fn acquire(&self, namespace: &str) -> Option<NamespaceGuard> {
+        let entry = self.entry(namespace);
+        let acquired_at = || entry.acquired_at.lock().unwrap_or_else(PoisonError::into_inner);
         let time_limit = if acquired_at().elapsed() < self.max_wait { self.max_wait } else { Duration::ZERO };
-        let guard = timeout(time_limit, Arc::clone(&slot.lock).lock_owned()).await.ok()?;
+        let guard = timeout(time_limit, Arc::clone(&entry.lock).lock_owned()).await.ok()?;
         *acquired_at() = Instant::now();
         Some(guard)
     }
 
-    fn slot(&self, namespace: &str) -> Arc<Slot> {
-        let new = || Slot { lock: Arc::default(), acquired_at: Mutex::new(Instant::now()) };
-        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
-        // Holders and waiters keep a reference to their slot.
-        slots.retain(|_, slot| Arc::strong_count(slot) > 1 || Arc::strong_count(&slot.lock) > 1);
-        Arc::clone(slots.entry(namespace.to_owned()).or_insert_with(|| Arc::new(new())))
+    fn entry(&self, namespace: &str) -> Arc<NamespaceLock> {
+        let new = || NamespaceLock { lock: Arc::default(), acquired_at: Mutex::new(Instant::now()) };
+        let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
+        // Holders and waiters keep a reference to their entry.
+        locks.retain(|_, entry| Arc::strong_count(entry) > 1 || Arc::strong_count(&entry.lock) > 1);
+        Arc::clone(locks.entry(namespace.to_owned()).or_insert_with(|| Arc::new(new())))
     }
 }
 
@@ -68,22 +68,22 @@ mod tests {
 
     #[tokio::test]
     async fn recent_holder_is_awaited_and_namespaces_are_independent() {
-        let slots = CompileQueue::new(Duration::from_secs(3600));
-        let first = slots.acquire("red").await.unwrap();
-        let mut second = pin!(slots.acquire("red"));
+        let locks = CompileQueue::new(Duration::from_secs(3600));
+        let first = locks.acquire("red").await.unwrap();
+        let mut second = pin!(locks.acquire("red"));
         assert!(poll!(&mut second).is_pending());
-        assert!(slots.acquire("blue").await.is_some());
+        assert!(locks.acquire("blue").await.is_some());
         drop(first);
         assert!(second.await.is_some());
     }
 
     #[tokio::test]
     async fn slow_holder_is_not_awaited() {
-        let slots = CompileQueue::new(Duration::ZERO);
-        let first = slots.acquire("red").await.unwrap();
-        assert!(slots.acquire("red").await.is_none());
-        assert!(slots.acquire("blue").await.is_some());
+        let locks = CompileQueue::new(Duration::ZERO);
+        let first = locks.acquire("red").await.unwrap();
+        assert!(locks.acquire("red").await.is_none());
+        assert!(locks.acquire("blue").await.is_some());
         drop(first);
-        assert!(slots.acquire("red").await.is_some());
+        assert!(locks.acquire("red").await.is_some());
     }
 }

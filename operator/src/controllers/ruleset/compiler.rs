@@ -29,7 +29,7 @@ use tokio::{
 use types::{Digest, RulesetArtifact, RulesetSource};
 
 use super::{
-    compile_queue::{CompileQueue, SlotGuard},
+    compile_queue::{CompileQueue, NamespaceGuard},
     options::CompileOptions,
 };
 
@@ -48,7 +48,7 @@ const RESERVED_MIB: u64 = 128;
 const MAX_OUTPUT_BYTES: usize = protocol::MAX_MESSAGE_BYTES - (64 << 10);
 /// Maximum time that a reconcile waits for another compilation in the same namespace. The reconcile is then requeued,
 /// so that it does not hold up other namespaces.
-const SLOT_WAIT: Duration = Duration::from_secs(3);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Exit code of a compiler process that rejected the rules. The process writes the reason to stdout.
 const EXIT_REJECTED: u8 = 3;
 /// Exit code of a compiler process that could not be sandboxed. The process writes the reason to stdout.
@@ -156,14 +156,14 @@ impl Compiler {
         Self {
             program,
             permits: Semaphore::new(MAX_CHILDREN as usize),
-            queue: CompileQueue::new(SLOT_WAIT),
+            queue: CompileQueue::new(LOCK_TIMEOUT),
             memory_mib,
         }
     }
 
     /// Acquires the lock that limits a namespace to one compilation at a time. Returns `None` if another compilation
     /// holds the lock for too long. The caller should then requeue.
-    pub(crate) async fn acquire_slot(&self, namespace: &str) -> Option<SlotGuard> {
+    pub(crate) async fn lock_namespace(&self, namespace: &str) -> Option<NamespaceGuard> {
         self.queue.acquire(namespace).await
     }
 

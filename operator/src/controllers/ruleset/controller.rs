@@ -47,7 +47,7 @@ const PENDING_REQUEUE_DELAY: Duration = Duration::from_secs(2);
 /// Requeue delay while waiting for a missing dependency that the operator does not watch.
 const MISSING_REQUEUE_DELAY: Duration = Duration::from_secs(15);
 /// Requeue delay while another ruleset in the namespace is being compiled.
-const SLOT_BUSY_REQUEUE_DELAY: Duration = Duration::from_secs(10);
+const BUSY_REQUEUE_DELAY: Duration = Duration::from_secs(10);
 
 /// State shared by all reconciles.
 pub(crate) struct Shared {
@@ -162,7 +162,7 @@ async fn reconcile(ruleset: &YaraRuleset, ctx: &Context, shared: &Shared) -> Res
                     }
                 },
                 Err(Failure::Rejected(rejection)) => checked.rules = Err(rejection),
-                Err(Failure::SlotBusy) => return Ok(Outcome::After(SLOT_BUSY_REQUEUE_DELAY)),
+                Err(Failure::CompilerBusy) => return Ok(Outcome::After(BUSY_REQUEUE_DELAY)),
                 Err(Failure::Runtime(error)) => return Err(error),
             }
         }
@@ -234,7 +234,7 @@ async fn apply_pause_or_expiry(
     {
         info!(ruleset = key.1, %error, "ruleset stays active until its orchestrator responds");
     }
-    Ok(Outcome::After(SLOT_BUSY_REQUEUE_DELAY))
+    Ok(Outcome::After(BUSY_REQUEUE_DELAY))
 }
 
 /// Compiles the rules unless the result is cached. Returns `None` if another ruleset of the namespace is still being
@@ -268,7 +268,7 @@ async fn check(
         _ if ruleset.spec.feed.is_some() => Ok(Arc::default()),
         Some(report) => Ok(report),
         None => {
-            let Some(_slot) = shared.compiler.acquire_slot(&key.0).await else { return Ok(None) };
+            let Some(_guard) = shared.compiler.lock_namespace(&key.0).await else { return Ok(None) };
             shared.compiler.check(&sources, &options).await.map(Arc::new)
         }
     };
@@ -316,7 +316,7 @@ enum Failure {
     Cluster(tenant_watch::Error),
     Rejected(Rejection),
     /// Another ruleset of the namespace is being compiled.
-    SlotBusy,
+    CompilerBusy,
     Runtime(Error),
 }
 
@@ -377,7 +377,7 @@ async fn push(
     ctx: &Context,
     shared: &Shared,
 ) -> Result<v1::PutRulesetResponse, Failure> {
-    let _slot = shared.compiler.acquire_slot(&key.0).await.ok_or(Failure::SlotBusy)?;
+    let _guard = shared.compiler.lock_namespace(&key.0).await.ok_or(Failure::CompilerBusy)?;
     // Read the sources again. They are not cached, because there may be thousands.
     let texts = load_sources(ruleset, key, ctx, shared).await.map_err(Failure::Runtime)?;
     let (mut sources, _locations) = texts.map_err(Failure::Rejected)?;

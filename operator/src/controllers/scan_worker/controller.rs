@@ -245,7 +245,7 @@ fn orchestrator(ctx: &Context, worker: &ScanWorker, unresolved: &mut Vec<Unresol
 }
 
 /// Returns whether `worker` belongs to the Orchestrator with the given name.
-fn works_for(ctx: &Context, worker: &ScanWorker, orchestrator: &str) -> bool {
+fn belongs_to(ctx: &Context, worker: &ScanWorker, orchestrator: &str) -> bool {
     let namespace = worker.namespace().unwrap_or_default();
     let before = worker.status.as_ref().and_then(|status| status.orchestrator.as_deref());
     let found = ctx.orchestrators.resolve_or_previous(&namespace, worker.spec.orchestrator_ref.as_ref(), before);
@@ -255,7 +255,7 @@ fn works_for(ctx: &Context, worker: &ScanWorker, orchestrator: &str) -> bool {
 /// Returns the certificate state of all ScanWorkers of an Orchestrator.
 pub(crate) fn pools(ctx: &Context, namespace: &str, orchestrator: &str) -> Vec<Pool> {
     let pools = ctx.workers.in_namespace(namespace);
-    let pools = pools.iter().filter_map(|pool| pool.0.as_ref().ok()).filter(|pool| works_for(ctx, pool, orchestrator));
+    let pools = pools.iter().filter_map(|pool| pool.0.as_ref().ok()).filter(|pool| belongs_to(ctx, pool, orchestrator));
     let certificate_state = |worker: &ScanWorker| {
         let selector = labels::selector(Component::ScanWorker, &worker.name_any());
         let pods = ctx.children.pods.with_labels(namespace, &selector);
@@ -285,7 +285,7 @@ fn other_pools_capacity(ctx: &Context, worker: &ScanWorker, orchestrator: &str) 
     let others =
         pools.filter(|pool| pool.metadata.deletion_timestamp.is_none() && pool.name_any() != worker.name_any());
     others
-        .filter(|pool| works_for(ctx, pool, orchestrator))
+        .filter(|pool| belongs_to(ctx, pool, orchestrator))
         .map(|pool| capacity(&pool.spec))
         .fold(0, u64::saturating_add)
 }

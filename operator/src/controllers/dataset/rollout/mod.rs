@@ -224,7 +224,7 @@ fn advance(inputs: &RolloutInputs<'_>, rollout: &RolloutStatus, decision: Decisi
         .servers
         .iter()
         .any(|server| server.report.as_ref().is_some_and(|report| report.announced.as_deref() == Some(&version)));
-    let can_switch = |server: &&Server| server.is_prepared(&version) || !(is_announced || server.is_owned());
+    let can_switch = |server: &&Server| server.is_prepared(&version) || !(is_announced || server.accepts_assignments());
     if rollout.phase == Phase::Preparing && canaries.iter().all(can_switch) {
         enter_phase(&mut rollout, Phase::Canary);
     }

@@ -25,8 +25,8 @@ pub(super) use conditions::amend;
 pub(crate) use request::is_below;
 
 /// A feed as reported by the cluster: `(settings, has credentials, is approved)`.
-type Visible = (Option<v1::FeedSettings>, bool, bool);
-pub(crate) type SentFeeds = SentRequests<v1::PutFeedRequest, Visible>;
+type ReportedSettings = (Option<v1::FeedSettings>, bool, bool);
+pub(crate) type SentFeeds = SentRequests<v1::PutFeedRequest, ReportedSettings>;
 
 /// The result of applying `spec.feed`.
 #[derive(Debug, Default)]
@@ -118,13 +118,13 @@ impl Synced {
                 wanted.request_approval &= !is_approved_as(existing, &wanted);
                 self.delete(key, resolved).await?;
             }
-            Some(existing) if sent.is_applied(key, &wanted, &visible(existing)) => return Ok(None),
+            Some(existing) if sent.is_applied(key, &wanted, &reported_settings(existing)) => return Ok(None),
             Some(_) | None => {}
         }
         let response = resolved.client.put_feed(&key.1, wanted.clone()).await;
         let response = response.map_err(|error| Problem::of_call(&error, &resolved.target, "feeds"))?;
         let stored = response.feed.unwrap_or_default();
-        sent.record(key, wanted, visible(&stored));
+        sent.record(key, wanted, reported_settings(&stored));
         let source = response.changed.then(|| stored.source.clone());
         self.observe(Some(stored), is_allowed);
         Ok(source)
@@ -148,6 +148,6 @@ impl Synced {
     }
 }
 
-fn visible(feed: &v1::Feed) -> Visible {
+fn reported_settings(feed: &v1::Feed) -> ReportedSettings {
     (feed.settings.clone(), feed.has_credentials, feed.approval.is_some())
 }

@@ -17,7 +17,7 @@ impl Owned {
     /// Creates 3 servers that serve A and have seen the announcement of B.
     fn new() -> Self {
         let mut owned = Self { scenario: Scenario::new(3), assignment: None, pruned: None };
-        owned.change_reports(|report| (report.is_owned, report.prepared) = (true, None));
+        owned.change_reports(|report| (report.accepts_assignments, report.prepared) = (true, None));
         owned
     }
 

@@ -108,14 +108,15 @@ pub struct Args {
     )]
     pub datasets: Vec<Source>,
 
-    /// Candidate source for a dataset, with the same name and syntax as in --kv. Add `dataset=NAME` if its servers know
-    /// the dataset under another name. Repeatable; separate values with spaces in the environment variable
+    /// Possible replacement for a --kv source, to evaluate with --dark-reads. Uses the same name and syntax as --kv.
+    /// Add `dataset=NAME` if its servers know the dataset under another name. Repeatable; separate values with spaces
+    /// in the environment variable
     #[arg(long = "kv-candidate", env = "DRAGNET_KV_CANDIDATES", value_name = "NAME=URL", value_delimiter = ' ')]
     #[arg(requires = "dark_reads")]
     pub candidates: Vec<Source>,
 
-    /// YAML or JSON file with the percentages of keys that are compared with each candidate and answered by it, such as
-    /// `packages: {compare: 10, live: 0}`. It can be changed without a restart
+    /// YAML or JSON file that sets, per dataset, the percentages of keys to compare with its candidate and to serve
+    /// from it, such as `packages: {compare: 10, live: 0}`. It can be changed without a restart
     #[arg(long, env = "DRAGNET_DARK_READS", value_name = "FILE", requires = "candidates")]
     pub dark_reads: Option<PathBuf>,
 
@@ -350,7 +351,7 @@ mod tests {
         };
         assert_eq!(check("a: {live: 1}", &["--kv=a=redis://x:1"]).unwrap().candidates.len(), 1);
         assert!(check("a: {live: 101}", &["--kv=a=redis://x:1"]).unwrap_err().contains("from 0 to 100"));
-        assert!(check("{}", &["--kv=b=redis://x:1"]).unwrap_err().contains("no current source"));
+        assert!(check("{}", &["--kv=b=redis://x:1"]).unwrap_err().contains("matches no configured dataset"));
         assert!(check("{}", &["--kv=a=redis://x:1", candidate]).unwrap_err().contains("two candidates"));
     }
 

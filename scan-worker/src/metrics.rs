@@ -128,13 +128,13 @@ impl Metrics {
         );
         registry.register("archives", "Stored files recognized as archives, counted once per job", archives.clone());
         registry.register("archive_members", "Archive members scanned, at all depths", archive_members.clone());
-        let help = "Bytes that unpacking archives produced";
+        let help = "Bytes extracted from archives";
         registry.register_with_unit("archive_expanded", help, Unit::Bytes, archive_expanded_bytes.clone());
         let help = "Archives that were not fully scanned, counted once for each of their problems";
         registry.register("incomplete_archives", help, incomplete_archives.clone());
         registry.register(
             "lent_files",
-            "Files of this worker's jobs that another worker stole and scanned",
+            "Files in this worker's jobs that other workers scanned (work stealing)",
             stolen_files.clone(),
         );
         registry.register("findings", "Findings written to object storage", findings.clone());
@@ -147,7 +147,7 @@ impl Metrics {
         );
         let help = "Prefilter false negatives detected by the self-check";
         registry.register("wrong_proofs", help, false_negatives.clone());
-        let help = "Files that a content index excluded, so that they were not read";
+        let help = "Files that were not read because a content index excluded them";
         registry.register("index_excluded_files", help, index_excluded.clone());
         registry.register("event_keys", "Keys from SQS or inotify that the leader has acknowledged", hints.clone());
         let help = "SQS messages that could not be parsed, counted each time they are received";
@@ -166,7 +166,7 @@ impl Metrics {
         build.get_or_create(&VersionLabels { version: telemetry::build_info() }).set(1);
         registry.register("build_info", "Always 1, with the program's version as a label", build);
         for outcome in ["matched", "clean"].into_iter().chain(Exception::ALL.map(Exception::as_str)) {
-            // export an initial 0, so that rates include the first increment
+            // Export an initial 0, so that rates include the first increment.
             drop(files.get_or_create(&OutcomeLabels { outcome }));
         }
         for problem in ArchiveProblem::ALL.map(ArchiveProblem::as_str) {
@@ -266,7 +266,7 @@ impl Metrics {
     fn readiness(&self) -> Result<(), &'static str> {
         match (self.draining.get(), self.connected.get()) {
             (1, _) => Err("draining"),
-            (_, 0) => Err("no leader is connected"),
+            (_, 0) => Err("not connected to the leader"),
             _ => Ok(()),
         }
     }

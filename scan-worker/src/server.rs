@@ -315,8 +315,8 @@ impl Worker {
         self.watches.replace(watches, &limits, &mut self.jobs);
     }
 
-    /// Spawns a job that `cancel` can stop. If the job ends without a result, the worker capacity that it used is
-    /// released.
+    /// Spawns a job that `cancel` can stop. If the job ends without a result, releases its lease so that the worker
+    /// requests another job.
     fn spawn_job(
         &mut self,
         kind: &'static str,
@@ -426,7 +426,7 @@ impl Worker {
             let _ = timeout(FINAL_COSTS_TIMEOUT, self.costs.write(runner.inputs.store())).await;
         }
         let goodbye = self.session.goodbye();
-        // Without `Goodbye`, the session still expires, only later.
+        // If `Goodbye` does not arrive, the leader ends the session when it times out.
         if timeout_at(deadline.max(Instant::now() + Duration::from_secs(3)), goodbye).await.is_err() {
             warn!("timed out ending the session");
         }

@@ -1,5 +1,6 @@
-//! Work stealing: the messages that a job's owner and a thief exchange through the leader, and the owner's side of
-//! the exchange.
+//! Work stealing: an idle worker (the thief) scans some files of a job that another worker (the owner) is running.
+//!
+//! This module defines the messages that they exchange through the leader, and implements the owner's side.
 //!
 //! ```text
 //!  owner: pool offers files ── StolenWork ──► thief: job::Runner::run_stolen ── StealResults ──► owner: pool

@@ -48,7 +48,7 @@ pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
     for descriptor in bytes[FIRST_DESCRIPTOR..].chunks_exact(SECTOR_BYTES).take(MAX_DESCRIPTORS) {
         match &descriptor[..6] {
             b"\x01CD001" | b"\x02CD001" => trees.push(Tree::parse(bytes, descriptor).ok_or_else(invalid_directory)?),
-            // Windows shows the UDF tree, which can have other files.
+            // The image also has a UDF tree. Windows shows that tree, and it may list different files.
             b"\0NSR02" | b"\0NSR03" => walker.problem(Fault::unsupported("UDF")),
             [_, b'C', b'D', b'0', b'0', b'1'] | b"\0BEA01" => {}
             _ => break,
@@ -120,7 +120,7 @@ impl<'a> Tree<'a> {
         Ok(())
     }
 
-    /// Returns the records of a directory, without those for itself and its parent.
+    /// Returns the records of a directory, except those for `.` and `..`.
     fn records(&self, directory: &'a [u8], walker: &mut Walker<'_>) -> Result<Vec<Record<'a>>> {
         let mut records = Vec::new();
         for mut sector in directory.chunks(SECTOR_BYTES) {

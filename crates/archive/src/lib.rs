@@ -1,10 +1,10 @@
 //! Unpacks archives in memory, within limits, and reports what it could not open.
 //!
 //! Formats are detected by content. The crate uses one thread and no file system, so it can run in the scanner's
-//! sandbox. A member's name is only ever text.
+//! sandbox. A member's name is never used as a file system path.
 //!
-//! `format` selects a format module, which passes members and problems to the `walker`. The walker enforces the
-//! limits and opens nested archives.
+//! `format` selects a format module, which passes members and problems to the `walker`. The walker enforces the limits
+//! and opens nested archives.
 
 mod ar;
 mod cab;

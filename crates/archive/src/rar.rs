@@ -196,7 +196,8 @@ impl Reader {
                 let is_locked =
                     member.meta.is_encrypted && is_wrong_password(&error, self.archive.as_rar50().is_none());
                 let fault = if is_locked { Fault::encrypted() } else { to_fault(&error) };
-                // An earlier member of a solid archive fails if it has another password.
+                // In a solid archive, a member before `first` can fail because it has a different password. Attribute
+                // that failure to `first`.
                 Ok(Some(Failure { index: index.max(first), name: name_of(&member), fault, start: content }))
             }
         }

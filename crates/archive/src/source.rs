@@ -55,7 +55,7 @@ impl Source for Partial<'_> {
     }
 }
 
-/// Converts a size or an offset, saturating.
+/// Converts a size or an offset to `usize`, saturating on overflow.
 pub(crate) fn to_usize(value: u64) -> usize {
     usize::try_from(value).unwrap_or(usize::MAX)
 }

@@ -118,7 +118,8 @@ impl<'a> Walker<'a> {
 
     /// Marks a member as incomplete.
     pub(crate) fn fail(&mut self, content: &mut Content, fault: Fault) {
-        // Keep partial content for scanning only if the member is damaged, because then no more of it exists.
+        // Keep partial content for scanning only if the member is damaged. In that case, the partial content is all
+        // that can be extracted.
         if fault.problem != ArchiveProblem::Damaged {
             content.clear();
         }

@@ -1,6 +1,6 @@
 //! Bit strings stored in bytes, least significant bit first.
 
-/// Number of bits copied per step. This many fit in a `u64` even if they start in the middle of a byte.
+/// Number of bits copied per step. 56 bits fit in a `u64` even if they start in the middle of a byte.
 const STEP_BITS: usize = 56;
 
 pub(crate) fn get(bytes: &[u8], bit: usize) -> bool {

@@ -81,7 +81,7 @@ impl Window {
     }
 }
 
-/// Returns a bit for each byte that satisfies `predicate`.
+/// Returns a bit mask of the positions whose byte satisfies `predicate`.
 #[inline(always)]
 fn positions_of(bytes: &[u8; WINDOW_BYTES], predicate: impl Fn(u8) -> bool) -> u64 {
     let flags = bytes.map(|byte| u8::from(predicate(byte)));

@@ -24,7 +24,7 @@ const COLUMN_MASK: u32 = u32::MAX >> ROWS.ilog2();
 /// Maximum number of 4-grams to look up per literal. Each lookup reads an index row, and further lookups rarely exclude
 /// more files.
 const MAX_KEYS: usize = 32;
-/// Number of bytes of a literal from which keys are chosen.
+/// Maximum number of bytes at the start of a literal that are used to choose its keys.
 const MAX_LITERAL_BYTES: usize = 512;
 
 /// The bits that one 4-gram sets in a file's bitmap.

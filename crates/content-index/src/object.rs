@@ -35,7 +35,7 @@ pub enum Error {
     Truncated,
     #[error("the index's header is damaged")]
     Header,
-    #[error("the index has another format or belongs to another segment")]
+    #[error("the index has an unsupported format or belongs to a different segment")]
     Mismatch,
     #[error("row {row} of the index is damaged")]
     Row { row: usize },

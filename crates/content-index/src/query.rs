@@ -4,7 +4,7 @@ use std::{ops::Range, sync::Arc};
 
 use rules::{Literal, Precondition, Units};
 
-/// A question of the form "which files may match?". Clones share their data.
+/// A query for the files that may match some rules or contain some literals. Clones share their data.
 #[derive(Clone, Debug)]
 pub struct Query(Source);
 
@@ -21,8 +21,8 @@ impl Query {
         Self(Source::Units(units, all))
     }
 
-    /// Creates a query that selects a file if the rule unit at `position` may match it. Private rules never produce
-    /// findings.
+    /// Creates a query that selects a file if the rule unit at `position` may match it. A private unit matches no
+    /// files, because it never produces findings.
     ///
     /// # Panics
     ///

@@ -17,7 +17,7 @@ use crate::{
 ///
 /// Once the budget is spent, scanning the remaining files is faster than trying to exclude them.
 const BYTES_PER_STEP: u64 = 8;
-/// The fixed cost of scanning a file. It equals the cost of scanning this many bytes.
+/// The fixed cost of scanning a file, as an equivalent number of scanned bytes.
 const FILE_BYTES: u64 = 16 << 10;
 /// Minimum work budget of a query, in steps. A step is one test of one file. Spending this budget takes about 20 ms.
 const MIN_STEPS: u64 = 4 << 20;

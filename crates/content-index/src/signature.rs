@@ -10,7 +10,7 @@ use crate::{
     keys::{Key, LAST_TIER, TEXT_TIER, scale},
 };
 
-/// The largest bitmap, as a percentage of the file's size.
+/// Maximum size of a file's bitmap, as a percentage of the file's size.
 pub(crate) const MAX_PERCENT: u8 = 8;
 /// Maximum number of bits per row. It limits a bitmap to 4 MiB, and the builder's scratch space to 32 MiB.
 const MAX_WIDTH: usize = 32 << 10;

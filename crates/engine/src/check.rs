@@ -67,7 +67,8 @@ pub fn check_each(sources: &[LoadedSource], definitions: &[Definition]) -> Vec<V
     for found in &mut problems {
         found.sort_by_key(|problem| (problem.line, problem.column));
     }
-    // Only shared namespaces need a joint check, because libyara resolves names within the source's namespace.
+    // Compile the sources together only if some of them share a namespace. Names in different namespaces cannot
+    // conflict.
     let namespaces: BTreeSet<_> = sources.iter().map(|source| &source.namespace).collect();
     if namespaces.len() < sources.len()
         && !problems.iter().flatten().any(is_error)

@@ -59,11 +59,11 @@ impl fmt::Debug for Compiled {
 }
 
 impl Compiled {
-    /// Creates a scanner for this program. Reuse the scanner for as many files as possible.
+    /// Creates a scanner for this program. Reuse the scanner for as many files as possible, because the cost of
+    /// creating it grows with the number of patterns.
     ///
     /// The scanner borrows the program, because owning the program would require `unsafe` or a leak. A scanner process
-    /// caches programs and creates one scanner per segment. Creating a scanner takes a few allocations, proportional to
-    /// the number of patterns. That cost is amortised over up to 4,096 files.
+    /// caches programs, and reuses a scanner across consecutive batches of files for the same program.
     pub fn scanner(&self) -> Result<Scanner<'_>, scan::ScanError> {
         Scanner::new(&self.rules, &self.xor_patterns, self.uses_entry_point, self.lazy_externals)
     }

@@ -19,7 +19,7 @@ pub fn add_include_hints(sources: &[LoadedSource], problems: &mut [Vec<Problem>]
     if unknown.is_empty() {
         return;
     }
-    // Maps each name to the first file that defines it, and to all sources that do.
+    // For each name, the first file that defines it and all the sources that contain a definition.
     let mut definitions: BTreeMap<&str, (&str, Vec<&LoadedSource>)> = BTreeMap::new();
     for source in sources {
         for (name, file) in source.rules().filter(|(name, _)| unknown.contains(*name)) {

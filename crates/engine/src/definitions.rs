@@ -8,7 +8,7 @@ use crate::EXTERNALS;
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DefinitionsError {
-    #[error("{name} is built in and cannot be defined; its value is: {description}")]
+    #[error("{name} is built in ({description}) and cannot be redefined; choose another name")]
     BuiltIn { name: String, description: &'static str },
     #[error("{name} is defined twice")]
     Duplicate { name: String },

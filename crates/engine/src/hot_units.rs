@@ -5,8 +5,8 @@
 
 use std::{cell::RefCell, rc::Rc};
 
-/// Number of files to observe before first deciding which units are hot (often pass the prefilter). The decision is
-/// repeated whenever the file count has grown by a factor of 8.
+/// Number of files to observe before first deciding which units are hot. The decision is repeated whenever the file
+/// count has grown by a factor of 8.
 const FIRST_UPDATE_FILES: u32 = 32;
 /// A unit counts as hot if it passes the prefilter for more than 1 in `HOT_RATIO` files.
 const HOT_RATIO: u32 = 16;

@@ -262,10 +262,13 @@ impl<'p> ProgramScanner<'p> {
         Ok(hits.into_sorted())
     }
 
-    /// Scans with one group of units and appends the hits to `hits`. Appends nothing if a unit fails.
+    /// Scans with one group of units and appends the hits to `hits`.
     ///
-    /// The scan normally gets half of the time left until `deadline`. It gets all of that time if the group runs last
-    /// (`is_last`) and has only one unit.
+    /// A failed scan normally appends nothing. The exception is a single unit with a pattern that exceeded libyara's
+    /// match limit: the rules that matched are still appended.
+    ///
+    /// The scan normally gets half of the time left until `deadline`. It gets all of that time if `is_last` is set,
+    /// which means that only one unit remains to be run.
     fn scan_group(
         &self,
         Group { units, wanted }: &Group,

@@ -115,8 +115,8 @@ impl Program {
             }
             PrefilterMode::Off => None,
         };
-        // Free the preconditions, because the prefilter has its own copy. If it shares the units instead,
-        // `Arc::get_mut` skips them.
+        // Free the preconditions, because the prefilter has copied them. If the units are still shared, for example
+        // with the prefilter, `Arc::get_mut` returns `None` and they are left unchanged.
         parts.iter_mut().filter_map(|part| Arc::get_mut(&mut part.units)).for_each(Units::clear_preconditions);
         let numbered = parts.iter().enumerate();
         let unit_indexes =
@@ -126,7 +126,7 @@ impl Program {
         Self { parts, unit_indexes, mode, prefilter, full, cache, groups, hot, self_check: SelfCheck::new(mode) }
     }
 
-    /// Compiles all units now if compiling them during a scan would exceed `timeout`. The timeout applies to each file.
+    /// Compiles all units now if compiling them during a scan might exceed `timeout`, the time limit per file.
     pub fn prepare_for(&self, timeout: Duration) {
         if !self.full.compiles_within(timeout) {
             self.compile_full();

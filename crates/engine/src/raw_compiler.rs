@@ -73,7 +73,7 @@ impl RawCompiler {
         let mut rules = ptr::null_mut();
         // SAFETY: no source had an error, `rules` is used only after a successful call, and the statistics are numbers.
         unsafe {
-            succeeded(yara_sys::yr_compiler_get_rules(self.compiler, &raw mut rules), "finish the rules")?;
+            succeeded(yara_sys::yr_compiler_get_rules(self.compiler, &raw mut rules), "finish compiling")?;
             let mut statistics: YR_RULES_STATS = mem::zeroed();
             let code = yara_sys::yr_rules_get_stats(rules, &raw mut statistics);
             yara_sys::yr_rules_destroy(rules);

@@ -11,8 +11,8 @@ const TIME_RATIO: u32 = 100;
 const SINGLE_CHECK_RATIO: u32 = 20;
 /// Scan time that must accumulate before regular self-checks start.
 const INITIAL_DELAY: Duration = Duration::from_secs(1);
-/// Only one file gets a self-check during `INITIAL_DELAY`. This is that file's position in scan order. The check is
-/// skipped if it would take longer than [`EARLY_CHECK_TIME`].
+/// The position, in scan order, of the only file that gets a self-check during `INITIAL_DELAY`. The check is skipped if
+/// it would take longer than [`EARLY_CHECK_TIME`].
 const EARLY_CHECK_FILE: u32 = 2048;
 const EARLY_CHECK_TIME: Duration = Duration::from_millis(10);
 /// Typical time to scan 1 KiB with thousands of rules and no prefilter.

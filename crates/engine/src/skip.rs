@@ -68,8 +68,7 @@ struct Selection<'a> {
     oversized_sets: BTreeMap<usize, Problem>,
     /// The statements before this index are known to compile.
     valid_until: usize,
-    /// The end of the range of statements near an error. The range starts at `valid_until`. Each statement in it is
-    /// compiled separately.
+    /// The statements in `valid_until..suspect_until` are near an error, so each is compiled separately.
     suspect_until: usize,
     batch: usize,
 }

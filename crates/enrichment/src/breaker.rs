@@ -16,7 +16,7 @@ use std::time::Duration;
 pub struct Limits {
     /// Number of consecutive failures that open the breaker. At least 1.
     pub failures: u32,
-    /// How long the breaker stays open.
+    /// The time for which the breaker stays open.
     pub cool_down: Duration,
 }
 

@@ -36,7 +36,7 @@ const TOPOLOGY_REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 /// Settings shared by all nodes of a dataset.
 pub(crate) struct Settings {
     pub(crate) name: Name,
-    /// The name under which the servers know the dataset.
+    /// The name of the dataset on the servers.
     pub(crate) served_name: Name,
     pub(crate) database: u32,
     pub(crate) user: Option<String>,

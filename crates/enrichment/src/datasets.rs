@@ -59,10 +59,10 @@ impl Default for Options {
 pub enum Error {
     #[error("dataset {name} is configured twice")]
     Duplicate { name: Name },
-    #[error("dataset {name} has two candidates")]
+    #[error("dataset {name} has two candidates; specify only one")]
     DuplicateCandidate { name: Name },
     #[error(
-        "dataset {name} has a candidate but no current source; give the candidate the name of a configured dataset"
+        "candidate source {name} matches no configured dataset; give it the name of the dataset that it should replace"
     )]
     CandidateWithoutCurrent { name: Name },
     #[error(transparent)]

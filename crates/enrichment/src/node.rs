@@ -263,9 +263,8 @@ impl Node {
             Ok(result) => result,
             Err(_) => {
                 let timed_out = Err(Reason::TimedOut { server: Arc::clone(&self.server), deadline });
-                // The connection may be stuck, so discard it and let the next request reconnect. Only the request that
-                // discards it records a failure, so the breaker counts one failure however many requests timed out on
-                // it.
+                // The connection may be stuck, so discard it and let the next request reconnect. Several requests may
+                // time out on one connection. Only the request that discards it records a failure in the breaker.
                 let number = connection_number.load(Ordering::Relaxed);
                 if number != 0 && !slot.discard(number) {
                     return timed_out;

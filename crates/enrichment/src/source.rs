@@ -50,7 +50,7 @@ pub enum SourceError {
     MissingCaFile,
     #[error("ca_file=PATH requires TLS; use rediss://")]
     CaFileWithoutTls,
-    #[error("a cluster supports only database 0")]
+    #[error("a Redis cluster supports only database 0; remove /DB from the URL")]
     ClusterDatabase,
     #[error("several servers require cluster=true; add it, or specify one server")]
     SeveralServers,

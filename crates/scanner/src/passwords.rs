@@ -10,7 +10,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-/// The password with which malware samples are customarily exchanged.
+/// The conventional password for archives of malware samples.
 const DEFAULT_PASSWORD: &[u8] = b"infected";
 /// Maximum number of passwords in a password file. The number is limited because an encrypted archive may require
 /// trying every password.
@@ -31,7 +31,7 @@ pub enum PasswordsError {
 }
 
 impl Passwords {
-    /// Reads a file with one password per line, in UTF-8 or in UTF-16 with a byte order mark.
+    /// Reads a file with one password per line. The file must be UTF-8, or UTF-16 with a byte order mark.
     ///
     /// Empty lines are ignored. All other characters are part of a password, including spaces and `#`. Leading or
     /// trailing whitespace is usually a typo, so the trimmed password is tried too.

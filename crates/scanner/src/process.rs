@@ -222,8 +222,8 @@ impl Process {
     /// Reaps a process that was killed or has closed its socket. Returns its exit status and its last line of output.
     pub(crate) fn reap(mut self) -> String {
         let status = self.child.wait();
-        // A scanner killed during startup may leave a child that holds standard error open while it waits on the
-        // socket.
+        // A scanner that is killed during startup may leave a child process behind. The child waits on the socket and
+        // keeps standard error open. Shut the socket down so that the child exits.
         let _ = shutdown(&self.connection, Shutdown::Both);
         let deadline = Instant::now() + STDERR_DRAIN_TIMEOUT;
         while let Some(stderr) = &self.stderr {

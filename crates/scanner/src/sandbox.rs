@@ -59,7 +59,7 @@ impl Sandbox {
     /// Sandboxes this process. Call this before reading any input, while the process is single-threaded.
     pub(crate) fn enter(&self, mode: Mode) -> Result<(), Error> {
         let failed = |what| move |source| Error::Limit { what, source };
-        rustix::thread::set_no_new_privs(true).map_err(failed("no new privileges"))?;
+        rustix::thread::set_no_new_privs(true).map_err(failed("no_new_privs"))?;
         for (what, resource, limit) in [
             ("the core dump limit", Resource::Core, 0),
             ("the file size limit", Resource::Fsize, 0),

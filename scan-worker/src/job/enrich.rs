@@ -73,8 +73,8 @@ impl Runner {
         if wanted.is_empty() {
             return Ok(without_members());
         }
-        // Omit the lease to disable work stealing if member hashes are needed, because other workers do not return
-        // them.
+        // Other workers do not return the hashes of archive members. If those are needed, omit the lease to disable
+        // work stealing.
         let owner = TaskOwner { lease: owner.lease.filter(|_| !has_members), ..owner.clone() };
         let to_hash = SegmentFiles { hashes: Some(hashes.clone()), unpack, index_percent: None, ..files.clone() };
         let pass = Pass { pass_targets: Vec::new(), files: wanted };

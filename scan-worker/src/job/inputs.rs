@@ -139,8 +139,8 @@ impl Inputs {
         Ok(Error::StorageEmpty { digest })
     }
 
-    /// Loads the hashes stored by an earlier scan. Returns `None` if they are missing or corrupt, so that they are
-    /// recomputed.
+    /// Loads the hashes stored by an earlier scan. Returns `None` if they are missing or corrupt. The scan then
+    /// recomputes them.
     pub async fn hashes(&self, job: &ScanJob) -> Result<Option<Hashes>, Error> {
         let Some(bytes) = self.store.get_optional(&keys::hashes(&job.segment.manifest)).await? else { return Ok(None) };
         match Hashes::decode(&bytes) {
@@ -170,8 +170,8 @@ impl Inputs {
         Ok(TargetParts { delta, full })
     }
 
-    /// Loads the segment's findings from the previous ruleset version. Returns `None` if the findings are unusable, so
-    /// that a full scan is needed.
+    /// Loads the segment's findings from the previous ruleset version. Returns `None` if the findings are unusable. The
+    /// job must then run a full scan.
     pub async fn prior(&self, job: &ScanJob, target: &Target) -> Result<Option<Prior>, Error> {
         let Some((version, lease)) = target.prior else { return Ok(Some(Prior::default())) };
         let key = keys::findings(&target.key, version, &job.corpus.key, job.ordinal, lease);

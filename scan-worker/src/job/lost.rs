@@ -66,7 +66,8 @@ impl Runner {
         }
         loaded.map_err(|error| match error.lost_ruleset() {
             Some(_) if self.inputs.store().marker().is_some() => {
-                transient_failure(job, "push the same rules again with `dragnet rules push`", &error)
+                let context = "failed to load the ruleset (push the same rules again with `dragnet rules push`)";
+                transient_failure(job, context, &error)
             }
             Some(_) | None => input_failure(job, "failed to load the ruleset", &error),
         })

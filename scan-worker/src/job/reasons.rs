@@ -8,8 +8,8 @@ use types::{Exception, FileOrdinal};
 use super::merge::SegmentContext;
 use crate::origin::Origin;
 
-/// Groups the unreadable files by their read error. Only object storage reports these errors, so the result is empty if
-/// the corpus is a directory.
+/// Groups the unreadable files by their read error. These errors are recorded only for buckets, so the result is empty
+/// if the corpus is a directory.
 pub(super) fn unreadable_reasons(
     segment: &SegmentContext<'_>,
     excepted: &BTreeMap<FileOrdinal, Exception>,

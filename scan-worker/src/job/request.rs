@@ -51,8 +51,7 @@ pub struct Target {
     pub key: RulesetKey,
     pub from: Option<Version>,
     pub to: Version,
-    /// The ruleset version and lease ID in the storage key of the previous findings. These are the findings for version
-    /// `from`.
+    /// The location of the findings for version `from`: the ruleset version and lease ID in their storage key.
     pub prior: Option<(RulesetVersion, LeaseId)>,
     /// Whether the scan that wrote the `prior` findings also wrote a list of failed rules.
     pub prior_has_rule_failures: bool,

@@ -214,7 +214,7 @@ fn merge_target(
     let PreparedTarget { index, target, parts, prior } = prepared;
     if scanned.over_budget.contains(&index) {
         return Err(Verdict::Hindered(
-            "the findings of the job's rulesets together exceed the worker's limit".to_owned(),
+            "the combined findings of the job's rulesets exceed the worker's size limit".to_owned(),
         ));
     }
     if let Some(reason) = scanned.failed.get(&index) {
@@ -231,7 +231,7 @@ fn merge_target(
     })
 }
 
-/// Returns the files that matched a rule directly, rather than only in an archive member.
+/// Returns the files that matched a rule. Matches in archive members do not count.
 fn files_with_hits(scanned: &TaskResult) -> BTreeSet<FileOrdinal> {
     scanned.hits().filter(|(_, hit)| hit.member.is_none()).map(|(file, _)| file).collect()
 }

@@ -122,8 +122,8 @@ fn complete_result(result: FileResult, parts: usize, same_passwords: bool) -> Op
     is_complete.then(|| StolenFileResult { file, sha256, hits, archive: archive.map(|archive| archive.report) })
 }
 
-/// Returns whether the result for `archive` is final, meaning that the job's original worker would hit the same
-/// unpacking problems.
+/// Returns whether the result for `archive` is final. It is final if the worker that owns the job could not unpack any
+/// more of the archive.
 ///
 /// The leader allows work stealing only between workers that support the same archive formats.
 fn is_final(archive: &ScannedArchive, same_passwords: bool) -> bool {

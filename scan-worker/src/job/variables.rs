@@ -123,7 +123,7 @@ pub fn warnings(records: &[(Vec<u8>, Vec<u8>)]) -> Vec<String> {
             Some((key, value))
         })?;
         let (key, value) = (quote_key(key), quote(&value));
-        Some(format!("{name} is {value} for {key}, which is not {kind}; rules treat it as absent"))
+        Some(format!("{name} is {value} for {key}, but must be {kind}; rules treat it as absent"))
     };
     let good = invalid_value("known_good", |text| parse_bool(text).is_some(), "a boolean");
     let prevalence = invalid_value("prevalence", |text| parse_integer(text).is_some(), "an integer");
@@ -231,8 +231,8 @@ mod tests {
             warnings(&records),
             [
                 r#"files are looked up by SHA-256, but the dataset has other keys, such as "left-pad""#,
-                r#"known_good is "maybe" for "left-pad", which is not a boolean; rules treat it as absent"#,
-                r#"prevalence is "1,200" for "left-pad", which is not an integer; rules treat it as absent"#,
+                r#"known_good is "maybe" for "left-pad", but must be a boolean; rules treat it as absent"#,
+                r#"prevalence is "1,200" for "left-pad", but must be an integer; rules treat it as absent"#,
             ]
         );
     }

@@ -229,8 +229,8 @@ pub struct Session {
     metrics: Metrics,
     dataset_report: watch::Receiver<Option<v1::SurveyedDatasets>>,
     passwords: CurrentPasswords,
-    /// The salt for deriving the password list's ID. The key of the cluster's storage marker object serves as the salt.
-    /// `None` before the first `Welcome`.
+    /// The salt for the password list's ID, which is the key of the storage marker object. `None` before the first
+    /// `Welcome`.
     salt: Option<String>,
     /// The archive capabilities that were last announced on the current stream.
     announced: Option<Unpacker>,

@@ -44,7 +44,7 @@ pub(super) struct Stored {
 }
 
 impl Lister {
-    /// Calls `found` for each requested file that is stored in `ranges`, in no particular order. Skips deleted and
+    /// Calls `found` for each stored file in `ranges` that matches `wanted`, in no particular order. Skips deleted and
     /// changed files. `ranges` must be sorted.
     pub(super) async fn find_stored(
         &self,

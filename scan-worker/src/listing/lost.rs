@@ -44,7 +44,7 @@ impl Lister {
         }
         let lost = index.lost.len();
         let rebuilt = self.rebuild(corpus, index.take_segments(), cancel).await?;
-        warn!(corpus = %corpus.key, lost, rebuilt, "manifests were lost; unless rebuilt, their files get new segments");
+        warn!(corpus = %corpus.key, lost, rebuilt, "manifests were lost; any that were not rebuilt will be replaced");
         Ok(index.catch_up(corpus.id, &self.leader, &self.store, max_files).await?)
     }
 

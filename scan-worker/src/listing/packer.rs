@@ -57,8 +57,8 @@ impl NewSegment {
     fn new(mut manifest: Manifest, ctimes: Vec<i64>) -> Self {
         let ctimes = (!ctimes.is_empty()).then(|| ctimes.into_iter().collect::<Ctimes>());
         // Make the manifest's digest depend on the change times, because hashes are stored under that digest. Otherwise
-        // a file that was rewritten with the same etag would inherit a stale hash, from this corpus or from another
-        // corpus on the same directory.
+        // a file that was rewritten with the same etag would inherit a stale hash. That hash could even come from
+        // another corpus on the same directory.
         manifest.discriminator = ctimes.as_ref().map_or(0, Ctimes::fingerprint);
         Self { manifest, ctimes }
     }

@@ -122,11 +122,12 @@ fn find_unmounted<'s>(known: &[CatalogEntry], stored: &Stored, summary: &'s List
     })
 }
 
-/// Returns the mounts to record, which are the root and the mount points in `span`. The result is empty if the root
-/// seems to be unmounted.
+/// Returns the mounts to record: the root, and the mount points in `span`. The result is empty if the root seems to be
+/// unmounted.
 ///
-/// Keeps an entry of `recorded` if its volume seems to be unmounted, or if its files lie beyond the end of `span`.
-/// Without the entry, a listing of another key range could mistake an unmounted volume for deleted files.
+/// `recorded` holds the mounts from earlier listings. Such a mount is kept if it now seems to be unmounted, or if its
+/// files lie beyond the end of `span`. Otherwise a listing of another key range could mistake an unmounted volume for
+/// deleted files.
 fn mounts_to_record(span: &KeySpan, recorded: &[Mount], summary: ListingSummary) -> Vec<Mount> {
     let ListingSummary { mut mounts, unmounted, .. } = summary;
     if unmounted.iter().any(Vec::is_empty) {

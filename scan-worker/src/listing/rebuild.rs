@@ -83,8 +83,8 @@ impl Rebuilder {
     }
 }
 
-/// Rebuilds a manifest from catalog entries sorted by file ordinal. Returns `None` if the entries do not cover all of
-/// the manifest's files.
+/// Rebuilds a manifest from catalog entries sorted by file ordinal. Returns `None` if an entry is missing, or if the
+/// result does not have the digest in `descriptor`.
 pub(super) fn from_entries(descriptor: &SegmentDescriptor, entries: &[CatalogEntry]) -> Option<Manifest> {
     if entries.is_empty() || entries.len() != descriptor.files as usize {
         return None;

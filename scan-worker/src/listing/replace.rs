@@ -4,8 +4,8 @@ use protocol::v1::KeyRange;
 
 /// Returns the key ranges that remain to be listed after a job stops. `granted` holds the job's ranges.
 ///
-/// The range in which the job stopped is split at the keys in `rest`. The first of these is the first unlisted key; see
-/// [`corpus::SpanListing::rest`]. The parts inherit that range's catalog. Other ranges are not split.
+/// The range in which the job stopped is split at the keys in `rest`. `rest[0]` is the first key that was not listed;
+/// see [`corpus::SpanListing::rest`]. The new ranges inherit the split range's catalog. Other ranges are not split.
 pub(super) fn pending_ranges(granted: Vec<KeyRange>, rest: &[Vec<u8>]) -> Vec<KeyRange> {
     let Some(stop) = rest.first() else { return Vec::new() };
     let mut pending = Vec::new();

@@ -113,7 +113,7 @@ impl Check<'_> {
         rewritten: &mut Rewritten,
     ) -> Result<(), Error> {
         let (digest, count) = (descriptor.manifest, descriptor.files as usize);
-        // Read every time, because another worker may have verified the files already.
+        // Do not cache the stored change times, because another worker may have verified the files already.
         let stored = self.store.get_optional(&keys::ctimes(&digest)).await?;
         let stored = stored.and_then(|bytes| Ctimes::decode(&bytes).ok()).filter(|ctimes| ctimes.files() == count);
         let stored = stored.unwrap_or_else(|| Ctimes::unknown(count));
@@ -165,7 +165,7 @@ impl Check<'_> {
         let (origin, cancel, ctimes) = (self.origin.clone(), self.cancel.clone(), ctimes.clone());
         let max_bytes = self.corpus.max_file_bytes;
         let compare = move || {
-            // Scans report a lost manifest; it must not stop the listing.
+            // A lost manifest must not stop the listing. Scan jobs report the loss.
             let Some(manifest) = manifest.and_then(|bytes| Manifest::decode(&digest, &bytes).ok()) else {
                 return Ok(Vec::new());
             };

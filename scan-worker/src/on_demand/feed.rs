@@ -1,4 +1,5 @@
-//! Compiles the rules that a feed fetched. The sandboxed compiler also unpacks and loads them.
+//! Compiles the rules that were fetched from a feed. Unpacking and loading the rule files also happen in the sandboxed
+//! compiler.
 
 use std::{thread, time::Duration};
 

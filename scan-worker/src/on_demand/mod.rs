@@ -210,7 +210,7 @@ impl Server {
     }
 }
 
-/// Executes one scan request. An error is treated as a transient failure, so another worker may succeed.
+/// Executes one scan request. An error is reported as a transient failure, because another worker may succeed.
 async fn execute(
     runner: &Runner,
     leader: &LeaderClient,
@@ -248,9 +248,11 @@ fn not_found_message(query: &FileQuery) -> String {
     match query {
         FileQuery::Path(path) => {
             let path = corpus::display_key(&unescaped(path).unwrap_or_else(|| path.clone()));
-            format!("no corpus has a file {path} at present; specify the path as it appears in findings")
+            format!("file {path} was not found in any corpus; specify the path as it appears in findings")
         }
-        FileQuery::Sha256(sha256) => format!("no scanned file that still exists has the SHA-256 {sha256}"),
+        FileQuery::Sha256(sha256) => {
+            format!("no scanned file has the SHA-256 {sha256}; the file may have been changed or deleted")
+        }
     }
 }
 

@@ -141,7 +141,7 @@ impl OpenFile {
             inspector::Outcome::Inspected(report) => Ok(Outcome::Inspected(response(*report))),
             inspector::Outcome::Changed => Err(Failure::changed()),
             inspector::Outcome::NoSuchMember(report) => Err(Failure::Missing(match report.problems.first() {
-                _ if self.corpus.archives.is_none() => "is in a corpus that does not open archives".to_owned(),
+                _ if self.corpus.archives.is_none() => "is in a corpus with archive scanning off".to_owned(),
                 Some(unopened) => format!("could not be unpacked far enough to find the member: {}", unopened.problem),
                 None => "has no member with the requested SHA-256".to_owned(),
             })),

@@ -235,7 +235,8 @@ impl Listing {
         }
     }
 
-    /// Finishes the listing. An error means that it was incomplete and its results must not be used.
+    /// Finishes the listing. An error means that the listing was incomplete, so files that it did not return must not
+    /// be treated as deleted.
     pub fn finish(self) -> Result<ListingSummary, Error> {
         match self {
             Self::Directory(listing) => Ok(listing.finish()?),

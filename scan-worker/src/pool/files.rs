@@ -86,7 +86,7 @@ impl SegmentFiles {
         (0..).take(self.manifest.files.len()).map(FileOrdinal)
     }
 
-    /// Opens files of one batch.
+    /// Returns a function that opens the files in `batch`. They must be requested in order.
     pub(super) fn opener<'s>(
         &'s self,
         batch: &[FileOrdinal],

@@ -5,7 +5,7 @@
 //!      ◄── TaskResult ─────── Task ◄── results ─────────────────────────────┘
 //! ```
 //!
-//! A slot keeps a scanner for each recently seen tenant, and feeds one at a time.
+//! A slot is one thread of the pool. It keeps a scanner for each recently seen tenant, and feeds one at a time.
 //!
 //! All slots work on the oldest task that has files left, so segments finish as early as possible and a few large
 //! segments keep all cores busy. Slots use blocking I/O: opening a file, sending a message and checking the file
@@ -47,8 +47,8 @@ use types::LeaseId;
 use crate::metrics::Metrics;
 use slot::Slot;
 
-/// Determines how much work another worker steals at a time: `1 / STEAL_DIVISOR` of the remaining work. The amount
-/// shrinks as jobs near their end, so all workers finish at about the same time.
+/// Another worker steals `1 / STEAL_DIVISOR` of the remaining work at a time. The amount shrinks as jobs near their
+/// end, so all workers finish at about the same time.
 const STEAL_DIVISOR: u64 = 8;
 /// Minimum amount of work for another worker to steal, in bytes to scan. A smaller amount costs more to transfer than
 /// to scan locally.

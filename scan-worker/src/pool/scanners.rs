@@ -65,8 +65,8 @@ impl IdleScanners {
 
     /// Adds a scanner to the idle list.
     ///
-    /// Stops the oldest idle scanners until at most `MAX_IDLE` remain and the active scanner has `needed` bytes of
-    /// memory available.
+    /// Then stops idle scanners, oldest first, until at most `MAX_IDLE` remain and `needed` bytes of memory are
+    /// available for the active scanner.
     pub(super) fn park(&mut self, scanner: Scanner, needed: u64) {
         if scanner.tenant.is_some() {
             self.0.push_back(scanner);

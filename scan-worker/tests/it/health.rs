@@ -103,7 +103,7 @@ async fn a_worker_is_ready_while_it_has_a_leader_and_does_not_drain() {
     let (_, reason) =
         eventually("it is not ready", async || get(&address, "/readyz").await.filter(|(status, _)| *status == 503))
             .await;
-    assert_eq!(reason, "no leader is connected\n");
+    assert_eq!(reason, "not connected to the leader\n");
     assert_eq!(get(&address, "/healthz").await.unwrap().0, 200);
     fixture.leader.state().redirect_to = None;
     eventually("it is ready again", async || get(&address, "/readyz").await.filter(|(status, _)| *status == 200)).await;

@@ -71,7 +71,7 @@ impl Codec {
     }
 }
 
-/// Returns the length of the skippable zstd frame with which `bytes` starts.
+/// Returns the length of the skippable zstd frame at the start of `bytes`, if there is one.
 fn skippable_frame_bytes(bytes: &[u8]) -> Option<u64> {
     le32(bytes, 0).filter(|magic| magic & !0xf == 0x184d_2a50)?;
     Some(8 + u64::from(le32(bytes, 4)?))

@@ -1,4 +1,4 @@
-//! Decodes MIME transfer encodings. Invalid characters are tolerated, as mail programs tolerate them.
+//! Decodes MIME transfer encodings. Like mail programs, these decoders tolerate invalid characters.
 
 use base64::{
     Engine, alphabet,
@@ -65,7 +65,7 @@ pub(super) fn quoted_printable(mut body: &[u8], write: &mut dyn FnMut(&[u8]) -> 
             decoded.push(byte);
             body = &rest[2..];
         } else {
-            // At the end of a line, `=` joins it to the next one.
+            // An `=` at the end of a line is a soft line break, which joins the line to the next one.
             match &rest[rest.iter().take_while(|byte| matches!(byte, b' ' | b'\t' | b'\r')).count()..] {
                 [b'\n', next_line @ ..] | next_line @ [] => body = next_line,
                 _ => decoded.push(byte),

@@ -23,7 +23,7 @@ const RECORD_HEADER_BYTES: usize = 8;
 pub(super) fn unpack_package(stream: &[u8], prefix: &str, walker: &mut Walker<'_>) -> Result {
     match parse_package(stream) {
         Some((label, content)) => walker.member(&format!("{prefix}{}", names::unix(label)), content),
-        // Other programs store their own format after the size.
+        // The stream is not a package. It holds a 4-byte size, followed by data in an application-specific format.
         None => walker.member(&format!("{prefix}[native data]"), clamp(stream, 4, u64::MAX)),
     }
 }

@@ -56,7 +56,7 @@ pub(super) fn unpack(file: &mut File<'_>, storage: &Path, dir: &[u8], walker: &m
 
 fn next_record<'a>(bytes: &mut &'a [u8]) -> Option<(u16, &'a [u8])> {
     let kind = le16(bytes, 0)?;
-    // This record declares 4 bytes and has 6.
+    // The `PROJECT_VERSION` record declares a size of 4 bytes, but has 6.
     let size = if kind == PROJECT_VERSION { 6 } else { le32(bytes, 2)? as usize };
     let value;
     (value, *bytes) = bytes.get(RECORD_HEADER_BYTES..)?.split_at_checked(size)?;

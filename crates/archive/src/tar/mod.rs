@@ -90,7 +90,8 @@ impl<R: BufRead> Reader<'_, '_, R> {
         }
     }
 
-    /// Reads the entry that starts with `header`.
+    /// Reads the entry that starts with `header`. Returns how to interpret the next block if that block is not a
+    /// header.
     fn entry(&mut self, header: &Header<'_>) -> Result<NonHeaderBlock> {
         if matches!(header.kind(), b'x' | b'X' | b'g' | b'L' | b'K') {
             self.extension(header)?;

@@ -62,7 +62,7 @@ pub(super) fn read_inline_map(data: &mut impl BufRead, map: &mut Vec<u64>, walke
     walker.count(padded as u64)
 }
 
-/// Reads a sparse file with zeros in its holes.
+/// A reader that fills a sparse file's holes with zeros.
 pub(super) struct Expanded<'a, R> {
     data: R,
     /// The offset and length of each data region that still has unread bytes.

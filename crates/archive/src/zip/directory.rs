@@ -20,7 +20,8 @@ const TAIL_BYTES: usize = END_BYTES + 0xffff;
 
 /// Returns true if an end record near the end of the file points to a central directory.
 pub(crate) fn has_directory(file: &mut impl Source) -> bool {
-    // This runs on every file, and only a forward search uses vector instructions.
+    // Search forwards, because only a forward search uses vector instructions. Speed matters, since this runs on every
+    // file.
     static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(END_SIGNATURE));
     let tail = file.size().saturating_sub(TAIL_BYTES as u64);
     let candidates: Vec<usize> = FINDER.find_iter(file.read(tail, TAIL_BYTES)).collect();
@@ -94,7 +95,8 @@ impl Directory {
             record += length as u64;
         }
         positions.sort_unstable();
-        // Programs without ZIP64 let the count overflow or saturate.
+        // Finding more entries than declared is not an error. Programs without ZIP64 support let the count overflow or
+        // saturate.
         let fault = ((positions.len() as u64) < self.entries).then(|| Fault::damaged("invalid central directory"));
         (positions, fault)
     }

@@ -94,7 +94,7 @@ impl<'a> Entry<'a> {
         // without updating the field.
         let unicode =
             self.field(UNICODE_PATH_FIELD).filter(|data| le32(data, 1) == Some(crc32fast::hash(self.raw_name)));
-        // Many programs write UTF-8 without setting its flag, so it is tried regardless.
+        // Try UTF-8 even if the UTF-8 flag is not set, because many programs omit the flag.
         names::dos(unicode.map(|data| &data[5..]).filter(|name| !name.is_empty()).unwrap_or(self.raw_name))
     }
 

@@ -74,7 +74,7 @@ impl Reader<'_, '_> {
         }
         for (index, &(offset, record)) in positions.iter().enumerate() {
             self.read_unlisted(offset.min(directory.end_record))?;
-            // The last end record in a truncated file can belong to a ZIP file that is stored in it.
+            // If the file is truncated, its last end record may belong to a nested, uncompressed ZIP file.
             if index == 0 && self.position > directory.end_record {
                 return Ok(false);
             }

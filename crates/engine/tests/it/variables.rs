@@ -191,7 +191,10 @@ fn rejects_conflicting_definitions() {
         check_definitions(&definitions).unwrap_err().to_string()
     };
     assert_eq!(error_for(&["a=1", "a=2"]), "a is defined twice");
-    assert!(error_for(&["md5=x"]).starts_with("md5 is built in and cannot be defined"));
+    assert_eq!(
+        error_for(&["md5=x"]),
+        "md5 is built in (MD5 of the content in lower-case hexadecimal) and cannot be redefined; choose another name"
+    );
     let named = problems("rule level { condition: true }", &[definition("level=1")]);
     assert_eq!(named, ["\"level\" is already defined as a variable"]);
 }

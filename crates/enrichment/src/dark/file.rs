@@ -78,7 +78,7 @@ fn parse(text: &str, candidates: &[Name]) -> Result<BTreeMap<Name, Percentages>,
 fn find_candidate(name: &str, candidates: &[Name]) -> Result<Name, String> {
     candidates.iter().find(|candidate| candidate.as_str() == name).cloned().ok_or_else(|| {
         let names: Vec<_> = candidates.iter().map(Name::as_str).collect();
-        format!("dataset {name:?} has no candidate; the datasets with one are [{}]", names.join(", "))
+        format!("dataset {name:?} has no candidate source; datasets with a candidate: [{}]", names.join(", "))
     })
 }
 
@@ -154,7 +154,7 @@ mod tests {
             ("packages: {live: 1}\npackages: {live: 2}", "duplicate entry"),
             ("packages: {live: 1, live: 2}", "duplicate entry"),
             ("- packages", "one line for each dataset"),
-            ("pakages: {live: 1}", "\"pakages\" has no candidate; the datasets with one are [packages, 2024]"),
+            ("pakages: {live: 1}", "\"pakages\" has no candidate source; datasets with a candidate: [packages, 2024]"),
             ("packages: 10", "dataset packages: expected settings"),
             ("packages: {life: 1}", "unknown setting \"life\""),
             ("packages: {live: 0,5}", "unknown setting \"5\""),

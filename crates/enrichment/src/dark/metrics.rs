@@ -79,7 +79,7 @@ impl Metrics {
         let Self { comparisons, skewed, dropped, latency, percent, file_invalid } = self.clone();
         let registry = registry.sub_registry_with_prefix("dark_read");
         registry.register("comparisons", "Keys compared between the current source and the candidate", comparisons);
-        registry.register("skewed", "Keys with the result version_skew, by kind of difference", skewed);
+        registry.register("skewed", "Keys that differed during version skew, by kind of difference", skewed);
         registry.register("dropped", "Keys that were not compared because the queue was full", dropped);
         registry.register("lookup_seconds", "Duration of one lookup of one or more keys, by source", latency);
         registry.register("percent", "The compare and live percentages in effect", percent);

@@ -115,7 +115,7 @@ impl DarkReads {
     }
 
     /// Like [`Self::new`], but also exports the state of the candidate sources' circuit breakers to `lookup_metrics`.
-    /// This applies to the connections for real lookups, as opposed to comparisons.
+    /// Background comparisons have their own breakers, which are not exported.
     pub(crate) fn with_lookup_metrics(
         file: PathBuf,
         sources: Vec<Sources>,

@@ -24,7 +24,8 @@ pub struct Bundle {
     pub files: Files,
     /// External variables, as `NAME=VALUE`.
     pub definitions: Vec<String>,
-    /// Skips files that cannot be loaded, rules that do not compile, and their dependents.
+    /// Whether to skip files that cannot be loaded and rules that do not compile. Rules that depend on them are skipped
+    /// too.
     pub skip_invalid: bool,
 }
 

@@ -50,7 +50,7 @@ fn members(bytes: &[u8]) -> Result<BTreeMap<String, Vec<u8>>, String> {
         ControlFlow::Continue(())
     });
     let report = report.ok_or("the download is not a valid ZIP archive")?;
-    // Nested archives are not opened, just as they are not in a directory.
+    // Ignore nested archives, as `dragnet rules push` ignores archives in a directory.
     match report.problems.iter().find(|unopened| unopened.problem != ArchiveProblem::DepthLimit) {
         Some(unopened) => Err(format!("failed to unpack the ZIP archive: {unopened}")),
         None => error.map_or(Ok(members), Err),

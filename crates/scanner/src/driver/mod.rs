@@ -51,7 +51,7 @@ pub struct ScanInput<T> {
 /// [`Driver::abort`].
 #[derive(Debug)]
 pub struct Driver<T> {
-    /// Maximum time for which a method of the driver blocks, so that the caller can notice cancellation.
+    /// Maximum time that `start` and `wait` block, so that the caller can notice cancellation.
     poll_interval: Duration,
     /// The instant from which all times passed to `lifecycle` are measured.
     created_at: Instant,

@@ -46,7 +46,7 @@ impl Examiner<'_> {
             }
             let name = path.last().and_then(|name| name.rsplit('/').next()).unwrap_or_default();
             found = Some(self.describe(content, name));
-            // Stopping early requires a problem. Any problem will do, because the report is discarded.
+            // `Break` needs an `ArchiveProblem`. Any value will do, because the report is discarded.
             Break(ArchiveProblem::MemberLimit)
         });
         found.unwrap_or_else(|| Outcome::NoSuchMember(report.unwrap_or_default()))

@@ -46,7 +46,7 @@ const MAX_RESPONSE_BYTES: u64 = 8 << 20;
 /// Extra time allowed on top of [`Request::time_limit`] for the inspector process to start, hash the file and respond.
 const GRACE_PERIOD: Duration = Duration::from_secs(30);
 
-/// The parts of a file to report.
+/// A request to inspect a file or one of its archive members.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Request {
     /// The expected SHA-256 of the file. If the hash differs, nothing is unpacked or reported.

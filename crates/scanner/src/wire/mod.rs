@@ -154,7 +154,7 @@ impl From<&EnrichmentVars> for engine::EnrichmentVars {
     }
 }
 
-/// When to compute a file's SHA-256.
+/// Specifies when the scanner computes a file's SHA-256.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum HashPolicy {
     Always,

@@ -32,7 +32,7 @@ pub enum Error {
     Encode(#[from] rmp_serde::encode::Error),
     #[error("failed to decode a scanner protocol frame")]
     Decode(#[from] rmp_serde::decode::Error),
-    #[error("a frame of {bytes} bytes is too long")]
+    #[error("a scanner protocol frame of {bytes} bytes is too long")]
     TooLong { bytes: usize },
     #[error("received a frame with too few file descriptors")]
     DescriptorsMissing,

@@ -11,7 +11,7 @@ use crate::Passwords;
 /// Maximum number of [`Unpacked::member_hashes`]. This many hashes take 17 MB in a reply.
 pub const MAX_MEMBER_HASHES: usize = 500_000;
 
-/// How to unpack a file if it is an archive.
+/// The settings for unpacking a file if it is an archive.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Unpack {
     pub limits: ArchiveLimits,

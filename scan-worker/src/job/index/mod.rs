@@ -14,7 +14,7 @@ mod trust;
 pub(super) use plan::IndexPlan;
 pub(crate) use read::candidates;
 
-/// The reason why an index cannot be used. All files must then be read.
+/// A failure to read or write a content index. If an index cannot be read, the job scans all files.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error(transparent)]

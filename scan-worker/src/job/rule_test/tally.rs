@@ -22,8 +22,9 @@ type RuleId = (String, String);
 
 #[derive(Default)]
 pub(super) struct Tally {
-    /// The result so far for the corpus being scanned. The `findings` field counts that corpus's findings by rule.
+    /// The result so far for the corpus being scanned.
     current: v1::SampleResult,
+    /// The number of findings per rule in the corpus being scanned.
     findings: BTreeMap<RuleId, u64>,
     matches: Listed,
     false_positives: Listed,

@@ -74,8 +74,9 @@ impl Page {
         }
     }
 
-    /// Moves the start of the next page to `next_file`, or to the next segment if it is `None`. Files in `excluded` are
-    /// added to the page's counts if they precede the new position.
+    /// Moves the start of the next page to `next_file`. If `next_file` is `None`, moves it to the next segment.
+    ///
+    /// Files in `excluded` are added to the page's counts if they precede the new position.
     pub(super) fn advance(&mut self, segment: &v1::SearchSegment, next_file: Option<u32>, excluded: &[(u32, u64)]) {
         for (_, bytes) in excluded.iter().take_while(|(file, _)| next_file.is_none_or(|next| *file < next)) {
             self.counts.excluded_files += 1;

@@ -98,8 +98,8 @@ struct PassState {
     pass_targets: Arc<[PassTarget]>,
     program: Arc<Program>,
     load_crashes: u32,
-    /// Whether this group of files still needs processing. If no rulesets apply, processing only hashes or indexes the
-    /// files.
+    /// Whether the pass still has to run. Becomes `false` once all its rulesets have failed. A pass that never had any
+    /// rulesets still runs, to hash or index the files.
     is_needed: bool,
 }
 
@@ -316,7 +316,7 @@ impl Task {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        // A slot panic ends the process. Until then, the other slots can continue.
+        // A panic in a pool thread ends the process. Until then, the other threads can continue.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,8 +1,8 @@
 //! Tracks the files that other workers have taken from a task by work stealing.
 //!
-//! Stolen files stay at the back of the task's queue, so an idle local scanner can take them back. The other worker's
-//! result is used only if it arrives before that happens. A task therefore never waits for another worker, and no file
-//! gets two results.
+//! The task keeps a list of its stolen files, so that a local scanner can take them back. The other worker's result is
+//! used only if it arrives before that happens. A task therefore never waits for another worker, and no file gets two
+//! results.
 
 use std::{
     collections::{BTreeSet, VecDeque},

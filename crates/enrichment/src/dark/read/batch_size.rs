@@ -3,7 +3,7 @@
 
 use crate::{Lookup, Options, Reason};
 
-/// The intended size of a reply in bytes.
+/// The target size of a reply, in bytes.
 const TARGET_BYTES: usize = 4 << 20;
 /// Size limit for the reply to a batch, assuming that every value has the maximum size.
 ///

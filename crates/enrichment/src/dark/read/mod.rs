@@ -1,7 +1,7 @@
 //! Tests a candidate source for one dataset with real lookups (dark reads).
 //!
-//! A share of the keys is routed to the candidate. Its answers are compared with those of the current source in the
-//! background.
+//! The candidate answers a share of the keys, and the current source answers the rest. In the background, a sample of
+//! each source's answers is compared with the other source.
 
 mod background;
 mod batch_size;

@@ -50,7 +50,7 @@ pub enum Error {
     #[error(transparent)]
     Metrics(#[from] metrics::Error),
     #[error("a scanner's thread exited unexpectedly")]
-    SlotEnded,
+    ScannerThreadExited,
     #[error("the session task exited unexpectedly")]
     SessionEnded,
     #[error("a job's task panicked")]
@@ -178,7 +178,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         never = reloader.run() => match never {},
         never = on_demand.run() => match never {},
         Some(Err(error)) = comparisons.join_next() => Err(Error::DarkReadsPanicked(error)),
-        () = reserved.slot_exited() => Err(Error::SlotEnded),
+        () = reserved.thread_exited() => Err(Error::ScannerThreadExited),
     };
     worker.shut_down().await;
     let _ = tokio::task::spawn_blocking(move || reserved.stop()).await;
@@ -239,7 +239,7 @@ impl Worker {
                 },
                 Some(ended) = self.jobs.join_next() => ended.map_err(Error::JobPanicked)?,
                 _ = self.tasks.join_next() => return Err(Error::SessionEnded),
-                () = self.pool.slot_exited() => return Err(Error::SlotEnded),
+                () = self.pool.thread_exited() => return Err(Error::ScannerThreadExited),
                 _ = costs_poll.tick() => if self.costs.is_write_due() { self.write_costs() },
                 _ = corpora_poll.tick() => self.release_removed_corpora(),
             }

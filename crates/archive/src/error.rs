@@ -60,7 +60,7 @@ impl Fault {
 }
 
 /// Runs a third-party decoder, and turns a panic into a fault.
-pub(crate) fn contain<T>(decode: impl FnOnce() -> io::Result<T>) -> Result<T, Fault> {
+pub(crate) fn catch_panic<T>(decode: impl FnOnce() -> io::Result<T>) -> Result<T, Fault> {
     Ok(panic::catch_unwind(AssertUnwindSafe(decode)).map_err(|_| Fault::panicked())??)
 }
 

@@ -33,7 +33,7 @@ use std::ops::ControlFlow;
 use types::{ArchiveLimits, ArchiveProblem, ArchiveReport};
 
 pub use crate::names::MAX_NAME_BYTES;
-use crate::{format::Format, source::Partial, walker::Walker};
+use crate::{format::Format, source::CallbackSource, walker::Walker};
 
 /// The settings for unpacking one top-level file and the archives nested in it.
 pub struct Options<'a> {
@@ -67,6 +67,6 @@ pub fn unpack(bytes: &[u8], name: &str, options: &Options<'_>, visit: &mut Visit
 ///
 /// `read_at(offset, buffer)` must return the number of bytes read.
 pub fn may_be_archive(size: u64, read_at: &mut dyn FnMut(u64, &mut [u8]) -> usize) -> bool {
-    let mut file = Partial::new(size, read_at);
+    let mut file = CallbackSource::new(size, read_at);
     Format::locate(&mut file).is_some() || file.has_failed()
 }

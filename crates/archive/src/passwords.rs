@@ -9,13 +9,13 @@ const EXTRA_ATTEMPTS: usize = 2_000;
 /// each password takes about 20 ms to check.
 pub(crate) const MAX_SLOW_SEARCHES: usize = 4;
 
-pub(crate) struct Keyring<'a> {
+pub(crate) struct PasswordSearch<'a> {
     /// The passwords in the order in which to try them. The most recently successful password comes first.
     order: Vec<&'a [u8]>,
     attempts_left: usize,
 }
 
-impl<'a> Keyring<'a> {
+impl<'a> PasswordSearch<'a> {
     pub(crate) fn new(passwords: &'a [Vec<u8>]) -> Self {
         let attempts_left = MAX_FAILED_SEARCHES * passwords.len() + EXTRA_ATTEMPTS;
         Self { order: passwords.iter().map(Vec::as_slice).collect(), attempts_left }

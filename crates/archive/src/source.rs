@@ -19,14 +19,14 @@ impl Source for &[u8] {
 }
 
 /// A file that is not in memory.
-pub(crate) struct Partial<'a> {
+pub(crate) struct CallbackSource<'a> {
     size: u64,
     read_at: &'a mut dyn FnMut(u64, &mut [u8]) -> usize,
     buffer: Vec<u8>,
     has_failed: bool,
 }
 
-impl<'a> Partial<'a> {
+impl<'a> CallbackSource<'a> {
     pub(crate) fn new(size: u64, read_at: &'a mut dyn FnMut(u64, &mut [u8]) -> usize) -> Self {
         Self { size, read_at, buffer: Vec::new(), has_failed: false }
     }
@@ -37,7 +37,7 @@ impl<'a> Partial<'a> {
     }
 }
 
-impl Source for Partial<'_> {
+impl Source for CallbackSource<'_> {
     fn size(&self) -> u64 {
         self.size
     }

@@ -13,10 +13,10 @@ use types::{ArchiveProblem, ArchiveReport, Unopened};
 use crate::{
     Options, Visit,
     content::Content,
-    error::{Error, Fault, Result, contain},
+    error::{Error, Fault, Result, catch_panic},
     format::Format,
     names,
-    passwords::Keyring,
+    passwords::PasswordSearch,
     source::{is_zero, to_usize},
 };
 
@@ -37,7 +37,7 @@ pub(crate) struct Walker<'a> {
     /// The number of members so far, including those that could not be read.
     entries: u64,
     report: ArchiveReport,
-    keyring: Keyring<'a>,
+    password_search: PasswordSearch<'a>,
     unused: Vec<Content>,
     /// The total length of all buffers, whether in use or not.
     memory: Rc<Cell<usize>>,
@@ -53,7 +53,7 @@ impl<'a> Walker<'a> {
             path: Vec::new(),
             entries: 0,
             report: ArchiveReport::default(),
-            keyring: Keyring::new(options.passwords),
+            password_search: PasswordSearch::new(options.passwords),
             unused: Vec::new(),
             memory: Rc::default(),
         }
@@ -154,7 +154,7 @@ impl<'a> Walker<'a> {
         let mut total = 0;
         loop {
             let space = scratch.spare()?;
-            let count = contain(|| reader.read(space))? as u64;
+            let count = catch_panic(|| reader.read(space))? as u64;
             if count == 0 {
                 self.recycle(scratch);
                 return Ok(total);
@@ -216,10 +216,10 @@ impl<'a> Walker<'a> {
         mut attempt: impl FnMut(&mut Self, &'a [u8]) -> Result<Option<T>>,
     ) -> Result<Option<T>> {
         let mut index = 0;
-        while let Some(password) = self.keyring.candidate(index) {
+        while let Some(password) = self.password_search.candidate(index) {
             self.check_deadline()?;
             if let Some(value) = attempt(self, password)? {
-                self.keyring.accept(index);
+                self.password_search.accept(index);
                 return Ok(Some(value));
             }
             index += 1;
@@ -233,7 +233,7 @@ impl<'a> Walker<'a> {
             let allowed = (self.options.max_member_bytes - content.bytes().len() as u64).saturating_add(1);
             let space = content.spare()?;
             let length = space.len().min(to_usize(allowed));
-            let count = contain(|| reader.read(&mut space[..length]))?;
+            let count = catch_panic(|| reader.read(&mut space[..length]))?;
             if count == 0 {
                 return Ok(());
             }

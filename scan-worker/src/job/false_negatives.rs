@@ -25,7 +25,7 @@ use tonic::Code;
 use tracing::{error, info, warn};
 use types::{Digest, RulesetKey};
 
-use crate::pool::Part;
+use crate::pool::AnalyzedRules;
 
 /// Maximum compare-and-swap attempts. Other workers write the same object, but rarely.
 const MAX_ATTEMPTS: u32 = 20;
@@ -79,7 +79,11 @@ pub enum Error {
 /// of the affected rulesets.
 ///
 /// Costs one storage request if there has never been a false negative.
-pub async fn sync(store: &Store, leader: &LeaderClient, parts: &[(&RulesetKey, Arc<Part>)]) -> Result<(), Error> {
+pub async fn sync(
+    store: &Store,
+    leader: &LeaderClient,
+    parts: &[(&RulesetKey, Arc<AnalyzedRules>)],
+) -> Result<(), Error> {
     let detected_locally: BTreeSet<Digest> = parts.iter().flat_map(|(_, part)| part.units.false_negatives()).collect();
     let found_at_ms = service::clock::unix_millis();
     let stored = update(store, |units| {

@@ -15,7 +15,7 @@ use super::{
     merge::Prior,
     request::{ScanJob, Target},
 };
-use crate::pool::{Part, TargetParts};
+use crate::pool::{AnalyzedRules, TargetRules};
 
 /// A failure to load an input.
 #[derive(Debug, thiserror::Error)]
@@ -89,7 +89,7 @@ const PARTS_BYTES: usize = 64 << 20;
 pub struct Inputs {
     store: Store,
     artifacts: Cache<Digest, RulesetArtifact>,
-    parts: Cache<(Option<Digest>, Digest), Part>,
+    parts: Cache<(Option<Digest>, Digest), AnalyzedRules>,
     /// A lock that is held while a ruleset is analyzed, which uses all cores for seconds. After a push, all jobs need
     /// the same ruleset. The lock keeps the jobs from running the same analysis concurrently.
     build_lock: tokio::sync::Mutex<()>,
@@ -160,14 +160,14 @@ impl Inputs {
     ///
     /// If the full analysis is already cached, it is returned even when no file needs it. The caller can then see any
     /// compile error or prefilter false negatives recorded in it.
-    pub async fn parts(&self, target: &Target) -> Result<TargetParts, Error> {
+    pub async fn parts(&self, target: &Target) -> Result<TargetRules, Error> {
         let delta = self.part(target, target.from.map(|version| version.digest)).await?;
         let full = match target.from {
             None => Some(Arc::clone(&delta)),
             Some(_) if target.excepted.is_empty() => self.parts.get(&(None, target.to.digest)),
             Some(_) => Some(self.part(target, None).await?),
         };
-        Ok(TargetParts { delta, full })
+        Ok(TargetRules { delta, full })
     }
 
     /// Loads the segment's findings from the previous ruleset version. Returns `None` if the findings are unusable. The
@@ -214,7 +214,7 @@ impl Inputs {
             && prior.rule_failures.iter().all(|failure| has_unit(failure.unit)))
     }
 
-    async fn part(&self, target: &Target, from: Option<Digest>) -> Result<Arc<Part>, Error> {
+    async fn part(&self, target: &Target, from: Option<Digest>) -> Result<Arc<AnalyzedRules>, Error> {
         let to = target.to.digest;
         if let Some(part) = self.parts.get(&(from, to)) {
             return Ok(part);
@@ -243,7 +243,7 @@ impl Inputs {
                 spawn_blocking(build).await?
             }
         };
-        let part = spawn_blocking(move || Part::new(name, from, to, program)).await?;
+        let part = spawn_blocking(move || AnalyzedRules::new(name, from, to, program)).await?;
         Ok(self.parts.insert((from, to), part.source_bytes() + 1024, part))
     }
 

@@ -13,7 +13,7 @@ use super::{
     merge::Prior,
     verdict::{input_failure, transient_failure},
 };
-use crate::pool::TargetParts;
+use crate::pool::TargetRules;
 
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -50,7 +50,7 @@ impl Runner {
         job: &ScanJob,
         target: &mut Target,
         has_hashes: bool,
-    ) -> Result<(TargetParts, Prior), Verdict> {
+    ) -> Result<(TargetRules, Prior), Verdict> {
         // If the hashes are missing, run a full scan. Recomputing only the hashes would be wrong, because they must
         // identify the content that was scanned.
         if !has_hashes && self.inputs.store().marker().is_some() {
@@ -73,7 +73,7 @@ impl Runner {
         })
     }
 
-    async fn try_load_target(&self, job: &ScanJob, target: &mut Target) -> Result<(TargetParts, Prior), InputError> {
+    async fn try_load_target(&self, job: &ScanJob, target: &mut Target) -> Result<(TargetRules, Prior), InputError> {
         let prior = self.inputs.prior(job, target).await?;
         match &prior {
             // This is a rescan with the same version. The leader lists only the files with no result, so add the files

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     origin::{Origin, unmounted},
-    pool::{SegmentFiles, TargetParts, plan::TargetWork},
+    pool::{SegmentFiles, TargetRules, plan::TargetWork},
 };
 
 /// One ruleset version to scan with, together with its loaded rules and earlier findings.
@@ -24,7 +24,7 @@ pub(super) struct PreparedTarget {
     /// The position of this ruleset among the job's successfully loaded rulesets.
     pub(super) index: usize,
     pub(super) target: Target,
-    pub(super) parts: TargetParts,
+    pub(super) parts: TargetRules,
     pub(super) prior: Prior,
 }
 
@@ -108,7 +108,7 @@ impl Runner {
         job: &ScanJob,
         target: &Target,
         has_hashes: bool,
-    ) -> Result<(Target, TargetParts, Prior), Verdict> {
+    ) -> Result<(Target, TargetRules, Prior), Verdict> {
         if target.key.tenant != job.corpus.key.tenant {
             return Err(Verdict::Failed("the ruleset and the corpus belong to different tenants".to_owned()));
         }

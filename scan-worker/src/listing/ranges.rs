@@ -21,7 +21,7 @@ use crate::origin::{Origin, unmounted::Unmounted};
 
 /// The part of a key range that one job listed. Holds the files that were already known and the files that the listing
 /// found.
-struct Part {
+struct ListedSpan {
     span: KeySpan,
     known: Vec<CatalogEntry>,
     stored: Stored,
@@ -32,8 +32,8 @@ impl Lister {
     pub(super) async fn list_ranges(&self, job: &Job<'_>, granted: Vec<v1::KeyRange>) -> Result<Outcome, Error> {
         let ranges = granted.iter().map(Range::from_wire).collect::<Result<Vec<_>, _>>()?;
         let origin = self.open_origin(job).await?;
-        let part = job.unless_cancelled(Box::pin(self.read_part_of(job, &origin, &ranges))).await?;
-        let Part { span, mut known, stored, listing: SpanListing { mut files, rest, summary } } = part;
+        let part = job.unless_cancelled(Box::pin(self.list_first_span(job, &origin, &ranges))).await?;
+        let ListedSpan { span, mut known, stored, listing: SpanListing { mut files, rest, summary } } = part;
 
         let count = files.len();
         files.retain(|file| job.corpus.patterns.matches(&file.entry.key));
@@ -71,7 +71,7 @@ impl Lister {
     /// Lists the known files and the corpus's current files, starting at the beginning of `ranges`.
     ///
     /// Each list has its own size limit. If one list reaches its limit, the other is cut off at the same key.
-    async fn read_part_of(&self, job: &Job<'_>, origin: &Origin, ranges: &[Range]) -> Result<Part, Error> {
+    async fn list_first_span(&self, job: &Job<'_>, origin: &Origin, ranges: &[Range]) -> Result<ListedSpan, Error> {
         let (first, last) = ranges.first().zip(ranges.last()).ok_or_else(ConvertError::missing("ranges"))?;
         let mut span = KeySpan { start: first.span.start.clone(), end: last.span.end.clone() };
         let mut smallest = Smallest::new(self.range_files * 3 / 4 + 1);
@@ -84,7 +84,7 @@ impl Lister {
         span.end = listing.rest.first().cloned().or(span.end);
         known.retain(|entry| span.ends_after(&entry.key));
         known.dedup_by_key(|entry| (entry.segment, entry.file));
-        Ok(Part { span, known, stored, listing })
+        Ok(ListedSpan { span, known, stored, listing })
     }
 }
 

@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 use tracing::{debug, info};
 use types::{Digest, UnitCost, UnitCosts};
 
-use super::{Part, Program};
+use super::{AnalyzedRules, Program};
 
 /// Minimum interval between writes.
 const WRITE_INTERVAL: Duration = Duration::from_mins(1);
@@ -36,7 +36,7 @@ pub struct Costs(Mutex<PendingCosts>);
 struct PendingCosts {
     /// Number of files scanned per ruleset. When the costs are written, this number is added to the file count of every
     /// unit in the ruleset.
-    files: HashMap<(Option<Digest>, Digest), (Arc<Part>, u64)>,
+    files: HashMap<(Option<Digest>, Digest), (Arc<AnalyzedRules>, u64)>,
     units: BTreeMap<Digest, UnitCost>,
     last_write: Option<Instant>,
 }

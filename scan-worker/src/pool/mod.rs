@@ -1,14 +1,14 @@
 //! The worker's scanner processes, and the threads that feed them.
 //!
 //! ```text
-//!  job ── Handle::submit ──► Queue of Tasks ◄── take a batch, give back ── Slot (thread) ──fds──► scanner process
+//!  job ── Handle::submit ──► Queue of Tasks ◄── take a batch, give back ── ScannerThread ──fds──► scanner process
 //!      ◄── TaskResult ─────── Task ◄── results ─────────────────────────────┘
 //! ```
 //!
-//! A slot is one thread of the pool. It keeps a scanner for each recently seen tenant, and feeds one at a time.
+//! Each thread keeps a scanner for each recently seen tenant, and feeds one at a time.
 //!
-//! All slots work on the oldest task that has files left, so segments finish as early as possible and a few large
-//! segments keep all cores busy. Slots use blocking I/O: opening a file, sending a message and checking the file
+//! All threads work on the oldest task that has files left, so segments finish as early as possible and a few large
+//! segments keep all cores busy. Threads use blocking I/O: opening a file, sending a message and checking the file
 //! afterwards are short system calls, and each scanner is fed by only one thread.
 
 mod archives;
@@ -29,9 +29,9 @@ pub use draft_costs::DraftCosts;
 pub use files::SegmentFiles;
 pub use findings_budget::FindingsBudget;
 pub use meter::Meter;
-pub use program::{Part, Program, ProgramKey};
+pub use program::{AnalyzedRules, Program, ProgramKey};
 pub use task::{
-    Batch, FileOutcome, FileResult, StealOffer, StolenFileResult, TargetParts, Task, TaskOwner, TaskResult,
+    Batch, FileOutcome, FileResult, StealOffer, StolenFileResult, TargetRules, Task, TaskOwner, TaskResult,
 };
 
 use std::{
@@ -45,7 +45,7 @@ use tokio::sync::mpsc;
 use types::LeaseId;
 
 use crate::metrics::Metrics;
-use slot::Slot;
+use slot::ScannerThread;
 
 /// Another worker steals `1 / STEAL_DIVISOR` of the remaining work at a time. The amount shrinks as jobs near their
 /// end, so all workers finish at about the same time.
@@ -84,7 +84,8 @@ impl Pool {
         let (exit_guard, exited) = mpsc::channel(1);
         let mut threads = Vec::new();
         for number in 0..scanners {
-            let slot = Slot::new(Arc::clone(&queue), launcher.clone(), limits, metrics.clone(), Arc::clone(costs));
+            let slot =
+                ScannerThread::new(Arc::clone(&queue), launcher.clone(), limits, metrics.clone(), Arc::clone(costs));
             let exit_guard = ExitGuard(exit_guard.clone());
             let thread = std::thread::Builder::new().name(format!("slot-{number}")).spawn(move || {
                 let _exit_guard = exit_guard;
@@ -106,7 +107,7 @@ impl Pool {
     }
 
     /// Waits until one of the threads that feed the scanners exits unexpectedly. Such an exit indicates a bug.
-    pub async fn slot_exited(&mut self) {
+    pub async fn thread_exited(&mut self) {
         self.exited.recv().await;
     }
 
@@ -142,7 +143,7 @@ impl Handle {
         let mut state = self.queue.lock();
         state.last_steal_id += 1;
         let tasks = || state.tasks.iter().filter(|task| task.owner.lease.is_some_and(|lease| leases.contains(&lease)));
-        let spare = tasks().map(|task| task.spare_weight()).fold(0, u64::saturating_add);
+        let spare = tasks().map(|task| task.queued_weight()).fold(0, u64::saturating_add);
         let weight = (spare / STEAL_DIVISOR).max(MIN_STEAL_WEIGHT);
         tasks()
             .rev()
@@ -189,7 +190,7 @@ struct QueueState {
     stopping: bool,
 }
 
-/// The result of a slot's request for work.
+/// The result of a scanner thread's request for work.
 enum Next {
     Batch(Batch),
     Nothing,
@@ -221,7 +222,7 @@ impl Queue {
         if task.is_done() {
             self.remove_done();
         } else {
-            drop(self.lock()); // ensures that a slot that just found no work is already waiting
+            drop(self.lock()); // ensures that a thread that just found no work is already waiting
             self.ready.notify_all();
         }
     }

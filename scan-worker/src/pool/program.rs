@@ -10,10 +10,11 @@ use types::{Digest, RulesetSource};
 
 use super::DraftCosts;
 
-/// One ruleset's part of a compiled program. It holds the rule units needed to update the results from ruleset version
-/// `from` to version `to`.
+/// The analyzed rules of one ruleset, which form one part of a `Program`.
+///
+/// Holds the rule units needed to update the results from ruleset version `from` to version `to`.
 #[derive(Debug)]
-pub struct Part {
+pub struct AnalyzedRules {
     /// Display name: the ruleset and version.
     pub name: String,
     pub from: Option<Digest>,
@@ -31,7 +32,7 @@ pub struct Part {
     pub draft_costs: Option<DraftCosts>,
 }
 
-impl Part {
+impl AnalyzedRules {
     pub fn new(name: String, from: Option<Digest>, to: Digest, program: rules::Program) -> Self {
         let rules::Program { units, owners, carried: reused_units } = program;
         let uses_enrichment = units.sources().iter().any(uses_enrichment);
@@ -110,7 +111,7 @@ pub type ProgramKey = Vec<(Option<Digest>, Digest, usize)>;
 /// combination is compiled only once.
 #[derive(Clone, Debug)]
 pub struct Program {
-    pub parts: Vec<Arc<Part>>,
+    pub parts: Vec<Arc<AnalyzedRules>>,
 }
 
 impl Program {

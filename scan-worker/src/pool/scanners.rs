@@ -53,7 +53,7 @@ pub(super) struct InFlight {
     pub(super) open: Arc<File>,
 }
 
-/// A slot's idle scanners, least recently used first.
+/// A thread's idle scanners, least recently used first.
 #[derive(Debug, Default)]
 pub(super) struct IdleScanners(VecDeque<Scanner>);
 

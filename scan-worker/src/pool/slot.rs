@@ -1,4 +1,4 @@
-//! A slot: the thread that feeds batches from the queue to a scanner, and records the results in their tasks.
+//! The thread that feeds batches from the queue to a scanner, and records the results in their tasks.
 //!
 //! [`scanner::driver`] talks to the process and detects crashes and hangs.
 
@@ -19,7 +19,7 @@ use super::{
     costs::Costs,
     meter::BillingInterval,
     plan::PassTarget,
-    program::{Part, Program},
+    program::{AnalyzedRules, Program},
     scanners::{IdleScanners, InFlight, LoadedPrograms, Scanner},
     task::{Batch, FileOutcome, FileResult, Task},
 };
@@ -45,7 +45,7 @@ const TARGET_BATCH_US: u64 = 50_000;
 const FIRST_BATCH_WEIGHT: u64 = 256 << 10;
 
 /// A thread that owns one scanner per tenant. The thread sends files to only one scanner at a time.
-pub(super) struct Slot {
+pub(super) struct ScannerThread {
     queue: Arc<Queue>,
     launcher: Launcher,
     metrics: Metrics,
@@ -61,7 +61,7 @@ pub(super) struct Slot {
     billing: BillingInterval,
 }
 
-impl Slot {
+impl ScannerThread {
     pub(super) fn new(
         queue: Arc<Queue>,
         launcher: Launcher,
@@ -109,7 +109,7 @@ impl Slot {
         self.billing.switch_to(task.map(|task| &task.owner.meter), Instant::now());
     }
 
-    /// Fills the scanner's pipeline with available work. Blocks for work if the slot is idle.
+    /// Fills the scanner's pipeline with available work. Blocks for work if the scanner is idle.
     fn take_work(&mut self) {
         self.charge();
         loop {
@@ -150,7 +150,7 @@ impl Slot {
     }
 
     /// Sends the waiting batch. If the scanner has not loaded the batch's rules, sends the rules instead. Returns
-    /// `false` if the slot must wait for a reply.
+    /// `false` if the thread must wait for a reply.
     fn send_waiting(&mut self) -> bool {
         if self.scanner.driver.is_loading() {
             return false;
@@ -175,7 +175,7 @@ impl Slot {
         for program in evicted {
             log_send_error(self.scanner.driver.unload(program));
         }
-        let part = |part: &Arc<Part>| LoadPart { name: part.name.clone(), units: part.units.snapshot() };
+        let part = |part: &Arc<AnalyzedRules>| LoadPart { name: part.name.clone(), units: part.units.snapshot() };
         log_send_error(self.scanner.driver.load(id, program.parts.iter().map(part).collect(), self.launcher.prefilter));
         self.batch_weight = FIRST_BATCH_WEIGHT;
     }

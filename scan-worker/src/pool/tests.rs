@@ -1,4 +1,4 @@
-//! Tests how files are distributed to scanners and thieves. The tests act as the slots.
+//! Tests how files are distributed to scanners and thieves. The tests act as the scanner threads.
 
 use corpus::{FileEntry, Manifest, Source};
 use scanner::wire::{MAX_MEMBER_HASHES, Unpack};
@@ -28,7 +28,7 @@ fn submit_with_targets(
     pool: &Handle,
     index: u64,
     files: u32,
-    parts: Vec<TargetParts>,
+    parts: Vec<TargetRules>,
 ) -> oneshot::Receiver<TaskResult> {
     let entry = FileEntry { key: b"file".to_vec(), size: FILE_BYTES, etag: String::new() };
     let manifest = Arc::new(Manifest { files: vec![entry; files as usize], discriminator: 0 });
@@ -72,7 +72,7 @@ fn each_file_gets_only_its_first_result() {
     let mut scanned = submit(&pool, 1, 32);
     let (steal_id, files) = offer_steal(&pool, &[lease(1)]);
     assert_eq!(files, [28, 29, 30, 31]);
-    assert_eq!(std::iter::from_fn(|| scan(&pool, false)).count(), 28, "a busy slot does not reclaim stolen files");
+    assert_eq!(std::iter::from_fn(|| scan(&pool, false)).count(), 28, "a busy thread does not reclaim stolen files");
     assert_eq!(scan(&pool, true), Some((1, 28)));
     assert_eq!(complete_steal(&pool, steal_id + 1, &[29]), 0);
     // 28 was taken back, 30 is a duplicate, 5 was never stolen, and 31 has no result.
@@ -123,7 +123,7 @@ fn task_that_hashes_members_ends_early_with_a_bounded_result() {
 fn archive_is_retried_with_each_ruleset_if_a_rule_may_have_caused_its_problem() {
     let text = "rule r { condition: true }".to_owned();
     let artifact = rules::split(vec![RulesetSource { namespace: "n".to_owned(), text }]);
-    let delta = Arc::new(Part::new(String::new(), None, artifact.digest(), rules::program(&artifact, None)));
+    let delta = Arc::new(AnalyzedRules::new(String::new(), None, artifact.digest(), rules::program(&artifact, None)));
     for (problem, targets_per_result) in [
         (ArchiveProblem::TimeLimit, vec![1, 1]),
         (ArchiveProblem::FindingsLimit, vec![1, 1]),
@@ -131,7 +131,7 @@ fn archive_is_retried_with_each_ruleset_if_a_rule_may_have_caused_its_problem() 
         (ArchiveProblem::Encrypted, vec![2]),
     ] {
         let pool = Handle { queue: Arc::default() };
-        let parts = vec![TargetParts { delta: Arc::clone(&delta), full: None }; 2];
+        let parts = vec![TargetRules { delta: Arc::clone(&delta), full: None }; 2];
         let mut scanned = submit_with_targets(&pool, 1, 1, parts);
         let take_batch = || next_batch(&pool.queue.lock().tasks, false, ONE_FILE);
         while let Some(Batch { task, pass, pass_targets, files, .. }) = take_batch() {

@@ -6,7 +6,7 @@ use protocol::client::LeaderClient;
 use rules::{program, split};
 use scan_worker::{
     job::false_negatives::{FalseNegative, FalseNegatives, sync},
-    pool::Part,
+    pool::AnalyzedRules,
 };
 use store::keys;
 use types::{Digest, RulesetKey, RulesetSource, Tenant, UnitCosts};
@@ -18,17 +18,17 @@ rule needle { strings: $a = "xmrig-needle" condition: $a }
 rule thread { strings: $a = "xmrig-thread" condition: $a }
 "#;
 
-fn part() -> Arc<Part> {
+fn part() -> Arc<AnalyzedRules> {
     let artifact = split(vec![RulesetSource { namespace: "n".to_owned(), text: RULES.to_owned() }]);
-    Arc::new(Part::new("rules v1".to_owned(), None, artifact.digest(), program(&artifact, None)))
+    Arc::new(AnalyzedRules::new("rules v1".to_owned(), None, artifact.digest(), program(&artifact, None)))
 }
 
-fn unit(part: &Part, rule: &str) -> Digest {
+fn unit(part: &AnalyzedRules, rule: &str) -> Digest {
     part.units.snapshot().iter().find(|unit| unit.rules == [rule]).unwrap().digest
 }
 
 /// Whether the unit runs on every file.
-fn runs_always(part: &Part, rule: &str) -> bool {
+fn runs_always(part: &AnalyzedRules, rule: &str) -> bool {
     let units = part.units.snapshot();
     units.iter().any(|unit| unit.rules == [rule] && units.outline(unit).is_empty())
 }
@@ -99,7 +99,7 @@ async fn false_negative_in_a_reused_unit_triggers_a_rescan() {
 
     let artifact = |text: String| split(vec![RulesetSource { namespace: "n".to_owned(), text }]);
     let (old, new) = (artifact(RULES.to_owned()), artifact(format!("{RULES}rule added {{ condition: false }}")));
-    let delta = Part::new("rules v2".to_owned(), Some(old.digest()), new.digest(), program(&new, Some(&old)));
+    let delta = AnalyzedRules::new("rules v2".to_owned(), Some(old.digest()), new.digest(), program(&new, Some(&old)));
     let key = RulesetKey { tenant: Tenant::default(), name: "one".parse().unwrap() };
     sync(&fixture.store, &leader, &[(&key, Arc::new(delta))]).await.unwrap();
     assert_eq!(fixture.rescans(), [("one".to_owned(), 7)]);

@@ -177,7 +177,7 @@ async fn a_scanner_has_no_privileges_and_no_way_to_gain_any() {
     assert!(environment.starts_with("GLIBC_TUNABLES=") && environment.matches('=').count() <= 4, "{environment}");
 }
 
-/// Uses one slot, and a low memory limit so that both scanners fit.
+/// Uses one scanner thread, and a low memory limit so that both scanners fit.
 #[tokio::test]
 async fn each_tenant_gets_its_own_reused_scanner() {
     let fixture = Fixture::new(&["--scanners", "1", "--memory-limit-mib", "64"]).await;

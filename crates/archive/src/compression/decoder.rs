@@ -11,7 +11,7 @@ use crate::error::Fault;
 const STEP_BYTES: usize = 1 << 20;
 /// Base limit on the number of concatenated bzip2 streams. The limit grows by 1 stream for every [`MIN_BZIP2_BYTES`] of
 /// output. Streams are limited because each takes about 70 µs to start.
-const FREE_BZIP2_STREAMS: usize = 1_000;
+const BASE_BZIP2_STREAMS: usize = 1_000;
 const MIN_BZIP2_BYTES: usize = 4 << 10;
 
 /// A reader that decompresses one stream. If decompression fails, the reader first returns all output up to the error.
@@ -98,7 +98,7 @@ impl Read for MultiDecoder<'_> {
             }
             self.streams += 1;
             let is_bomb =
-                self.codec == Codec::Bzip2 && self.streams > FREE_BZIP2_STREAMS + self.produced / MIN_BZIP2_BYTES;
+                self.codec == Codec::Bzip2 && self.streams > BASE_BZIP2_STREAMS + self.produced / MIN_BZIP2_BYTES;
             let engine = if is_bomb { Err(Fault::damaged("too many short streams")) } else { self.codec.engine() };
             self.current = Decoder::new(engine, rest, self.current.is_expired);
         }

@@ -13,7 +13,7 @@ use cfb::{CompoundFile, Version};
 
 use crate::{
     content::Content,
-    error::{Error, Fault, Result, contain},
+    error::{Error, Fault, Result, catch_panic},
     source::le16,
     walker::Walker,
 };
@@ -92,7 +92,9 @@ impl Decompressor {
             (chunk, rest) = rest[2..].split_at_checked(size).ok_or_else(Fault::truncated)?;
             match header & !CHUNK_SIZE_MASK {
                 CHUNK_IS_STORED => walker.append(content, chunk)?,
-                CHUNK_IS_COMPRESSED => walker.append(content, &contain(|| self.decompress_chunk(header, chunk))?)?,
+                CHUNK_IS_COMPRESSED => {
+                    walker.append(content, &catch_panic(|| self.decompress_chunk(header, chunk))?)?
+                }
                 _ => return Err(invalid().into()),
             }
         }

@@ -19,7 +19,7 @@ use crate::{
 const STORED: u16 = 0;
 /// A password counts as correct once this many bytes have been decompressed. With a wrong password, decompression
 /// practically always fails earlier.
-const CONVINCING_BYTES: usize = 1024;
+const PASSWORD_CHECK_BYTES: usize = 1024;
 
 /// Extracts entries, reusing one decompressor for the most common method.
 pub(super) struct Extractor {
@@ -69,7 +69,7 @@ impl Extractor {
             let is_damaged = content.fault.as_ref().is_some_and(|fault| fault.problem == ArchiveProblem::Damaged);
             let is_convincing = match encrypted.method {
                 STORED => is_truncated(entry, data),
-                _ => content.bytes().len() >= CONVINCING_BYTES,
+                _ => content.bytes().len() >= PASSWORD_CHECK_BYTES,
             };
             if is_damaged && !is_convincing && is_authentic != Some(true) {
                 walker.recycle(content);

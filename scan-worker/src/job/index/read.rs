@@ -15,7 +15,7 @@ use crate::pool::SegmentFiles;
 
 /// Maximum gap for combining two row reads into one request. Transferring a gap of this size costs as much as a second
 /// request.
-const REQUEST_BYTES: u64 = 64 << 10;
+const MAX_GAP_BYTES: u64 = 64 << 10;
 /// Minimum size of the first read of a content index. For a small segment, this read covers the whole index.
 const FIRST_READ_BYTES: usize = 256 << 10;
 const CONCURRENT_READS: usize = 16;
@@ -39,12 +39,12 @@ pub(crate) async fn candidates(
     let mut index = Index::open(&start, manifest, &sizes)?;
 
     let variables = entries.iter().map(|entry| FileVars::new(&files.source.path_of(entry), entry.size)).collect();
-    let questions = Arc::new(Questions { queries, variables });
+    let inputs = Arc::new(QueryInputs { queries, variables });
     let mut rounds = ROUNDS.into_iter();
     let selections = loop {
-        let (questions, round) = (Arc::clone(&questions), rounds.next());
+        let (inputs, round) = (Arc::clone(&inputs), rounds.next());
         let selections;
-        (selections, index) = spawn_blocking(move || (questions.select(&index, round), index)).await?;
+        (selections, index) = spawn_blocking(move || (inputs.select(&index, round), index)).await?;
         let missing: BTreeSet<_> = selections.iter().flat_map(|it| &it.missing_rows).copied().collect();
         if missing.is_empty() || round.is_none() {
             break selections;
@@ -60,13 +60,13 @@ pub(crate) async fn candidates(
     Ok(selections.into_iter().map(to_read).collect())
 }
 
-struct Questions {
+struct QueryInputs {
     queries: Vec<Query>,
     /// The external variables of each file.
     variables: Vec<FileVars>,
 }
 
-impl Questions {
+impl QueryInputs {
     fn select(&self, index: &Index, round: Option<Fetch>) -> Vec<Selection> {
         let texts: Vec<_> = self.variables.iter().map(FileVars::texts).collect();
         self.queries.iter().map(|query| index.select(query, &texts, round.unwrap_or(Fetch::Few))).collect()
@@ -109,7 +109,7 @@ fn runs(rows: &BTreeSet<usize>, row_bytes: u64) -> Vec<Range<usize>> {
     let mut runs: Vec<Range<usize>> = Vec::new();
     for &row in rows {
         match runs.last_mut() {
-            Some(run) if join_all || (row - run.end) as u64 * row_bytes <= REQUEST_BYTES => run.end = row + 1,
+            Some(run) if join_all || (row - run.end) as u64 * row_bytes <= MAX_GAP_BYTES => run.end = row + 1,
             Some(_) | None => runs.push(row..row + 1),
         }
     }

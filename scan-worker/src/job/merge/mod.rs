@@ -15,7 +15,7 @@ use types::{
 use super::{lookups::LookupResults, request::Target};
 use crate::{
     origin::Origin,
-    pool::{FileOutcome, FileResult, Part, TargetParts},
+    pool::{AnalyzedRules, FileOutcome, FileResult, TargetRules},
 };
 
 /// Context shared by all findings of a segment.
@@ -69,7 +69,7 @@ pub fn merge(
     segment: &SegmentContext<'_>,
     index: usize,
     target: &Target,
-    parts: &TargetParts,
+    parts: &TargetRules,
     planned: &BTreeSet<FileOrdinal>,
     prior: Prior,
     results: &mut [FileResult],
@@ -160,7 +160,7 @@ pub fn merge(
 /// Returns the segment's archive statistics, updated with the per-file `reports` from a scan.
 fn archives(
     target: &Target,
-    delta: &Part,
+    delta: &AnalyzedRules,
     reports: &BTreeMap<FileOrdinal, Option<ArchiveReport>>,
     failed_files: &BTreeSet<FileOrdinal>,
     settings: UnpackSettings,
@@ -200,14 +200,14 @@ fn rule_failure(segment: &SegmentContext<'_>, file: FileOrdinal, failure: RuleFa
 }
 
 /// Returns whether the previous version's result for this unit and file can be reused.
-fn is_reusable(target: &Target, delta: &Part, unit: Digest, file: u32) -> bool {
+fn is_reusable(target: &Target, delta: &AnalyzedRules, unit: Digest, file: u32) -> bool {
     delta.reused_units.binary_search(&unit).is_ok() && !target.excepted.contains(&FileOrdinal(file))
 }
 
 fn reused_rows(
     segment: &SegmentContext<'_>,
     target: &Target,
-    delta: &Part,
+    delta: &AnalyzedRules,
     prior: Vec<Finding>,
 ) -> impl Iterator<Item = Finding> {
     let version = target.to.number.0;
@@ -219,7 +219,7 @@ fn reused_rows(
 }
 
 /// Pairs a hit with the unit that owns its rule. Returns `None` for rules included only as dependencies.
-fn with_owning_unit(part: &Part, hit: Hit) -> Option<(Hit, Digest)> {
+fn with_owning_unit(part: &AnalyzedRules, hit: Hit) -> Option<(Hit, Digest)> {
     let unit = part.owners.get(&hit.namespace, &hit.rule)?;
     Some((hit, unit))
 }

@@ -7,7 +7,7 @@ use types::{Digest, RulesetArtifact, RulesetId, RulesetKey, RulesetVersion, Segm
 
 use crate::{
     job::{Target, merge::Prior, prepare::PreparedTarget, request::Version},
-    pool::{DraftCosts, Part, TargetParts},
+    pool::{AnalyzedRules, DraftCosts, TargetRules},
 };
 
 const NAME: &str = "draft";
@@ -15,7 +15,7 @@ const NAME: &str = "draft";
 /// Rules that are being tested and have not been pushed as a ruleset.
 pub(in crate::job) struct Draft {
     target: Target,
-    part: Arc<Part>,
+    part: Arc<AnalyzedRules>,
 }
 
 impl Draft {
@@ -29,7 +29,7 @@ impl Draft {
         artifact.validate().map_err(|error| invalid(&error))?;
         let artifact = rules::recompute_units(artifact);
         artifact.validate().map_err(|error| invalid(&error))?;
-        let part = Part::new(NAME.to_owned(), None, digest, rules::program(&artifact, None));
+        let part = AnalyzedRules::new(NAME.to_owned(), None, digest, rules::program(&artifact, None));
         let target = Target {
             id: RulesetId(0),
             key: RulesetKey { tenant, name: NAME.parse().expect("the name is valid") },
@@ -41,7 +41,7 @@ impl Draft {
             kept: [].into(),
             archives: SegmentArchives::default(),
         };
-        Ok(Self { target, part: Arc::new(Part { draft_costs: Some(DraftCosts::default()), ..part }) })
+        Ok(Self { target, part: Arc::new(AnalyzedRules { draft_costs: Some(DraftCosts::default()), ..part }) })
     }
 
     pub(super) fn tenant(&self) -> &Tenant {
@@ -53,7 +53,7 @@ impl Draft {
     }
 
     pub(super) fn prepare(&self) -> PreparedTarget {
-        let parts = TargetParts { delta: Arc::clone(&self.part), full: Some(Arc::clone(&self.part)) };
+        let parts = TargetRules { delta: Arc::clone(&self.part), full: Some(Arc::clone(&self.part)) };
         PreparedTarget { index: 0, target: self.target.clone(), parts, prior: Prior::default() }
     }
 

@@ -20,7 +20,7 @@ use super::{
     findings_budget::FindingsBudget,
     meter::Meter,
     plan::{Pass, PassTarget},
-    program::{Part, Program},
+    program::{AnalyzedRules, Program},
 };
 use steals::Steal;
 
@@ -33,7 +33,7 @@ pub struct Task {
     pub owner: TaskOwner,
     pub files: SegmentFiles,
     /// The rules of each ruleset, indexed by the ruleset's position in the job.
-    parts: Vec<TargetParts>,
+    parts: Vec<TargetRules>,
     state: Mutex<State>,
 }
 
@@ -50,15 +50,15 @@ pub struct TaskOwner {
 /// The two sets of rules that a job may run for one ruleset. The new rules run on files that have a previous result.
 /// The full ruleset runs on all other files.
 #[derive(Clone, Debug)]
-pub struct TargetParts {
-    pub delta: Arc<Part>,
+pub struct TargetRules {
+    pub delta: Arc<AnalyzedRules>,
     /// The full ruleset version. May be `None` if every file has a previous result.
-    pub full: Option<Arc<Part>>,
+    pub full: Option<Arc<AnalyzedRules>>,
 }
 
-impl TargetParts {
+impl TargetRules {
     /// Returns the full ruleset or only its new rules, as `pass_target` specifies.
-    pub fn part(&self, pass_target: &PassTarget) -> &Arc<Part> {
+    pub fn part(&self, pass_target: &PassTarget) -> &Arc<AnalyzedRules> {
         if pass_target.full {
             self.full.as_ref().expect("the full version is loaded if a file has no previous result")
         } else {
@@ -67,7 +67,7 @@ impl TargetParts {
     }
 
     /// Returns the ruleset's new rules, and also the full ruleset if it is loaded.
-    pub fn loaded(&self) -> impl Iterator<Item = &Arc<Part>> {
+    pub fn loaded(&self) -> impl Iterator<Item = &Arc<AnalyzedRules>> {
         std::iter::once(&self.delta).chain(&self.full)
     }
 
@@ -132,7 +132,7 @@ impl Task {
     pub fn new(
         owner: TaskOwner,
         files: SegmentFiles,
-        parts: Vec<TargetParts>,
+        parts: Vec<TargetRules>,
         passes: Vec<Pass>,
         budget: FindingsBudget,
     ) -> (Arc<Self>, oneshot::Receiver<TaskResult>) {
@@ -144,7 +144,7 @@ impl Task {
     pub fn resume(
         owner: TaskOwner,
         files: SegmentFiles,
-        parts: Vec<TargetParts>,
+        parts: Vec<TargetRules>,
         passes: Vec<Pass>,
         earlier: TaskResult,
     ) -> (Arc<Self>, oneshot::Receiver<TaskResult>) {
@@ -333,7 +333,7 @@ impl State {
     }
 
     /// Requeues files to be scanned with one ruleset at a time, instead of with all rulesets of `pass` together.
-    fn split(&mut self, pass: usize, files: Vec<FileOrdinal>, parts: &[TargetParts]) {
+    fn split(&mut self, pass: usize, files: Vec<FileOrdinal>, parts: &[TargetRules]) {
         let pass_targets = Arc::clone(&self.passes[pass].pass_targets);
         for pass_target in pass_targets.iter().copied() {
             let single = vec![pass_target];
@@ -366,7 +366,7 @@ impl State {
         taken
     }
 
-    fn fail_target(&mut self, target: usize, message: &str, parts: &[TargetParts]) {
+    fn fail_target(&mut self, target: usize, message: &str, parts: &[TargetRules]) {
         self.result.failed.entry(target).or_insert_with(|| message.to_owned());
         for pass in &mut self.passes {
             if pass.pass_targets.iter().any(|pass_target| pass_target.target == target) {
@@ -386,7 +386,7 @@ impl State {
 }
 
 impl PassState {
-    fn new(mut pass_targets: Vec<PassTarget>, parts: &[TargetParts]) -> Self {
+    fn new(mut pass_targets: Vec<PassTarget>, parts: &[TargetRules]) -> Self {
         let part = |pass_target: &PassTarget| parts[pass_target.target].part(pass_target);
         pass_targets.sort_by_key(|pass_target| (part(pass_target).from, part(pass_target).to, pass_target.target));
         let parts = pass_targets.iter().map(|pass_target| Arc::clone(part(pass_target))).collect();

@@ -19,7 +19,7 @@ const TOO_MANY_FINDINGS: &str =
     "the ruleset has too many findings in one segment; remove the rules that match nearly every file";
 /// Soft limit on the number of archive member hashes that a task collects. Once it is reached, the task starts no more
 /// scans. Looking up this many hashes in datasets takes about 40 MB.
-const ENOUGH_MEMBER_HASHES: usize = 100_000;
+const MEMBER_HASHES_SOFT_LIMIT: usize = 100_000;
 
 /// The result of scanning a segment's files in the scanner pool.
 ///
@@ -159,7 +159,7 @@ impl State {
         if fits {
             self.member_hashes += count;
         }
-        if !fits || self.member_hashes >= ENOUGH_MEMBER_HASHES {
+        if !fits || self.member_hashes >= MEMBER_HASHES_SOFT_LIMIT {
             self.queue.clear();
         }
         fits

@@ -54,7 +54,7 @@ pub struct StolenFileResult {
 impl Task {
     /// Returns the number of bytes to scan in the queued files. Excludes files that are being scanned or have been
     /// stolen.
-    pub(in crate::pool) fn spare_weight(&self) -> u64 {
+    pub(in crate::pool) fn queued_weight(&self) -> u64 {
         let state = self.lock();
         let files = state.queue.iter().filter_map(|queued| match queued {
             Work::Files { files, .. } => Some(files),

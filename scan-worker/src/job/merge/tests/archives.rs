@@ -24,13 +24,13 @@ fn archive(members: u64, found: &[MemberHit<'_>], problems: &[ArchiveProblem]) -
 }
 
 /// Returns the parts for an update from the rules `old` to the rules `new`.
-fn update(old: &[&str], new: &[&str]) -> TargetParts {
+fn update(old: &[&str], new: &[&str]) -> TargetRules {
     let (old, new) = (artifact(old), artifact(new));
-    let part = |from, old| Arc::new(Part::new(String::new(), from, NEW, rules::program(&new, old)));
-    TargetParts { delta: part(Some(OLD), Some(&old)), full: Some(part(None, None)) }
+    let part = |from, old| Arc::new(AnalyzedRules::new(String::new(), from, NEW, rules::program(&new, old)));
+    TargetRules { delta: part(Some(OLD), Some(&old)), full: Some(part(None, None)) }
 }
 
-fn run(parts: &TargetParts, password_id: u32, target: &Target, prior: Prior, mut results: Vec<FileResult>) -> Merged {
+fn run(parts: &TargetRules, password_id: u32, target: &Target, prior: Prior, mut results: Vec<FileResult>) -> Merged {
     let unpacker = passwords::unpacker(password_id);
     let settings = UnpackSettings { limits: ArchiveLimits::DEFAULT, max_member_bytes: 100, unpacker };
     let planned: Vec<_> = results.iter().map(|result| result.file.0).collect();
@@ -44,7 +44,7 @@ fn first_scan(outcomes: Vec<FileOutcome>) -> Merged {
 }
 
 /// Merges a later scan, for which the leader lists the files in `excepted` and keeps the other exceptions.
-fn next_scan(before: Merged, parts: &TargetParts, excepted: &[u32], results: Vec<FileResult>) -> Merged {
+fn next_scan(before: Merged, parts: &TargetRules, excepted: &[u32], results: Vec<FileResult>) -> Merged {
     let kept = exceptions(&before).into_iter().filter(|(file, _)| !excepted.contains(file));
     let kept = kept.map(|(file, exception)| (FileOrdinal(file), exception)).collect();
     let target = Target { kept, archives: archives_of(&before), ..target(excepted) };

@@ -18,13 +18,13 @@ fn artifact(rules: &[&str]) -> types::RulesetArtifact {
 }
 
 /// Returns the parts for an update that adds the rule `added` to a version with the rule `kept`.
-fn parts() -> (TargetParts, Digest, Digest) {
+fn parts() -> (TargetRules, Digest, Digest) {
     let (old, new) = (artifact(&["kept"]), artifact(&["kept", "added"]));
-    let full = Part::new(String::new(), None, NEW, rules::program(&new, None));
-    let delta = Part::new(String::new(), Some(OLD), NEW, rules::program(&new, Some(&old)));
+    let full = AnalyzedRules::new(String::new(), None, NEW, rules::program(&new, None));
+    let delta = AnalyzedRules::new(String::new(), Some(OLD), NEW, rules::program(&new, Some(&old)));
     let (kept, added) = (full.owners.get("n", "kept").unwrap(), full.owners.get("n", "added").unwrap());
     assert!(delta.failure.get().is_none() && OnceLock::<String>::new().get().is_none());
-    (TargetParts { delta: Arc::new(delta), full: Some(Arc::new(full)) }, kept, added)
+    (TargetRules { delta: Arc::new(delta), full: Some(Arc::new(full)) }, kept, added)
 }
 
 fn target(excepted: &[u32]) -> Target {
@@ -75,7 +75,7 @@ fn merged(
 }
 
 fn merged_with(
-    parts: &TargetParts,
+    parts: &TargetRules,
     unpack: Option<UnpackSettings>,
     target: &Target,
     planned: &[u32],

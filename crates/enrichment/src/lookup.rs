@@ -70,7 +70,7 @@ impl fmt::Display for Reason {
             Self::TimedOut { server, deadline } => write!(f, "{server} did not answer within {deadline:?}"),
             Self::Disconnected { server, message } => write!(f, "no connection to {server}: {message}"),
             Self::Rejected { server, message } => write!(f, "{server} refused the request: {message}"),
-            Self::Switching { server } => write!(f, "{server} switched dataset versions during every attempt"),
+            Self::Switching { server } => write!(f, "{server} switched versions during every attempt"),
             Self::NotServed { slot } => write!(f, "no server owns hash slot {slot}"),
             Self::TooLarge { bytes } => write!(f, "the value is too large to store: {bytes} bytes"),
         }

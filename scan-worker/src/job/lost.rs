@@ -66,8 +66,7 @@ impl Runner {
         }
         loaded.map_err(|error| match error.lost_ruleset() {
             Some(_) if self.inputs.store().marker().is_some() => {
-                let context = "failed to load the ruleset (push the same rules again with `dragnet rules push`)";
-                transient_failure(job, context, &error)
+                transient_failure(job, "push the same rules again with `dragnet rules push`", &error)
             }
             Some(_) | None => input_failure(job, "failed to load the ruleset", &error),
         })

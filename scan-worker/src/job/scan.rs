@@ -214,7 +214,7 @@ fn merge_target(
     let PreparedTarget { index, target, parts, prior } = prepared;
     if scanned.over_budget.contains(&index) {
         return Err(Verdict::Hindered(
-            "the combined findings of the job's rulesets exceed the worker's size limit".to_owned(),
+            "the findings of the job's rulesets together exceed the worker's limit".to_owned(),
         ));
     }
     if let Some(reason) = scanned.failed.get(&index) {

@@ -72,9 +72,9 @@ enum Error {
     Origin(#[from] origin::Error),
     #[error(transparent)]
     Unmounted(#[from] unmounted::Unmounted),
-    #[error("failed to check whether files changed since they were scanned: {0}")]
+    #[error("failed to compare files with their scanned content: {0}")]
     Compare(String),
-    #[error("failed to read or write a segment's metadata")]
+    #[error("failed to read or write the records of a segment")]
     Store(#[from] store::Error),
     #[error("failed to read or write a catalog")]
     Catalog(#[source] store::Error),

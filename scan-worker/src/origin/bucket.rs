@@ -92,7 +92,7 @@ impl Bucket {
                 Err(error) => {
                     warn!(key, error = error.summary(), "failed to read object");
                     // Remove the key from the message, so that objects with the same problem share one reason.
-                    reason = error.summary().replacen(&error.to_string(), "the storage failed to return the object", 1);
+                    reason = error.summary().replacen(&error.to_string(), "the storage fails to return the object", 1);
                 }
             }
         }

@@ -1,7 +1,7 @@
 //! Measures hunts over files that arrived one by one, before and after compaction. The baseline is a hunt over files
 //! that were loaded in bulk.
 //!
-//! Each file is announced by an event, and the call waits until the file is stored. Each file therefore gets its own
+//! The benchmark sends one event per file, and waits until that file is stored. Each file therefore gets its own
 //! segment.
 
 use std::fs;
@@ -112,14 +112,14 @@ fn add_one_by_one(cluster: &Cluster, corpus: &str, root: &Path, files: u32) -> R
             let request = request.clone();
             async move { DiscoveryClient::new(channel).notify_changes(request).await }
         };
-        runtime.block_on(leader.call(NOTIFY_TIMEOUT, notify)).context("failed to announce a file")?;
+        runtime.block_on(leader.call(NOTIFY_TIMEOUT, notify)).context("failed to send a file event")?;
     }
     Ok(())
 }
 
 fn segments(cluster: &Cluster, corpus: &str) -> Result<f64> {
     let shown = cluster.dragnet(&["corpus", "show", corpus])?;
-    shown.first().and_then(|corpus| corpus["segments"].as_f64()).context("the corpus has no count of segments")
+    shown.first().and_then(|corpus| corpus["segments"].as_f64()).context("the corpus has no segment count")
 }
 
 /// Waits until compaction leaves at most 1 segment per 1,000 files, or at most 2 segments. Returns the segment count.

@@ -27,13 +27,13 @@ const MAX_POLLS: u32 = 7200;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Sizes of the corpus
+    /// Corpus sizes to measure, in files
     #[arg(long, value_name = "N", value_delimiter = ',', default_value = "500000,5000000")]
     files: Vec<u32>,
     /// Number of new files whose latency is measured
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     samples: u32,
-    /// Time for which the idle cost is measured
+    /// How long to measure idle CPU use
     #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..))]
     idle_seconds: u32,
 }
@@ -94,7 +94,7 @@ pub(crate) fn wait_until_settled(cluster: &Cluster) -> Result<Value> {
     bail!("timed out waiting for compaction")
 }
 
-/// Returns whether the next listing is at least 10 minutes away.
+/// Returns whether no key range is pending and the next listing is more than 10 minutes away.
 fn is_quiet(corpus: &Value) -> bool {
     corpus["next_listing_at_ms"].as_u64().is_some_and(|next| next > service::clock::unix_millis() + 600_000)
         && corpus["pending_ranges"] == 0
@@ -157,5 +157,5 @@ fn wait_for(cluster: &Cluster, command: &[&str], condition: impl Fn(&Value) -> b
         }
         sleep(POLL_INTERVAL);
     }
-    bail!("timed out waiting for `dragnet {}`, which prints {shown:?}", command.join(" "))
+    bail!("timed out waiting for `dragnet {}`; last output: {shown:?}", command.join(" "))
 }

@@ -23,7 +23,7 @@ const MAX_POLLS: u32 = 36_000;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Sizes of the corpus, ascending
+    /// Corpus sizes to measure, in files and in ascending order
     #[arg(long, value_name = "N", value_delimiter = ',', default_value = "500000,5000000")]
     files: Vec<u32>,
     /// The worker's --range-files
@@ -65,7 +65,7 @@ fn measure(args: &Args, files: u32, rows: &mut Vec<Row>) -> Result<f64> {
     let add =
         |every: &str| cluster.dragnet(&["corpus", "add", "files", &root.to_string_lossy(), "--list-every", every]);
     let (first, first_time) = timed(|| add("auto").and_then(|_| next_listing(&cluster, &Value::Null)))?;
-    ensure!(first["files"] == files, "the listing stored {} files", first["files"]);
+    ensure!(first["files"] == files, "the listing stored {} files instead of {files}", first["files"]);
 
     let settled = wait_until_settled(&cluster)?;
     println!("idling until the next listing");
@@ -78,7 +78,7 @@ fn measure(args: &Args, files: u32, rows: &mut Vec<Row>) -> Result<f64> {
         })
     })?;
     let idle_cpu = (used()? - before).seconds();
-    ensure!(last["files"] == files && last["gone_files"] == 0, "an unchanged corpus changed: {last}");
+    ensure!(last["files"] == files && last["gone_files"] == 0, "a listing found unexpected changes: {last}");
 
     let (peak, listings) = (cluster.peak_worker_memory()?, f64::from(args.idle_listings));
     let label = |what: &str| format!("{what}, {files} files");

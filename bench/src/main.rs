@@ -61,7 +61,7 @@ enum Bench {
     OnDemand(on_demand::Args),
     /// Compare HTTP searches of 1,000,000 findings against SQLite, and measure `dragnet findings --rule`
     Findings(findings::Args),
-    /// Compare the delivery of alerts with a plain HTTP client, and measure the memory of a backlog
+    /// Compare the delivery of alerts with a plain HTTP client, and measure the memory use of a backlog
     Alerts(alerts::Args),
     /// Measure hunts over files that arrived one by one, before and after compaction, against bulk-loaded files
     Compaction(compaction::Args),

@@ -33,7 +33,7 @@ const FILE_BYTES: usize = 32 << 10;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Measurements of the last segment per configuration; the median is reported
+    /// Measurements with and without work stealing; the median is reported
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(0..=100))]
     rounds: u32,
     /// Duration of the full-load sweep, in minutes

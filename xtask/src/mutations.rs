@@ -82,7 +82,7 @@ fn read(patch: &Path) -> Result<Mutation> {
     let text = fs::read_to_string(patch).with_context(|| format!("failed to read {display}"))?;
     let (bug, rest) = text.split_once('\n').with_context(|| format!("{display} is empty"))?;
     let test = rest.lines().find_map(|line| line.strip_prefix("Test: ")?.split_once(' '));
-    let (package, test) = test.with_context(|| format!("{display} has no line `Test: PACKAGE NAME`"))?;
+    let (package, test) = test.with_context(|| format!("{display} has no line `Test: PACKAGE TEST_NAME`"))?;
     let name = patch.file_stem().and_then(|name| name.to_str()).context("a patch has no name")?;
     let [name, bug, package, test] = [name, bug, package, test].map(str::to_owned);
     Ok(Mutation { name, bug, package, test, patch: patch.to_owned() })

@@ -82,7 +82,7 @@ pub(crate) enum Step {
     Tests,
     /// Test a mixed-version cluster of the first release and this checkout
     Upgrade,
-    /// Run the tests marked `#[ignore]` because they need root or third-party programs
+    /// Run the `#[ignore]` tests, which need root or third-party programs
     System,
     /// Test the Spark module and its guide with PySpark
     Spark,

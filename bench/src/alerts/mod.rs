@@ -47,7 +47,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     let first = *args.findings.first().context("--findings needs a value")?;
     ensure!(first > 0 && first.is_multiple_of(10_000), "--findings must start with a positive multiple of 10,000");
     let is_valid = |findings: &u32| *findings > 0 && findings.is_multiple_of(first);
-    ensure!(args.findings.iter().all(is_valid), "--findings must be positive multiples of the first");
+    ensure!(args.findings.iter().all(is_valid), "all --findings must be positive multiples of the first");
     for detail in machine::describe() {
         println!("{detail}");
     }
@@ -138,7 +138,7 @@ fn p95_ms(times: Vec<Duration>) -> f64 {
 
 /// Measures how fast a new destination receives a backlog of all findings.
 fn measure_throughput(cluster: &Cluster, receiver: &Receiver, findings: u32, format: &str, batch: u32) -> Result<Row> {
-    println!("delivering them as {format}, {batch} per request");
+    println!("delivering the findings as {format}, {batch} per request");
     // A signing secret is also a valid Splunk token.
     let secret = tempfile::NamedTempFile::new()?;
     fs::write(&secret, outbound::generate_signing_secret().expose())?;
@@ -175,7 +175,7 @@ fn distinct_findings(requests: &[Request]) -> Result<usize> {
 fn wait_for(cluster: &Cluster, destination: &str, term: &str, expected: u32) -> Result<()> {
     let mut shown = Value::Null;
     for _ in 0..MAX_POLLS {
-        shown = cluster.dragnet(&["alerts", "show", destination])?.pop().context("no destination was shown")?;
+        shown = cluster.dragnet(&["alerts", "show", destination])?.pop().context("`alerts show` printed nothing")?;
         if shown["receipt"][term] == expected {
             return Ok(());
         }

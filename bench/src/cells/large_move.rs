@@ -21,7 +21,7 @@ pub(super) async fn measure(site: &Site, args: &Args) -> Result<Vec<Row>> {
     let moved = beside(Workers::new(target, Duration::ZERO).run(), site.move_tenant(TENANT, target)).await?;
     let time = started.elapsed();
 
-    ensure!(receipts(&target.leader().await?).await? == before, "the receipts changed in the move");
+    ensure!(receipts(&target.leader().await?).await? == before, "the receipts changed during the move");
     println!("  copied {} objects with {} MiB", moved.objects_copied, moved.bytes_copied >> 20);
     let files = f64::from(args.segments) * f64::from(FULL_SEGMENT);
     let label = format!("move of {} million files and {RULESETS} rulesets", files / 1e6);

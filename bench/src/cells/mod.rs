@@ -37,7 +37,7 @@ pub(crate) struct Args {
     /// Duration of each latency measurement, in seconds
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..=60))]
     seconds: u64,
-    /// Limit of the throttled backfill, in KiB per second
+    /// Rate limit of the throttled backfill, in KiB per second
     #[arg(long, default_value_t = 16_384, value_parser = clap::value_parser!(u64).range(1..=1 << 30))]
     backfill_kib: u64,
 }
@@ -46,9 +46,9 @@ pub(crate) struct Args {
 enum Part {
     /// Duration of an unthrottled move of a large tenant
     Move,
-    /// Write fence and failed calls in repeated moves under load
+    /// How long writes are blocked, and how many calls fail, in repeated moves under load
     Fence,
-    /// Grant latency of other tenants during a throttled backfill
+    /// Job assignment latency of other tenants during a throttled backfill
     Neighbours,
     /// Latency that the router adds
     Router,

@@ -72,7 +72,7 @@ async fn move_repeatedly(site: &Site, moves: u32) -> Result<Vec<f64>> {
         // A new version makes every segment pending again.
         control::ruleset(std::slice::from_ref(&site.router_address), tenant::key("r0"), &number.to_string()).await?;
         sleep(RUN_UP).await;
-        let fence_ms = site.move_tenant(TENANT, target).await?.fence_ms.context("a move has no fence")?;
+        let fence_ms = site.move_tenant(TENANT, target).await?.fence_ms.context("the move reported no fence_ms")?;
         fences.push(fence_ms as f64);
     }
     Ok(fences)

@@ -30,7 +30,7 @@ pub(super) async fn measure(site: &Site, args: &Args) -> Result<Vec<Row>> {
             let request = v1::ListHuntsRequest { tenant: TENANT.to_owned(), include_superseded: false };
             let hunts = client.list_hunts(request).await?.into_inner().hunts;
             times.push(started.elapsed().as_secs_f64() * 1e3);
-            ensure!(hunts.len() == RULESETS as usize, "{} hunts are listed", hunts.len());
+            ensure!(hunts.len() == RULESETS as usize, "expected {RULESETS} hunts, found {}", hunts.len());
         }
     }
     let [direct, routed] = times.map(|times| median(&times[WARM_UP_CALLS..]));

@@ -87,7 +87,7 @@ impl<'a> Workers<'a> {
                         let starts_at = held.back().map_or(Instant::now(), |(done, _)| Instant::now().max(*done));
                         held.push_back((starts_at + self.pace, grant));
                     }
-                    Some(leader_message::Message::Revoke(_)) => bail!("a job was revoked, although jobs are short"),
+                    Some(leader_message::Message::Revoke(_)) => bail!("the leader unexpectedly revoked a job"),
                     Some(leader_message::Message::SessionEnded(_)) => bail!("the leader ended the session"),
                     _ => {}
                 },

@@ -63,7 +63,7 @@ fn measure(findings: u32, requests: u32) -> Result<Vec<Row>> {
     let cluster = Cluster::start(machine::cores()?, &[])?;
     cluster.sweep("bench", &rules, &cluster.add_corpora("files", &corpora)?)?;
 
-    println!("querying them");
+    println!("querying the findings");
     let mut rows = measure_command(cluster.address(), &dir.path().join("cache"))?;
     let server = Server::start(cluster.address(), &dir.path().join("web"))?;
     let (indexed, build_time) = timed(|| server.wait_for_index())?;
@@ -97,7 +97,7 @@ fn measure_query(query: &Query, server: &Server, database: &Database, requests: 
     }
     for _ in 0..SLOW_ROUNDS {
         let (expected, time) = timed(|| database.run(&query.statements))?;
-        ensure!(total == Some(expected), "{}: Dragnet counts {total:?}, but SQLite {expected}", query.label);
+        ensure!(total == Some(expected), "{}: Dragnet counts {total:?}, but SQLite counts {expected}", query.label);
         peer.push(ms(time));
     }
     ours.sort_by(f64::total_cmp);

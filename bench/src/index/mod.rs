@@ -22,7 +22,7 @@ pub(crate) struct Args {
     /// Rules to hunt with, one at a time
     #[arg(long, value_name = "FOLDER", default_value = "examples/rules")]
     rules: PathBuf,
-    /// Directory to draw files from; repeatable
+    /// Directory to sample files from; repeatable
     #[arg(long, value_name = "FOLDER", default_values = ["/usr/bin", "/usr/lib"])]
     files: Vec<PathBuf>,
     /// Maximum size of the corpus, in MiB
@@ -71,7 +71,7 @@ fn draw_files(dirs: &[PathBuf], max_bytes: u64) -> Result<Vec<Sample>> {
         bytes += file.size;
         bytes <= max_bytes
     });
-    ensure!(!files.is_empty(), "no files fit; check --files and --mib");
+    ensure!(!files.is_empty(), "no files were selected; check --files and --mib");
     println!("{} files, {} MB", files.len(), files.iter().map(|file| file.size).sum::<u64>() / 1_000_000);
     Ok(files)
 }

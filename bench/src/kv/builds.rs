@@ -99,12 +99,13 @@ impl Bench<'_> {
             peak = peak_memory(builder.id()).ok().or(peak);
             if let Some(status) = builder.try_wait().context("failed to wait for the builder")? {
                 ensure!(status.success(), "{command:?} failed with {status}");
-                return peak.context("the builder exited before its memory was read; use more keys");
+                return peak.context("the builder exited before its memory was read; increase --keys");
             }
         }
     }
 
-    /// Returns the arguments that all steps of a build share. The dataset and the sort files go into `target`.
+    /// Returns a command with the arguments that all steps of a build share. The dataset and the sort files go into
+    /// `target`.
     fn build_command(&self, source: impl AsRef<OsStr>, target: &Path, shards: u16) -> Command {
         let mut command = Command::new(&self.dragnet);
         command.args(["--json", "dataset", "build", "--partitioned", "--key", "key", "--value", "value"]);

@@ -33,7 +33,7 @@ impl Bench<'_> {
         candidate.suspend()?;
         let file = self.dir.join("hung-candidate.yaml");
         fs::write(&file, format!("{DATASET}: {{compare: 100, live: 0}}\n"))
-            .context("failed to write the percentages")?;
+            .context("failed to write the dark read settings")?;
         let mut rows = Vec::new();
         for batch in [1, Options::default().batch] {
             let lookups = Lookups {
@@ -108,8 +108,8 @@ impl Lookups {
 
         let counts = dark_reads.metrics().counts(&name);
         println!("batches of {batch}: {} lookups with a hung candidate, {counts:?}", latencies[1].len());
-        ensure!(counts.equal == 0, "the candidate responded");
-        ensure!(counts.unavailable + counts.dropped > 0, "no comparison has timed out yet; use more rounds");
+        ensure!(counts.equal == 0, "the candidate server responded although it is suspended");
+        ensure!(counts.unavailable + counts.dropped > 0, "no comparison has timed out yet; increase --rounds");
         Ok(latencies.map(|mut latencies| {
             latencies.sort_unstable();
             latencies[(latencies.len() * 99).div_ceil(100) - 1].as_secs_f64() * 1e6

@@ -63,7 +63,8 @@ pub(crate) struct Outcome {
     pub(crate) seconds: f64,
     /// Number of error replies, unexpected hits and unexpected misses.
     pub(crate) failed: u64,
-    /// The latency and completion time of each batch, in completion order. Times are relative to the start of the run.
+    /// The latency and completion time of each batch, grouped by thread and then in completion order. Times are
+    /// relative to the start of the run.
     pub(crate) completions: Vec<Completion>,
 }
 
@@ -121,7 +122,7 @@ pub(crate) fn open(load: &Load, rate: f64, stop: &AtomicBool) -> Result<Outcome>
 }
 
 fn run(load: &Load, rate: Option<f64>, stop: &AtomicBool) -> Result<Outcome> {
-    ensure!(load.pipeline <= 64, "a batch has at most 64 requests");
+    ensure!(load.pipeline <= 64, "the pipeline depth must be at most 64");
     let load = &Load { threads: load.threads.min(load.connections), ..*load };
     let cores = client_cores()?;
     pinned_to(&cores, || {
@@ -220,9 +221,9 @@ struct Client {
     stream: TcpStream,
     sent: VecDeque<Batch>,
     received: Vec<u8>,
-    /// Number of replies received for the oldest in-flight batch. The next field, `version`, is the dataset version of
-    /// the last value received for that batch.
+    /// Number of replies received for the oldest in-flight batch.
     replies: usize,
+    /// The dataset version of the last value received for the oldest in-flight batch.
     version: u8,
 }
 

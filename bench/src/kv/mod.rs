@@ -61,7 +61,7 @@ enum Benchmark {
     BuildSpeed,
     /// Peak memory of a builder with 10% of the keys and with all of them
     BuildMemory,
-    /// The worker's lookup latency with a hung candidate and without a candidate
+    /// The worker's lookup latency with dark reads to a hung server, and without dark reads
     HungCandidate,
     /// Latency that `dragnet shadow` adds to redis-server
     Shadow,

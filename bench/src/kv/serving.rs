@@ -344,7 +344,7 @@ impl Bench<'_> {
             }
             thread::sleep(Duration::from_millis(250));
         }
-        anyhow::bail!("the server did not switch to the new version")
+        anyhow::bail!("the server did not switch to the expected version")
     }
 }
 

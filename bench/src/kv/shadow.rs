@@ -30,7 +30,7 @@ impl Bench<'_> {
         let file = self.dir.join("shadow.yaml");
         let mut rows = Vec::new();
         for setting in SETTINGS {
-            fs::write(&file, format!("facts: {{{setting}}}\n")).context("failed to write the percentages")?;
+            fs::write(&file, format!("facts: {{{setting}}}\n")).context("failed to write the dark read settings")?;
             let proxy = Server::shadow(&self.dragnet, current.address, candidate.address, &file)?;
             self.round(proxy.address, 0)?; // warms the proxy
             let rounds = (1..=self.args.rounds)

@@ -110,7 +110,7 @@ impl Bench<'_> {
         let ((), total) = timed(|| {
             let ((), installed) =
                 timed(|| self.installation.install(&self.installation.charts(), self.installation.image(), &[]))?;
-            println!("helm install, until the operator leads: {:.1} s", installed.as_secs_f64());
+            println!("helm install, until an operator is leader: {:.1} s", installed.as_secs_f64());
             self.installation.kubectl().apply(&restricted_namespace(NAMESPACE))?;
             let documents = [
                 credentials(),

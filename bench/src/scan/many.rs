@@ -37,10 +37,9 @@ const REPEATS: u8 = 8;
 pub(super) const TIME_BUDGET_SECONDS: f64 = 5.0;
 
 /// Target speedup over `yara` with the example rules.
-///
-/// The next constant, `MIN_RATIO_WITH_PREFILTER`, compares a worker's speed with and without the prefilter. That target
-/// is below 1 to allow for 5% noise between identical runs.
 const EXAMPLES_TARGET: f64 = 4.0;
+/// Target ratio of a worker's speed with the prefilter to its speed without it. The target is below 1 to allow for 5%
+/// noise between identical runs.
 const MIN_RATIO_WITH_PREFILTER: f64 = 0.95;
 
 /// The name of the benchmark's ruleset.

@@ -65,7 +65,7 @@ pub(crate) struct Args {
     #[arg(long)]
     quick: bool,
     /// Run only these benchmarks [default: all; with --rules, all but `few-rules`]
-    #[arg(long, value_name = "QUESTION", value_delimiter = ',')]
+    #[arg(long, value_name = "BENCHMARK", value_delimiter = ',')]
     only: Vec<Benchmark>,
     /// Measurements per program; the median is reported
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(3..))]
@@ -250,8 +250,8 @@ impl Bench {
             }
             None => 0,
         };
-        let generated = RULES.checked_sub(others).context("there are more than {RULES} example rules")?;
-        ensure!(generated > CHANGED_RULE, "the rule that changes must be among the {generated} generated ones");
+        let generated = RULES.checked_sub(others).context("there are too many example rules")?;
+        ensure!(generated > CHANGED_RULE, "too many example rules: only {generated} rules would be generated");
         let file = rules.join("generated.yar");
         let (mut first, mut rescans) = (Vec::new(), Vec::new());
         let corpora = self.cluster.add_corpora("large", files)?; // a no-op if the corpora already exist

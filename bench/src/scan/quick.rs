@@ -128,7 +128,13 @@ impl Category {
                 for ((file, found), expected) in batch.iter().zip(&found).zip(&expected) {
                     let rules = |hits: &[Hit]| hits.iter().map(|hit| hit.rule.clone()).collect::<Vec<_>>().join(", ");
                     let is_same = found == expected;
-                    ensure!(is_same, "{}: {} instead of {}", file.path.display(), rules(found), rules(expected));
+                    ensure!(
+                        is_same,
+                        "{}: found [{}], but libyara found [{}]",
+                        file.path.display(),
+                        rules(found),
+                        rules(expected)
+                    );
                     findings += found.len();
                 }
                 seconds += time;
@@ -139,7 +145,10 @@ impl Category {
                 let (unit_time, runs) = spent.entry(index).or_default();
                 (*unit_time, *runs, in_libyara) = (*unit_time + time, *runs + files, in_libyara + time);
             }
-            println!("  {seconds:.2} s, {:.2} s of it in libyara; {libyara_seconds:.2} s", in_libyara.as_secs_f64());
+            println!(
+                "  ours: {seconds:.2} s ({:.2} s in libyara); plain libyara: {libyara_seconds:.2} s",
+                in_libyara.as_secs_f64()
+            );
             let amount = self.amount(files);
             speeds.push(Speeds { ours: amount / seconds, libyara: amount / libyara_seconds });
         }

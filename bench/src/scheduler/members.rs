@@ -85,7 +85,7 @@ impl Members {
             if ready.count() >= voters {
                 return Ok(());
             }
-            ensure!(Instant::now() < deadline, "{voters} members were not ready within {START_TIMEOUT:?}");
+            ensure!(Instant::now() < deadline, "fewer than {voters} members were ready after {START_TIMEOUT:?}");
             sleep(Duration::from_millis(50));
         }
     }

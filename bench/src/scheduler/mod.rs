@@ -224,7 +224,7 @@ impl Bench<'_> {
         let receipt = self.runtime.block_on(control::receipt(addresses))?;
         let faults = outcome.audit.faults(receipt);
         if faults > 0 {
-            println!("  {faults} faults; {receipt} segments in the receipt: {:?}", outcome.audit);
+            println!("  {faults} violations; {receipt} segments in the receipt: {:?}", outcome.audit);
         }
         self.faults += faults;
         Ok(outcome)

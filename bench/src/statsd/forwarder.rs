@@ -200,7 +200,7 @@ pub(super) fn on_core<T>(core: usize, work: impl FnOnce() -> Result<T>) -> Resul
 fn build_filter() -> Result<PathBuf> {
     let arguments = ["build", "--locked", "--profile", "sidecar", "--package", "statsd-filter"];
     let status = Command::new("cargo").args(arguments).status().context("failed to run cargo")?;
-    ensure!(status.success(), "cargo could not build statsd-filter");
+    ensure!(status.success(), "failed to build statsd-filter");
     let current_exe = std::env::current_exe().context("failed to locate the current executable")?;
     let target = current_exe.ancestors().nth(2).context("the current executable is not in a Cargo target directory")?;
     Ok(target.join("sidecar").join("statsd-filter"))
@@ -219,7 +219,7 @@ fn proxy() -> Result<PathBuf> {
             .status()
             .context("failed to run cargo")?;
         if !status.success() {
-            bail!("cargo could not install statsdproxy");
+            bail!("failed to install statsdproxy with cargo");
         }
     }
     Ok(program)

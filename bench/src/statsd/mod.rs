@@ -53,7 +53,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         println!("{detail}");
     }
     let programs = Programs::find(args.filter.as_deref())?;
-    println!("one core for each; {}", programs.versions);
+    println!("one core for each forwarder; {}", programs.versions);
     let dir = tempfile::tempdir().context("failed to create a directory for rules")?;
     let rules = [FEW_RULES, MANY_RULES].map(|count| Rules::write(dir.path(), &names(count), &tags(count)));
     let [few, many] = rules;
@@ -137,7 +137,7 @@ impl Bench {
         if kind == Kind::Ours && lost + warm.lost == 0 {
             let expected = passing_lines(warm.sent) + passing_lines(sent);
             wait_until("all unblocked lines arrive", || Ok(sink.lines() >= expected))?;
-            ensure!(sink.lines() == expected, "more lines arrived than were sent");
+            ensure!(sink.lines() == expected, "more lines arrived than the filter should pass");
         }
         ensure!(sent > lost, "{} lost every datagram", kind.name());
         Ok((cpu / as_f64(sent - lost) * 1e6, forwarder.resident_megabytes()?))

@@ -93,6 +93,7 @@ pub(crate) fn combined_frequency(
     else {
         return rarest;
     };
-    // Two rare halves are rarer together, but they are correlated, so the plain product would be too low.
+    // Requiring both the first and the last window makes the sequence rarer. The two are correlated, so the plain
+    // product of their frequencies would be too low.
     rarest.min((first * last).sqrt()).min(first * last * 1000.0)
 }

@@ -147,7 +147,7 @@ impl Evaluation<'_> {
             Precondition::AtLeast(count, all) => {
                 at_least(*count, all, |precondition| self.text_may_hold(precondition, text))
             }
-            // These do not apply to strings.
+            // These are not evaluated for strings, so assume that they hold.
             Precondition::Always
             | Precondition::Pieces(_)
             | Precondition::VersionInfo(_)

@@ -191,10 +191,10 @@ impl Table {
             return &mut [];
         }
         let (stride, mask) = (SHAPES[SHAPE].stride, SHAPES[SHAPE].mask());
-        // Few rows contain a marked position.
+        // First collect the rows in which any position passes the Bloom filter. Few rows have one.
         let (mut rows, mut marked_rows) = ([(0, 0); CHUNK_BYTES / ROW_BYTES * 2], 0);
         for row in 0..chunk.length.div_ceil(ROW_BYTES) {
-            // Load the next chunk during the lookups, half of it for each shape.
+            // Prefetch the next chunk during the lookups. Each of the two tables prefetches half of it.
             for line in 0..ROW_BYTES / CACHE_LINE_BYTES / SHAPES.len() {
                 let ahead = CHUNK_BYTES + (SHAPE * CHUNK_BYTES + row * ROW_BYTES) / SHAPES.len();
                 lanes.prefetch(chunk.file, chunk.start.wrapping_add(ahead + line * CACHE_LINE_BYTES));

@@ -178,7 +178,8 @@ impl<F: FnMut(usize) -> bool> SimdTask for Search<'_, F> {
     #[inline(always)]
     fn run<L: Lanes>(self, lanes: L) -> Option<usize> {
         let Self { probes: Probes(probes), file, last, mut verify } = self;
-        // The scalar loop below handles the last position, where an empty literal has no byte.
+        // Leave the last position to the scalar loop below. For an empty literal, that position is past the file's last
+        // byte.
         let batch_bytes = BATCH * L::BYTES;
         let mut start = 0;
         while last - start >= L::BYTES {

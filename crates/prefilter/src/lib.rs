@@ -88,7 +88,7 @@ pub struct Prefilter {
 #[derive(Debug, Default)]
 struct LazyClass {
     state: OnceCell<ClassState>,
-    /// Total size of the files that belong to this class.
+    /// Total size of the files that were counted towards this class. See `Prefilter::state_for`.
     bytes: Cell<usize>,
 }
 

@@ -18,8 +18,8 @@ use crate::{
 /// Rare literals add almost no cost to the multi-literal filter. The filter therefore includes them even if they are
 /// not needed to choose which units to evaluate.
 ///
-/// Common literals start with a separate search, as do literals that need many table entries. They move into the filter
-/// if statistics show that this would be cheaper.
+/// Common literals are at first searched for one at a time, as are literals that need many table entries. They move
+/// into the filter if statistics show that this would be cheaper.
 const RARE_FREQUENCY: f64 = 2e-5;
 const MAX_ENTRIES: usize = 8;
 

@@ -33,7 +33,7 @@ impl Rarity {
         for run in file.chunks_exact((file.len() / RUNS) | 1) {
             run[..RUN_BYTES].iter().for_each(|byte| counts[usize::from(*byte)] += 1);
         }
-        // 5 points per halving of the count, which is at most about 2 to the power of 12.
+        // The score falls by 5 each time the count doubles. Counts are at most about 4,096.
         Self(counts.map(|count| u8::try_from(64_u32.saturating_sub(count.pow(5).ilog2())).unwrap_or(0)))
     }
 

@@ -1,7 +1,7 @@
 //! Searches for a small set of literals with SIMD.
 //!
-//! This search suits small programs, such as a single changed rule. It is 10 times as fast as the general filter, which
-//! is designed for thousands of literals.
+//! This search suits scans with few rules, such as a rescan with one changed rule. It is 10 times as fast as the
+//! general filter, which is designed for thousands of literals.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,8 @@ pub struct SmallSetSearcher {
 }
 
 impl SmallSetSearcher {
-    /// Builds a searcher. Returns `None` if there are too many patterns or the CPU lacks the required instructions.
+    /// Builds a searcher. Returns `None` if there are no patterns or too many, if a literal has no usable substring, or
+    /// if the CPU lacks the required instructions.
     pub(crate) fn new<'l>(literals: impl Iterator<Item = &'l Literal>) -> Option<Self> {
         let mut texts = BTreeSet::new();
         for literal in literals {

@@ -9,8 +9,7 @@ use crate::{catalog::Catalog, kind::FileClass, stats::AdaptiveStats, window::Anc
 
 /// Maximum frequency per position of a trigger literal.
 const MAX_TRIGGER_FREQUENCY: f64 = 4e-3;
-/// Maximum hit rate for a literal that triggers the evaluation of units. The rate is the number of observed filter hits
-/// per byte position.
+/// Maximum hit rate of a trigger literal, in observed filter hits per byte position.
 ///
 /// Above this rate, searching for the literal separately is cheaper than verifying its hits.
 const MAX_TRIGGER_HIT_RATE: f64 = 5e-4;
@@ -96,8 +95,8 @@ impl<'c> TriggerChooser<'c> {
         }
     }
 
-    /// Chooses trigger literals for each operand in `all`. Then keeps only the triggers of the N cheapest operands,
-    /// where N is `wanted`.
+    /// Chooses trigger literals for each operand in `all`, and keeps only those of the `wanted` cheapest operands.
+    /// Returns their total cost.
     fn visit_operands(&mut self, all: &[Precondition], wanted: usize) -> f64 {
         let (first_trigger, first_used, first_operand) = (self.triggers.len(), self.used.len(), self.operands.len());
         for operand in all {

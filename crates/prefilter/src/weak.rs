@@ -9,8 +9,8 @@ use crate::{integers::compare, kind::FileClass, window};
 /// Frequency above which a literal counts as common, in occurrences per file position. A common literal occurs in most
 /// files of typical size.
 const COMMON: f64 = 1e-4;
-/// A literal always counts as common if it has at most this many non-wildcard bits. Any literal this short occurs in
-/// most files of typical size.
+/// A literal without a frequency estimate counts as common if it has at most this many non-wildcard bits. Any literal
+/// this short occurs in most files of typical size.
 const FEW_BITS: u32 = 16;
 /// Typical file sizes. A size test that accepts most of them is not selective.
 const SIZES: [i64; 3] = [4 << 10, 64 << 10, 1 << 20];

@@ -84,7 +84,7 @@ pub(crate) fn cheapest(literal: &Literal) -> Option<Anchor> {
 /// Returns an upper bound on a literal's frequency per position.
 ///
 /// The bound is the frequency of the literal's rarest 4 consecutive known bytes. If the literal has no such run, 3
-/// bytes are used. Returns `None` if it has no run of 3 known bytes either.
+/// bytes with at most `MAX_UNKNOWN_BITS` wildcard bits are used. Returns `None` if it has neither.
 pub(crate) fn max_frequency(literal: &Literal) -> Option<f64> {
     let unknown = |at: usize| unknown_bits(literal.bytes[at], literal.mask[at]);
     let starts = |length: usize| 0..(literal.len() + 1).saturating_sub(length);

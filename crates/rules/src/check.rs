@@ -31,8 +31,7 @@ pub struct Warning {
     pub text: String,
 }
 
-/// The result of checking a source text. Holds the compiler's warnings, or `None` if the check could not confirm that
-/// the text compiles.
+/// The compiler's warnings for a source text, or `None` if the check could not confirm that the text compiles.
 pub type Checked = Option<Vec<Warning>>;
 
 /// Everything other than the rules that affects a compiler's results.
@@ -193,8 +192,7 @@ impl<'a> Source<'a> {
         excerpts
     }
 
-    /// Groups an excerpt's compiler warnings by statement. Returns `None` if a warning matches no entry of
-    /// `statements`.
+    /// Groups an excerpt's compiler warnings by statement. Returns `None` if a warning belongs to none of `statements`.
     fn distribute(&self, statements: &[(usize, usize)], all: Vec<Warning>) -> Option<Vec<(usize, Vec<Warning>)>> {
         let mut each: Vec<_> = statements.iter().map(|(statement, _)| (*statement, Vec::new())).collect();
         for warning in all {

@@ -109,7 +109,7 @@ impl Problem {
         }
     }
 
-    /// Applies `map` to each text field. The function must convert each character independently.
+    /// Applies `map` to each text field. `map` must convert each character independently.
     pub fn map_texts(mut self, map: impl Fn(&str) -> String) -> Self {
         for text in
             [&mut self.message, &mut self.file, &mut self.label, &mut self.excerpt].into_iter().chain(&mut self.hint)

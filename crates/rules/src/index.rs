@@ -163,7 +163,7 @@ impl SourceIndex {
         let scope = file_type::Scope {
             imported: &|module| self.modules.contains_key(module),
             rule: &|name| self.position(name).map_or(FileTypeConstraint::Any, constraint),
-            // The rule may be a member of its own set, but it is false there.
+            // A wildcard may also match the rule itself. That member is always false, so it can be ignored.
             rules: &|prefix| self.members(prefix).map(constraint).collect(),
         };
         Some(file_type::analyze_condition(syntax::parse(rule)?.into_rule()?.condition(), &scope))

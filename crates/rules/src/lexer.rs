@@ -88,8 +88,10 @@ impl<'a> Lexer<'a> {
         };
     }
 
-    /// Advances to the byte offset `target`. This is 10 times as fast as reading the lexemes in between. If `target` is
-    /// inside a comment, string or regular expression, stops at the end of that construct and returns `false`.
+    /// Advances to the byte offset `target`. This is 10 times as fast as reading the lexemes in between.
+    ///
+    /// If `target` is inside a comment, string or regular expression, stops at the end of that construct and returns
+    /// `false`. Also returns `false` if the lexer is already past `target`.
     pub(crate) fn advance_to(&mut self, target: usize) -> bool {
         while let Some(before) = self.bytes.get(self.at..target) {
             let Some(offset) = memchr2(b'"', b'/', before) else {

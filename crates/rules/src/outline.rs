@@ -15,10 +15,10 @@ pub struct RuleOutline {
     pub name: String,
     /// Whether the rule is private, and therefore never reported.
     pub is_private: bool,
-    /// From the keyword `rule` to the closing brace.
+    /// The byte range from the keyword `rule` to the closing brace.
     pub range: Range<usize>,
     pub patterns: Vec<PatternOutline>,
-    /// From after the colon to before the closing brace.
+    /// The byte range between `condition:` and the closing brace.
     pub condition: Range<usize>,
 }
 

@@ -99,7 +99,7 @@ pub fn statements(text: &str) -> Vec<Statement<'_>> {
 }
 
 /// Reads a rule header whose first token is `first`. Returns the end offset of the rule's name, and a lexer positioned
-/// after the name.
+/// after the name. Returns `None` if no header starts here.
 fn header<'a>(text: &'a str, first: &'a str, lexer: &Lexer<'a>) -> Option<(usize, Lexer<'a>)> {
     let (mut token, mut lexer) = (first, lexer.clone());
     for _ in 0..2 {

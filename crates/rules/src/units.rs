@@ -272,7 +272,8 @@ fn expand_wildcards(text: &str) -> Option<String> {
     let mut done = 0;
     for statement in syntax::statement_ranges(text)? {
         let Item::Rule(rule) = syntax::parse(&text[statement.clone()])? else { continue };
-        // libyara declares a rule's name at its header, so a set may contain the rule itself, which is false there.
+        // libyara declares a rule's name at its header, so a set may contain the rule itself. That member is always
+        // false.
         earlier.insert(rule.name, 0);
         for wildcard in &rule.wildcards {
             let names: Vec<_> = members(wildcard.prefix, &earlier).map(|(name, _)| name).collect();

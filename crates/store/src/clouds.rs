@@ -43,8 +43,8 @@ pub(crate) fn missing_account_hint(url: &Url, options: &[(String, String)]) -> O
     (!is_in_env && !is_in_url).then(hint)
 }
 
-/// Returns the environment variables that start with `prefix`. Omits empty variables and options unknown to the storage
-/// client.
+/// Converts the environment variables that start with `prefix` to client options. Omits empty variables and options
+/// unknown to the storage client.
 fn recognized_options<K: FromStr>(options: &[(String, String)], prefix: &str) -> impl Iterator<Item = (K, String)> {
     let matching = options.iter().filter(move |(name, value)| name.starts_with(prefix) && !value.is_empty());
     matching.filter_map(|(name, value)| {

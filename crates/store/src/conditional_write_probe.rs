@@ -9,7 +9,7 @@ use object_store::{ObjectStore as _, PutMode, PutPayload, UpdateVersion};
 
 use crate::{Error, Store, keys::CONDITIONAL_WRITE_PROBE, store::parse_key};
 
-const CONTENT: &[u8] = b"Dragnet tries here whether this storage refuses to write over what is there.\n";
+const CONTENT: &[u8] = b"Dragnet uses this object to test whether the storage supports conditional writes.\n";
 /// An ETag that matches no object.
 const UNMATCHED_ETAG: &str = "\"00000000000000000000000000000000\"";
 /// An ETag in Azure's format that matches no object.

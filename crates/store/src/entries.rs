@@ -23,7 +23,7 @@ pub enum Read {
     Content(BoxStream<'static, Result<bytes::Bytes, Error>>),
     /// The object was deleted or replaced.
     Gone,
-    /// The object exists but cannot be read, for this reason.
+    /// The object exists but cannot be read. Holds the reason.
     Unreadable(String),
 }
 

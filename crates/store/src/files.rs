@@ -185,8 +185,8 @@ fn link_or_copy(file: &Path, target: &Path, may_link: bool) -> io::Result<u64> {
         sync_dir(dir)?;
         Ok(staged_file.metadata()?.len())
     })();
-    // The staged file remains after an error, and also if `target` was already a link to it, which makes `rename` a
-    // no-op.
+    // The staged file remains after an error. It also remains if `target` was already a link to it, because `rename`
+    // then does nothing.
     let _ = fs::remove_file(&staged);
     result
 }
@@ -221,7 +221,7 @@ fn stage(file: &Path, target: &Path, may_link: bool) -> io::Result<PathBuf> {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(error),
             Err(_) => {
-                // The file is on another file system, or hard links are unsupported.
+                // The caller asked for a copy, the file is on another file system, or hard links are unsupported.
                 return match copy(file, &staged) {
                     Ok(_) => Ok(staged),
                     Err(error) => {

@@ -129,10 +129,10 @@ impl Store {
         self.sync_ancestors(&path).await
     }
 
-    /// Returns the path of an object in a local store, whether or not it exists. Returns `None` for a remote store.
+    /// Returns the path of an object in a local store, whether or not the object exists. Returns `None` for a remote
+    /// store or an invalid key.
     pub fn local_path(&self, key: &str) -> Option<PathBuf> {
         let dirs = self.inner.dirs.as_ref()?;
-        // An invalid key has no path.
         let path = parse_key(key).ok()?;
         Some(dirs.root().join(path.as_ref()))
     }
@@ -282,7 +282,7 @@ fn open_remote(url: &str, parsed: &Url, options: Vec<(String, String)>) -> Resul
             }
             Box::new(PrefixStore::new(clouds::azure(parsed, &options).map_err(to_error)?, prefix))
         }
-        // `memory:` would lose everything with the process, and plain HTTP has no atomic writes.
+        // `memory:` would lose all data when the process exits, and plain HTTP has no atomic writes.
         _ => return Err(unsupported()),
     };
     let (probe_passed, has_access) = Default::default();

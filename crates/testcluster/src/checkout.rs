@@ -88,10 +88,10 @@ impl Checkout {
     #[must_use]
     pub fn cluster_skip_reason(&self) -> Option<String> {
         if !cfg!(target_os = "linux") {
-            return Some("nodes need Linux".to_owned());
+            return Some("a local cluster needs Linux".to_owned());
         }
         if !is_root() {
-            return Some("nodes need root, for network namespaces and containers".to_owned());
+            return Some("a local cluster needs root to create network namespaces and containers".to_owned());
         }
         if let Some(missing) =
             ["containerd", "runc", "ip", "iptables", "openssl"].iter().find(|name| !is_installed(name))

@@ -276,7 +276,8 @@ struct PortForward {
 
 impl PortForward {
     fn open(kubectl: &Kubectl, target: &str, port: u16) -> Result<Self> {
-        // kubectl prints a line for each connection and dies if nothing reads its pipe, so it gets a file.
+        // Redirect the output to a file. kubectl prints a line for each connection, and exits if its pipe has no
+        // reader.
         let output = tempfile::NamedTempFile::new().context("failed to create a temporary file")?;
         let mut command: Command = kubectl.command(&["port-forward", target, &format!(":{port}")]);
         command.stdout(output.reopen()?).stderr(Stdio::null());

@@ -66,7 +66,7 @@ impl ProxyClient {
         let (status, mut body) = http_get(&self.socket, &path, "application/json")?;
         ensure!(status == 200, "GET {path} returned status {status}");
         let Value::Array(mut items) = body["items"].take() else { bail!("the response to GET {path} has no items") };
-        // List items of built-in kinds omit `apiVersion` and `kind`.
+        // For built-in kinds, the API server omits `apiVersion` and `kind` from the items of a list.
         for item in &mut items {
             item["apiVersion"] = kind.api_version.clone().into();
             item["kind"] = kind.kind.clone().into();

@@ -28,7 +28,7 @@ pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>> {
         let Some(text) = workspace.text(&file)? else { continue };
         for (number, line) in (1..).zip(text.lines()) {
             problems
-                .extend(machine_specific_text(line).map(|word| format!("{}:{number} names {word}", file.display())));
+                .extend(machine_specific_text(line).map(|word| format!("{}:{number} contains {word}", file.display())));
         }
     }
     Ok(problems)

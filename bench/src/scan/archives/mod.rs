@@ -24,7 +24,7 @@ pub(super) struct Args {
     /// Directories of JARs, wheels and tar.gz files [default: those of Cargo, Maven, pip and Debian]
     #[arg(long, value_name = "FOLDER", num_args = 1..)]
     archives: Vec<PathBuf>,
-    /// Directory in memory into which the peer extracts archives
+    /// Directory on a tmpfs into which bsdtar extracts archives
     #[arg(long, value_name = "FOLDER", default_value = "/dev/shm")]
     tmpfs: PathBuf,
 }

@@ -75,7 +75,7 @@ impl<'a> Request<'a> {
         let indexed = &index.rules[position];
         let rule = syntax::parse(&text[index.statements[indexed.statement].clone()])?.into_rule()?;
         let patterns = Pattern::read(rule.patterns(), analysis)?;
-        // The rule may reference itself or be a member of its own set, but it is false there.
+        // A rule may reference itself, directly or through a wildcard. Such a reference is always false.
         let is_earlier = |other: &usize| *other < position;
         let of_rule = |other: usize| earlier.get(other).map_or(Precondition::Always, |it| analysis.import(it));
         let constraints = file_type::Scope {
@@ -110,7 +110,7 @@ impl Derived {
 }
 
 /// Derives the preconditions for all requests. Returns one list per request, with an entry for every rule in the
-/// source. Rules that were not requested get `Derived::default()`.
+/// source. Rules that the request does not cover get `Derived::default()`.
 pub(crate) fn derive_all(requests: &[Request<'_>], budget: &StepBudget, memo: Memo<'_>) -> Vec<Vec<Derived>> {
     let independent: Vec<(usize, usize)> = (requests.iter().enumerate())
         .flat_map(|(number, request)| request.needed(false).map(move |position| (number, position)))

@@ -63,7 +63,7 @@ impl Display for PreconditionDisplay<'_> {
                 hash.iter().try_for_each(|byte| write!(f, "{byte:02x}"))?;
                 f.write_str("\"")
             }
-            Precondition::Exports(number) => write!(f, "a function {} that it exports", literal(number)),
+            Precondition::Exports(number) => write!(f, "an exported function {}", literal(number)),
             Precondition::Text(text, precondition) => {
                 let name = match text {
                     TextVariable::FileName => "filename",

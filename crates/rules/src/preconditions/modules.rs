@@ -17,7 +17,8 @@ const MIN_TEXT: usize = 4;
 
 /// Returns the precondition of an operand that uses the PE module, or `None` if the operand's form is not recognised.
 pub(super) fn analyze_operand(operand: &[Word<'_>], analysis: &Analysis<'_>) -> Option<Precondition> {
-    // Before `of` the field is a quantifier, and an undefined quantifier means `all`.
+    // In `pe.field of (..)`, the field is a quantifier. An undefined quantifier means `all`, so the operand can still
+    // hold.
     if operand.first()?.text != "pe" || operand.iter().any(|word| word.kind == SyntaxKind::OF_KW) {
         return None;
     }

@@ -88,7 +88,7 @@ impl Outline<'_> {
 fn truncate(text: String) -> String {
     match text.char_indices().nth(MAX_CHARACTERS) {
         Some((end, _)) => {
-            format!("{}… and {} characters more", &text[..end], text[end..].chars().count())
+            format!("{}… and {} more characters", &text[..end], text[end..].chars().count())
         }
         None => text,
     }

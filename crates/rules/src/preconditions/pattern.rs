@@ -141,8 +141,8 @@ fn analyze_text(bytes: &[u8], modifiers: &Modifiers, analysis: &Analysis<'_>) ->
     }
     let places = |literals: Vec<u32>| {
         let is_whole = plain.iter().all(|text| text.len() <= MAX_LITERAL);
-        // An occurrence is not always a distinct match: libyara compares the non-ASCII bytes that are masked out here,
-        // and counts an ASCII and a wide match at the same offset only once.
+        // An occurrence is not always a distinct match. With `nocase`, the literal masks out non-ASCII bytes, but
+        // libyara still compares them. libyara also counts an ASCII and a wide match at the same offset only once.
         let is_exact = !nocase || bytes.is_ascii();
         let is_once = plain.len() == 1 || bytes.get(1).is_some_and(|byte| *byte != 0);
         is_whole.then_some(ExactMatches { literals, all_match: !fullword && xor.is_none() && is_exact && is_once })
@@ -415,7 +415,7 @@ fn hex(words: &[Word<'_>], depth: usize, analysis: &Analysis<'_>) -> Option<(Pre
         pieces.len() > 1
             && pieces.iter().any(|piece| piece.literal.longest_known_run() >= super::budget::MIN_KNOWN_BYTES)
     };
-    // The pieces imply the runs but cost more to check, so keep both.
+    // `Pieces` implies the `Contains` of each run. Keep both, because `Contains` is cheaper to check.
     if let Some(pieces) = pieces.filter(is_selective) {
         analysis.spend_nodes(pieces.len())?;
         preconditions.push(Precondition::Pieces(pieces));

@@ -16,7 +16,7 @@ use super::{
 const MAX_DEPTH: usize = 20;
 /// Maximum length of a run of consecutive bytes. A longer run would not rule out noticeably more files.
 const MAX_RUN: usize = 128;
-/// Maximum number of literals into which a run of consecutive regex characters may expand.
+/// Maximum number of alternative literals for one run of consecutive characters.
 const MAX_ALTERNATIVES: usize = 24;
 
 /// Maximum repetition bound, equal to libyara's `RE_MAX_RANGE`. libyara truncates a bound to 32 bits before checking

@@ -43,7 +43,7 @@ pub enum Precondition {
     VersionInfo(u32),
     /// `pe.imphash()` has this value.
     Imphash([u8; 16]),
-    /// A PE file exports a function with exactly this name.
+    /// A PE file exports a function whose whole name matches the literal.
     Exports(u32),
     /// Applies the inner precondition to a string variable instead of the file's content.
     Text(TextVariable, Box<Precondition>),

@@ -16,7 +16,7 @@ const NOT_FUNCTIONS: [&str; 7] = ["and", "or", "not", "defined", "of", "in", "at
 
 /// Returns whether `yara-x-parser` parses `text` in time proportional to its length.
 pub(super) fn is_affordable(text: &str) -> bool {
-    // The number of reads inside each open parenthesis.
+    // For each open parenthesis, how many times the parser reads the tokens inside it.
     let mut open: Vec<u64> = Vec::new();
     let (mut tokens, mut total_reads, mut after_function) = (0_u64, 0_u64, false);
     for Lexeme { kind, range } in Lexer::new(text) {

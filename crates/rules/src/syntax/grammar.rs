@@ -46,7 +46,7 @@ impl Grammar<'_> {
         is_next
     }
 
-    /// Consumes a sequence of tokens.
+    /// Consumes the next tokens if they have these kinds, in order. Otherwise consumes nothing and returns `None`.
     fn expect(&mut self, sequence: &[SyntaxKind]) -> Option<()> {
         self.continues_with(sequence).then(|| self.at += sequence.len())
     }

@@ -74,7 +74,7 @@ impl<'a> Item<'a> {
         let position = |kind| words.iter().position(|word| word.kind == kind);
         let head = position(SyntaxKind::RULE_KW)?;
         let has_modifier = |kind| words[..head].iter().any(|word| word.kind == kind);
-        // Both keywords are followed by a colon, and the condition by the rule's closing brace.
+        // The ranges exclude the colons after `strings` and `condition`, and the rule's closing brace.
         let condition = words.iter().rposition(|word| word.kind == SyntaxKind::CONDITION_KW)?;
         let patterns = position(SyntaxKind::STRINGS_KW).map_or(condition, |keyword| keyword + 2);
         Some(Self::Rule(Rule {

@@ -212,7 +212,7 @@ fn derives_preconditions_from_conditions() {
             ("pe.imphash() == \"0123456789ABCDEF0123456789abcdef\"", "nothing (no file can match)"),
             (
                 "pe.exports(\"Run\")",
-                r#"a file that begins with MZ and "RUN" nocase and a function "RUN" nocase that it exports"#,
+                r#"a file that begins with MZ and "RUN" nocase and an exported function "RUN" nocase"#,
             ),
             ("pe.imports(\"a.dll\", \"f\")", r#"a file that begins with MZ and "A.DLL" nocase"#),
             (
@@ -272,7 +272,7 @@ fn outline_lists_requirements_and_truncates_long_lists() {
     assert_eq!(found[..5], ["filesize < 9", "one of", "  \"needle10\"", "  all of", "    \"needle11\""]);
     assert_eq!(found[6..8], ["one of", "  \"needle10\""]);
     assert_eq!(found[18..], ["  \"needle21\"", "  … and 8 more"]);
-    assert_eq!(outline("$a"), [format!("\"{}… and 52 characters more", "x".repeat(99))]);
+    assert_eq!(outline("$a"), [format!("\"{}… and 52 more characters", "x".repeat(99))]);
     assert!(outline("true").is_empty());
 }
 

@@ -15,7 +15,7 @@
 //! litter/<time>.txt                              objects that were unreferenced at that time
 //! audit/<archive>/<tenant>/<first index>-<last index>.jsonl    audit records; never deleted
 //! clusters/<name>                                heartbeat of a cluster that uses this storage
-//! markers/<name>                                 that cluster writes only while this exists
+//! markers/<name>                                 marker object; the cluster writes only while it exists
 //! conditional-writes                             probe object for conditional writes
 //! ```
 //! The 2 hex digits keep local directories small, and do no harm in object stores.

@@ -83,7 +83,7 @@ enum Bench {
     Statsd(statsd::Args),
     /// Run one round of plain libyara (used by `scan`)
     #[command(hide = true)]
-    Libyara(scan::BareArgs),
+    Libyara(scan::LibyaraArgs),
 }
 
 fn main() -> ExitCode {
@@ -102,7 +102,7 @@ fn main() -> ExitCode {
         Bench::Sweep(args) => sweep::run(&args),
         Bench::Cells(args) => cells::run(&args),
         Bench::Statsd(args) => statsd::run(&args),
-        Bench::Libyara(args) => scan::run_bare(&args),
+        Bench::Libyara(args) => scan::run_libyara(&args),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,

@@ -171,15 +171,15 @@ fn distinct_findings(requests: &[Request]) -> Result<usize> {
     Ok(ids.len())
 }
 
-/// Waits until the counter named `term` in a destination's receipt equals `expected`.
-fn wait_for(cluster: &Cluster, destination: &str, term: &str, expected: u32) -> Result<()> {
+/// Waits until the counter named `counter` in a destination's receipt equals `expected`.
+fn wait_for(cluster: &Cluster, destination: &str, counter: &str, expected: u32) -> Result<()> {
     let mut shown = Value::Null;
     for _ in 0..MAX_POLLS {
         shown = cluster.dragnet(&["alerts", "show", destination])?.pop().context("`alerts show` printed nothing")?;
-        if shown["receipt"][term] == expected {
+        if shown["receipt"][counter] == expected {
             return Ok(());
         }
         sleep(POLL_INTERVAL);
     }
-    anyhow::bail!("timed out waiting until {expected} alerts are {term}: {shown}")
+    anyhow::bail!("timed out waiting until {expected} alerts are {counter}: {shown}")
 }

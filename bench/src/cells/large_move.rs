@@ -8,7 +8,7 @@ use super::{
     Args,
     site::Site,
     tenant::{self, FULL_SEGMENT, RULESETS, TENANT},
-    workers::{Workers, beside},
+    workers::{Workers, with_background},
 };
 use crate::report::Row;
 
@@ -18,7 +18,7 @@ pub(super) async fn measure(site: &Site, args: &Args) -> Result<Vec<Row>> {
     let before = receipts(&source.leader().await?).await?;
 
     let started = Instant::now();
-    let moved = beside(Workers::new(target, Duration::ZERO).run(), site.move_tenant(TENANT, target)).await?;
+    let moved = with_background(Workers::new(target, Duration::ZERO).run(), site.move_tenant(TENANT, target)).await?;
     let time = started.elapsed();
 
     ensure!(receipts(&target.leader().await?).await? == before, "the receipts changed during the move");

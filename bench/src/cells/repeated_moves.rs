@@ -17,7 +17,7 @@ use super::{
     Args,
     site::Site,
     tenant::{self, TENANT},
-    workers::{Workers, beside},
+    workers::{Workers, with_background},
 };
 use crate::{
     report::Row,
@@ -29,7 +29,7 @@ const JOBS_PER_SECOND: u32 = 200;
 /// because the size of that state depends only on the number of segments.
 const FILES_PER_SEGMENT: u32 = 16;
 /// Time for which jobs run before each move.
-const RUN_UP: Duration = Duration::from_millis(500);
+const WARM_UP: Duration = Duration::from_millis(500);
 /// Pause between the client's calls.
 const PAUSE: Duration = Duration::from_millis(10);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -45,9 +45,9 @@ pub(super) async fn measure(site: &Site, args: &Args) -> Result<Vec<Row>> {
     tenant::create(site, &site.cells[0], args.segments, FILES_PER_SEGMENT).await?;
     let workers = site.cells.each_ref().map(|cell| Workers::new(cell, Duration::from_secs(1) / JOBS_PER_SECOND));
     let calls = RefCell::default();
-    let load = beside(beside(workers[0].run(), workers[1].run()), call(&site.router_address, &calls));
+    let load = with_background(with_background(workers[0].run(), workers[1].run()), call(&site.router_address, &calls));
     let started = Instant::now();
-    let mut fences = beside(load, move_repeatedly(site, args.moves)).await?;
+    let mut fences = with_background(load, move_repeatedly(site, args.moves)).await?;
 
     let Calls { count, failures, longest } = calls.into_inner();
     let jobs: u32 = workers.iter().map(Workers::finished).sum();
@@ -71,7 +71,7 @@ async fn move_repeatedly(site: &Site, moves: u32) -> Result<Vec<f64>> {
     for (number, target) in (0..moves).zip(site.cells.iter().cycle().skip(1)) {
         // A new version makes every segment pending again.
         control::ruleset(std::slice::from_ref(&site.router_address), tenant::key("r0"), &number.to_string()).await?;
-        sleep(RUN_UP).await;
+        sleep(WARM_UP).await;
         let fence_ms = site.move_tenant(TENANT, target).await?.fence_ms.context("the move reported no fence_ms")?;
         fences.push(fence_ms as f64);
     }

@@ -15,7 +15,7 @@ use types::Digest;
 
 use super::{
     site::{Cell, Site},
-    workers::{Workers, beside},
+    workers::{Workers, with_background},
 };
 use crate::scheduler::control;
 
@@ -40,7 +40,7 @@ pub(super) async fn create(site: &Site, cell: &Cell, segments: u32, files_per_se
         control::ruleset(members, key(&format!("r{number}")), "").await?;
     }
     let sweep = async { timeout(SWEEP_TIMEOUT, catch_up(cell)).await.context("the first sweep timed out")? };
-    beside(Workers::new(cell, Duration::ZERO).run(), sweep).await?;
+    with_background(Workers::new(cell, Duration::ZERO).run(), sweep).await?;
     rustix::fs::sync(); // so that writing back the generated objects does not disturb the measurement
     Ok(())
 }

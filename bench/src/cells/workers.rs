@@ -36,7 +36,7 @@ pub(super) struct Workers<'a> {
 }
 
 /// Runs `work` and `background` concurrently. Returns the result of `work`, or the error if `background` fails first.
-pub(super) fn beside<T>(
+pub(super) fn with_background<T>(
     background: impl Future<Output = Result<Infallible>>,
     work: impl Future<Output = Result<T>>,
 ) -> impl Future<Output = Result<T>> {
@@ -61,7 +61,7 @@ impl<'a> Workers<'a> {
 
     pub(super) async fn run(&self) -> Result<Infallible> {
         let leader = self.cell.leader().await?;
-        let result = beside(confirm_probes(&leader), self.work(&leader)).await;
+        let result = with_background(confirm_probes(&leader), self.work(&leader)).await;
         result.with_context(|| format!("the simulated workers of cell {} failed", self.cell.name))
     }
 

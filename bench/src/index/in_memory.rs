@@ -16,7 +16,7 @@ use super::Sample;
 use crate::measure::percentile;
 use crate::report::Row;
 
-const PERCENT: u8 = 4;
+const INDEX_SIZE_PERCENT: u8 = 4;
 
 pub(super) fn measure(files: &[Sample], units: &Arc<Units>) -> Result<Vec<Row>> {
     let public = units.iter().enumerate().filter(|(_, unit)| !unit.is_private);
@@ -66,7 +66,7 @@ fn build(segment: &[Sample]) -> Result<(Vec<u8>, Duration)> {
     for file in segment {
         let content = fs::read(&file.path).with_context(|| format!("failed to read {}", file.path.display()))?;
         let started = ThreadTime::now();
-        signatures.push(builder.build(&content, &digest, false, PERCENT, &|| false));
+        signatures.push(builder.build(&content, &digest, false, INDEX_SIZE_PERCENT, &|| false));
         time += started.elapsed();
     }
     let started = ThreadTime::now();

@@ -37,7 +37,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     for detail in machine::describe() {
         println!("{detail}");
     }
-    let files = draw_files(&args.files, args.mib << 20)?;
+    let files = sample_files(&args.files, args.mib << 20)?;
     let sources = rules::load(&args.rules).with_context(|| format!("failed to load {}", args.rules.display()))?;
     let artifact = rules::split(sources.into_iter().map(rules::LoadedSource::into_source).collect());
     let units = Arc::new(rules::program(&artifact, None).units);
@@ -60,7 +60,7 @@ struct Sample {
 }
 
 /// Returns random files below `dirs` with a total size of at most `max_bytes`.
-fn draw_files(dirs: &[PathBuf], max_bytes: u64) -> Result<Vec<Sample>> {
+fn sample_files(dirs: &[PathBuf], max_bytes: u64) -> Result<Vec<Sample>> {
     let mut files = Vec::new();
     dirs.iter().for_each(|dir| walk(dir, &mut files));
     files.sort_by(|one, other| one.path.cmp(&other.path));

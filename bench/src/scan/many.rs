@@ -22,7 +22,7 @@ use crate::machine;
 use crate::report::{Better, Report, Row, median};
 
 pub(super) const GENERATED: u32 = 10_000;
-const GROWTH: [u32; 4] = [10, 100, 1_000, GENERATED];
+const RULE_COUNTS: [u32; 4] = [10, 100, 1_000, GENERATED];
 
 /// The baseline programs scan a subset of the sample: 1 in every `SUBSET_DIVISOR` files.
 const SUBSET_DIVISOR: usize = 8;
@@ -43,7 +43,7 @@ const EXAMPLES_TARGET: f64 = 4.0;
 const MIN_RATIO_WITH_PREFILTER: f64 = 0.95;
 
 /// The name of the benchmark's ruleset.
-const RULES: &str = "rules";
+const RULESET: &str = "rules";
 
 pub(super) struct Options<'a> {
     pub(super) only: &'a [Benchmark],
@@ -109,7 +109,7 @@ pub(super) fn run(options: &Options) -> Result<Vec<Row>> {
         samples.extend(sources.map(|sample| (Sources, sample)));
     }
 
-    let bench = Many { options, dir, peers, samples };
+    let bench = ManyRulesBench { options, dir, peers, samples };
     let mut rows = Vec::new();
     if options.selects(&[Ordinary, Small, Pe, Sources]) {
         if options.cores.get() > 1 {
@@ -134,7 +134,7 @@ pub(super) fn run(options: &Options) -> Result<Vec<Row>> {
     Ok(rows)
 }
 
-struct Many<'a> {
+struct ManyRulesBench<'a> {
     options: &'a Options<'a>,
     dir: TempDir,
     peers: Vec<Peer>,
@@ -177,25 +177,25 @@ impl<'a> WarmCluster<'a> {
             Ok((sample, cluster.add_corpora(&name, std::slice::from_ref(&sample.dir))?))
         };
         let samples = samples.map(corpora).collect::<Result<Vec<_>>>()?;
-        let sweep = cluster.sweep(RULES, rules, &Corpora::all(samples.iter().map(|(_, corpora)| corpora)))?;
+        let sweep = cluster.sweep(RULESET, rules, &Corpora::all(samples.iter().map(|(_, corpora)| corpora)))?;
         println!("\nfirst scan of all files, including the push: {:.1} s", sweep.time.as_secs_f64());
         Ok(Self { cluster, samples })
     }
 
     fn side<'s>(&'s self, name: &str, sample: &Sample, corpora: &'s Corpora) -> Side<'s> {
-        let scan = || Ok(Measurement { seconds: self.cluster.rescan(RULES, corpora)?.as_secs_f64(), pairs: 0 });
+        let scan = || Ok(Measurement { seconds: self.cluster.rescan(RULESET, corpora)?.as_secs_f64(), pairs: 0 });
         Side { name: name.to_owned(), amount: sample.all, scan: Box::new(scan) }
     }
 
     /// Counts the matching (rule, file) pairs. Includes only files that the baseline scanners also scan.
     fn pairs(&self, sample: &Sample) -> Result<u64> {
-        let mut found = self.cluster.findings(RULES)?;
+        let mut found = self.cluster.findings(RULESET)?;
         found.retain(|line| line["path"].as_str().is_some_and(|path| Path::new(path).starts_with(&sample.subset)));
         Ok(count_matches(&found))
     }
 }
 
-impl Many<'_> {
+impl ManyRulesBench<'_> {
     fn all_samples(&self, ruleset: &Ruleset, cores: NonZeroUsize) -> Result<Vec<Row>> {
         let selected = self.samples.iter().filter(|(benchmark, _)| self.options.selects(&[*benchmark]));
         let ready = WarmCluster::new(cores, &[], &ruleset.rules, selected.map(|(_, sample)| sample))?;
@@ -225,7 +225,7 @@ impl Many<'_> {
     fn growth(&self) -> Result<Vec<Row>> {
         let cores = self.options.cores;
         let (_, sample) = &self.samples[0];
-        let rows = GROWTH.iter().map(|count| {
+        let rows = RULE_COUNTS.iter().map(|count| {
             let ruleset = Ruleset::generated(*count, self.dir.path().join(format!("growth-{count}")), &[Peer::Yara])?;
             let ready = WarmCluster::new(cores, &[], &ruleset.rules, std::iter::once(sample))?;
             let title = format!("{}, {count} generated rules, {}", sample.label, format_cores(cores));
@@ -269,7 +269,7 @@ impl Many<'_> {
         let corpora = cluster.add_corpora("one-file", &[file])?;
         let times = (1..=self.options.rounds).map(|version| {
             ruleset.bump_version(version)?;
-            let name = format!("{RULES}-{version}");
+            let name = format!("{RULESET}-{version}");
             let sweep = cluster.sweep(&name, &ruleset.rules, &corpora)?;
             cluster.retire(&name)?;
             Ok(sweep.time.as_secs_f64())
@@ -286,7 +286,7 @@ impl Many<'_> {
         let peak = |options: &[&str]| {
             let cluster = Cluster::start(NonZeroUsize::MIN, options)?;
             let corpora = cluster.add_corpora("part", std::slice::from_ref(&sample.subset))?;
-            cluster.sweep(RULES, &ruleset.rules, &corpora)?;
+            cluster.sweep(RULESET, &ruleset.rules, &corpora)?;
             cluster.peak_scanner_memory()
         };
         let label = format!("scanner memory with {} rules, with and without the prefilter", ruleset.count);

@@ -16,7 +16,7 @@ mod ruleset;
 mod samples;
 mod whole_command;
 
-pub(crate) use libyara::{Args as BareArgs, run as run_bare};
+pub(crate) use libyara::{Args as LibyaraArgs, run as run_libyara};
 
 use std::fs;
 use std::num::NonZeroUsize;

@@ -42,7 +42,7 @@ struct Category {
 
 struct File {
     path: PathBuf,
-    facts: FileVars,
+    variables: FileVars,
     bytes: Vec<u8>,
 }
 
@@ -194,16 +194,16 @@ impl Category {
         let read = |(path, _): (PathBuf, u64)| {
             let mut bytes = fs::read(&path).ok()?; // deleted or unreadable
             bytes.truncate(self.max_bytes);
-            let facts = FileVars::new(path.as_os_str().as_encoded_bytes(), bytes.len() as u64);
-            Some(File { path, facts, bytes })
+            let variables = FileVars::new(path.as_os_str().as_encoded_bytes(), bytes.len() as u64);
+            Some(File { path, variables, bytes })
         };
         Ok(paths.filter(|(path, _)| (self.is_wanted)(path)).filter_map(read).take(count).collect())
     }
 }
 
 fn scan(scanner: &mut ProgramScanner<'_>, files: &[File]) -> Result<Vec<Vec<Hit>>> {
-    let scan = |File { path, facts, bytes }: &File| {
-        scanner.scan_mem(bytes, facts, TIMEOUT).with_context(|| format!("failed to scan {}", path.display()))
+    let scan = |File { path, variables, bytes }: &File| {
+        scanner.scan_mem(bytes, variables, TIMEOUT).with_context(|| format!("failed to scan {}", path.display()))
     };
     files.iter().map(scan).collect()
 }

@@ -98,7 +98,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         .enable_all()
         .build()
         .context("failed to start the async runtime")?;
-    let mut bench = Bench { args, runtime, pushes: 0, faults: 0, tls: None };
+    let mut bench = Bench { args, runtime, pushes: 0, violations: 0, tls: None };
     if args.tenants {
         println!("\n{}", Report(bench.tenants()?));
         return Ok(());
@@ -132,12 +132,13 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     report.extend(bench.tenants()?);
     report.extend(tls::measure(&mut bench, &[tls::FLEET])?);
     #[expect(clippy::cast_precision_loss, reason = "far below 2^53")]
-    let faults = bench.faults as f64;
-    report.push(Row::standalone("jobs lost, assigned twice or committed twice", "jobs", faults).with_ours_below(1.0));
+    let violations = bench.violations as f64;
+    report
+        .push(Row::standalone("jobs lost, assigned twice or committed twice", "jobs", violations).with_ours_below(1.0));
     let report = Report(report);
     println!("\n{report}");
     println!("written to {}", report.save("scheduler")?.display());
-    ensure!(bench.faults == 0, "jobs were lost, assigned twice or committed twice");
+    ensure!(bench.violations == 0, "jobs were lost, assigned twice or committed twice");
     Ok(())
 }
 
@@ -145,7 +146,7 @@ struct Bench<'a> {
     args: &'a Args,
     runtime: Runtime,
     pushes: u32,
-    faults: u64,
+    violations: u64,
     /// The workers' TLS configuration for the next load.
     tls: Option<Arc<ClientConfig>>,
 }
@@ -222,11 +223,11 @@ impl Bench<'_> {
         let outcome =
             load::run(plan, LeaderTracker::follow(addresses.to_vec(), leader).with_tls(self.tls.clone()), fault)?;
         let receipt = self.runtime.block_on(control::receipt(addresses))?;
-        let faults = outcome.audit.faults(receipt);
-        if faults > 0 {
-            println!("  {faults} violations; {receipt} segments in the receipt: {:?}", outcome.audit);
+        let violations = outcome.audit.violations(receipt);
+        if violations > 0 {
+            println!("  {violations} violations; {receipt} segments in the receipt: {:?}", outcome.audit);
         }
-        self.faults += faults;
+        self.violations += violations;
         Ok(outcome)
     }
 

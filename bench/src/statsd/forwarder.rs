@@ -185,14 +185,14 @@ pub(super) fn socket(port: u16) -> Result<Option<Socket>> {
 
 /// Runs `work` pinned to `core`. Processes that it starts inherit the affinity. Does not pin on a single-core machine.
 pub(super) fn on_core<T>(core: usize, work: impl FnOnce() -> Result<T>) -> Result<T> {
-    let current_exe: Option<Pid> = None;
-    let before = sched_getaffinity(current_exe).context("failed to get the CPU affinity")?;
+    let this_thread: Option<Pid> = None;
+    let before = sched_getaffinity(this_thread).context("failed to get the CPU affinity")?;
     let mut only = CpuSet::new();
     only.set(core);
-    let is_bound = before.count() > 1 && sched_setaffinity(current_exe, &only).is_ok();
+    let is_bound = before.count() > 1 && sched_setaffinity(this_thread, &only).is_ok();
     let outcome = work();
     if is_bound {
-        sched_setaffinity(current_exe, &before).context("failed to restore the CPU affinity")?;
+        sched_setaffinity(this_thread, &before).context("failed to restore the CPU affinity")?;
     }
     outcome
 }

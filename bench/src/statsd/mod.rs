@@ -31,8 +31,8 @@ const RATE_STEP: f64 = 1.4;
 const RATE_TIME: Duration = Duration::from_millis(500);
 /// Maximum rate to try. One sender cannot exceed it.
 const MAX_RATE: f64 = 1_000_000.0;
-const STAMPS: usize = 2_000;
-const STAMP_PAUSE: Duration = Duration::from_micros(700);
+const LATENCY_SAMPLES: usize = 2_000;
+const SAMPLE_INTERVAL: Duration = Duration::from_micros(700);
 /// Time to wait after the last timestamped line, because statsdproxy buffers lines for 1 s.
 const FLUSH_WAIT: Duration = Duration::from_millis(1_200);
 const FEW_RULES: usize = 10;
@@ -183,12 +183,12 @@ fn send_and_drain(_running: &Forwarder, lines: &[Vec<u8>], rate: f64, time: Dura
 /// Returns the p50 and p99 latency from `port` to the sink, in microseconds.
 fn latency(port: u16) -> Result<(f64, f64)> {
     let sink = Sink::open()?;
-    send_timestamps(port, sink.epoch, STAMPS, STAMP_PAUSE)?;
+    send_timestamps(port, sink.epoch, LATENCY_SAMPLES, SAMPLE_INTERVAL)?;
     std::thread::sleep(FLUSH_WAIT);
     send_timestamps(port, sink.epoch, 1, Duration::ZERO)?; // makes a buffering forwarder flush
-    wait_until("the timestamped lines arrive", || Ok(sink.lines() >= STAMPS as u64))?;
+    wait_until("the timestamped lines arrive", || Ok(sink.lines() >= LATENCY_SAMPLES as u64))?;
     let mut latencies = sink.close();
-    latencies.truncate(STAMPS);
+    latencies.truncate(LATENCY_SAMPLES);
     latencies.sort_unstable();
     let at = |percent: usize| as_f64(latencies[(latencies.len() - 1) * percent / 100]) / 1e3;
     Ok((at(50), at(99)))

@@ -65,9 +65,9 @@ fn value_of(four: u32) -> u8 {
 }
 
 fn decode_frequency(value: u8) -> f64 {
-    static SHARES: LazyLock<[f64; 256]> =
+    static FREQUENCIES: LazyLock<[f64; 256]> =
         LazyLock::new(|| std::array::from_fn(|value| (value as f64 / STEPS + MIN_LOG_FREQUENCY).exp2()));
-    SHARES[usize::from(value)]
+    FREQUENCIES[usize::from(value)]
 }
 
 /// Estimates how often a sequence of 3 or more case-folded bytes occurs, per file position.

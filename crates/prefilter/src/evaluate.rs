@@ -83,7 +83,7 @@ impl Evaluation<'_> {
             Precondition::Pieces(_) | Precondition::VersionInfo(_) => return None,
             Precondition::At(at, literal) => self.matches_at(at, *literal, self.file),
             Precondition::Test(test) => self.test(test, self.file),
-            Precondition::FileType(gate) => gate.allows(FileKind::detect(self.file)),
+            Precondition::FileType(constraint) => constraint.allows(FileKind::detect(self.file)),
             Precondition::Imphash(wanted) => match self.imphash.get_or_init(|| pe::imphash(self.file)) {
                 Imphash::Undefined => false,
                 Imphash::Known(imphash) => imphash == wanted,

@@ -29,8 +29,8 @@ impl FileClass {
         match precondition {
             Precondition::Always => Some(true),
             Precondition::Never => Some(false),
-            Precondition::FileType(gate) => Some(gate.allows(self.kind)),
-            Precondition::Test(test) if is_too_large(test, self.min_bytes.into()) => Some(false),
+            Precondition::FileType(constraint) => Some(constraint.allows(self.kind)),
+            Precondition::Test(test) if limits_size_below(test, self.min_bytes.into()) => Some(false),
             Precondition::Test(test) => evaluate_for_kind(test, self.kind),
             Precondition::At(at, literal) if **at == Value::Number(0) => {
                 let literal = &literals[*literal as usize];
@@ -51,7 +51,7 @@ impl FileClass {
 }
 
 /// Returns whether `test` limits the file size to less than `size`.
-fn is_too_large(test: &Test, size: i64) -> bool {
+fn limits_size_below(test: &Test, size: i64) -> bool {
     use Comparison::{Equal, Greater, GreaterOrEqual, Less, LessOrEqual};
     match (&test.left, test.comparison, &test.right) {
         (Value::FileSize, Less, Value::Number(limit)) | (Value::Number(limit), Greater, Value::FileSize) => {

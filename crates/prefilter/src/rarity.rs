@@ -5,9 +5,9 @@ const COMMON: &[u8] = b"\0\xff \x01e\x48t\x8b\x89aoin\x02srhl\x04dcumfpgwybvk./_
 /// Minimum file size for measuring byte frequencies from the file itself. Measuring takes as long as searching about
 /// 100 KiB.
 const MIN_SAMPLED_BYTES: usize = 256 << 10;
-/// Byte frequencies are measured from `RUNS` evenly spaced samples of the file. Each sample is `RUN_BYTES` long.
-const RUNS: usize = 256;
-const RUN_BYTES: usize = 16;
+/// Byte frequencies are measured from `SAMPLES` evenly spaced samples of the file. Each sample is `SAMPLE_BYTES` long.
+const SAMPLES: usize = 256;
+const SAMPLE_BYTES: usize = 16;
 
 /// A score from 0 to 64 for each byte value. Rarer bytes score higher.
 #[derive(Clone, Debug)]
@@ -30,8 +30,8 @@ impl Rarity {
         }
         let mut counts = [1_u64; 256];
         // Use an odd stride, so that a file of fixed-size records is not sampled at the same field every time.
-        for run in file.chunks_exact((file.len() / RUNS) | 1) {
-            run[..RUN_BYTES].iter().for_each(|byte| counts[usize::from(*byte)] += 1);
+        for run in file.chunks_exact((file.len() / SAMPLES) | 1) {
+            run[..SAMPLE_BYTES].iter().for_each(|byte| counts[usize::from(*byte)] += 1);
         }
         // The score falls by 5 each time the count doubles. Counts are at most about 4,096.
         Self(counts.map(|count| u8::try_from(64_u32.saturating_sub(count.pow(5).ilog2())).unwrap_or(0)))

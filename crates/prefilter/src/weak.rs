@@ -8,7 +8,7 @@ use crate::{integers::compare, kind::FileClass, window};
 
 /// Frequency above which a literal counts as common, in occurrences per file position. A common literal occurs in most
 /// files of typical size.
-const COMMON: f64 = 1e-4;
+const COMMON_FREQUENCY: f64 = 1e-4;
 /// A literal without a frequency estimate counts as common if it has at most this many non-wildcard bits. Any literal
 /// this short occurs in most files of typical size.
 const FEW_BITS: u32 = 16;
@@ -46,7 +46,7 @@ fn is_common(precondition: &Precondition, literals: &[Literal]) -> bool {
 
 fn is_ubiquitous(literal: &Literal) -> bool {
     match window::max_frequency(literal) {
-        Some(frequency) => frequency >= COMMON,
+        Some(frequency) => frequency >= COMMON_FREQUENCY,
         None => literal.mask.iter().map(|mask| mask.count_ones()).sum::<u32>() <= FEW_BITS,
     }
 }

@@ -71,8 +71,8 @@ impl WindowBitmap {
         for window in windows {
             let [low, high] = halves(window).map(|half| Portable.splat(half));
             let (hash, bits) = bitmap.hash::<SHAPE, _>(Portable, low, high);
-            let is_open = SHAPE != LONG && window.to_le_bytes()[3] == WILDCARD;
-            *bitmap.table.word(hash[0]) |= bits[0] | if is_open { FOURTH_BYTE_BITS } else { 0 };
+            let has_wildcard = SHAPE != LONG && window.to_le_bytes()[3] == WILDCARD;
+            *bitmap.table.word(hash[0]) |= bits[0] | if has_wildcard { FOURTH_BYTE_BITS } else { 0 };
         }
         bitmap
     }

@@ -132,12 +132,12 @@ fn include_path(including: &str, name: &str) -> String {
 fn decode(bytes: Vec<u8>) -> String {
     /// The first code point of a Unicode private use plane. Its code points serve as placeholders for bytes that are
     /// not valid UTF-8. The final encoding of such a byte depends on where in the rule it appears.
-    const STRAY: u32 = 0xF_0000;
+    const PLACEHOLDER_BASE: u32 = 0xF_0000;
     let mut text = String::from_utf8(bytes).unwrap_or_else(|error| {
         let mut text = String::new();
         for chunk in error.as_bytes().utf8_chunks() {
             text.push_str(chunk.valid());
-            text.extend(chunk.invalid().iter().filter_map(|byte| char::from_u32(STRAY + u32::from(*byte))));
+            text.extend(chunk.invalid().iter().filter_map(|byte| char::from_u32(PLACEHOLDER_BASE + u32::from(*byte))));
         }
         let mut exact: Vec<Range<usize>> = Vec::new();
         for rule in outline(&text) {
@@ -145,7 +145,7 @@ fn decode(bytes: Vec<u8>) -> String {
             exact.push(rule.condition);
         }
         let decode_char = |(at, c): (usize, char)| {
-            let stray = u32::from(c).checked_sub(STRAY).and_then(|byte| u8::try_from(byte).ok());
+            let stray = u32::from(c).checked_sub(PLACEHOLDER_BASE).and_then(|byte| u8::try_from(byte).ok());
             let index = exact.partition_point(|range| range.end <= at);
             match stray {
                 None => c.to_string(),

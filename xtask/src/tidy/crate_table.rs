@@ -35,13 +35,13 @@ const EXCLUSIVE: &[(&str, &str)] = &[("rocksdb", "shard")];
 
 /// The multi-call binary, which only dispatches to the other programs' entry points. No other program may depend on a
 /// program crate.
-const BUNDLE: &str = "dragnet";
+const MULTI_CALL_BINARY: &str = "dragnet";
 
 /// The directory of library crates. Every crate outside it is a program.
-const SHARED: &str = "crates";
+const LIBRARY_DIR: &str = "crates";
 
 pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>> {
-    let is_shared = |package: &Package| workspace.dir(package).starts_with(SHARED);
+    let is_shared = |package: &Package| workspace.dir(package).starts_with(LIBRARY_DIR);
     let members: Vec<&Package> = workspace.members().collect();
     let programs: Vec<&str> =
         members.iter().filter(|member| !is_shared(member)).map(|member| member.name.as_str()).collect();
@@ -88,7 +88,7 @@ fn exclusive_dependencies(package: &Package) -> Vec<String> {
 fn program_dependencies(package: &Package, programs: &[&str]) -> Vec<String> {
     let found = package.dependencies.iter().filter(|dependency| programs.contains(&dependency.name.as_str()));
     found
-        .filter(|_| package.name != BUNDLE)
+        .filter(|_| package.name != MULTI_CALL_BINARY)
         .map(|dependency| {
             format!("{} depends on {}: programs communicate only over the network", package.name, dependency.name)
         })

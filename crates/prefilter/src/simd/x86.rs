@@ -32,14 +32,14 @@ macro_rules! instructions {
 /// A shuffle table in which byte `n` has bit `n` set.
 const SINGLE_BITS: i64 = 0x8040_2010_0804_0201_u64.cast_signed();
 
-/// Loads 2 words from `table` and repeats them across a vector. Each 32-bit half of `places` is the index of one word.
+/// Loads 2 words from `table` and repeats them across a vector. Each 32-bit half of `indexes` is the index of one word.
 ///
 /// # Safety
 ///
 /// The CPU must support AVX2, and both indexes must be in bounds.
 #[inline]
 #[target_feature(enable = "avx2")]
-unsafe fn load_pair(table: &Table, places: u64) -> __m256i {
+unsafe fn load_pair(table: &Table, indexes: u64) -> __m256i {
     let (even, odd);
     // SAFETY: guaranteed by the caller. The compiler would turn the equivalent intrinsics into slower inserts.
     unsafe {
@@ -47,8 +47,8 @@ unsafe fn load_pair(table: &Table, places: u64) -> __m256i {
             "vpbroadcastd {even}, dword ptr [{words} + 4 * {low}]",
             "vpbroadcastd {odd}, dword ptr [{words} + 4 * {high}]",
             words = in(reg) table.words.as_ptr(),
-            low = in(reg) places & 0xffff_ffff,
-            high = in(reg) places >> 32,
+            low = in(reg) indexes & 0xffff_ffff,
+            high = in(reg) indexes >> 32,
             even = lateout(ymm_reg) even,
             odd = lateout(ymm_reg) odd,
             options(pure, readonly, nostack, preserves_flags),
@@ -99,8 +99,8 @@ impl Lanes for Avx2 {
                 *word = _mm256_srlv_epi32(*word, _mm256_set1_epi32(table.shift.cast_signed()));
             }
             // Without `black_box`, the compiler extracts the indexes from registers, which is slower than loading them.
-            let places = std::mem::transmute::<[__m256i; BATCH], [[u64; 4]; BATCH]>(words);
-            for (word, pairs) in words.iter_mut().zip(std::hint::black_box(&places)) {
+            let indexes = std::mem::transmute::<[__m256i; BATCH], [[u64; 4]; BATCH]>(words);
+            for (word, pairs) in words.iter_mut().zip(std::hint::black_box(&indexes)) {
                 let low = _mm256_blend_epi32::<0b1100>(load_pair(table, pairs[0]), load_pair(table, pairs[1]));
                 let high = _mm256_blend_epi32::<0b1100_0000>(load_pair(table, pairs[2]), load_pair(table, pairs[3]));
                 *word = _mm256_blend_epi32::<0b1111_0000>(low, high);
@@ -157,8 +157,8 @@ impl Lanes for Avx512 {
         gather(table: &Table, hashes: [__m512i; BATCH]) -> [__m512i; BATCH] = {
             let mut words = hashes;
             for word in &mut words {
-                let places = _mm512_srl_epi32(*word, _mm_cvtsi32_si128(table.shift.cast_signed()));
-                *word = _mm512_i32gather_epi32::<4>(places, table.words.as_ptr().cast());
+                let indexes = _mm512_srl_epi32(*word, _mm_cvtsi32_si128(table.shift.cast_signed()));
+                *word = _mm512_i32gather_epi32::<4>(indexes, table.words.as_ptr().cast());
             }
             words
         };

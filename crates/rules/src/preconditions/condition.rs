@@ -131,13 +131,13 @@ fn analyze_count(operand: &[Word<'_>], scope: Scope<'_>) -> Option<Precondition>
     };
     let [operator, value] = comparison else { return None };
     let value = number(value.text).filter(|_| value.kind == SyntaxKind::INTEGER_LIT)?;
-    let is_false_for_none = match operator.kind {
+    let requires_match = match operator.kind {
         SyntaxKind::GT => value >= 0,
         SyntaxKind::GE | SyntaxKind::EQ => value > 0,
         SyntaxKind::NE => value == 0,
         _ => false,
     };
-    is_false_for_none.then(|| scope.pattern(&pattern_name(count.text), None))
+    requires_match.then(|| scope.pattern(&pattern_name(count.text), None))
 }
 
 /// Handles comparisons of match counts such as `#a + #b > #c + 1`. The comparison can hold only if a pattern on the

@@ -24,14 +24,17 @@ pub(super) fn analyze_operand(operand: &[Word<'_>], analysis: &Analysis<'_>) -> 
     }
     let texts: Vec<_> = operand.iter().map(|word| word.text).collect();
     if texts.starts_with(&["pe", ".", "signatures", "["]) {
-        return Some(Precondition::all([signed(analysis)?, serial(operand, analysis).unwrap_or_default()]));
+        return Some(Precondition::all([
+            has_certificate_table(analysis)?,
+            serial(operand, analysis).unwrap_or_default(),
+        ]));
     }
     imphash(&texts).or_else(|| text(&texts, analysis)).or_else(|| name(&texts, analysis))
 }
 
 /// Returns a precondition that the file has a certificate table. Without that table, all signature fields are
 /// undefined.
-fn signed(analysis: &Analysis<'_>) -> Option<Precondition> {
+fn has_certificate_table(analysis: &Analysis<'_>) -> Option<Precondition> {
     analysis.spend_nodes(1)?;
     let (left, right) = (Value::Certificates, Value::Number(0));
     Some(Precondition::Test(Box::new(Test { left, comparison: Comparison::NotEqual, right })))

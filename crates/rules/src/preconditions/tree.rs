@@ -80,16 +80,16 @@ impl Precondition {
     /// separately.
     pub fn at_least(count: usize, preconditions: impl IntoIterator<Item = Self>) -> Self {
         let mut operands = Vec::new();
-        let mut open = 0;
+        let mut always_true = 0;
         for precondition in preconditions {
             match precondition {
                 Self::Never => {}
-                Self::Always => open += 1,
+                Self::Always => always_true += 1,
                 Self::AtLeast(1, inner) if count == 1 => operands.extend(inner),
                 precondition => operands.push(precondition),
             }
         }
-        match count.saturating_sub(open) {
+        match count.saturating_sub(always_true) {
             0 => Self::Always,
             count if operands.len() < count => Self::Never,
             _ if operands.len() == 1 => operands.swap_remove(0),

@@ -144,7 +144,7 @@ mod tests {
             (&["a=b"][..], None, "needs --dark-reads"),
             (&[], file, "needs --kv-candidate"),
             (&["a=c"], file, "a=c names an unknown dataset"),
-            (&["c=b"], file, "no current source"),
+            (&["c=b"], file, "matches no configured dataset"),
             (&["b=a"], file, "\"a\" has no candidate"),
         ] {
             let error = check(candidates, file).unwrap_err().to_string();

@@ -503,5 +503,5 @@ fn findings_fall_back_to_the_leader_if_storage_is_unreachable() {
     fs::remove_dir_all(cluster.dir.path().join("members-only/findings")).unwrap();
     let output = cluster.command(&["findings"]).current_dir(&elsewhere).output().unwrap();
     assert_eq!(output.status.code(), Some(1));
-    assert!(stderr(&output).contains("is gone"), "{}", stderr(&output));
+    assert!(stderr(&output).contains("is missing from the object storage"), "{}", stderr(&output));
 }

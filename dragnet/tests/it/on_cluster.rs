@@ -35,7 +35,7 @@ fn on_demand_scan_uses_cluster_rules_and_changes_no_receipt() {
 
     assert_eq!(cluster.ok(&["receipt"]), receipt);
     for (args, hint) in [
-        (vec!["--stored", "/nowhere/x"], "no corpus has a file /nowhere/x"),
+        (vec!["--stored", "/nowhere/x"], "file /nowhere/x was not found in any corpus"),
         (vec!["--stored", "one.txt"], "absolute path"),
         (vec!["--ruleset", "nothing", found.to_str().unwrap()], "there is no ruleset nothing"),
         (vec![uploads.to_str().unwrap()], "dragnet corpus add"),

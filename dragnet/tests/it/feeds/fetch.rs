@@ -114,7 +114,7 @@ fn redirects_cannot_reach_another_internal_server() {
     let revision = server.publish("a.yar", RULE.as_bytes());
     assert_eq!(fetch(&server, &url(&server, "to//files/a.yar")), Ok((revision, files(&[("a.yar", RULE)], &[]))));
     let endless = fetch(&server, &url(&server, "to/loop")).unwrap_err();
-    assert_eq!(endless, "refused to follow a redirect: there are more than 5");
+    assert_eq!(endless, "refused to follow a redirect: there are more than 5 redirects");
 
     let away = server.url(&format!("to/{}", other.url("rules.git")));
     let error = fetch(&server, &FeedSource::Url { url: away.clone() }).unwrap_err();

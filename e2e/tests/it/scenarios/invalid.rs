@@ -57,7 +57,7 @@ const CASES: &[(&str, &str, &str)] = &[
     ),
     ("YaraRuleset", "{sources: [{name: a, inline: ''}], priorityClass: now}", "spec.priorityClass: Unsupported value"),
     ("YaraRuleset", "{sources: []}", "sources must have at least one entry"),
-    ("YaraRuleset", "{sources: [{name: a}]}", "a source has either inline or configMap"),
+    ("YaraRuleset", "{sources: [{name: a}]}", "exactly one of inline and configMap"),
 ];
 
 fn run(ctx: &mut TestContext<'_>) -> Result<()> {

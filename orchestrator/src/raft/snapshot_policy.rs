@@ -69,8 +69,9 @@ fn is_due(
 ) -> bool {
     if growth.log_bytes >= config.snapshot_log_bytes {
         let threshold = config.snapshot_log_bytes.max(snapshot_bytes().saturating_mul(LOG_TO_SNAPSHOT_RATIO));
-        return growth.log_bytes >= threshold.saturating_mul(URGENT_FACTOR)
-            || growth.log_bytes >= threshold && is_own_slot();
+        if growth.log_bytes >= threshold {
+            return growth.log_bytes >= threshold.saturating_mul(URGENT_FACTOR) || is_own_slot();
+        }
     }
     growth.has_entries && growth.time >= config.snapshot_interval && is_own_slot()
 }
@@ -116,6 +117,7 @@ mod tests {
         assert!(is_due_with(log(600 * MIB), 50 * MIB, false), "a very long log does not wait for the slot");
         let old = |has_entries| LogGrowth { log_bytes: 1, time: Duration::from_secs(600), has_entries };
         assert!(is_due_with(old(true), 0, true) && !is_due_with(old(false), 0, true));
+        assert!(is_due_with(LogGrowth { log_bytes: 100 * MIB, ..old(true) }, 50 * MIB, true), "age always counts");
     }
 
     #[test]

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tracing::field::display;
 use tracing::{info, warn};
 
-use crate::config::{Listen, Target};
+use crate::config::{self, Listen, Target};
 use crate::metrics::Metrics;
 use crate::shared::{Destination, ResolveTrigger, Shared};
 
@@ -73,6 +73,9 @@ pub(crate) fn resolve(
     listen: &[Listen],
 ) -> Result<Destination, Box<dyn Error>> {
     match target {
+        Target::Unix(path) if listen.contains(&Listen::Unix(path.clone())) => {
+            Err(config::Error::Loop { target: target.to_string() }.into())
+        }
         Target::Unix(path) => Ok(Destination::Unix(path.clone())),
         Target::Udp { host, port } => {
             let addresses = Target::addresses(host, *port)?;
@@ -147,6 +150,11 @@ mod tests {
         assert!(resolve(&target, None, ResolveTrigger::None, &ours).is_err());
         let other = Target::Udp { host: "127.0.0.1".to_owned(), port: 8126 };
         assert!(resolve(&other, None, ResolveTrigger::None, &ours).is_ok());
+
+        let ours = [Listen::Unix("/run/filter.sock".into())];
+        let unix = |path: &str| resolve(&Target::Unix(path.into()), None, ResolveTrigger::None, &ours);
+        assert!(unix("/run/filter.sock").unwrap_err().to_string().contains("forwarding loop"));
+        assert!(unix("/run/agent.sock").is_ok());
     }
 
     #[test]

@@ -59,7 +59,7 @@ pub enum Error {
     #[error("listen_host {host} has no address")]
     NoListenAddress { host: String },
     #[error("the target {target} is the filter's own listen address, which would cause a forwarding loop")]
-    Loop { target: SocketAddr },
+    Loop { target: String },
 }
 
 /// The complete, validated configuration.
@@ -170,7 +170,7 @@ impl Target {
             }
             Listen::Unix(_) => false,
         };
-        if listen.iter().any(is_ours) { Err(Error::Loop { target: address }) } else { Ok(()) }
+        if listen.iter().any(is_ours) { Err(Error::Loop { target: address.to_string() }) } else { Ok(()) }
     }
 }
 

@@ -106,6 +106,7 @@ impl TopologyFile {
                 info!(epoch, path = %self.path.display(), "topology applied");
             }
             Err(error) if modified_at != self.logged => {
+                let error = telemetry::chain(&error);
                 warn!(%error, path = %self.path.display(), "failed to apply the topology file; keeping the current topology");
             }
             Err(_already_logged) => {}
@@ -120,6 +121,7 @@ pub(super) fn warm(version: Arc<Version>) {
     std::thread::spawn(move || {
         for shard in version.shards().filter(|shard| shard.is_mapped()) {
             if let Err(error) = shard.warm(|_| ControlFlow::Continue(())) {
+                let error = telemetry::chain(&error);
                 warn!(%error, dir = %version.dir().display(), "failed to preload the data; reads will wait for the disk");
             }
         }

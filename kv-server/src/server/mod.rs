@@ -59,8 +59,8 @@ pub enum Error {
     Topology(#[source] cluster::Error),
     #[error("failed to listen on {address}; check that the port is free")]
     Listen { address: SocketAddr, source: io::Error },
-    #[error("failed to start the admin API")]
-    Admin(#[source] admin::Error),
+    #[error(transparent)]
+    Admin(admin::Error),
     #[error("failed to start the version manager")]
     Manager(#[source] manage::Error),
     #[error("failed to write the port file {path}")]
@@ -422,7 +422,7 @@ fn admin(shared: &Arc<Shared>, managed: Arc<Datasets>, token: Option<Token>) -> 
     manage::register(managed.clone(), &mut versions);
     let (metrics, version_metrics) = (Box::new(move || encode(&serving)), Box::new(move || encode(&versions)));
     let cluster = shared.cluster.clone();
-    let topology = move |json: &[u8]| cluster.apply(json).map_err(|error| error.to_string());
+    let topology = move |json: &[u8]| cluster.apply(json).map_err(|error| telemetry::chain(&error));
     Admin { managed, metrics, version_metrics, ready: Box::new(|| Ok(())), topology: Box::new(topology), token }
 }
 

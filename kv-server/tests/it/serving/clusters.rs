@@ -132,6 +132,8 @@ fn applies_only_newer_topologies() {
     client.expect("GET bar", "-CLUSTERDOWN Hash slot not served\r\n");
     let (status, body) = server.admin("PUT", "/topology", &topology(6, "[0,8191]"));
     assert!(status >= 400 && body.contains("epoch 6 is not newer than 7"), "{status} {body}");
+    let (status, body) = server.admin("PUT", "/topology", r#"{"epoch":8}"#);
+    assert!(status >= 400 && body.contains("missing field `nodes`"), "{status} {body}");
     client.expect("GET bar", "-CLUSTERDOWN Hash slot not served\r\n");
     assert_eq!(server.admin("PUT", "/topology", &topology(8, "[0,8191]")).0, 200);
     client.expect("GET bar", "$-1\r\n");

@@ -58,7 +58,12 @@ final class WithLettuce {
         }
         if (scenario.password() != null) {
             RedisClient wrong = alone("wrong", 0);
-            String error = Clients.refused("a wrong password", () -> wrong.connect().sync().ping());
+            // Lettuce sometimes reports a closed connection instead of the handshake's error, even with Redis.
+            String error;
+            int attempts = 0;
+            do {
+                error = Clients.refused("a wrong password", () -> wrong.connect().sync().ping());
+            } while (error.contains("Connection closed prematurely") && ++attempts < 5);
             Clients.mentions("a wrong password", error, "WRONGPASS");
             wrong.shutdown(0, 1, TimeUnit.SECONDS);
         }

@@ -308,7 +308,7 @@ pub(crate) fn hints(addresses: &[String]) -> Vec<String> {
     let mut hints = Vec::new();
     // No export is needed if the addresses are a prefix of the 3 default addresses. Clients then also try the unused
     // defaults, which costs nothing.
-    if !DEFAULT_CLUSTER.starts_with(&addresses.join(",")) {
+    if !DEFAULT_CLUSTER.split(',').take(addresses.len()).eq(addresses) {
         hints.push(format!("export DRAGNET_CLUSTER={}", addresses.join(",")));
     }
     hints.extend(
@@ -341,6 +341,7 @@ mod tests {
         assert!(!hints(&default)[0].starts_with("export"));
         assert!(!hints(&default[..1])[0].starts_with("export"));
         assert!(hints(&["127.0.0.1:7701".to_owned()])[0].starts_with("export DRAGNET_CLUSTER=127.0.0.1:7701"));
+        assert_eq!(hints(&["127.0.0.1:760".to_owned()])[0], "export DRAGNET_CLUSTER=127.0.0.1:760");
     }
 
     #[test]

@@ -48,7 +48,7 @@ impl Pattern {
         let mut tokens = Vec::new();
         let mut rest = text.as_bytes();
         loop {
-            let at_start = tokens.is_empty() || tokens.last() == Some(&Token::Byte(b'/'));
+            let at_start = matches!(tokens.last(), None | Some(Token::Byte(b'/') | Token::Directories));
             rest = match rest {
                 [] => return Self(tokens),
                 [b'*', b'*', b'/', after @ ..] if at_start => {
@@ -135,6 +135,8 @@ mod tests {
             ("dir/**/a", "dir/x/y/a", true),
             ("dir/**/a", "dir/xa", false),
             ("**/a", "ba", false),
+            ("**/**/a", "a", true),
+            ("**/**/a", "x/ba", false),
             ("**/a/**", "x/a/y", true),
             ("a?c", "abc", true),
             ("a?c", "a/c", false),

@@ -33,8 +33,26 @@ impl<'a> PasswordSearch<'a> {
         Some(password)
     }
 
-    /// Records that the given attempt succeeded.
-    pub(crate) fn accept(&mut self, attempt: usize) {
-        self.order[..=attempt].rotate_right(1);
+    /// Moves a correct password to the front.
+    pub(crate) fn accept(&mut self, password: &[u8]) {
+        // Search for it, because opening a nested archive may have changed the order since `candidate`.
+        if let Some(index) = self.order.iter().position(|other| *other == password) {
+            self.order[..=index].rotate_right(1);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn outer_password_comes_first_after_a_nested_archive() {
+        let passwords = ["wrong", "outer", "inner"].map(Vec::from);
+        let mut search = PasswordSearch::new(&passwords);
+        let (outer, inner) = (search.candidate(1).unwrap(), search.candidate(2).unwrap());
+        search.accept(inner);
+        search.accept(outer);
+        assert_eq!([0, 1, 2].map(|attempt| search.candidate(attempt).unwrap()), [b"outer", b"inner", b"wrong"]);
     }
 }

@@ -219,7 +219,7 @@ impl<'a> Walker<'a> {
         while let Some(password) = self.password_search.candidate(index) {
             self.check_deadline()?;
             if let Some(value) = attempt(self, password)? {
-                self.password_search.accept(index);
+                self.password_search.accept(password);
                 return Ok(Some(value));
             }
             index += 1;

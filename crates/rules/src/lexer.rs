@@ -377,16 +377,24 @@ pub(crate) fn invalid_metadata(text: &str) -> Vec<Range<usize>> {
 fn invalid_imports(text: &str) -> Vec<Range<usize>> {
     // Bound the lookahead, or a text full of unclosed comments would take quadratic time.
     const WINDOW: usize = 1024;
+    let window = |start: usize| &text[start..text.floor_char_boundary(start + WINDOW)];
     let check_import = |at: usize| {
         let start = at + "import".len();
-        let rest = &text[start..text.floor_char_boundary(start + WINDOW)];
-        let Some(Lexeme { kind, range }) = Lexer::new(rest).next() else {
+        let rest = window(start);
+        // A slash at the end of the window may start another comment.
+        let Some(next) = Lexer::new(rest).next().filter(|next| &rest.as_bytes()[next.range.start..] != b"/") else {
             // The window holds only whitespace and comments. Reject the import if unchecked text follows.
             return (start + rest.len() < text.len()).then_some(at..start);
         };
-        let name = unescape(strip_quotes(&rest[range.clone()]));
+        if next.kind != Kind::Quoted {
+            return None;
+        }
+        // The first window may end inside the name, so read the name in a window of its own.
+        let start = start + next.range.start;
+        let quoted = start..start + Lexer::new(window(start)).next()?.range.end;
+        let name = unescape(strip_quotes(&text[quoted.clone()]));
         let is_valid = name.is_ascii() || (name.len() < 200 && std::str::from_utf8(&name).is_ok());
-        (kind == Kind::Quoted && !is_valid).then_some(start + range.start..start + range.end)
+        (!is_valid).then_some(quoted)
     };
     memmem::find_iter(text.as_bytes(), "import").filter_map(check_import).collect()
 }

@@ -128,13 +128,13 @@ fn run(load: &Load, rate: Option<f64>, stop: &AtomicBool) -> Result<Outcome> {
     pinned_to(&cores, || {
         let clients = (0..load.connections).map(|_| Client::connect(load.address)).collect::<Result<Vec<_>>>()?;
         let mut clients = clients.into_iter();
-        let per_thread = load.connections.div_ceil(load.threads);
         let started = Instant::now();
         let mut outcome = Outcome::default();
         thread::scope(|scope| {
             let mut sessions = Vec::new();
             for number in 0..load.threads {
-                let clients: Vec<_> = clients.by_ref().take(per_thread).collect();
+                let share = clients.len() / (load.threads - number);
+                let clients: Vec<_> = clients.by_ref().take(share).collect();
                 let schedule = rate.map(|rate| Schedule::new(load, rate, number, started));
                 let session = Session::new(load, clients, started, number as u64, schedule);
                 sessions.push(scope.spawn(move || session.run(stop)));

@@ -102,7 +102,7 @@ impl Bench<'_> {
     }
 
     fn redis_dir(&self) -> PathBuf {
-        self.dir.join("redis")
+        self.dir.join(format!("redis-{}", self.args.keys))
     }
 
     /// Builds a dataset version without announcing it.

@@ -25,7 +25,10 @@ pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>> {
 /// Returns the shell named in a script's shebang, or `bash` for an `.sh` file without one.
 pub(crate) fn shell_of(file: &Path, text: &str) -> Option<&'static str> {
     let first_line = text.lines().next().unwrap_or_default();
-    let interpreter = first_line.strip_prefix("#!").and_then(|line| line.split(['/', ' ']).next_back());
+    let interpreter = first_line.strip_prefix("#!").and_then(|line| {
+        let mut programs = line.split_whitespace().filter_map(|word| word.rsplit('/').next());
+        programs.find(|name| *name != "env" && !name.starts_with('-'))
+    });
     match interpreter {
         Some("sh" | "dash") => Some("sh"),
         Some("bash") => Some("bash"),
@@ -47,6 +50,7 @@ mod tests {
         assert_eq!(shell_of(Path::new(".ci/run"), "#!/usr/bin/env bash\n"), Some("bash"));
         assert_eq!(shell_of(Path::new("install"), "#!/bin/sh\n"), Some("sh"));
         assert_eq!(shell_of(Path::new("tools/setup.sh"), "echo"), Some("bash"));
+        assert_eq!(shell_of(Path::new("run"), "#!/usr/bin/env -S bash -eo pipefail\n"), Some("bash"));
         assert_eq!(shell_of(Path::new("README.md"), "# Dragnet"), None);
     }
 

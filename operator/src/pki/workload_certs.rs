@@ -380,6 +380,9 @@ fn field_manager<K: Resource<DynamicType = ()>>(namespace: &str, owner: &K, grou
         own = format!("{own}.{}", pods::digest_of(&owner.namespace().unwrap_or_default()));
     }
     match group {
+        // Without this suffix, `a-metrics` would share a manager with the metrics group of `a`, and each write would
+        // delete the other's entries. The other names cannot change, because existing Secrets record them.
+        EntryGroup::Own if ["-host", "-lookups", "-metrics"].iter().any(|suffix| own.ends_with(suffix)) => own + ".own",
         EntryGroup::Own => own,
         EntryGroup::Host => own + "-host",
         EntryGroup::WorkerPassword => own + "-lookups",
@@ -435,6 +438,19 @@ mod tests {
     fn member(name: &str) -> SecretEntry {
         let identity = format!("spiffe://x.n/ns/n/member/{name}").parse().unwrap();
         SecretEntry { key: format!("{name}.member"), subject: Subject::Identity(identity) }
+    }
+
+    #[test]
+    fn resources_with_similar_names_have_distinct_field_managers() {
+        use EntryGroup::{Host, Metrics, Own, Web, WorkerPassword};
+        let mut managers = std::collections::BTreeSet::new();
+        for name in ["a", "a-host", "a-lookups", "a-metrics", "a-web", "a-host-metrics"] {
+            let metadata = ObjectMeta { name: Some(name.into()), namespace: Some("n".into()), ..ObjectMeta::default() };
+            let owner = Secret { metadata, ..Secret::default() };
+            for group in [Own, Host, WorkerPassword, Metrics, Web] {
+                assert_eq!(managers.replace(field_manager("n", &owner, group)), None);
+            }
+        }
     }
 
     #[test]

@@ -37,8 +37,8 @@ pub struct Peers {
     pub metrics: Vec<NetworkPolicyPeer>,
 }
 
-/// Cache of whether each policy exists, by namespace and name.
-pub(super) type ExistenceCache = Mutex<BTreeMap<(String, String), bool>>;
+/// The desired policies that have already been reconciled, by namespace and name.
+pub(super) type PolicyCache = Mutex<BTreeMap<(String, String), NetworkPolicy>>;
 
 /// Applies the NetworkPolicy for the pods of `owner`. Does nothing unless the owner is new or already has a policy.
 pub(crate) async fn ensure<K>(ctx: &Context, owner: &K, component: Component, is_new: bool) -> Result<(), Error>
@@ -63,22 +63,21 @@ where
     let peers = Peers { clients: [&peers.clients, more_clients].concat(), ..peers.clone() };
     let policy = policy(&peers, owner, component);
     let key = (policy.namespace().unwrap_or_default(), policy.name_any());
-    let cached = ctx.network_policies.lock().unwrap_or_else(PoisonError::into_inner).get(&key).copied();
-    let exists = match cached {
-        Some(exists) => exists,
-        None if is_new => true,
-        None => {
-            let policies: Api<NetworkPolicy> = Api::namespaced(ctx.client.clone(), &key.0);
-            ctx.metrics.request("get");
-            let found = policies.get_opt(&key.1).await.map_err(Error::api(format!("read NetworkPolicy {}", key.1)))?;
-            found.is_some()
-        }
-    };
-    if exists || is_new {
+    if !is_new && ctx.network_policies.lock().unwrap_or_else(PoisonError::into_inner).get(&key) == Some(&policy) {
+        return Ok(());
+    }
+    // NetworkPolicies are not watched, so check before each update that the user has not deleted this one.
+    if is_new || exists(ctx, &key).await? {
         apply::apply(ctx, &policy).await?;
     }
-    ctx.network_policies.lock().unwrap_or_else(PoisonError::into_inner).insert(key, exists || is_new);
+    ctx.network_policies.lock().unwrap_or_else(PoisonError::into_inner).insert(key, policy);
     Ok(())
+}
+
+async fn exists(ctx: &Context, (namespace, name): &Key) -> Result<bool, Error> {
+    ctx.metrics.request("get");
+    let found = Api::<NetworkPolicy>::namespaced(ctx.client.clone(), namespace).get_opt(name).await;
+    Ok(found.map_err(Error::api(format!("read NetworkPolicy {name}")))?.is_some())
 }
 
 /// Deletes the policy of a component that `owner` no longer has.

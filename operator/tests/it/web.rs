@@ -60,3 +60,22 @@ fn web_server_is_added_and_removed_without_touching_anything_else() {
     assert_eq!(remaining, ["ingress"], "only the user's object remains");
     assert_eq!((members(), secret()), before);
 }
+
+#[test]
+#[ignore = "needs an API server; run by `make e2e`"]
+fn deleted_network_policy_is_not_recreated_by_an_update() {
+    let Some(server) = ApiServer::start_or_skip("deleted_network_policy_is_not_recreated_by_an_update") else { return };
+    let kubectl = server.kubectl();
+    install_crds(&kubectl);
+    let operator = Operator::start(&server, "one", &[]);
+    let find = |kind: &str| kubectl.try_get(kind, "main-web").unwrap();
+    kubectl.apply(&ORCHESTRATOR.replace("replicas: 1", "replicas: 1, web: {}")).unwrap();
+    operator.eventually("there is a Deployment", || find("deployment"));
+
+    kubectl.run(&["delete", "networkpolicy", "main-web"]).unwrap();
+    // An Ingress adds clients to the policy.
+    let change = json!({ "spec": { "web": { "ingress": { "host": "dragnet.example.com" } } } });
+    kubectl.patch("orchestrator", "main", &change).unwrap();
+    operator.eventually("there is an Ingress", || find("ingress"));
+    assert_eq!(find("networkpolicy"), None);
+}

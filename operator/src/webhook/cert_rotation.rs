@@ -45,7 +45,7 @@ pub async fn maintain_certificate(client: Client, mode: Mode, tls_config: TlsCon
         let result = match &mode {
             Mode::Own { namespace, secret, configuration, service } => {
                 let names = Names { namespace, secret, configuration, service };
-                refresh(&client, &names, &tls_config).await.map(|()| CHECK_INTERVAL)
+                refresh(&client, &names, &tls_config).await
             }
             Mode::Mounted { dir } => reload_files(dir, &tls_config).map(|()| FILE_CHECK_INTERVAL),
         };
@@ -65,7 +65,8 @@ struct Names<'a> {
     service: &'a str,
 }
 
-async fn refresh(client: &Client, names: &Names<'_>, tls_config: &TlsConfigSender) -> Result<(), Error> {
+/// Renews and publishes the certificate if needed. Returns the delay until the next check.
+async fn refresh(client: &Client, names: &Names<'_>, tls_config: &TlsConfigSender) -> Result<Duration, Error> {
     let secrets: Api<Secret> = Api::namespaced(client.clone(), names.namespace);
     let read = || format!("read Secret {}", names.secret);
     let found = secrets.get_opt(names.secret).await.map_err(api(read))?;
@@ -78,13 +79,13 @@ async fn refresh(client: &Client, names: &Names<'_>, tls_config: &TlsConfigSende
     };
     let location = format!("Secret {}/{}", names.namespace, names.secret);
     let config = certificate::server_config(part(CERTIFICATE), part(KEY), &location)?;
-    let bundle_changed = update_ca_bundle(client, names, part(CA_BUNDLE)).await?;
+    let update = update_ca_bundle(client, names, part(CA_BUNDLE)).await?;
     let already_serving = tls_config.borrow().is_some();
-    if bundle_changed && already_serving {
+    if update == BundleUpdate::Changed && already_serving {
         sleep(BUNDLE_PROPAGATION_DELAY).await;
     }
     activate(tls_config, config);
-    Ok(())
+    Ok(if update == BundleUpdate::NoConfiguration { RETRY_DELAY } else { CHECK_INTERVAL })
 }
 
 /// Returns whether the certificate is missing or due for renewal.
@@ -160,20 +161,28 @@ fn bundle(new: &str, before: Option<&[u8]>) -> Vec<u8> {
     bundle.into_bytes()
 }
 
-/// Writes the CA bundle into the webhook configuration. Returns whether the stored bundle changed.
-async fn update_ca_bundle(client: &Client, names: &Names<'_>, authorities: &[u8]) -> Result<bool, Error> {
+#[derive(PartialEq)]
+enum BundleUpdate {
+    Changed,
+    Unchanged,
+    /// The webhook configuration does not exist yet. Helm creates it after the operator's Deployment.
+    NoConfiguration,
+}
+
+/// Writes the CA bundle into the webhook configuration.
+async fn update_ca_bundle(client: &Client, names: &Names<'_>, authorities: &[u8]) -> Result<BundleUpdate, Error> {
     let configurations: Api<ValidatingWebhookConfiguration> = Api::all(client.clone());
     let name = names.configuration;
     let found =
         configurations.get_opt(name).await.map_err(api(|| format!("read ValidatingWebhookConfiguration {name}")))?;
     let Some(found) = found else {
-        // The chart may not have created the webhook configuration yet.
-        return Ok(false);
+        info!(configuration = name, "waiting for the webhook configuration to be created");
+        return Ok(BundleUpdate::NoConfiguration);
     };
     let bundle = ByteString(authorities.to_vec());
     let webhooks = found.webhooks.unwrap_or_default();
     if webhooks.iter().all(|webhook| webhook.client_config.ca_bundle.as_ref() == Some(&bundle)) {
-        return Ok(false);
+        return Ok(BundleUpdate::Unchanged);
     }
     let patches: Vec<_> = webhooks
         .iter()
@@ -185,7 +194,7 @@ async fn update_ca_bundle(client: &Client, names: &Names<'_>, authorities: &[u8]
     let patched = configurations.patch(name, &params, &Patch::Strategic(patch)).await;
     patched.map_err(api(|| format!("update the CA bundle of ValidatingWebhookConfiguration {name}")))?;
     info!(configuration = name, "updated the webhook's CA bundle");
-    Ok(true)
+    Ok(BundleUpdate::Changed)
 }
 
 fn reload_files(dir: &Path, tls_config: &TlsConfigSender) -> Result<(), Error> {

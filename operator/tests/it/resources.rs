@@ -279,3 +279,24 @@ fn webhook_certificate_is_issued_once_and_published() {
     let operator = Operator::start(&server, "two", &variables);
     assert_eq!(ca_bundle(&operator), bundle, "another replica reuses the certificate");
 }
+
+#[test]
+#[ignore = "needs an API server; run by `make e2e`"]
+fn late_webhook_configuration_gets_the_ca_bundle() {
+    let Some(server) = ApiServer::start_or_skip("late_webhook_configuration_gets_the_ca_bundle") else { return };
+    let kubectl = server.kubectl();
+    install_crds(&kubectl);
+    let variables = [("DRAGNET_WEBHOOK", "own"), ("DRAGNET_WEBHOOK_LISTEN", "127.0.0.1:0")];
+    let operator = Operator::start(&server, "one", &variables);
+    operator.eventually("the operator finds no configuration", || {
+        operator.log().contains("waiting for the webhook configuration").then_some(())
+    });
+
+    kubectl.apply(WEBHOOK).unwrap();
+    let bundle = operator.eventually("the configuration has a CA bundle", || {
+        let configuration = kubectl.get("validatingwebhookconfiguration", "dragnet-operator").ok()?;
+        configuration["webhooks"][0]["clientConfig"]["caBundle"].as_str().map(str::to_owned)
+    });
+    let secret = kubectl.in_namespace(OPERATOR_NAMESPACE).get("secret", "dragnet-operator-webhook").unwrap();
+    assert_eq!(secret["data"]["ca.crt"], bundle);
+}

@@ -20,7 +20,7 @@ pub(crate) enum Verdict {
 /// A destination's settings for holding back alerts instead of sending them individually.
 #[derive(Clone, Copy)]
 pub(crate) struct Policy {
-    /// Maximum number of findings per rule and hour, or 0 for no limit.
+    /// Maximum number of findings per rule per hour, or 0 for no limit.
     pub(crate) cap: u32,
     /// Whether retroactive alerts are replaced by a summary.
     pub(crate) summarizes: bool,

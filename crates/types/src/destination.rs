@@ -84,7 +84,7 @@ pub struct DestinationSpec {
     pub unscanned: bool,
     /// Whether alerts include the matched bytes.
     pub include_matches: bool,
-    /// Maximum number of findings to send per rule and hour. Further findings are held back. 0 means no limit.
+    /// Maximum number of findings to send per rule per hour. Further findings are held back. 0 means no limit.
     pub max_per_rule_per_hour: u32,
     /// Maximum number of alerts in one request, 1 to [`Self::MAX_BATCH_SIZE`].
     pub batch_size: u32,

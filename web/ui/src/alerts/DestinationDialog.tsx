@@ -149,7 +149,7 @@ function AdvancedFields({ form }: { form: Form<Values> }) {
   return (
     <FieldGroup title="Limits, links and certificates">
       <div className="fields">
-        <Field label="Alerts per rule and hour" hint="More are held back and counted. 0 means no cap.">
+        <Field label="Alerts per rule per hour" hint="More are held back and counted. 0 means no cap.">
           <input type="number" min={0} max={2 ** 32 - 1} placeholder={isChat ? "10" : "0"} {...form.text("cap")} />
         </Field>
         <Field label="Alerts per request" hint="1 to 1,000.">

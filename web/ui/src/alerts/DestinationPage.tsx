@@ -109,7 +109,7 @@ function FilterCard({ destination }: { destination: Destination }) {
           ["Rules", anyOf(filter.rules)],
           ["Tags", anyOf(filter.tags)],
           ["Severity", filter.min_severity ? `At least ${filter.min_severity}` : "Any"],
-          ["Cap", cap > 0 ? `${formatCount(cap)} per rule and hour` : "None"],
+          ["Cap", cap > 0 ? `${formatCount(cap)} per rule per hour` : "None"],
           ["Unscanned files", unscanned ? "Sent" : "Not sent"],
           ["Matched bytes", include_matches ? "Sent" : "Not sent"],
         ]}

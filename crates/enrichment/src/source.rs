@@ -40,8 +40,8 @@ pub enum SourceError {
     #[error("invalid database number {text:?}")]
     Database { text: String },
     #[error(
-        "unknown option {name:?}; expected cluster=true, prefix=TEXT, dataset=NAME, deadline_ms=NUMBER, \
-         user=NAME, password_file=PATH or ca_file=PATH"
+        "unknown option {name:?}; expected cluster=true, prefix=TEXT, prefix_hex=HEX, dataset=NAME, \
+         deadline_ms=NUMBER, user=NAME, password_file=PATH or ca_file=PATH"
     )]
     Option { name: String },
     #[error("invalid value {value:?} for option {name}")]
@@ -120,6 +120,7 @@ impl Source {
         match name {
             "cluster" => self.cluster = value.parse().map_err(|_| invalid("cluster"))?,
             "prefix" => value.clone_into(&mut self.prefix),
+            "prefix_hex" => self.prefix = types::key_prefix::from_hex(value).ok_or_else(|| invalid("prefix_hex"))?,
             "dataset" => self.served_name = Some(value.parse().map_err(|_| invalid("dataset"))?),
             "deadline_ms" => {
                 let ms =

@@ -113,7 +113,11 @@ impl KvConfig {
         let addresses: Vec<_> = (0..self.servers()).map(|server| address(self.client_port(server))).collect();
         let local = self.datasets.iter().map(|LocalDataset { name, prefix, database, .. }| {
             let cluster = if self.servers > 1 { "&cluster=true" } else { "" };
-            format!("{name}=redis://{}/{database}?prefix={prefix}{cluster}", addresses.join(","))
+            format!(
+                "{name}=redis://{}/{database}?{}{cluster}",
+                addresses.join(","),
+                types::key_prefix::to_option(prefix)
+            )
         });
         let mut args: Vec<OsString> = Vec::new();
         for source in local.chain(self.external.iter().cloned()) {
@@ -127,7 +131,10 @@ impl KvConfig {
         let mut args: Vec<OsString> = Vec::new();
         let mut flag = |name: &str, value: OsString| args.extend([name.into(), value]);
         for LocalDataset { url, name, prefix, database } in &self.datasets {
-            flag("--dataset", format!("{url},name={name},db={database},prefix={prefix}").into());
+            flag(
+                "--dataset",
+                format!("{url},name={name},db={database},{}", types::key_prefix::to_option(prefix)).into(),
+            );
         }
         flag("--data-dir", layout.kv_server(server + 1).into());
         flag("--listen", address(self.client_port(server)).into());
@@ -272,6 +279,13 @@ mod tests {
                 .contains("senders=redis://127.0.0.1:7621,127.0.0.1:7622/0?prefix=s:&cluster=true")
         );
         assert!(assign_databases(&mut [dataset("a", ""), dataset("a", "x")], 1).is_err());
+    }
+
+    #[test]
+    fn prefix_cannot_add_options() {
+        let args = kv(vec![dataset("packages", "a&cluster=true")], 1).worker_args();
+        let source: enrichment::Source = args[1].to_str().unwrap().parse().unwrap();
+        assert_eq!((source.prefix.as_str(), source.cluster), ("a&cluster=true", false));
     }
 
     #[test]

@@ -51,7 +51,8 @@ pub enum OpenError {
     ListFiles { dir: PathBuf, source: std::io::Error },
     #[error(
         "the version was built with key prefix {built_for:?}, but the server uses {served_as:?}; configure the dataset with \
-         ,prefix={built_for}"
+         ,{}",
+        types::key_prefix::to_option(built_for)
     )]
     Prefix { built_for: String, served_as: String },
     #[error("the manifest of the version in {} has missing or overlapping hash slots", dir.display())]

@@ -17,7 +17,7 @@ use auth::accounts::Accounts;
 use clap::{Parser, Subcommand};
 use dataset::{MAX_SHARDS, SlotRange};
 use service::MetricsAuth;
-use types::{Digest, parse};
+use types::{Digest, key_prefix, parse};
 use url::Url;
 
 use crate::{
@@ -48,7 +48,7 @@ pub struct Args {
     pub role: Option<Role>,
 
     /// Dataset to serve: a `file://`, `s3://`, `gs://` or `az://` URL. Options: name (default: the last part of the
-    /// URL), db (default: 0), prefix (key prefix)
+    /// URL), db (default: 0), prefix (key prefix), prefix_hex (the prefix in hex, if it contains a comma or space)
     #[arg(long, env = "DRAGNET_DATASETS", value_name = "URL[,name=N][,db=N][,prefix=P]", value_delimiter = ' ')]
     pub dataset: Vec<String>,
 
@@ -222,6 +222,8 @@ pub enum Error {
     Url { text: String },
     #[error("invalid dataset {text:?}: db must be a number from 0 to 1023")]
     Db { text: String },
+    #[error("invalid dataset {text:?}: prefix_hex must be hex-encoded UTF-8 text")]
+    PrefixHex { text: String },
     #[error(
         "invalid dataset {text:?}: the name must be 1 to 100 letters, digits, dots, dashes or underscores and must \
          not start with a dot; append ',name=NAME' to set it"
@@ -396,19 +398,23 @@ impl ManageConfig {
     }
 }
 
-/// Splits the trailing `,name=`, `,db=` and `,prefix=` options off `text`. The part before them may contain commas.
-fn split_options(text: &str) -> (&str, [Option<&str>; 3]) {
-    let (mut rest, mut options) = (text, [None; 3]);
+/// Splits trailing options such as `,name=` off `text`. The part before them may contain commas.
+fn split_options(text: &str) -> (&str, [Option<&str>; 4]) {
+    let (mut rest, mut options) = (text, [None; 4]);
     while let Some((before, option)) = rest.rsplit_once(',') {
         let Some((name, value)) = option.split_once('=') else { break };
-        let Some(index) = ["name", "db", "prefix"].iter().position(|known| *known == name) else { break };
+        let Some(index) = ["name", "db", "prefix", "prefix_hex"].iter().position(|known| *known == name) else { break };
         (rest, options[index]) = (before, Some(value));
     }
     (rest, options)
 }
 
-fn spec(text: &str, default_name: &str, options: [Option<&str>; 3], source: Source) -> Result<DatasetSpec, Error> {
-    let [name, db, prefix] = options;
+fn spec(text: &str, default_name: &str, options: [Option<&str>; 4], source: Source) -> Result<DatasetSpec, Error> {
+    let [name, db, prefix, prefix_hex] = options;
+    let prefix = match prefix_hex {
+        Some(hex) => key_prefix::from_hex(hex).ok_or_else(|| Error::PrefixHex { text: text.to_owned() })?,
+        None => prefix.unwrap_or_default().to_owned(),
+    };
     let db =
         db.unwrap_or("0").parse().ok().filter(|db| *db < 1024).ok_or_else(|| Error::Db { text: text.to_owned() })?;
     let name = name.unwrap_or(default_name);
@@ -416,7 +422,7 @@ fn spec(text: &str, default_name: &str, options: [Option<&str>; 3], source: Sour
     if name.is_empty() || name.len() > 100 || name.starts_with('.') || !name.bytes().all(is_name_byte) {
         return Err(Error::Name { text: text.to_owned() });
     }
-    Ok(DatasetSpec { name: name.to_owned(), db, prefix: prefix.unwrap_or_default().as_bytes().to_vec(), source })
+    Ok(DatasetSpec { name: name.to_owned(), db, prefix: prefix.into_bytes(), source })
 }
 
 fn repository(text: &str) -> Result<DatasetSpec, Error> {

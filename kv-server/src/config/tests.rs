@@ -27,6 +27,14 @@ fn parses_dataset_name_and_options() {
 }
 
 #[test]
+fn prefix_may_contain_separators() {
+    let dataset = format!("file:///data/x,{}", key_prefix::to_option("a b,db=1"));
+    let parsed = config(&["--dataset", &dataset, "--data-dir", "/data"]).unwrap().datasets.remove(0);
+    assert_eq!((parsed.prefix.as_slice(), parsed.db), (&b"a b,db=1"[..], 0));
+    assert!(matches!(config(&["--rocksdb", "/x,prefix_hex=z"]), Err(Error::PrefixHex { .. })));
+}
+
+#[test]
 fn rejects_invalid_configurations() {
     assert!(matches!(config(&[]), Err(Error::NoDatasets)));
     assert!(matches!(config(&["--dataset", "packages"]), Err(Error::Url { .. })));

@@ -385,7 +385,7 @@ fn source(namespace: &str, dataset: &crd::BatchDataset) -> String {
         options.push("cluster=true".to_owned());
     }
     if let Some(source) = dataset.spec.source.as_ref().filter(|source| !source.prefix.is_empty()) {
-        options.push(format!("prefix={}", source.prefix));
+        options.push(types::key_prefix::to_option(&source.prefix));
     }
     let options = if options.is_empty() { String::new() } else { format!("?{}", options.join("&")) };
     format!("{name}=redis://{name}-kv.{namespace}.svc:6379{options}")

@@ -157,7 +157,7 @@ fn render_stateful_set(settings: &Settings, dataset: &BatchDataset, owner_env: V
 fn server(settings: &Settings, dataset: &BatchDataset) -> (Container, Vec<Volume>) {
     let (name, spec) = (dataset.name_any(), &dataset.spec);
     let prefix = spec.source.as_ref().map_or("", |source| source.prefix.as_str());
-    let prefix = if prefix.is_empty() { String::new() } else { format!(",prefix={prefix}") };
+    let prefix = if prefix.is_empty() { String::new() } else { format!(",{}", types::key_prefix::to_option(prefix)) };
     let mut args = vec![
         format!("--dataset={},name={name}{prefix}", spec.versions.url),
         "--data-dir=/data".to_owned(),

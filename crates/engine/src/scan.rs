@@ -144,17 +144,17 @@ impl<'c> Scanner<'c> {
         Ok(hits.into_sorted())
     }
 
-    /// Scans `bytes` and appends the results to `hits`. A matching rule is ignored if `counts(rule)` returns `false`.
+    /// Scans `bytes` and appends the results to `hits`. A matching rule is ignored if `should_report(rule)` returns `false`.
     pub(crate) fn scan_into(
         &mut self,
         bytes: &[u8],
         vars: &FileVars,
         deadline: Deadline,
         hits: &mut Hits,
-        counts: impl Fn(&Rule<'_>) -> bool,
+        should_report: impl Fn(&Rule<'_>) -> bool,
     ) -> Result<(), ScanError> {
         let xor_patterns = self.xor_patterns;
-        self.run(bytes, vars, deadline, |message| hits.take(message, xor_patterns, &counts))?;
+        self.run(bytes, vars, deadline, |message| hits.take(message, xor_patterns, &should_report))?;
         hits.check()
     }
 
@@ -266,12 +266,12 @@ impl Hits {
         &mut self,
         message: CallbackMsg<'_>,
         xor_patterns: &XorPatterns,
-        counts: &impl Fn(&Rule<'_>) -> bool,
+        should_report: &impl Fn(&Rule<'_>) -> bool,
     ) -> CallbackReturn {
         if let CallbackMsg::TooManyMatches(_) = message {
             self.has_disabled_pattern = true;
         } else if let CallbackMsg::RuleMatching(rule) | CallbackMsg::RuleNotMatching(rule) = message
-            && counts(&rule)
+            && should_report(&rule)
         {
             match hit(&rule, xor_patterns, self.budget / 2, self.max_matches) {
                 Some(hit) => {

@@ -154,7 +154,7 @@ pub enum Rejection {
     NotPending,
     #[error("the lease is for a different kind of job")]
     WrongWork,
-    #[error("the URL of a corpus cannot be changed; add another corpus for {url:?}")]
+    #[error("a corpus keeps its url; add another corpus for {url:?}")]
     #[serde(rename = "UrlFixed")]
     UrlImmutable { url: String },
     #[error(

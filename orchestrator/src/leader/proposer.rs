@@ -93,7 +93,10 @@ pub(crate) fn rejection_status(rejection: &Rejection) -> Status {
         | Rejection::StaleProgress
         | Rejection::StalePoll
         | Rejection::ApprovalMismatch { .. } => Status::failed_precondition(text),
-        Rejection::UrlImmutable { .. } => Status::already_exists(text),
+        // The rejection's own message is less clear, but it is replicated and cannot change.
+        Rejection::UrlImmutable { url } => {
+            Status::already_exists(format!("the URL of a corpus cannot be changed; add another corpus for {url:?}"))
+        }
         Rejection::Malformed { .. } => Status::invalid_argument(text),
         Rejection::SessionNotLive | Rejection::LeaseNotLive | Rejection::NotPending | Rejection::WrongWork => {
             Status::failed_precondition(text)

@@ -3,6 +3,7 @@
 mod approvals;
 mod archives;
 mod attempts;
+mod audited_messages;
 mod compact;
 mod destinations;
 mod expiry;

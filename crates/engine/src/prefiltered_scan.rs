@@ -292,8 +292,8 @@ impl<'p> ProgramScanner<'p> {
         let matches = (hits.len() > before) != self.reporting.unmatched;
         let has_disabled_pattern = hits.take_disabled_pattern() && !(matches && self.program.is_one_rule(units));
         // A single unit cannot be split further, so keep its hits.
-        let counts = scanned.is_ok() && (!has_disabled_pattern || (units.len() == 1 && !self.reporting.unmatched));
-        if !counts {
+        let keep_hits = scanned.is_ok() && (!has_disabled_pattern || (units.len() == 1 && !self.reporting.unmatched));
+        if !keep_hits {
             hits.truncate(before);
         }
         if has_disabled_pattern { scanned.and(Err(ScanError::TooManyMatches)) } else { scanned }

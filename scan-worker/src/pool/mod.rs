@@ -19,8 +19,8 @@ mod findings_budget;
 mod meter;
 pub mod plan;
 mod program;
+mod scanner_thread;
 mod scanners;
-mod slot;
 mod task;
 
 pub use archives::ScannedArchive;
@@ -45,7 +45,7 @@ use tokio::sync::mpsc;
 use types::LeaseId;
 
 use crate::metrics::Metrics;
-use slot::ScannerThread;
+use scanner_thread::ScannerThread;
 
 /// Another worker steals `1 / STEAL_DIVISOR` of the remaining work at a time. The amount shrinks as jobs near their
 /// end, so all workers finish at about the same time.

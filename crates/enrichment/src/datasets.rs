@@ -61,9 +61,7 @@ pub enum Error {
     Duplicate { name: Name },
     #[error("dataset {name} has two candidates; specify only one")]
     DuplicateCandidate { name: Name },
-    #[error(
-        "candidate source {name} matches no configured dataset; give it the name of the dataset that it should replace"
-    )]
+    #[error("candidate source {name} matches no configured dataset; rename it to match the dataset that it replaces")]
     CandidateWithoutCurrent { name: Name },
     #[error(transparent)]
     DarkReadsFile(#[from] FileError),

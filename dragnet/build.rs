@@ -28,8 +28,8 @@ fn find_archive() -> Option<PathBuf> {
     Some(PathBuf::from(String::from_utf8(output.stdout).ok()?.trim_end())).filter(|path| path.is_absolute())
 }
 
-/// Makes the linker find the static libstdc++ first. RocksDB's crate passes `-lstdc++`, and the linker uses the first
-/// directory that has the library, whether static or shared.
+/// Links libstdc++ statically, by putting `archive` early in the linker's search path. RocksDB's crate passes
+/// `-lstdc++`, which resolves to the first copy found, whether static or shared.
 fn link_archive(archive: &Path, out: &Path) -> io::Result<()> {
     let link = out.join("libstdc++.a");
     if link.is_symlink() {

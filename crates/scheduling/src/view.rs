@@ -39,8 +39,8 @@ pub struct HuntView {
     /// `outcomes.clean`.
     pub index_excluded: u64,
     pub pending_files: u64,
-    /// Number of missing files. A scan did not find these files, but no listing has confirmed that they are gone. They
-    /// are included in `outcomes.gone`. Always 0 for a superseded version.
+    /// Number of files that a scan could not find, but whose removal no listing has confirmed yet. Included in
+    /// `outcomes.gone`. Always 0 for a superseded ruleset version.
     pub missing_files: u64,
     pub done_bytes: u64,
     pub scanned_bytes: u64,
@@ -136,11 +136,11 @@ impl Demand {
 }
 
 impl State {
-    /// Divides the running jobs by weight between the tenants that have work. Any share that a tenant cannot use goes
-    /// to the other tenants.
+    /// Estimates the share of worker capacity due to each tenant that has work.
     ///
-    /// This is weighted max-min fairness, which the planner's deficit round robin approximates. Takes O(corpora ×
-    /// rulesets) bitmap operations.
+    /// Uses weighted max-min fairness, which the planner's deficit round robin approximates: the number of running jobs
+    /// is split by weight, and what one tenant cannot use goes to the others. Takes O(corpora × rulesets) bitmap
+    /// operations.
     pub fn worker_shares(&self, now: Timestamp) -> BTreeMap<Tenant, WorkerShare> {
         let mut demands = self.demands(now);
         // Start with the lowest demand per weight, so that unused shares pass to the remaining tenants.

@@ -65,8 +65,8 @@ impl Drop for RequestGuard {
     }
 }
 
-/// Minimum length of the connection list at which closed connections are purged, unless the connection limit is lower.
-/// A shorter list is cheap to scan.
+/// Lower bound for `purge_threshold`, so that closed connections stay in the list while it is short and cheap to scan.
+/// A smaller `max_connections` overrides it.
 const MIN_PURGE_THRESHOLD: usize = 64;
 
 /// A connection limiter. Tracks connections in order of arrival.

@@ -65,11 +65,10 @@ fn own_cgroups() -> Vec<Cgroup> {
     cgroups(Path::new(CGROUP_ROOT), &fs::read_to_string("/proc/self/cgroup").unwrap_or_default())
 }
 
-/// Returns the memory cgroups that `membership` lists, and all their ancestors. `membership` is the content of
-/// `/proc/self/cgroup`.
+/// Returns this process's memory cgroups and all their ancestors. `membership` is the content of `/proc/self/cgroup`.
 ///
-/// In a container, the listed path often exists only on the host. The limit is then found at the root of the cgroup
-/// mount.
+/// The ancestors include the root of the cgroup mount. A container's limit is often found there, because the path in
+/// `membership` exists only on the host.
 fn cgroups(root: &Path, membership: &str) -> Vec<Cgroup> {
     let mut cgroups = Vec::new();
     for line in membership.lines() {

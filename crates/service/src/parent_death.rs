@@ -1,9 +1,8 @@
-//! Uses the parent-death signal to ensure that child processes never outlive this process.
+//! Uses Linux's parent-death signal to ensure that child processes never outlive this process.
 //!
-//! A process can request a signal on its parent's death, and the setting survives `exec`. A parent cannot set this
-//! signal for a child without unsafe code. Each child therefore starts as this executable under a special `argv[0]`,
-//! sets the signal itself, and then executes the real program with the same process ID. `main` must call
-//! [`exec_if_child`] first.
+//! A parent cannot set this signal for a child without unsafe code, so each child sets its own. The child starts as
+//! this executable with a special `argv[0]`, sets the signal, and then calls `exec` on the real program, which keeps
+//! the setting and the process ID. For this to work, `main` must call [`exec_if_child`] first.
 
 use std::{
     ffi::OsString,

@@ -4,10 +4,9 @@ use std::{fs, io, thread};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Nice value of a low-priority thread.
+/// Nice value of a low-priority thread, which leaves about 90% of a contended core to a normal thread.
 ///
-/// At 10, a competing thread gets about 90% of the core. At the maximum of 19, background work would starve on a
-/// machine that is busy scanning.
+/// The maximum of 19 would starve background work on a machine that is busy scanning.
 #[cfg(target_os = "linux")]
 const LOW_PRIORITY_NICE: i32 = 10;
 

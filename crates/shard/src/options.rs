@@ -15,15 +15,15 @@ pub struct Layout {
     pub filter: Filter,
     /// Block size in bytes, which is also the size of one disk read.
     pub block_bytes: usize,
-    /// Whether blocks have a hash index and store full keys. The hash index replaces binary search within a block.
-    /// Enabling this uses about 5% more space.
+    /// Whether to search blocks with a hash index instead of binary search. Also stores keys in full, without prefix
+    /// compression. Uses about 5% more space.
     pub hash_index: bool,
     pub compression: Compression,
-    /// File size in bytes at which the writer starts a new file. `file_keys` is a similar limit on the number of keys.
+    /// Size in bytes at which the writer starts a new file. It also starts one after `file_keys` keys.
     ///
-    /// Both limits bound the writer's memory. The file size bounds the index, which has one key per block. The key
-    /// count bounds the rest (see [`crate::Writer::BYTES_PER_KEY`]). However, many small files open more slowly than a
-    /// few large ones.
+    /// Lower limits reduce the writer's memory use, but a shard with many small files is slower to open. This limit
+    /// bounds the memory for the index, which has one entry per block. `file_keys` bounds the rest (see
+    /// [`crate::Writer::BYTES_PER_KEY`]).
     pub file_bytes: u64,
     pub file_keys: u64,
 }

@@ -15,12 +15,11 @@ use crate::{
 
 /// Readahead in bytes for full scans. Large enough to keep reads sequential on a spinning or remote disk.
 const SCAN_READAHEAD: usize = 2 << 20;
-/// Size in bytes at which a value counts as large. Large values must be read on a thread that may block. The length of
-/// any smaller value fits in the 16-bit field of a locator entry.
+/// Size in bytes from which a value must be read on a thread that may block. This is also the first length that does
+/// not fit in the 16 bits of a locator entry.
 const LARGE_VALUE_BYTES: usize = 64 << 10;
-/// Number of keys per call to RocksDB's MultiGet. RocksDB processes at most this many lookups together, so larger
-/// batches would only use more memory. A call keeps all its values in memory until they are read, even if they exceed
-/// the cache limit.
+/// Number of keys per call to RocksDB's MultiGet, equal to the most that RocksDB looks up together. Larger batches
+/// would only use more memory, because a call holds all its values until they are read, regardless of the cache limit.
 const MULTI_GET_BATCH: usize = 32;
 
 /// A read-only shard. Any number of threads may read it concurrently.

@@ -31,8 +31,8 @@ pub(crate) async fn fill(
     Ok(first_error.map(|error| error_chain(&error)))
 }
 
-/// Like [`fill`], but for rows that a router merged from several cells. Each cell stores its own manifests, so the
-/// names are requested separately for each tenant.
+/// Like [`fill`], but for rows that a router merged from several cells. Sends one request per tenant, because only a
+/// tenant's own cell has the manifests that hold its file names.
 pub(crate) async fn fill_by_tenant(database: &mut Database, cluster: &Cluster) -> Result<Option<String>> {
     let mut first_error = None;
     for tenant in database.exception_tenants()? {
@@ -47,8 +47,8 @@ async fn from_storage(database: &mut Database, store: &Store, digest: &Digest) -
     database.set_exception_names(digest, |file| Some(manifest.files.get(file as usize)?.key.as_slice()))
 }
 
-/// Fills in the names that the leader sends. If the leader failed to read the names of some segments, returns the last
-/// of those errors.
+/// Fetches file names from the leader and stores them in the `exceptions` table. If the leader could not read some of
+/// the names, returns its last error message.
 async fn from_leader(database: &mut Database, cluster: &Cluster, tenant: String) -> Result<Option<String>> {
     let request = v1::ReadExceptionsRequest { tenant, ..v1::ReadExceptionsRequest::default() };
     let mut exceptions = Exceptions::read(cluster, request).await?;

@@ -28,8 +28,8 @@ pub async fn tables(cluster: &Cluster, scope: Scope) -> Result<Vec<v1::Table>> {
     Ok(database::tables(head.tables))
 }
 
-/// Returns a request for the table schemas, without any rows. A follower responds only after catching up with the
-/// leader.
+/// Returns a request for the table schemas, without any rows. The request carries a log index, so that a follower
+/// catches up with the leader before it responds.
 fn schema_request(cluster: &Cluster, members: &Members, scope: Scope) -> v1::ReadTablesRequest {
     let tenant = match scope {
         Scope::Tenant => cluster.tenant().to_string(),

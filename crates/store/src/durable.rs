@@ -1,9 +1,9 @@
-//! Syncs the ancestor directories that `LocalFileSystem` leaves unsynced.
+//! Makes new objects on a local disk durable by syncing their ancestor directories.
 //!
-//! With `with_fsync(true)`, `LocalFileSystem` syncs a new file, its directory and any directories that it created. It
-//! does not sync a directory that another task or a crashed process has just created, and losing that directory would
-//! lose the object. Therefore, the first time that this process writes to a directory, it also syncs all ancestors of
-//! that directory up to the root.
+//! With `with_fsync(true)`, `LocalFileSystem` syncs a new file, its directory and any directories that it created
+//! itself. An ancestor just created by another task or a crashed process may still be unsynced, so a power failure
+//! could lose it along with the object. This process therefore syncs all ancestors up to the root on its first write to
+//! each directory.
 
 use std::{
     collections::HashSet,
@@ -18,8 +18,8 @@ pub(crate) struct DurableDirs {
     root: PathBuf,
     /// Directories whose ancestors have been synced to disk.
     ///
-    /// The set holds at most a few thousand entries. Each kind of object has 256 directories, and each pair of ruleset
-    /// version and corpus has one.
+    /// Needs no eviction, because a store has at most a few thousand directories: 256 per kind of object, plus one per
+    /// pair of ruleset version and corpus.
     synced: Mutex<HashSet<PathBuf>>,
 }
 

@@ -6,10 +6,11 @@ use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};
 use crate::{Entry, Error, Store, entries::entry, key_escaping};
 
 impl Store {
-    /// Like [`Store::entries`], but asks the server to skip the keys before `start`.
+    /// Like [`Store::entries`], but asks the server to skip the keys before `start`. Some of those keys may still
+    /// appear.
     ///
-    /// The stream may still begin with some earlier keys. The server determines the order. S3, Google Cloud Storage and
-    /// Azure use byte order, except for S3 Express and Azure's hierarchical namespaces.
+    /// Keys arrive in the server's order. That is byte order on S3, Google Cloud Storage and Azure, but not on S3
+    /// Express or in Azure's hierarchical namespaces.
     pub fn entries_from(&self, start: &[u8]) -> BoxStream<'static, Result<Entry, Error>> {
         let Some(offset) = offset_before(start) else { return self.entries() };
         let to_error = |source| Error::List { prefix: String::new(), source: Box::new(source) };

@@ -28,8 +28,8 @@ use crate::{
 const PART_BYTES: u64 = 8 << 20;
 /// Maximum number of parts, safely below S3's limit of 10,000.
 const MAX_PARTS: u64 = 9_000;
-/// Number of parts that a multipart upload sends concurrently. For a file of up to 72 GB, these parts use 32 MiB of
-/// memory in total.
+/// Number of parts that a multipart upload sends concurrently. Together they use 32 MiB of memory, unless the file
+/// exceeds 72 GB and needs larger parts.
 const PARTS_IN_FLIGHT: usize = 4;
 
 impl Store {
@@ -197,8 +197,8 @@ fn open_source(path: &Path) -> io::Result<File> {
     File::options().read(true).custom_flags(nix::libc::O_NOATIME).open(path).or_else(|_| File::open(path))
 }
 
-/// Copies a file's content but not its permissions. The copy gets the default permissions, so the same users can read
-/// every object.
+/// Copies a file's content but not its permissions, so that all objects in the store have the same default permissions
+/// and are readable by the same users.
 fn copy(file: &Path, staged: &Path) -> io::Result<u64> {
     io::copy(&mut open_source(file)?, &mut File::create(staged)?)
 }

@@ -1,11 +1,11 @@
 //! Escapes object keys that `object_store` cannot represent.
 //!
-//! An `object_store` path cannot contain empty segments, `.`, `..`, control characters, or a leading or trailing slash.
-//! One such key, like `a//b`, fails a whole listing page and hides all later objects. A leading or trailing slash or
-//! space is silently dropped, so the object appears to be missing.
+//! An `object_store` path cannot contain empty segments, `.`, `..` or control characters. A single key like `a//b`
+//! fails a whole listing page and hides all later objects. The library also drops a leading or trailing slash or space,
+//! which makes the object appear to be missing.
 //!
-//! An HTTP middleware therefore escapes such keys in listings with private-use characters, and unescapes them in
-//! requests. Google uses the S3 listing format, and Azure has a different format.
+//! An HTTP middleware therefore escapes such keys with private-use characters before the library sees a listing, and
+//! unescapes them in requests. It handles two listing formats: S3's, which Google also uses, and Azure's.
 
 use std::sync::{Arc, OnceLock};
 

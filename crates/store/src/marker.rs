@@ -50,11 +50,10 @@ impl Store {
         Ok(store?.requiring_marker(marker))
     }
 
-    /// Makes the store require the marker object `key`, whose presence shows that the storage is mounted. While the
-    /// marker is absent, all writes and removals fail. A read of a missing object then fails with a "marker missing"
-    /// error instead of "not found".
+    /// Guards against unmounted storage by requiring the marker object `key` to exist.
     ///
-    /// If `key` is empty, no marker is required. Leaders that run an earlier release send an empty key.
+    /// While the marker is absent, writes and removals fail, and reads report "marker missing" instead of "not found".
+    /// An empty `key`, as sent by leaders of earlier releases, disables the check.
     #[must_use]
     pub fn requiring_marker(self, key: &str) -> Self {
         let marker =
@@ -64,8 +63,8 @@ impl Store {
 
     /// Returns the key of the required marker object, if any.
     ///
-    /// If a marker is required, an unmounted volume causes a "marker missing" error. A "not found" error then means
-    /// that the object is really lost.
+    /// With a marker, callers can trust "not found" to mean that an object is lost, because an unmounted volume reports
+    /// "marker missing" instead.
     pub fn marker(&self) -> Option<&str> {
         self.marker.as_ref().map(|marker| marker.key.as_str())
     }

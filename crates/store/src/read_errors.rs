@@ -55,8 +55,8 @@ const STORAGE_CODES: &[&str] = &[
 /// An ambiguous Azure error code. It means either that the caller lacks a role, or that the ACL of a single blob denies
 /// access.
 const PERMISSION_MISMATCH: &str = "AuthorizationPermissionMismatch";
-/// Number of blobs to test-read after Azure denies access. The reads show whether the caller lacks a role, or only one
-/// blob's ACL denies access.
+/// Number of blobs to try reading after Azure denies access. The sample distinguishes a missing role, which affects
+/// every blob, from a restrictive ACL on one blob.
 const SAMPLE_BLOBS: usize = 16;
 
 /// Returns whether the server's error code concerns the whole storage.
@@ -64,7 +64,8 @@ pub(crate) fn is_storage_failure(error: &dyn std::error::Error) -> bool {
     error::code(error).is_some_and(|code| STORAGE_CODES.contains(&code.as_str()))
 }
 
-/// Explains an error code to the user. Returns `None` unless the code always indicates a problem with a single object.
+/// Returns a user-facing explanation of an error code that concerns only the object being read. Returns `None` for any
+/// code that could indicate a wider problem.
 fn explain(code: &str) -> Option<&'static str> {
     match code {
         "InvalidObjectState" | "BlobArchived" => Some("the object is archived; restore it first"),

@@ -31,7 +31,8 @@ const KEY_ID_VAR: &str = "AWS_ACCESS_KEY_ID";
 const SECRET_KEY_VAR: &str = "AWS_SECRET_ACCESS_KEY";
 const TOKEN_VAR: &str = "AWS_SESSION_TOKEN";
 
-/// Minimum interval between reloads of the key files. Old keys normally stay valid for minutes after a rotation.
+/// Minimum interval between reloads of the key files. Noticing a rotation this late is harmless, because old keys
+/// normally stay valid for minutes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Returns whether a variable supplies access keys.

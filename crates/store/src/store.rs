@@ -65,8 +65,8 @@ impl Store {
 
     /// Opens a store that is configured by prefixed environment variables, such as `{prefix}AWS_ACCESS_KEY_ID`.
     ///
-    /// Unprefixed variables are ignored, with one exception: without prefixed access keys, the store uses the process's
-    /// workload identity. If no variable has the prefix, this function behaves like [`Store::open`].
+    /// If no variable has the prefix, this is the same as [`Store::open`]. Otherwise unprefixed variables are ignored,
+    /// except that the store falls back to the process's workload identity if it is given no access keys.
     pub fn open_with_env_prefix(url: &str, prefix: &str) -> Result<Self, Error> {
         Self::open_with(url, select_prefixed(env_pairs(), prefix))
     }
@@ -233,7 +233,10 @@ fn env_pairs() -> Vec<(String, String)> {
     env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))).collect()
 }
 
-/// The workload identity variables. The platform injects them under fixed names, and they are not specific to a bucket.
+/// Environment variables through which a cloud platform gives the process its workload identity.
+///
+/// A store that is configured by prefixed variables still reads these without the prefix, because the platform fixes
+/// their names and they are not specific to a bucket.
 const WORKLOAD_IDENTITY_VARS: [&str; 11] = [
     "AWS_ROLE_ARN",
     "AWS_ROLE_SESSION_NAME",

@@ -31,14 +31,12 @@ pub enum RetryDecision {
     Excepted(Exception),
 }
 
-/// Decides what to do with each file in `in_flight`, in order.
+/// Decides which files to retry after a scanner crashed or hung. Returns one decision per file in `in_flight`, in
+/// order.
 ///
-/// `last_started` is the sequence number of the last file that the dead scanner started.
-///
-/// Only that file is suspected. Earlier files were scanned but their results were lost, and later files were never
-/// started.
-///
-/// A hang is not retried, because the file already had the full timeout.
+/// Only the last file that the scanner started, with sequence number `last_started`, is blamed. The others are resent:
+/// either their results were lost or they were never started. A file that hung is not retried, because it already had
+/// the full timeout.
 pub fn retry_decisions(cause: ExitCause, last_started: u64, in_flight: &[InFlight]) -> Vec<RetryDecision> {
     let decide = |file: &InFlight| match (file.sequence == last_started, cause, file.suspect) {
         (false, _, _) => RetryDecision::Resend,

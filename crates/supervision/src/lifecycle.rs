@@ -96,8 +96,8 @@ impl Lifecycle {
         vec![Action::Kill]
     }
 
-    /// Returns the time at which to call [`Lifecycle::tick`] next. If the scanner is down, returns the earliest time at
-    /// which [`Event::WorkAvailable`] can restart the scanner.
+    /// Returns when to call [`Lifecycle::tick`] next. While the scanner is down, returns the end of its restart
+    /// backoff, after which [`Event::WorkAvailable`] restarts it.
     pub fn deadline(&self) -> Option<Duration> {
         let Limits { progress_timeout, load_timeout, stop_timeout, .. } = self.limits;
         match self.state {

@@ -9,7 +9,8 @@ use std::{
 
 use clap::{ArgMatches, Command, Error, Parser, error::Result};
 
-/// Placeholder for a non-breaking space. It is a private-use code point, so it does not occur in help text.
+/// Replaces the spaces in help examples until they are printed, so that clap cannot wrap the examples. As a private-use
+/// code point, it cannot clash with real help text.
 const NO_BREAK_SPACE: char = '\u{e000}';
 
 /// Parses a command line whose first item is the program name. On a usage error or a request for help, prints the error

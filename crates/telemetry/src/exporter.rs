@@ -1,7 +1,7 @@
-//! Configures the OTLP exporter: gRPC or HTTP, and TLS.
+//! Configures the OTLP exporter's protocol (gRPC or HTTP) and TLS.
 //!
-//! The exporter reads the standard OpenTelemetry environment variables itself, except those for TLS. Over gRPC it
-//! trusts no CA by default.
+//! The OpenTelemetry library reads most standard environment variables itself. TLS is set up here, because the library
+//! ignores the TLS variables and, over gRPC, trusts no CA by default.
 
 use std::{env, error::Error, fs, io, thread, time::Duration};
 

@@ -28,8 +28,8 @@ fn quality(accept: &str, kind: &str) -> u32 {
     accept.split(',').filter_map(range_quality).max().unwrap_or(0)
 }
 
-/// Converts OpenMetrics to the Prometheus text format. In the Prometheus format, a metric family has the same name as
-/// its samples, and there are no `UNIT` or `EOF` lines.
+/// Converts OpenMetrics to the Prometheus text format. Adds the samples' `_total` or `_info` suffix to the names in
+/// `HELP` and `TYPE` lines, and drops `UNIT` and `EOF` lines.
 fn to_prometheus_text(text: &str) -> String {
     let metadata = |line: &str, keyword: &str| {
         let (name, rest) = line.strip_prefix("# ")?.strip_prefix(keyword)?.strip_prefix(' ')?.split_once(' ')?;

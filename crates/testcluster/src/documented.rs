@@ -14,7 +14,8 @@ const PAGES: [&str; 4] = ["README.md", "docs", "charts", "examples"];
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DocumentedCommand {
     pub page: PathBuf,
-    /// The program and its arguments. A `$(…)` is replaced by `X` and also extracted as a separate command.
+    /// The program and its arguments. A command substitution, `$(…)`, appears as the placeholder `X`. The command
+    /// inside it is reported separately.
     pub argv: Vec<String>,
 }
 

@@ -26,8 +26,8 @@ metadata:
     )
 }
 
-/// Returns manifests for an S3 server in its own namespace. A volume mount creates the directory for the bucket
-/// `dragnet`.
+/// Returns manifests for an S3 server in its own namespace. The server stores buckets as directories, so a volume mount
+/// is enough to create the bucket `dragnet`.
 #[must_use]
 pub fn s3_server() -> String {
     let namespace = restricted_namespace(S3_NAMESPACE);
@@ -152,8 +152,8 @@ spec:
 /// Number of directories across which [`write_corpus`] spreads its files.
 pub const CORPUS_DIRS: u32 = 8;
 
-/// Returns one Corpus for each directory of [`write_corpus`]. Each corpus has at least one segment, so workers can scan
-/// in parallel.
+/// Returns a Corpus manifest for each directory that [`write_corpus`] creates. Using several corpora guarantees several
+/// segments, which workers can scan in parallel.
 #[must_use]
 pub fn corpora(namespace: &str) -> String {
     let corpus = |number: u32| {

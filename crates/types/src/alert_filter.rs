@@ -64,8 +64,8 @@ impl AlertFilter {
     /// Maximum length of a rule pattern or tag.
     pub const MAX_ITEM_BYTES: usize = 256;
 
-    /// Returns whether the filter selects this ruleset and corpus. Alerts about unscanned files are filtered only by
-    /// this check.
+    /// Returns whether the filter selects this ruleset and corpus. For an alert about unscanned files, the filter's
+    /// other fields do not apply.
     pub fn selects_hunt(&self, ruleset: &Name, corpus: &Name) -> bool {
         any_or_empty(&self.rulesets, |name| name == ruleset) && any_or_empty(&self.corpora, |name| name == corpus)
     }

@@ -116,9 +116,9 @@ impl ArchiveProblem {
         }
     }
 
-    /// Returns the exception to record for an archive with this problem. Applies only if the archive has no findings.
+    /// Returns the outcome to record for an archive that has this problem and no findings.
     ///
-    /// If an archive has several problems, the one declared first in this enum is used.
+    /// If an archive has several problems, the one declared first in this enum determines the outcome.
     pub const fn exception(self) -> Exception {
         match self {
             Self::Encrypted | Self::Unsupported | Self::Damaged => Exception::Unreadable,
@@ -170,8 +170,8 @@ impl ArchiveReport {
         }
     }
 
-    /// Returns the exception to record for the archive, or `None` if it was fully scanned. The exception applies only
-    /// if the archive has no findings.
+    /// Returns the outcome to record for a partly scanned archive, or `None` if it was fully scanned. If the archive
+    /// has findings, they take precedence over this outcome.
     pub fn exception(&self) -> Option<Exception> {
         self.problems.first().map(|first| first.problem.exception())
     }

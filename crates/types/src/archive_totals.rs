@@ -6,8 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ArchiveProblem, ArchiveReport};
 
-/// Totals for the files that were recognized as archives. These files are also included in the receipt's regular counts
-/// by outcome.
+/// A receipt's statistics about archives. Each archive is also counted under its outcome, like any other file.
 ///
 /// The default value describes a scan that does not open archives.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

@@ -56,8 +56,7 @@ impl UnitCosts {
     /// first.
     pub const MAX_UNITS: usize = 10_000;
 
-    /// Adds the costs from `unreported` to the totals, and removes them from `unreported`. Skips units that have never
-    /// run.
+    /// Moves the costs in `unreported` into the totals. A unit that has never run stays in `unreported`.
     pub fn add(&mut self, unreported: &mut BTreeMap<Digest, UnitCost>) {
         self.revision += 1;
         unreported.retain(|unit, cost| {

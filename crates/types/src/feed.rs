@@ -87,7 +87,8 @@ impl FeedSource {
     }
 }
 
-/// Applies the rules of `git check-ref-format`, and rejects names that would be read as an option or a refspec.
+/// Returns whether `name` is a valid reference according to `git check-ref-format`, and cannot be mistaken for an
+/// option or a refspec.
 fn is_reference(name: &str) -> bool {
     let is_component = |part: &str| !part.is_empty() && !part.starts_with('.') && !part.ends_with(".lock");
     name.len() <= MAX_REFERENCE_BYTES

@@ -1,6 +1,7 @@
-//! Passes a dataset's key prefix in the option lists of `kv-server --dataset` and `scan-worker --kv`.
+//! Encodes a dataset's key prefix as an option of `kv-server --dataset` or `scan-worker --kv`.
 //!
-//! The `prefix=` option has no escapes, so a prefix that contains a separator is passed as `prefix_hex=` instead.
+//! The usual form, `prefix=`, cannot escape the characters that separate options. A prefix that contains one is passed
+//! as `prefix_hex=` instead.
 
 /// Returns the `NAME=VALUE` option that sets `prefix`.
 pub fn to_option(prefix: &str) -> String {

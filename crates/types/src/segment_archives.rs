@@ -41,10 +41,10 @@ pub struct ListedArchive {
     pub settings: UnpackSettings,
 }
 
-/// The archives of one segment, for one ruleset version.
+/// The results of scanning one segment's archives with one ruleset version.
 ///
-/// An archive that may be rescanned individually has its own entry in `listed`, so that a rescan can replace its
-/// contribution to the totals. For all other archives, only sums are stored.
+/// An archive with an incomplete scan or a failed rule may be rescanned, so it gets an entry in `listed` that the
+/// rescan can replace. All other archives are only added to the totals.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "Stored", into = "Stored")]
 pub struct SegmentArchives {
@@ -58,10 +58,10 @@ pub struct SegmentArchives {
 }
 
 impl SegmentArchives {
-    /// Records a file's scan result, replacing its entry in `listed`, if any. `report` is `None` if the file is not an
-    /// archive or could not be scanned.
+    /// Records a file's scan result. `report` is `None` if the file is not an archive or could not be scanned.
     ///
-    /// The totals `files`, `members` and `expanded_bytes` must not include the file yet.
+    /// An earlier result for the file is replaced if it is in `listed`. Do not record an archive that is already in the
+    /// totals, or it will be counted twice.
     pub fn record(
         &mut self,
         file: FileOrdinal,

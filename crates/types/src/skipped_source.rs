@@ -11,8 +11,8 @@ use crate::RulesetSource;
 
 /// Prefix of the comment that records a skipped file, rule or statement.
 ///
-/// The prefix always says "file", because older releases recognize no other text. This lets them list skipped rules and
-/// statements too. They treat the comment's last field as part of the error message.
+/// It says "file" in all three cases, because older releases list only comments with this exact text. A marker at the
+/// end of the comment identifies a rule or statement. Older releases show that marker as part of the error message.
 const COMMENT_PREFIX: &str = "// This file is left out, as it does not compile.";
 const RULE_MARKER: &str = "(only the rule ";
 const STATEMENT_MARKER: &str = "(only this statement)";

@@ -70,8 +70,8 @@ impl Webhook {
         Ok(Self { name, key, requests, _server: server })
     }
 
-    /// Waits until the number of distinct alerts reaches `findings`, and prints the first alert. Then removes the
-    /// destination, because the receiver stops when this method returns.
+    /// Waits for one alert per finding and prints the first. Then removes the alert destination from the cluster,
+    /// because the webhook receiver stops when this method returns.
     pub(super) async fn receive(mut self, findings: u64, cluster: &Cluster, out: &mut Out) -> Result<()> {
         let received = timeout(TIMEOUT, async {
             let mut ids = BTreeSet::new();

@@ -21,8 +21,8 @@ struct State {
     /// Two values for each program: the peak memory of its largest process, and its highest number of concurrent
     /// processes.
     by_program: BTreeMap<&'static str, (u64, usize)>,
-    /// An upper bound on total memory use. Each sample sums the peak memory of all running processes. This field holds
-    /// the largest such sum.
+    /// An upper bound on total memory use: the most that the running processes would have used if they had all peaked
+    /// at once.
     total: u64,
 }
 

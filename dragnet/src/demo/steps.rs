@@ -39,12 +39,13 @@ use crate::up::{cluster::LocalCluster, kv::KvConfig, layout::Layout};
 const STEPS: usize = 9;
 const INCOMING: &str = "incoming";
 const SWEEP: &str = "demo-sweep";
-/// The demo kills the leader once the sweep has scanned this many thousandths of the total bytes.
+/// Progress of the sweep, in thousandths of the total bytes, at which the demo kills the leader.
 ///
-/// The value is low because the worker may receive all of the remaining work well before the sweep ends.
+/// The kill comes early so that the leader still has work to assign. The worker may receive its last job well before
+/// the sweep ends.
 const KILL_AT_PER_MILLE: u64 = 250;
-/// A typical machine has at least this many bytes for the demo to scan. With less data, the demo kills the leader as
-/// soon as the sweep starts.
+/// Minimum number of bytes to scan on a typical machine. With less data the sweep could finish before the leader is
+/// killed, so the demo kills it as soon as the sweep starts.
 const TYPICAL_BYTES: u64 = 1 << 30;
 const TYPICAL_FILES: u64 = 5_000;
 
@@ -471,8 +472,8 @@ impl Demo<'_> {
         Ok((failover, duration, switched))
     }
 
-    /// Prints the findings of the rule that detects programs that belong to no package. Checks that the rule matched
-    /// the demo's sample program, and that it matched no file from a package.
+    /// Prints the unpackaged programs that the sweep found. Fails if the findings omit the demo's sample program or
+    /// include a file from a package.
     async fn show_unpackaged(&mut self) -> Result<()> {
         let ruleset: Name = SWEEP.parse().context("invalid ruleset name")?;
         let rule: Glob = sweep::UNPACKAGED_RULE_NAME.parse()?;

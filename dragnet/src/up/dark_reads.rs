@@ -104,8 +104,10 @@ fn current_sources(kv: &KvConfig) -> Vec<String> {
     args.windows(2).filter(|pair| pair[0] == "--kv").map(|pair| pair[1].to_string_lossy().into_owned()).collect()
 }
 
-/// Converts a `--kv-candidate` value to the form `NAME=URL`. Returns `None` if the value refers to a dataset that is
-/// not in `current`, the worker's `--kv` values.
+/// Expands a `--kv-candidate` value of the form `NAME=OTHER_DATASET` to `NAME=URL`. A value that already has a URL is
+/// returned unchanged.
+///
+/// The other dataset is looked up in `current`, the worker's `--kv` values. Returns `None` if it is not there.
 fn resolve(candidate: &str, current: &[String]) -> Option<String> {
     let Some((name, other)) = dataset_pair(candidate) else { return Some(candidate.to_owned()) };
     let url = current.iter().find_map(|source| source.strip_prefix(&format!("{other}=")))?;

@@ -18,7 +18,7 @@ use types::Name;
 use super::layout::{Layout, Settings};
 
 pub(crate) const MAX_SERVERS: u16 = 8;
-/// Offset of the first key-value server's client port. This offset and the next two are relative to the first
+/// Offset of the first key-value server's client port. All port offsets in this module are relative to the first
 /// orchestrator's port.
 const CLIENT_PORT_OFFSET: u16 = 20;
 const ADMIN_PORT_OFFSET: u16 = 40;
@@ -215,9 +215,9 @@ async fn resolve(url: &str) -> Result<LocalDataset> {
     })
 }
 
-/// Assigns separate Redis databases to datasets with the same key prefix.
+/// Puts datasets that share a key prefix in separate Redis databases.
 ///
-/// With several servers, a shared prefix is an error. The servers then run in cluster mode, which has only one
+/// Fails on a shared prefix if there are several servers, because they form a Redis Cluster, which has only one
 /// database.
 fn assign_databases(datasets: &mut [LocalDataset], servers: u16) -> Result<()> {
     for index in 0..datasets.len() {

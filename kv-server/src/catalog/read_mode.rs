@@ -27,10 +27,10 @@ impl MemoryBudget {
         self.budget
     }
 
-    /// Chooses whether a dataset version is memory-mapped or read through the block cache. `bytes` is the size of that
-    /// version. `other_bytes` is the total size of the other datasets' served versions.
+    /// Chooses how to read a dataset version of size `bytes`. It is memory-mapped if it fits in memory alongside the
+    /// other datasets, which take `other_bytes`. Otherwise it is read through the block cache.
     ///
-    /// The version being replaced is not counted, because its pages are evicted first after the switch.
+    /// The version that it replaces is not counted, because those pages are the first to be evicted after the switch.
     pub(super) fn read_mode(&self, bytes: u64, other_bytes: u64) -> ReadMode {
         match bytes.saturating_add(other_bytes) <= self.budget / 100 * MAPPED_PERCENT {
             true => ReadMode::Mapped,

@@ -16,10 +16,10 @@ use shard::{InMemory, OpenOptions, ReadMode, Shard};
 
 use super::MemoryBudget;
 
-/// Minimum fraction of a memory-mapped shard that must be in the page cache. Below this fraction, event loops do not
-/// read the shard directly.
+/// Fraction of a memory-mapped shard that must be in the page cache for event loops to read it directly.
 ///
-/// At the threshold, 0.1% of reads block, each for 0.1 ms. This does not affect the p99 latency.
+/// Reading an uncached page blocks the loop for 0.1 ms. At this threshold only 0.1% of reads do so, too few to affect
+/// the p99 latency.
 const MIN_RESIDENT_FRACTION: f64 = 0.999;
 
 /// Selects the shards of a version that this server holds.
@@ -67,8 +67,8 @@ pub struct Version {
     all_shards: Vec<VersionShard>,
     keys: u64,
     bytes: u64,
-    /// Number of shadowed keys, computed on first use. A key is shadowed if it also matches the longer prefix of
-    /// another dataset. Requests for such a key go to the other dataset.
+    /// Number of keys that clients cannot reach, because requests for them are routed to a dataset with a longer
+    /// prefix. Computed on first use.
     shadowed: OnceLock<u64>,
 }
 
@@ -162,9 +162,10 @@ impl Version {
         self.keys
     }
 
-    /// Returns the number of keys that clients cannot reach because the keys match another dataset's longer prefix.
+    /// Returns the number of keys that clients cannot reach, because requests for them are routed to a dataset with a
+    /// longer prefix.
     ///
-    /// `count` computes the number. The result is cached, because prefixes do not change while the server runs.
+    /// Calls `count` on first use and caches the result, as prefixes do not change while the server runs.
     pub fn shadowed(&self, count: impl FnOnce() -> Result<u64, shard::Error>) -> Result<u64, shard::Error> {
         match self.shadowed.get() {
             Some(shadowed) => Ok(*shadowed),

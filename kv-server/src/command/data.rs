@@ -20,7 +20,7 @@ pub(super) enum Fetched<R> {
 }
 
 impl<R> Fetched<R> {
-    /// Converts this result to a `Flow`. Use it when the command has nothing to add to the reply.
+    /// Returns the `Flow` for a command that ends with this result and writes nothing more to its reply.
     pub(super) fn flow(&self) -> Flow {
         match self {
             Self::Done(_) | Self::Failed => Flow::Done,

@@ -7,8 +7,8 @@ pub(super) struct Docs {
 }
 
 impl Docs {
-    /// Returns the docs of a command. For a subcommand, returns the docs of its parent command. All refused commands
-    /// share one summary.
+    /// Returns the docs of a command, or of its parent if it is a subcommand. Commands that this read-only server
+    /// refuses get a generic summary.
     pub(super) fn for_command(name: &str) -> Self {
         let name = name.split('|').next().unwrap_or(name);
         match DOCS.iter().find(|(known, ..)| *known == name) {

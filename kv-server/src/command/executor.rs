@@ -14,11 +14,10 @@ use crate::{
     shared::Shared,
 };
 
-/// Flush threshold for a connection's output buffer, in bytes. At this size, requests are paused until the output is
-/// sent. An event loop also hands a request to the read pool if a multi-value reply would exceed this size.
+/// Number of buffered output bytes at which a connection stops executing requests until the output is sent. Large
+/// enough to fill one socket write on an idle connection, yet small enough that 1,000 slow clients hold little memory.
 ///
-/// The value is large enough to make full use of one socket write on an idle connection. It is also small enough that
-/// 1,000 slow clients hold little memory.
+/// Also the largest multi-value reply that an event loop builds itself. Larger replies are built on the read pool.
 pub(super) const OUTPUT_FLUSH_BYTES: usize = 256 * 1024;
 
 /// Per-thread state for executing commands.
@@ -343,8 +342,8 @@ impl Executor {
     }
 }
 
-/// Returns whether the request is a line of an HTTP request. This is checked because a web page can make a browser send
-/// HTTP requests to any port.
+/// Returns whether the request is a line of an HTTP request. This detects cross-protocol attacks, in which a web page
+/// makes a browser send commands to this port in an HTTP body.
 fn is_http(request: Request<'_>) -> bool {
     request.iter().next().is_some_and(|name| name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:"))
 }

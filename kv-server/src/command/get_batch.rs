@@ -1,7 +1,7 @@
-//! Batches consecutive pipelined GETs into one read.
+//! Speeds up pipelined GETs by looking up their keys together.
 //!
-//! A lookup reads the index, the filter and the record. Most of its time goes to CPU cache misses. RocksDB's MultiGet
-//! overlaps these reads for several keys.
+//! A lookup spends most of its time on CPU cache misses in the index, the filter and the record. RocksDB's MultiGet
+//! lets the misses of several keys overlap.
 //!
 //! A GET is batched only if it is a RESP array in the form that client libraries send. Other requests take the normal
 //! path, which gives the same replies.

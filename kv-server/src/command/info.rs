@@ -125,8 +125,8 @@ fn stats(context: &Context<'_>, text: &mut String) {
     line(text, "total_error_replies", totals.errors);
 }
 
-/// Writes the replication section of `INFO`. Only a cluster replica reports the role `slave`. All other nodes report
-/// `master`, because by default clients send no requests to a `slave`.
+/// Writes the replication section of `INFO`. Although the server is read-only, it reports the role `master` unless it
+/// is a cluster replica, because by default clients send no requests to a `slave`.
 fn replication(context: &Context<'_>, text: &mut String) {
     let replica = context.topology.is_some_and(|topology| topology.is_replica());
     line(text, "role", if replica { "slave" } else { "master" });

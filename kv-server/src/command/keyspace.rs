@@ -1,5 +1,5 @@
-//! Commands that cover all keys of a database. They iterate by dataset, shard and key, on the read pool or the scan
-//! pool.
+//! Commands that cover all keys of a database, such as `SCAN` and `KEYS`. They visit keys in order of dataset, shard
+//! and key, and do so on pool threads rather than on an event loop.
 
 use std::ops::{Bound, ControlFlow};
 
@@ -21,8 +21,8 @@ pub(super) const MAX_SCANNED_KEYS: usize = 1_000_000;
 const MAX_COUNT: usize = 100_000;
 /// Maximum `COUNT` for a `SCAN` on the read pool. A larger `SCAN` runs on the scan pool.
 const MAX_READ_POOL_COUNT: usize = 1000;
-/// Maximum number of steps that `RANDOMKEY` takes to choose a key. Each step picks one more byte of the key at random
-/// and takes about 20 seeks. 30 steps are enough for 1 billion keys, even if the keys contain only the digits 0 and 1.
+/// Maximum number of steps in `RANDOMKEY`, which narrows down its choice by one random byte per step. A step takes
+/// about 20 seeks. The limit is ample: even with only 2 choices per byte, 30 steps single out one of 1 billion keys.
 const MAX_RANDOM_KEY_STEPS: usize = 64;
 const PATTERN_TOO_LONG: &str = "ERR the pattern is longer than 1024 bytes";
 /// Default `COUNT` of a `SCAN`, as in Redis.
@@ -43,11 +43,11 @@ pub(super) fn dbsize(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
     Flow::Done
 }
 
-/// Returns a `Flow` that moves the request to the scan pool, if counting keys requires a scan. Returns `None` if no
-/// scan is needed, or if this thread may run it.
+/// Returns a `Flow` that moves the request to the scan pool if counting keys would be too slow for this thread, or
+/// `None` if the request can continue.
 ///
-/// The scan runs only once. It finds the shadowed keys, which must not be counted. A key is shadowed if it matches the
-/// longer prefix of another dataset.
+/// Only the first count can be slow. It scans for keys that another dataset hides (see `DatasetView::shadowing`), in
+/// order to exclude them.
 fn require_key_counts(context: &Context<'_>, views: &[DatasetView<'_>]) -> Option<Flow> {
     let are_counted = |view: &DatasetView<'_>| view.shadowing.is_empty() || view.version.is_shadowed_cached();
     if views.iter().all(are_counted) { None } else { context.require_lane(Lane::ScanPool) }
@@ -58,8 +58,8 @@ pub(super) fn require_all_key_counts(context: &Context<'_>) -> Option<Flow> {
     (0..context.serving.databases()).find_map(|db| require_key_counts(context, &open_views(context.serving, db)))
 }
 
-/// Returns the number of keys in a database's open datasets. Excludes shadowed keys, which match the longer prefix of
-/// another dataset.
+/// Returns the number of keys in a database's open datasets, excluding keys that another dataset hides (see
+/// `DatasetView::shadowing`).
 pub(super) fn open_keys(serving: &Serving, db: usize) -> u64 {
     // Ignore read errors here. They are reported when a client reads from the shard.
     open_views(serving, db).iter().map(|view| view.keys().unwrap_or(view.version.keys())).sum()
@@ -100,8 +100,8 @@ impl<'a> DatasetView<'a> {
         self.shadowing.iter().copied().find(|longer| key.starts_with(longer))
     }
 
-    /// Returns the number of visible keys. A key is hidden if it matches the longer prefix of another dataset. Counting
-    /// the hidden keys requires one scan per dataset version.
+    /// Returns the number of keys, excluding those that another dataset hides (see `shadowing`). The hidden keys are
+    /// counted by a scan, once per dataset version.
     fn keys(&self) -> Result<u64, shard::Error> {
         let shadowed = if self.shadowing.is_empty() { 0 } else { self.version.shadowed(|| self.count_shadowed())? };
         Ok(self.version.keys().saturating_sub(shadowed)) // the key count may be an underestimate
@@ -232,8 +232,8 @@ fn scan_options(request: Request<'_>) -> Result<ScanOptions<'_>, &'static str> {
     Ok(options)
 }
 
-/// Parses a `SCAN` cursor. Redis parses cursors, unlike other integers, with C's `strtoul`. A sign is therefore
-/// allowed, and the empty string means 0.
+/// Parses a `SCAN` cursor. Accepts a sign and reads the empty string as 0, to match Redis, which uses C's `strtoul` for
+/// cursors instead of its usual integer parser.
 fn parse_cursor(text: &[u8]) -> Option<u64> {
     let (negative, digits) = match text {
         [] => return Some(0),
@@ -385,8 +385,7 @@ fn random_key_in(view: &DatasetView<'_>, shard: &shard::Shard) -> Result<Option<
     Ok(Some(chosen))
 }
 
-/// Returns the first visible key at or after `from`. A key is hidden if it matches the longer prefix of another
-/// dataset.
+/// Returns the first key at or after `from`, skipping keys that another dataset hides (see `DatasetView::shadowing`).
 fn first_from(view: &DatasetView<'_>, shard: &shard::Shard, from: &[u8]) -> Result<Option<Vec<u8>>, shard::Error> {
     let mut from = from.to_vec();
     loop {
@@ -463,8 +462,8 @@ pub(super) fn count_slot(context: &Context<'_>, slot: u16) -> Result<Option<u64>
     Ok(Some(count))
 }
 
-/// Visits a database's keys in a hash slot until the callback `visit` returns `Break`. Returns `false` if there are too
-/// many keys to examine.
+/// Calls `visit` with the dataset prefix and stored key of each key in hash slot `slot`, until `visit` returns `Break`.
+/// Returns `false` if the scan gave up after examining `MAX_SCANNED_KEYS` keys.
 pub(super) fn scan_slot(
     context: &Context<'_>,
     slot: u16,

@@ -39,15 +39,15 @@ use executor::Context;
 /// matched against 1 million keys, at a cost of O(pattern × key) each.
 const MAX_PATTERN_BYTES: usize = 1024;
 
-/// Maximum number of arguments for a request that runs on an event loop. Each key lookup delays the loop's other
-/// connections by up to 1 µs.
+/// Maximum number of arguments for a request that runs on an event loop. At up to 1 µs per key, such a request delays
+/// the loop's other connections by at most about 1 ms.
 const MAX_EVENT_LOOP_ARGUMENTS: usize = 1024;
-/// Maximum number of arguments for a request on the read pool. Larger requests run on the scan pool. They can take over
-/// 1 s, because reading a key from disk takes 0.1 ms.
+/// Maximum number of arguments for a request on the read pool. At 0.1 ms per key read from disk, a larger request can
+/// take more than 1 s, so it runs on the scan pool.
 const MAX_READ_POOL_ARGUMENTS: usize = 16 * 1024;
 
-/// The kind of thread that a request runs on. The variants are ordered, and each lane can also run the requests of
-/// earlier lanes.
+/// The kind of thread that a request runs on, ordered by how long the thread may block. A request that needs one lane
+/// can also run on any later lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
     /// An event loop, which must not block.

@@ -36,7 +36,8 @@ impl Staging {
         TenantState::assemble(self.manifest().ok_or(ImportError::NoManifest)?, |digest| self.chunks.get(digest))
     }
 
-    /// Returns the log format that the staged state requires, or `None` if its first chunk has not arrived.
+    /// Returns the Raft log format that the incoming tenant's state requires. The format is stored in the first chunk,
+    /// so this is `None` until that chunk arrives.
     pub(crate) fn format(&self) -> Option<u32> {
         Contents::peek_format(self.chunks.get(self.manifest()?.chunks.first()?)?.bytes())
     }

@@ -56,8 +56,8 @@ impl Triage {
         self.revision
     }
 
-    /// Returns the oldest revision for which [`Self::changes_after`] is complete. For an older revision, the result may
-    /// lack findings that were reset to "new" and then purged.
+    /// Returns the oldest revision that can be passed to [`Self::changes_after`] without missing a change. Earlier
+    /// resets to "new" may have been purged.
     pub fn oldest_revision(&self) -> u64 {
         self.purged_at
     }
@@ -113,8 +113,8 @@ impl Triage {
         Ok(())
     }
 
-    /// Returns the decisions that `command` produces, sorted by note. Findings with the same note share a decision. If
-    /// the command has no note, each finding keeps its existing note.
+    /// Returns the decisions that `command` produces: one per distinct note, sorted by note. There can be several,
+    /// because findings keep their existing notes if the command sets none.
     fn plan(&self, command: &SetTriage, at: Timestamp) -> Changes {
         let mut by_note: BTreeMap<&str, BTreeSet<u128>> = BTreeMap::new();
         for &finding in &command.findings {

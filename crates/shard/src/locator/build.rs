@@ -17,11 +17,11 @@ use super::{
 const TRAILER_BYTES: usize = 5;
 /// Flag in a block's footer that indicates a hash index.
 const HASH_INDEX_FLAG: u32 = 1 << 31;
-/// Upper bound on the size of a block's hash index in bytes. RocksDB adds a hash index only to blocks of up to about
-/// 250 records.
+/// Maximum size in bytes of a block's hash index, which limits the search for the footer that follows it. The index is
+/// always small, because RocksDB omits it from blocks with more than about 250 records.
 const MAX_HASH_INDEX_BYTES: usize = 1024;
-/// Number of hash table slots for every 3 keys. At this load, a hit takes about 2 probes and a miss about 6, within 1
-/// or 2 cache lines.
+/// Number of hash table slots for every 3 keys, giving a load factor of 75%. A lookup takes about 2 probes if the key
+/// exists and 6 if not, and touches 1 or 2 cache lines.
 const SLOTS_PER_3_KEYS: u64 = 4;
 
 /// Writes the locator (a hash table of record positions) next to the SST file `file`. `keys` is the number of records

@@ -59,8 +59,9 @@ impl LocatorChecker {
     /// Checks that looking up `key` through its locator table returns `expected`. Pass keys in ascending order, so that
     /// each table is read once.
     ///
-    /// Fails with [`Error::LocatorMismatch`] if the lookup returns anything else. On moving to the next table, fails
-    /// with [`Error::LocatorExtraEntries`] if the previous table has unchecked entries.
+    /// Fails with [`Error::LocatorMismatch`] if the lookup returns anything else. Fails with
+    /// [`Error::LocatorExtraEntries`] if `key` starts a new table and the previous table has entries that no checked
+    /// key accounted for.
     pub fn check(&mut self, key: &[u8], expected: Option<&[u8]>) -> Result<(), Error> {
         let after = self.tables.partition_point(|table| table.smallest_key.as_slice() <= key);
         let Some(index) = after.checked_sub(1) else {

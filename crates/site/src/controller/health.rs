@@ -89,7 +89,10 @@ impl Health {
 }
 
 impl Totals {
-    /// Records which tenant moves have ended since the last call. Adds them to the totals only if `counts` is true.
+    /// Adds the tenant moves that have ended since the last call to the totals.
+    ///
+    /// If `counts` is false, only marks them as seen. The first call does this to exclude moves that ended before the
+    /// controller started.
     pub(super) fn count_closed_moves(&mut self, placement: &Placement, counts: bool) {
         for (tenant, placed) in &placement.tenants {
             let is_new = |epoch| self.seen.get(tenant).is_none_or(|seen| *seen < epoch);

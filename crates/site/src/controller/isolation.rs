@@ -47,8 +47,8 @@ impl IsolationTimers {
     }
 }
 
-/// Starts a move for each pinned tenant that is on the wrong cell. This happens if an earlier move to the pinned cell
-/// was aborted.
+/// Starts moving pinned tenants to the cells that they are pinned to. A pinned tenant is on another cell if its earlier
+/// move was aborted.
 pub(super) fn move_pinned_tenants(placement: &mut Placement, file: &SiteFile, survey: &Survey, now_ms: u64) {
     let misplaced = placement.tenants.iter().filter_map(|(tenant, placed)| {
         let pin = placed.pinned_to.as_ref().filter(|pin| **pin != placed.cell && survey.cells.contains_key(*pin))?;
@@ -60,8 +60,9 @@ pub(super) fn move_pinned_tenants(placement: &mut Placement, file: &SiteFile, su
     }
 }
 
-/// Starts moving a large tenant to a spare cell. Chooses the first tenant in `due` that still needs a dedicated cell.
-/// Does nothing while another move is running, unless that move is held or being aborted.
+/// Starts moving the first eligible tenant in `due` to a spare cell of its own.
+///
+/// Does nothing while another move is active. Moves that are on hold or being aborted do not count as active.
 pub(super) fn isolate(placement: &mut Placement, file: &SiteFile, survey: &Survey, due: &[Tenant], now_ms: u64) {
     if placement.open_moves().any(|(_, open)| !open.hold && open.abort.is_none()) {
         return;

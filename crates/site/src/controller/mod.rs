@@ -1,5 +1,5 @@
-//! The site controller, which moves tenants between cells. It also watches the placement and reconciles it with the
-//! cells. The placement maps each tenant to its cell.
+//! The site controller. It moves tenants between cells, and keeps the placement (the map from tenants to cells)
+//! consistent with what the cells report.
 
 mod health;
 mod isolation;

@@ -13,8 +13,8 @@ use crate::{
 
 /// The inputs for reconciling the tenant placement with the cells.
 ///
-/// Holds the placement and the last two surveys. A survey is a snapshot of all cells. The inputs are compared to decide
-/// which observations are reliable.
+/// A survey is a snapshot of all cells, but it is not atomic. The previous survey is therefore kept too, to confirm
+/// what the latest one shows.
 pub(super) struct Observations<'a> {
     /// The placement as it was before the survey began.
     pub(super) placement: &'a Placement,
@@ -90,10 +90,10 @@ fn adopt(tenancies: &[(&Name, &v1::Tenancy)]) -> Option<PlacedTenant> {
     owners.max().map(|(epoch, _, cell)| PlacedTenant::new(cell, epoch))
 }
 
-/// Reconstructs a tenant move from a cell's report, for use when the placement has no record of the move.
+/// Reconstructs a tenant move that a cell reports but the placement does not record.
 ///
-/// The report lacks the move's `hold` flag and rate limits, so an abort is requested. If the move has already
-/// committed, it still completes.
+/// The move is marked for abort, because its `hold` flag and rate limits cannot be recovered. A move that has already
+/// committed completes anyway.
 fn unrecorded_move(cell: &Name, tenancy: &v1::Tenancy, now_ms: u64) -> Option<Move> {
     let peer: Name = tenancy.peer.parse().ok().filter(|_| tenancy.move_epoch != 0 && !tenancy.suspended)?;
     let (from, to) = if is_staging(tenancy) { (peer, cell.clone()) } else { (cell.clone(), peer) };

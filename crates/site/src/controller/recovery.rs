@@ -1,7 +1,8 @@
-//! Plans requests that correct a cell's state. Tenant moves are handled separately.
+//! Plans the requests that bring cells in line with the placement and the site file. Tenant moves are handled
+//! separately.
 //!
-//! A request can make a cell claim a tenant or set a tenant's allowed prefixes. After a cell is restored from a backup,
-//! requests also confirm or drop its tenants.
+//! A cell may be told to claim a tenant or to update a tenant's allowed prefixes. A cell that was restored from a
+//! backup is also told which tenants to keep and which to drop.
 
 use std::collections::BTreeSet;
 

@@ -14,9 +14,9 @@ use crate::{
     transfer::{DualWrite, Link, Transfer, verify},
 };
 
-/// Maximum pause between forwarding rounds. Each round sends a tenant's latest changes to the target cell.
+/// Maximum pause between the rounds that forward a tenant's changes to the target cell.
 ///
-/// The pause limits the load on the cells' leaders. It is 3 times the duration of the previous round, capped at this
+/// To limit the load on the cells' leaders, each round is followed by a pause 3 times as long as the round, up to this
 /// value.
 const MAX_ROUND_PAUSE: Duration = Duration::from_secs(5);
 /// Interval between verification attempts while the tenant's copy in the target cell has problems.

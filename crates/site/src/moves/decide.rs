@@ -1,11 +1,11 @@
 //! Chooses the next step of a tenant move, based on the tenant's state in the source and target cells.
 //!
-//! The two states may be out of date, and are not read at the same instant. This is safe, because each cell validates a
-//! step against its own current state.
+//! The two states are read at different times and may be stale. This is safe, because a cell validates each step
+//! against its own current state.
 //!
-//! Only two steps depend on the other cell, and both rely on irreversible facts. The target activates its copy only
-//! after the source has committed the handoff. The target discards its copy only after the source can no longer commit
-//! the handoff.
+//! Only two steps cannot be validated that way: the target activates its copy once the source has committed the
+//! handoff, and discards it once the source can no longer commit. Both conditions are permanent, so a stale reading is
+//! still correct.
 
 use protocol::v1::{self, TenancyPhase};
 
@@ -27,7 +27,7 @@ pub(super) enum Action {
         digest: Vec<u8>,
         lease_floor: u64,
     },
-    /// Tells the source cell to abort a move. `epoch` identifies either the current move or an earlier one.
+    /// Tells the source cell to abort the move identified by `epoch`, which may be left over from an earlier attempt.
     Abort {
         epoch: u64,
     },

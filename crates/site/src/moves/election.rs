@@ -81,8 +81,8 @@ impl Driver<'_> {
         health.stage == Stage::CuttingOver && !health.is_blocked
     }
 
-    /// Reads the stored progress report and returns its raw bytes. If the report is from another controller and
-    /// concerns this move, also returns the decoded report.
+    /// Reads the stored progress report. Returns its raw bytes, for a later compare-and-swap, and the decoded report if
+    /// another controller wrote it for this move.
     async fn read_report(&self) -> Result<(Option<Vec<u8>>, Option<Progress>), Status> {
         let stored = self.controller.site.get(&Progress::key(self.tenant)).await?;
         let report = stored.as_deref().and_then(|json| Progress::decode(json, self.epoch));

@@ -7,8 +7,8 @@ use types::{Name, Tenant};
 use super::{FIRST_EPOCH, PlacedTenant, Placement};
 use crate::SiteFile;
 
-/// Divisor that converts a limit in bytes per second to a limit in objects per second. Storing an empty object costs
-/// about as much as transferring this many bytes.
+/// Approximate overhead of storing one object, as an equivalent number of bytes transferred. Used to derive an object
+/// rate limit from a byte rate limit.
 const BYTES_PER_OBJECT: u64 = 64 << 10;
 /// Lower bound for an object rate limit that is derived from a byte rate limit.
 const MIN_OBJECTS_PER_SECOND: u64 = 100;
@@ -143,8 +143,8 @@ impl Placement {
         Ok(())
     }
 
-    /// Requests an abort of the tenant's current move. If the tenant is pinned to the move's target cell, also removes
-    /// the pin. Otherwise the pin would restart the move.
+    /// Requests an abort of the tenant's current move. Also removes any pin to the target cell, because the pin would
+    /// restart the move.
     pub(crate) fn abort_move(&mut self, tenant: &Tenant, reason: &str) -> Result<(), Status> {
         let placed = self.tenant_mut(tenant)?;
         match (&mut placed.open_move, &placed.last_move) {

@@ -19,8 +19,8 @@ pub(crate) struct Backfill {
     /// Total number of objects, including those that the target already had.
     objects_total: u64,
     bytes_copied: u64,
-    /// The keys of the objects that hold files' change times. A listing may rewrite these objects without changing the
-    /// tenant's state.
+    /// Keys of the objects that store file ctimes. They must be compared again after the backfill, because a listing
+    /// can rewrite them without any visible change to the tenant's state.
     pub(super) change_times: BTreeSet<String>,
 }
 

@@ -1,6 +1,6 @@
 //! Copies a tenant from one cell to another: its state, its objects, and the list of prefilter false negatives.
 //!
-//! A [`Transfer`] only caches what has been copied. A new `Transfer` works out where to resume by comparing the two
+//! A [`Transfer`] can be dropped without losing progress, because a new one finds where to resume by comparing the two
 //! cells. Every operation is safe to repeat after it fails or is cancelled.
 
 mod backfill;
@@ -25,8 +25,8 @@ pub(crate) use link::Link;
 pub(crate) struct Transfer {
     pub(crate) dual_write: DualWrite,
     pub(crate) backfill: Backfill,
-    /// Keys of the unnamed objects that are already copied or scheduled for the backfill. An object is unnamed if the
-    /// tenant's state does not refer to it. Such objects can be found only by listing the storage.
+    /// Keys of the objects that the tenant's state does not refer to, which only a storage listing can find. These are
+    /// already copied or queued for the backfill, so `catch_up` skips them.
     unnamed: BTreeSet<String>,
 }
 
@@ -39,13 +39,12 @@ impl Transfer {
         Ok(Self { dual_write, backfill: Backfill::plan(link, keys).await?, unnamed })
     }
 
-    /// Forwards the tenant's latest changes to the target cell.
-    ///
-    /// Also copies the objects that forwarding can miss. An object can be missed if the tenant's state does not
-    /// reference it, or if it was rewritten without a state change.
-    ///
-    /// Each call checks only what is new since the previous call. Call this before draining the tenant's jobs, so that
+    /// Brings the target cell's copy of the tenant up to date. Call this before draining the tenant's jobs, so that
     /// less remains to be copied afterwards.
+    ///
+    /// An ordinary forwarding round finds changes only through the tenant's state. This method also copies objects that
+    /// the state does not reference, or that were rewritten without a state change. It checks only what is new since
+    /// its last call.
     pub(crate) async fn catch_up(&mut self, link: &Link) -> Result<(), Status> {
         self.dual_write.round(link).await?;
         let unnamed = list_unnamed(link).await?;
@@ -89,11 +88,10 @@ pub(crate) async fn verify(link: &Link, thorough: bool) -> Result<Vec<String>, S
     Ok(result.problems)
 }
 
-/// Merges the two cells' lists of prefilter false negatives. Both cells then bypass the prefilter for the affected
-/// rules.
+/// Gives both cells the union of their known prefilter false negatives, so that both bypass the prefilter for the
+/// affected rules.
 ///
-/// The lists are merged in the source cell first, and the result is sent to the target cell. The result includes the
-/// time at which the source first saw each rule.
+/// The source cell merges first, so the target also receives the time at which the source first saw each entry.
 async fn merge_prefilter_misses(link: &Link) -> Result<(), Status> {
     let merge = async {
         let of_target = link.target.merge_prefilter_misses(v1::PrefilterMisses::default()).await?;

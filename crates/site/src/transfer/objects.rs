@@ -16,7 +16,8 @@ use types::Digest;
 use super::{Link, throttle::Throttle};
 use crate::{Cell, Limits, cell::failed_to, clock::race};
 
-/// Maximum number of keys in one request for sizes or checksums. Computing checksums reads about 128 KiB per key.
+/// Maximum number of objects in one request for sizes or checksums. This bounds the work per request, as a checksum
+/// reads about 128 KiB per object.
 const KEYS_PER_STAT: usize = 500;
 /// Maximum number and total size of the objects in one batch. The controller holds each batch in memory. An object
 /// above the size limit forms a batch by itself.
@@ -199,11 +200,11 @@ async fn copy_batch(link: &Link, batch: Vec<Difference>) -> Result<Vec<Differenc
     Err(Status::aborted(format!("objects in cell {} keep changing while they are copied", link.to)))
 }
 
-/// Copies objects to the target cell. Returns the keys of any conflicts, which are objects that changed in the target
-/// cell since the cells were compared.
+/// Makes one attempt to copy objects to the target cell. Returns the keys of those that were not written because the
+/// target's copy changed after the cells were compared.
 ///
-/// Each object is read after the comparison and written conditionally. A write therefore never replaces a newer version
-/// with an older one, even if it is delayed.
+/// Even a delayed write cannot replace a newer version with an older one: the source is read after the comparison, and
+/// the write requires that the target has not changed since.
 async fn copy_once(link: &Link, objects: Vec<Difference>) -> Result<Vec<String>, Status> {
     let keys = objects.iter().map(|object| object.key.clone()).collect();
     let parts = link.source.read_objects(v1::ReadObjectsRequest { id: Some(link.id.clone()), keys }).await;

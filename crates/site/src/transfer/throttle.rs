@@ -21,10 +21,10 @@ pub(super) struct Throttle {
     objects: Bucket,
 }
 
-/// A token bucket. A positive value is the amount sent in excess of the rate limit. A negative value is credit that
-/// accumulated while idle.
+/// A token bucket, stored as a debt: positive when the copy is ahead of its rate limit, and negative when idle time has
+/// built up credit.
 ///
-/// The unit is one millionth of a byte, or one millionth of an object.
+/// Measured in millionths of a byte or of an object.
 #[derive(Debug, Default)]
 struct Bucket(i128);
 
@@ -33,8 +33,8 @@ impl Throttle {
         Self { updated_at: now, bytes: Bucket::default(), objects: Bucket::default() }
     }
 
-    /// Returns the size of the next batch, at most `max`. The size is chosen to keep the copy rate steady. A late batch
-    /// is made larger, so that the copy reaches its rate limit even on high-latency storage.
+    /// Returns the batch size, at most `max`, that keeps the copy rate steady. Batches grow when the copy falls behind,
+    /// so that it reaches its rate limit even on high-latency storage.
     pub(super) fn step(&self, limits: Limits, max: Amount) -> Amount {
         Amount {
             objects: self.objects.step(limits.objects_per_second, max.objects),

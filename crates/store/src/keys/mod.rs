@@ -124,8 +124,8 @@ pub fn findings(
     format!("{}.parquet", attempt(ruleset, version, corpus, segment, lease))
 }
 
-/// Returns the key of the object that lists the rules that failed on individual files during one scan attempt. The
-/// object exists only if a rule failed.
+/// Returns the key for a scan attempt's rule failures: which rules failed on which files. The object exists only if a
+/// rule failed.
 pub fn rule_failures(
     ruleset: &RulesetKey,
     version: RulesetVersion,

@@ -8,8 +8,8 @@ use crate::up::layout::Settings;
 
 /// The maximum number of cells. The reserved port ranges have room for this many.
 pub(crate) const MAX_CELLS: u16 = 8;
-/// Offset of the first cell's port from the router's port. By default, clients also try the 2 ports after the router's
-/// port, so no cell may listen on those.
+/// Offset of the first cell's port from the router's port. The gap keeps cells off the 2 ports after the router's,
+/// which clients also try by default.
 const PORT_OFFSET: u16 = 50;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

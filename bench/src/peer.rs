@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::measure::{Cpu, exited_children, timed};
 
-/// Placeholder values for the external variables that Dragnet sets per file. `yara` uses one value for all files.
+/// Fixed placeholder values for Dragnet's external variables. Unlike Dragnet, `yara` cannot set them for each file.
 pub(crate) const EXTERNALS: [&str; 11] = [
     "filename=x",
     "filepath=x",

@@ -1,7 +1,8 @@
 //! Benchmarks sweeps with real workers and 3 orchestrators, all sharing this machine's cores.
 //!
-//! - Work stealing: one segment remains for one worker per core. The baseline is workers with `--no-work-stealing`.
-//! - Leader stability: scanners saturate every core, and no election may occur.
+//! - Work stealing: the time for several workers (one per core) to finish a single segment, compared with
+//!   `--no-work-stealing`.
+//! - Leader stability: checks that no election occurs while scanners saturate every core.
 
 use std::{
     fs,
@@ -25,7 +26,8 @@ use crate::{
 
 /// A rule that visits every byte in the engine's interpreter, so that a small segment takes seconds.
 const SLOW_RULE: &str = "rule slow { condition: for any i in (0..filesize * 4) : (uint8(i) == 256) }";
-/// A rule that reads every file in full but never matches, so that a long run does not fill the disk.
+/// A rule that keeps scanners busy by hashing every file. It never matches, so a long run cannot fill the disk with
+/// findings.
 const BUSY_RULE: &str = "import \"hash\"\nrule busy { condition: hash.md5(0, filesize) contains \"x\" }";
 /// Number of files, chosen so that they just fit in a corpus's first segment.
 const FILES: usize = 500;

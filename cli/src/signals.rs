@@ -58,11 +58,11 @@ impl StopSignals {
     }
 }
 
-/// A guard that blocks the first termination signal, so that the command can report its progress. A second signal
+/// A guard that defers the first termination signal, so that the command can report how far it got. A second signal
 /// terminates immediately.
 ///
-/// Threads and processes started while the guard exists inherit the signal mask, so scanners survive a Ctrl-C sent to
-/// the process group.
+/// Threads and processes started under the guard inherit its signal mask. Scanners therefore survive Ctrl-C, which
+/// signals the whole process group.
 #[derive(Debug)]
 pub struct Interrupt {
     signals: SigSet,

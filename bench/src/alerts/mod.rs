@@ -23,7 +23,7 @@ use crate::report::{Better, Report, Row};
 
 const TARGET_LATENCY_MS: f64 = 1000.0;
 const TARGET_FINDINGS_PER_SECOND: f64 = 5000.0;
-/// Target for the ratio of memory use: the largest alert backlog may take 10% more memory than the smallest.
+/// Minimum ratio of memory use with the smallest alert backlog to that with a larger one. It allows 10% growth.
 const TARGET_MEMORY_RATIO: f64 = 1.0 / 1.1;
 /// The formats and batch sizes whose throughput is measured.
 const DELIVERIES: [(&str, u32); 5] = [("json", 100), ("ocsf", 100), ("ecs", 100), ("splunk-hec", 100), ("json", 1)];

@@ -15,9 +15,9 @@ use crate::cluster::Cluster;
 use crate::machine;
 use crate::report::{Better, Row, median};
 
-/// A rule that matches ordinary files. It is used for the first scan, and again as a control after the timed hunts.
+/// The rule for the first scan. It runs again after the timed hunts, to compare the matches with and without the index.
 ///
-/// The control is needed because public rules rarely match ordinary files, which would leave no matches to compare.
+/// It matches ordinary files, which the public rules in those hunts rarely do.
 const FIRST_RULE: &str = r#"rule first { strings: $a = "Free Software Foundation" condition: $a }"#;
 
 /// The measurements of one cluster, in seconds.

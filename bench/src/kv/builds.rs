@@ -19,10 +19,9 @@ use crate::report::Row;
 
 /// Number of shards in the speed benchmark.
 const SHARDS: u16 = 8;
-/// A `--memory` limit low enough that both benchmark datasets are sorted on disk, even with only 1 million keys.
+/// A `--memory` limit that forces both benchmark builds to sort on disk, so that their memory use is comparable.
 ///
-/// The default limit would let 1 million keys fit in memory. The measured memory use would then depend on the number of
-/// keys.
+/// With the default limit, 1 million keys would fit in memory, and memory use would depend on the number of keys.
 const SMALL_MEMORY: &str = "128MiB";
 
 impl Bench<'_> {

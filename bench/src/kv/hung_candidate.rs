@@ -26,8 +26,7 @@ const DATASET: &str = "facts";
 const TURN: Duration = Duration::from_millis(50);
 
 impl Bench<'_> {
-    /// Compares the p99 lookup latency of two clients. One repeats every lookup on a hung candidate server (a dark
-    /// read). The other makes no dark reads.
+    /// Measures how p99 lookup latency changes when a client mirrors every lookup to a second server that is hung.
     pub(super) fn hung_candidate(&self) -> Result<Vec<Row>> {
         let (current, candidate) = (self.small_redis("current")?, self.small_redis("candidate")?);
         candidate.suspend()?;
@@ -74,10 +73,10 @@ struct Lookups {
 }
 
 impl Lookups {
-    /// Returns the p99 lookup latency in microseconds, first without and then with the hung candidate server.
+    /// Returns the p99 lookup latency in microseconds, without and with mirroring to the hung server.
     ///
-    /// The client passes through phases: its queue fills, requests time out, and the circuit breaker opens. A median
-    /// over rounds would hide these phases, so all samples are pooled.
+    /// The percentile covers the whole run, because a median over rounds would hide the client's passing phases: its
+    /// queue fills, requests time out, and the circuit breaker opens.
     async fn p99s(self) -> Result<[f64; 2]> {
         let Self { current, candidate, file, keys: key_count, batch, time } = self;
         let name: Name = DATASET.parse()?;

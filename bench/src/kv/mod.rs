@@ -119,7 +119,8 @@ impl Bench<'_> {
         }
     }
 
-    /// Returns the number of keys for the dark read benchmarks, whose results do not depend on the dataset's size.
+    /// Returns a reduced number of keys for the benchmarks of dark reads (mirrored lookups), where the dataset's size
+    /// does not matter.
     fn small_keys(&self) -> u64 {
         self.args.keys.min(100_000)
     }

@@ -26,11 +26,11 @@ const RULE_COUNTS: [u32; 4] = [10, 100, 1_000, GENERATED];
 
 /// The baseline programs scan a subset of the sample: 1 in every `SUBSET_DIVISOR` files.
 const SUBSET_DIVISOR: usize = 8;
-/// Like `SUBSET_DIVISOR`, but for PE files. The baseline programs scan these files quickly. They need a larger subset
-/// so that startup time does not dominate the measurement.
+/// The baseline programs scan one in this many PE files. They are fast on these files, so with the smaller subset of
+/// `SUBSET_DIVISOR`, startup time would dominate.
 const PE_SUBSET_DIVISOR: usize = 2;
-/// Number of times per round that a baseline program scans its files. Scans are repeated only if the program takes
-/// longer to start than to scan.
+/// Number of times that a baseline program scans its files in each round, if a single scan is shorter than its startup.
+/// Repeating keeps the noisy startup time from dominating.
 const REPEATS: u8 = 8;
 /// Time budget per program. A program that has used up its budget runs no more rounds. Slow programs need few rounds,
 /// because long measurements vary little.
@@ -38,8 +38,8 @@ pub(super) const TIME_BUDGET_SECONDS: f64 = 5.0;
 
 /// Target speedup over `yara` with the example rules.
 const EXAMPLES_TARGET: f64 = 4.0;
-/// Target ratio of a worker's speed with the prefilter to its speed without it. The target is below 1 to allow for 5%
-/// noise between identical runs.
+/// Minimum speedup from enabling the prefilter. It must not slow the worker down by more than the 5% noise between
+/// identical runs.
 const MIN_RATIO_WITH_PREFILTER: f64 = 0.95;
 
 /// The name of the benchmark's ruleset.

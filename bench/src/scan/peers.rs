@@ -133,8 +133,8 @@ pub(super) fn count_matches(lines: &[Value]) -> u64 {
     rules.filter(|rule| rule["namespace"].as_str().is_some_and(is_compared)).count() as u64
 }
 
-/// Returns whether findings in `namespace` are comparable across programs. Also accepts a line of `yara` output, which
-/// starts with the namespace.
+/// Returns whether all programs should agree on the findings in `namespace`, which holds unless its rules use external
+/// variables. Also accepts a whole line of `yara` output, which starts with the namespace.
 pub(super) fn is_compared(namespace: &str) -> bool {
     !namespace.split([':', ' ']).next().unwrap_or_default().split('/').any(|part| part == WITH_VARIABLES)
 }

@@ -100,8 +100,8 @@ impl Amount {
         Self { files: files.len() as u64, bytes: files.iter().map(|(_, size)| size).sum() }
     }
 
-    /// Returns the sample's size and the unit for reporting throughput. The size is a file count for a sample of 4 KiB
-    /// files, and is in MB otherwise.
+    /// Returns the amount to divide by elapsed time, and the unit of the resulting throughput: files/s for a sample of
+    /// 4 KiB files, and MB/s otherwise.
     #[expect(clippy::cast_precision_loss, reason = "byte counts stay far below 2^53")]
     pub(super) fn with_unit(self) -> (f64, &'static str) {
         if self.bytes == self.files * SMALL_FILE_BYTES as u64 {

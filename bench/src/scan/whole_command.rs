@@ -116,12 +116,12 @@ impl WholeCommand {
         Ok(Self { dragnet, rules, control_rules, caches, rounds: options.rounds, cores: options.cores })
     }
 
-    /// Runs the commands in turn until each has completed its rounds or used up its time budget.
+    /// Times the commands in `sides`, which take turns until each has used up its rounds or its time budget.
     ///
-    /// Each command then runs once more with the control rules. This run is not timed, but its findings are added to
-    /// those of every timed round.
+    /// So that there are findings to compare, each command also runs once, untimed, with `CONTROL_RULES`, which match
+    /// ordinary files. Those findings are added to every round.
     ///
-    /// `sides` must list a command's cold run before its warm run, because the cold run populates the cache.
+    /// List a command's cold-cache run before its warm-cache run, because the former fills the cache.
     pub(super) fn measure(
         &self,
         sides: &[Side],

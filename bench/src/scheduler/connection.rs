@@ -224,7 +224,8 @@ impl Connection {
     }
 }
 
-/// Encodes the request headers. The numbers are indices into HPACK's static table, and the dynamic table is not used.
+/// Encodes the HTTP/2 request headers with HPACK, using only its static table. The byte constants encode indices into
+/// that table.
 fn headers(address: &str) -> Vec<u8> {
     const METHOD_POST: u8 = 0x83;
     const SCHEME_HTTP: u8 = 0x86;

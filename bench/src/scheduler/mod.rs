@@ -1,5 +1,5 @@
-//! Measures how long a free slot waits for a job, with 3 orchestrators under a simulated fleet, against a PostgreSQL
-//! queue.
+//! Measures how long simulated workers wait for their next job from a cluster of 3 orchestrators. The baseline is a
+//! job queue in PostgreSQL.
 //!
 //! ```text
 //! control ──► a corpus of fake segments, rulesets           load ◄──► three orchestrators (the real binaries)

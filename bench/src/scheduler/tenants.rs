@@ -23,7 +23,8 @@ use crate::report::Row;
 const TENANTS: u32 = 50;
 const WORKERS: u32 = 100;
 const MEASURED: Duration = Duration::from_secs(20);
-/// Total scanner time that a heavy tenant's jobs need. This is 3 times an equal share of the workers' capacity.
+/// Scanner time needed for all jobs of a heavy tenant. It is 3 times what the tenant would get if capacity were split
+/// equally.
 const HEAVY_DEMAND: Duration = Duration::from_secs(120);
 /// Scanner time needed for all jobs of a light tenant. Every fifth tenant is light.
 const LIGHT_DEMAND: Duration = Duration::from_secs(10);

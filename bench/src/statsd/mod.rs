@@ -1,10 +1,10 @@
-//! Compares the per-metric cost of `statsd-filter` with a minimal Node.js filter and `statsdproxy`.
+//! Compares the per-metric cost of three forwarders: `statsd-filter`, a minimal Node.js filter and `statsdproxy`.
 //!
-//! The forwarder has one core, and the sender and sink share another. Forwarders run in turn, and results are medians
-//! over the rounds. Each datagram has one line, and every fourth line is unwanted.
+//! They take turns on one core, while the sender and sink share another. Results are medians over the rounds. Loss is
+//! the kernel's drop count for the forwarder's socket.
 //!
-//! `statsdproxy` cannot filter by name, so it gets the same number of tag rules, strips a tag from every fourth line
-//! and forwards all lines. Loss is the kernel's drop count for the forwarder's socket.
+//! Each datagram has one line, and the filters drop every fourth line by name. `statsdproxy` cannot do that, so for
+//! comparable work it strips a tag from those lines, using the same number of rules.
 
 mod forwarder;
 mod load;
@@ -95,8 +95,7 @@ struct Measurement {
 
 struct Round {
     measurements: [Measurement; 3],
-    /// Number of datagrams that statsd-filter lost at the Node.js filter's limit. That limit is the lowest send rate at
-    /// which the Node.js filter lost datagrams.
+    /// Number of datagrams that statsd-filter lost at the send rate where the Node.js filter began to lose them.
     lost_at_node_limit: f64,
 }
 

@@ -124,7 +124,8 @@ impl Printer {
         Self { after, follow, table, has_rows: false }
     }
 
-    /// Requests and prints the audit records that have not been printed yet. Returns an error only if printing fails.
+    /// Requests and prints new audit records. A failed request is returned as `BatchOutcome::Failed`, so an `Err`
+    /// always means that printing failed.
     async fn print_new_records(&mut self, ctx: &mut Context) -> Result<BatchOutcome> {
         let mut stream = match ctx.cluster.audit(self.after).await {
             Ok(stream) => stream,

@@ -209,8 +209,8 @@ fn retry_text(eta: &HuntEta) -> Option<String> {
     Some(format!("{segments} will be retried; last error: {error}"))
 }
 
-/// Returns the state to display for a hunt. If listing the corpus failed, that failure is shown instead, because the
-/// corpus may have undiscovered files.
+/// Returns the state to display for a hunt. A failed corpus listing takes precedence over "running" and "caught up",
+/// because the hunt may be missing files.
 fn state(hunt: &v1::Hunt) -> String {
     match (hunt.state(), hunt.listing_error.is_empty()) {
         (v1::HuntState::Running | v1::HuntState::CaughtUp, false) => "listing failed".to_owned(),

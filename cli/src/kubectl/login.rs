@@ -42,8 +42,8 @@ const MIN_VALIDITY: SignedDuration = SignedDuration::from_mins(10);
 /// restarts.
 const SIGNING_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// The kubectl option that sets a request timeout. The timeout is short because the Dragnet cluster may not run on
-/// Kubernetes at all.
+/// Request timeout for kubectl when searching for the Orchestrator or Site behind an address. It is short because that
+/// cluster may not run on Kubernetes at all.
 const KUBECTL_TIMEOUT_ARG: &str = "--request-timeout=5s";
 /// The signer name to use when requesting a certificate for a Site. The name is hard-coded because the user may lack
 /// permission to read the Site resource. For an Orchestrator, the name is read from the resource's status instead.
@@ -159,8 +159,7 @@ fn for_orchestrator(kubectl: &Kubectl, orchestrator: &Value) -> Result<IssuedCer
 
 /// Gets a certificate for a Site, from a Secret or else through a signing request.
 ///
-/// Secrets are tried first. The operator stores certificates in Secrets only if it cannot sign requests, so finding one
-/// means that a signing request would fail.
+/// The Secret comes first, because the operator provides one only when it cannot sign requests.
 fn for_site(kubectl: &Kubectl, site: &Site) -> Result<IssuedCertificate> {
     if let Ok(stored) = from_secret(kubectl, &format!("{}.{}.site", site.name, site.namespace))
         && CertificateInfo::from_pem(stored.certificate.as_bytes()).is_ok_and(|info| is_fresh(&info))

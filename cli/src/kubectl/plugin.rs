@@ -1,8 +1,8 @@
 //! `kubectl dragnet`: the kubectl plugin mode, used when this program is named `kubectl-dragnet`.
 //!
-//! The plugin gets the Orchestrator or Site from kubectl and reaches it through port forwards. It therefore needs no
-//! address, and the user's own permissions are enough. It gets a client certificate if the cluster requires one. The
-//! namespace is the tenant. Commands that need no cluster run as usual.
+//! Users need only their own Kubernetes permissions, and no address. The plugin uses kubectl to find the Orchestrator
+//! or Site, forward a port to it, and get a client certificate if required. The namespace selects the tenant. Commands
+//! that need no cluster run as usual.
 
 use std::{ffi::OsString, path::PathBuf, sync::Arc};
 
@@ -51,8 +51,9 @@ struct SplitArgs {
     rest: Vec<OsString>,
 }
 
-/// Separates the plugin's options from the arguments for `dragnet`. If the subcommand needs a cluster, the options may
-/// appear anywhere. Otherwise they must precede the subcommand, because `yara` has its own `-n` option.
+/// Separates the plugin's options, such as `-n`, from the arguments for `dragnet`.
+///
+/// They may follow the subcommand only if it needs a cluster. This leaves `dragnet yara` its own `-n` option.
 fn parse_args(args: &[OsString]) -> Result<SplitArgs> {
     let leading = split(args, false)?;
     if needs_cluster(&leading.rest) {
@@ -140,8 +141,8 @@ struct Route {
     forwards: PortForwards,
     addresses: Vec<String>,
     tenant: String,
-    /// The name of the pod behind `addresses[0]`. Set only if client certificates are optional, that is, if the
-    /// Orchestrator's access mode is `both`.
+    /// The pod behind `addresses[0]`, if its access mode must be checked before connecting. Set while the
+    /// Orchestrator's mode is `both` (certificates optional), because a pod may still run in the previous mode.
     transitional_pod: Option<String>,
 }
 

@@ -139,9 +139,8 @@ struct Forward {
     kubectl: Child,
     /// The file that receives kubectl's standard output and error.
     ///
-    /// A pipe would not work. kubectl prints a line per connection, so it would die if the pipe were closed and block
-    /// if the pipe were full. A thread could drain the pipe, but that thread would receive the signals that CLI
-    /// commands block for later handling.
+    /// kubectl prints a line per connection, so a pipe would need a thread to drain it, or kubectl would block or die.
+    /// That thread would then receive the signals that commands block in order to handle them later.
     output: File,
     started: Instant,
     port: Option<u16>,

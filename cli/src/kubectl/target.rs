@@ -28,8 +28,8 @@ pub struct Site {
     pub(super) name: String,
     /// The user's namespace.
     pub(super) tenant: String,
-    /// UID of the Kubernetes resource that names the Site. The UID is part of the certificate cache key, to
-    /// distinguish Kubernetes clusters that have the same name.
+    /// UID of the Kubernetes resource through which the Site was found. It is part of the certificate cache key, so
+    /// that Kubernetes clusters with the same name do not share certificates.
     pub(super) origin: String,
 }
 

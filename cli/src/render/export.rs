@@ -78,8 +78,10 @@ impl Export {
     }
 }
 
-/// Prints part of a report, with control characters replaced by JSON escapes. This is safe for every format: JSON
-/// values stay the same, and the CSV output has no characters that need escaping.
+/// Prints part of a report, with control characters replaced by JSON escapes.
+///
+/// This does not alter the data in any format. Escaped JSON parses to the same values, and the CSV output contains no
+/// such characters.
 fn print(text: &str, out: &mut Out) -> Result<()> {
     out.raw(escape_control_json(text).as_bytes())
 }

@@ -52,8 +52,8 @@ fn times(receipt: &Receipt<'_>) -> String {
     }
 }
 
-/// Formats a column of labeled file counts and their sum. The output states whether the sum equals `expected_total`.
-/// `stored` is the label for the expected total.
+/// Formats labeled file counts as a column addition, and states whether they add up to `expected_total`. `stored` is
+/// the label for that total.
 pub fn sum(terms: &[(u64, &str)], expected_total: u64, stored: &str) -> Vec<String> {
     sum_of("files", terms, expected_total, stored)
 }

@@ -22,8 +22,8 @@ pub(super) struct Line {
     text: String,
 }
 
-/// Compiles the rules as `yara` does, with only the user's variables defined. Reports nothing after the first file with
-/// an error.
+/// Returns the errors and warnings that `yara` would print for the rules. As in `yara`, only the user's variables are
+/// defined, and reporting stops after the first file with an error.
 pub(super) fn check(args: &Args, rules: &Rules, analyzer: &Analyzer<'_>) -> Result<Vec<Line>, compiler::Error> {
     let texts: Vec<_> = rules.gathered.sources.iter().map(|source| source.source.text.as_str()).collect();
     let messages = local_scan::check::messages(analyzer, &texts, &options(args, rules))?;

@@ -125,10 +125,9 @@ pub(super) fn module_data(args: &Args) -> Result<Vec<ModuleData>> {
 pub(super) struct Spooled(File);
 
 impl Spooled {
-    /// Copies `path` to a temporary file if `path` is a pipe.
+    /// Copies `path` to a temporary file if it is a pipe.
     ///
-    /// First calls `wait_for_check`, which blocks until the rules are checked. Errors in the rules are therefore
-    /// reported before the copy, which may take a long time.
+    /// Copying can take a long time, so this first calls `wait_for_check` to report any errors in the rules.
     pub(super) fn if_pipe(path: &Path, wait_for_check: &mut dyn FnMut() -> Result<()>) -> Result<Option<Self>> {
         if !fs::metadata(path).is_ok_and(|metadata| metadata.file_type().is_fifo()) {
             return Ok(None);

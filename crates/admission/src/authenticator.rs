@@ -85,8 +85,8 @@ impl Authenticator {
         matches!(self, Self::Certificates { .. })
     }
 
-    /// Returns the dialer for connections to other cluster members. Those members either use the same authentication
-    /// mode as this server, or are migrating to that mode.
+    /// Returns a dialer that connects to other cluster members in this server's authentication mode. While certificates
+    /// are optional, it falls back to plaintext for members that have not migrated yet.
     pub fn dialer(&self) -> Dialer {
         match self {
             Self::Open | Self::Accounts(_) => Dialer::default(),

@@ -109,8 +109,8 @@ fn no_certificate(domain: &Name) -> Status {
     status
 }
 
-/// A response body that keeps its connection marked as busy until the body is dropped. A streaming response may last
-/// for days.
+/// A response body that marks its connection as busy until dropped. Otherwise the connection would count as idle while
+/// it streams a response, which can take days.
 struct GuardedBody {
     body: Body,
     _guard: RequestGuard,

@@ -51,8 +51,8 @@ impl Connection {
     }
 }
 
-/// Completes when the connection is evicted or its certificate expires. The client can then reconnect with a renewed
-/// certificate.
+/// Waits until the connection must be closed, and returns the reason: it was evicted, or the client's certificate
+/// expired. Closing lets the client reconnect with a renewed certificate.
 async fn close_reason(expires_at: Option<Timestamp>, evicted: impl Future<Output = ()>) -> &'static str {
     let certificate_expired = async {
         match expires_at {

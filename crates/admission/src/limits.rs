@@ -89,7 +89,8 @@ impl Limits {
     }
 }
 
-/// Reads a body of up to `limit` bytes. Acquires a permit from `permits` if the body exceeds `UNMETERED_BYTES`.
+/// Reads a body of up to `limit` bytes. To bound total memory use, waits for one of `permits` before buffering more
+/// than `UNMETERED_BYTES`.
 async fn read_metered(
     body: Body,
     limit: usize,

@@ -21,8 +21,8 @@ const START_DELAY: Duration = Duration::from_millis(100);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 const CONCURRENT_READS: usize = 4;
 
-/// A count of a destination's alerts, up to the outbox position `next`. It includes both handled and pending alerts, so
-/// delivering an alert does not change it.
+/// The total number of a destination's alerts before the outbox position `next`, whether handled or not. Delivery does
+/// not change the total, so subtracting the handled alerts gives the number pending.
 #[derive(Clone)]
 pub(crate) struct Count {
     due: u64,

@@ -167,8 +167,8 @@ impl Engine {
     }
 }
 
-/// Returns each destination's generation number and `Signal`. Delivery tasks watch the signal to detect new work. Skips
-/// tenants that this cell does not serve.
+/// Returns the generation and the current `Signal` of each destination whose tenant this cell serves. A changed signal
+/// wakes the destination's tasks.
 fn signals(state: &State) -> BTreeMap<DestinationKey, (u64, Signal)> {
     let served = state.destinations().filter(|(key, _)| state.check_write(&key.tenant).is_ok());
     let signals = served.filter_map(|(key, destination)| {

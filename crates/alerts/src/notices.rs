@@ -1,8 +1,7 @@
-//! Decides when to notify a destination about alerts that were held back. A cap notice reports the alerts over a rule's
-//! hourly cap. A retrohunt summary reports retroactive findings.
+//! Decides when to tell a destination about alerts that were held back.
 //!
-//! A rule gets at most two cap notices for each hour. The first is sent soon after the rule reaches the cap. The second
-//! is sent when the hour ends, and covers the remaining alerts.
+//! Retroactive findings are reported in a retrohunt summary. Alerts over a rule's hourly cap are reported in at most
+//! two cap notices: one soon after the cap is reached, and one for the rest when the hour ends.
 
 use std::sync::Arc;
 

@@ -34,16 +34,16 @@ impl Policy {
     /// Decides whether to send or hold back an alert, and updates the counters in `tallies`. The caller must skip
     /// findings that are triaged as false positives.
     ///
-    /// `tallies` tracks a limited number of hunts and rules. If there is no room for this alert's hunt or rule, the
-    /// alert is sent. An alert that was held back without being counted would never be reported.
+    /// An alert is held back only if it can be counted for a later notice. If `tallies` has no room for its hunt or
+    /// rule, it is sent instead.
     pub(crate) fn decide(self, tallies: &mut Tallies, candidate: &Candidate) -> Verdict {
         let is_summarized = self.summarizes && is_retroactive(candidate) && summarize(tallies, candidate);
         if is_summarized || self.is_over_cap(tallies, candidate) { Verdict::HoldBack } else { Verdict::Send }
     }
 
-    /// Returns whether a notice about the rule's hourly cap must be sent before this alert.
+    /// Returns whether this alert must wait for a notice that reports the alerts held back by its rule's hourly cap.
     ///
-    /// A notice is needed if the rule's one-hour window has ended and some alerts were held back but not yet reported.
+    /// That is the case if the alert starts a new hour, and alerts from the previous one are still unreported.
     pub(crate) fn needs_notice_before(self, tallies: &Tallies, candidate: &Candidate) -> bool {
         let window = self.capped_rule(candidate).and_then(|rule| tallies.windows.get(&rule));
         window.is_some_and(|window| window.held_back > 0 && has_ended(window, candidate.alert.at))

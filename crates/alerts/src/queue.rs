@@ -4,10 +4,9 @@ use scheduling::Cursor;
 
 use crate::reader::Item;
 
-/// Maximum number of alerts in one delivery round. This fills 4 requests at the largest batch size.
+/// Maximum number of alerts in one delivery round, enough for 4 requests of the largest batch size.
 ///
-/// Reading from the outbox stops once the queue holds this many alerts. The last read may take the queue over the
-/// limit.
+/// It is also a soft limit on the queue's length, which the last read from the outbox may exceed.
 pub(crate) const MAX_ROUND_ALERTS: usize = 4_000;
 
 #[derive(Default)]
@@ -46,8 +45,8 @@ impl Queue {
         &self.items[..self.items.len().min(MAX_ROUND_ALERTS)]
     }
 
-    /// Returns the outbox position at which delivery resumes. `handled` is the number of alerts processed from the
-    /// front of the queue. Any filtered-out alerts directly after them are skipped too.
+    /// Returns the outbox position at which to resume after the first `handled` queued alerts. It points to the next
+    /// alert to deliver, past any that were filtered out.
     pub(crate) fn position_after(&self, handled: usize) -> Cursor {
         self.items.get(handled).map_or(self.end, |item| item.position)
     }

@@ -24,8 +24,8 @@ pub(crate) struct Context {
 
 /// State shared by the tasks that deliver and count one destination's alerts.
 ///
-/// Each generation of a destination has its own instance. The instance exists only while this orchestrator is the
-/// leader and serves the destination's tenant.
+/// It exists only while this orchestrator is the leader and serves the tenant. A destination that is deleted and
+/// recreated gets a new instance.
 pub(crate) struct Shared {
     pub(crate) key: DestinationKey,
     pub(crate) generation: u64,

@@ -21,8 +21,8 @@ pub(crate) enum Error {
 
 /// A problem found while unpacking, with a human-readable explanation.
 ///
-/// Most I/O errors are reported as a damaged archive. To report another kind of problem, a reader wraps a `Fault` in an
-/// [`io::Error`].
+/// A `Read` implementation can report a specific problem by wrapping a `Fault` in an [`io::Error`]. Most other I/O
+/// errors are reported as a damaged archive.
 #[derive(Clone, Debug)]
 pub(crate) struct Fault {
     pub(crate) problem: ArchiveProblem,

@@ -12,7 +12,8 @@ use crate::{
     zip,
 };
 
-/// The number of bytes at the start of a file that identify its format. ISO 9660 has its signature after 32 KiB.
+/// Number of leading bytes needed to identify a file's format. It must reach the ISO 9660 signature, which is 32 KiB
+/// into the file.
 const HEAD_BYTES: usize = 36 << 10;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,7 +1,7 @@
-//! Reads ISO 9660 images, with Joliet and Rock Ridge names.
+//! Reads ISO 9660 images, including the Joliet and Rock Ridge extensions for file names.
 //!
-//! An image has one directory tree for each kind of name. All trees are read, because a file may be listed in one tree
-//! and missing from the others.
+//! An image can have several directory trees, for different naming schemes. All are read, because a file may be listed
+//! in only one.
 
 use std::collections::HashSet;
 

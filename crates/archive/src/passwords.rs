@@ -5,8 +5,8 @@ const MAX_FAILED_SEARCHES: usize = 8;
 /// Number of password attempts to allow in addition to `MAX_FAILED_SEARCHES` passes over the password list. This margin
 /// ensures that a short list almost never runs out of attempts.
 const EXTRA_ATTEMPTS: usize = 2_000;
-/// Maximum number of times to try the whole password list without success in one 7z or RAR archive. In these formats,
-/// each password takes about 20 ms to check.
+/// Maximum number of failed passes over the password list in one 7z or RAR archive. It is low because these formats
+/// take about 20 ms to check each password.
 pub(crate) const MAX_SLOW_SEARCHES: usize = 4;
 
 pub(crate) struct PasswordSearch<'a> {

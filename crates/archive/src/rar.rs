@@ -1,8 +1,7 @@
 //! Reads RAR archives of versions 1.5 to 7.
 //!
-//! The decoder extracts all members in one pass and writes each to a sink. The sink cannot borrow the walker, so a
-//! member is buffered and then scanned when the next member starts. If a member fails, a new pass starts and skips the
-//! members that were already handled.
+//! The decoder extracts all members in one pass, into writers that cannot borrow the `Walker`. Each member is therefore
+//! buffered, and scanned when the next one starts. A failed member ends the pass, so another pass picks up after it.
 
 use std::{
     cell::RefCell,
@@ -29,8 +28,8 @@ const SIGNATURE_V5: &[u8] = b"Rar!\x1a\x07\x01\0";
 const MAX_HEADER_BYTES: u64 = 16 << 20;
 /// Maximum size of a member that the RAR decoder holds in memory. Larger members are streamed.
 const MAX_BUFFERED_BYTES: u64 = 16 << 20;
-/// Maximum number of passes over an archive. A new pass starts after each failed member, and takes time to skip the
-/// earlier members. An archive that reaches this limit has already had failures reported.
+/// Maximum number of passes over an archive. Each failed member forces a new pass, so this bounds the time spent
+/// skipping earlier members. Giving up is never silent, because those failures were already reported.
 const MAX_PASSES: usize = 1_000;
 
 struct Reader {

@@ -106,7 +106,8 @@ impl<'a> Reader<'a> {
         Ok(found.is_some())
     }
 
-    /// Scans the members of a block. Returns false if the password is a guess and fails on the block's first member.
+    /// Scans the members of a block. Returns `false` if `key` is a guessed password that appears to be wrong, judging
+    /// by the first member.
     fn unpack_block(&self, block: usize, key: Key<'_>, walker: &mut Walker<'_>) -> Result<bool> {
         let (Key::Known(password) | Key::Guess(password)) = key;
         let mut is_guess = matches!(key, Key::Guess(_));

@@ -207,10 +207,10 @@ impl<'a> Walker<'a> {
         if (self.options.is_expired)() { Err(self.stop(ArchiveProblem::TimeLimit, String::new())) } else { Ok(()) }
     }
 
-    /// Calls `attempt` with each password in turn, and stops at the first value or error.
+    /// Calls `attempt` with each password until it returns `Some` or an error, starting with the password that worked
+    /// last.
     ///
-    /// The last successful password is tried first. After many failures in one top-level file, the other passwords are
-    /// no longer tried.
+    /// Each top-level file has a budget for wrong guesses. Once that is spent, only the first password is tried.
     pub(crate) fn try_passwords<T>(
         &mut self,
         mut attempt: impl FnMut(&mut Self, &'a [u8]) -> Result<Option<T>>,

@@ -46,7 +46,7 @@ impl CertificateInfo {
     }
 }
 
-/// Returns the expiry time of the first certificate in a PEM file. The certificate need not have an identity.
+/// Returns the expiry time of the first certificate in a PEM file, even if that certificate has no Dragnet identity.
 pub fn expiry_from_pem(pem: &[u8]) -> Result<Timestamp, Error> {
     expiry(&CertificateDer::from_pem_slice(pem).map_err(|_| Error::Unreadable)?)
 }
@@ -63,10 +63,10 @@ pub(crate) fn spiffe_uris(certificate: &CertificateDer<'_>) -> Result<Vec<String
     Ok(uris.collect())
 }
 
-/// Checks whether rcgen can copy the certificate's subject into the issuer field of another certificate. If not,
-/// returns the subject as text.
+/// Returns the subject of a CA certificate if rcgen cannot reproduce it as the issuer of new certificates, and `None`
+/// otherwise.
 ///
-/// A subject is unsupported if it repeats an attribute type, or has several attributes in one name component.
+/// rcgen cannot represent a repeated attribute type, or several attributes in one name component.
 pub(crate) fn unsupported_subject(certificate: &CertificateDer<'_>) -> Result<Option<String>, Error> {
     let certificate = parse(certificate)?;
     let subject = certificate.subject();

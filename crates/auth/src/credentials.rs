@@ -219,7 +219,7 @@ pub fn is_plaintext_server(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|error| error.is::<PlaintextServer>())
 }
 
-/// Returns whether a handshake failed because the first byte of the server's response is not a TLS record type.
+/// Returns whether a handshake failed because the server does not speak TLS, judging by the first byte of its response.
 fn is_plaintext_response(error: &io::Error) -> bool {
     let error = error.get_ref().and_then(|error| error.downcast_ref());
     matches!(error, Some(rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)))

@@ -1,5 +1,5 @@
-//! TLS for ports used by third-party clients. Redis clients and Prometheus verify host names rather than Dragnet
-//! identities.
+//! TLS for third-party clients, such as Redis clients and Prometheus, that verify a server's host name rather than its
+//! Dragnet identity.
 
 use std::{
     fs, io,

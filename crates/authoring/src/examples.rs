@@ -23,8 +23,8 @@ pub fn unmasked(masked: &[u8]) -> Vec<u8> {
     masked.iter().enumerate().map(|(offset, byte)| byte ^ mask(offset)).collect()
 }
 
-/// Returns the XOR mask for the byte at `offset`. The mask varies by offset, because YARA rules can find strings that
-/// are XORed with a constant byte.
+/// Returns the XOR mask for the byte at `offset`. A constant mask would not hide the text from rules that use YARA's
+/// `xor` modifier.
 const fn mask(offset: usize) -> u8 {
     (offset % 251).to_le_bytes()[0] ^ 0xa5
 }

@@ -20,13 +20,11 @@ pub async fn missing_corpora<'a>(cluster: &Cluster, corpora: &'a [Name]) -> clie
     Ok(corpora.iter().filter(missing).collect())
 }
 
-/// Keeps rules deduplicated after a ruleset is edited.
+/// Prevents an edit from reactivating duplicate rules.
 ///
-/// Sources are stored with their includes expanded. If several sources include the same file, each has its own copy of
-/// that file's rules. Only one copy should report findings.
-///
-/// `base` is the ruleset version before the edit. If `base` omitted a copy, this function also removes that copy from
-/// the units of `edited`. The copy is kept if it is no longer an exact duplicate.
+/// Includes are stored expanded, so a file that is included twice yields two copies of its rules, of which only one
+/// should report findings. Copies that were inactive in `base`, the version before the edit, stay inactive in `edited`
+/// as long as they are still exact duplicates.
 pub fn keep_shared_rules_merged(mut edited: RulesetArtifact, base: &RulesetArtifact) -> RulesetArtifact {
     let namespace = |artifact: &RulesetArtifact, unit: &UnitSource| {
         artifact.sources.get(unit.source as usize).map(|source| source.namespace.clone()).unwrap_or_default()

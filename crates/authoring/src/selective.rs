@@ -1,8 +1,8 @@
-//! Derives the reduced ruleset that `--selective-first` pushes first. It omits new rules that are unselective. A rule
-//! is unselective if it would read more than a small fraction of the indexed bytes (see `MAX_SHARES`).
+//! Chooses the rules for the first push of `--selective-first`, which gets results from fast rules sooner.
 //!
-//! One job runs all new rules of a ruleset version together. A few unselective rules therefore make the job read much
-//! more data, which delays the results of all other rules.
+//! One job runs all new rules of a version together, so a few rules that read a lot of data delay all the others. The
+//! first push omits these *unselective* rules: new rules that would read more than a small share of the indexed bytes
+//! (see `MAX_SHARES`).
 
 use std::collections::BTreeSet;
 
@@ -11,8 +11,8 @@ use types::{RulesetArtifact, RulesetSource};
 
 use crate::test_report::RuleTest;
 
-/// Thresholds for postponing a rule to the second push. A rule is postponed if it would read more than this fraction of
-/// the indexed bytes. The second threshold is used if the first would postpone every new rule.
+/// The largest share of the indexed bytes that a new rule may read and still be in the first push. The limit is 1%, or
+/// 10% if no new rule qualifies.
 const MAX_SHARES: [f64; 2] = [0.01, 0.1];
 
 /// The ruleset for the first step of a two-step push. It omits the rules that are deferred to the second step.
@@ -23,8 +23,8 @@ pub struct SelectiveVersion {
     pub deferred: BTreeSet<String>,
 }
 
-/// Returns the reduced ruleset to push before the complete ruleset `full`. Returns `None` if a two-step push would not
-/// speed up any new rule.
+/// Returns `full` without its slow new rules, to be pushed first so that the other rules finish sooner. Returns `None`
+/// if no new rule would benefit.
 pub fn first_version(
     full: &RulesetArtifact,
     current: Option<&RulesetArtifact>,
@@ -39,14 +39,13 @@ fn unselective_rules(test: &RuleTest, max_share: f64) -> BTreeSet<(&str, &str)> 
     rules.map(|rule| (rule.namespace.as_str(), rule.rule.as_str())).collect()
 }
 
-/// Removes the `unselective` rules from the ruleset `full`. Returns `None` if no rule can be removed, or if no new rule
-/// remains.
+/// Returns `full` without the `unselective` rules, or `None` if that removes nothing or leaves no new rule.
 ///
-/// A rule is kept if the `current` ruleset version has a rule of the same name. Otherwise the rule's existing findings
-/// would disappear until the second push.
+/// Rules whose names appear in the `current` version always stay, so that their findings do not disappear until the
+/// second push.
 ///
-/// Global rules and dependencies of the remaining rules are also kept. Removing them would change the meaning and the
-/// units of the remaining rules.
+/// Global rules and dependencies of the remaining rules also stay, so that those rules keep their meaning and their
+/// grouping into units.
 fn without(
     full: &RulesetArtifact,
     current: Option<&RulesetArtifact>,

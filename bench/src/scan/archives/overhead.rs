@@ -15,8 +15,7 @@ use crate::scan::whole_command::{Cache, Side, WholeCommand, run_timed};
 use crate::scan::{SEED, SMALL_FILE_BYTES, SMALL_FILES};
 
 const MAX_SLOWDOWN: f64 = 1.02;
-/// CPU time budget for the rounds. The minimum number of rounds always runs, but further rounds start only while budget
-/// remains.
+/// CPU time after which no new round starts, provided that the minimum number of rounds has run.
 ///
 /// The budget is large because detecting a 2% difference takes many rounds.
 const CPU_BUDGET_SECONDS: f64 = 25.0;

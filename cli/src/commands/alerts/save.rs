@@ -91,11 +91,10 @@ fn new_secret(format: AlertFormat) -> Result<Secret, UsageError> {
     }
 }
 
-/// Returns whether an admin's change to a destination should also renew the destination's approval.
+/// Returns whether to approve a destination again as part of an admin's edit.
 ///
-/// Changing the URL's origin, the CAs or `include_matches` withdraws an existing approval. The approval is therefore
-/// renewed only if a URL is given or one of those settings changes. If every change granted approval, an unrelated edit
-/// such as a new filter could approve an unreviewed receiver.
+/// This is done only for edits that can withdraw an existing approval: setting the URL, or changing the CAs or
+/// `include_matches`. Otherwise an unrelated edit, such as a new filter, could approve a receiver that nobody reviewed.
 fn renews_approval(current: &Destination, settings: &DestinationSettings, has_url: bool) -> bool {
     let old = &current.settings;
     current.approval.is_some()

@@ -23,7 +23,8 @@ use types::Tenant;
 use super::Context;
 use crate::parse;
 
-/// Default request timeout. A membership change needs two commits, and the leader applies its own timeout to each step.
+/// Default request timeout. It leaves time for both commits of a membership change, each of which has its own timeout
+/// on the leader.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for promoting a learner, which may first have to copy a large state.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(90);

@@ -30,7 +30,8 @@ Examples:
   dragnet cluster storage --json | jq -r .key
   dragnet cluster storage --adopt")]
 pub struct Args {
-    /// Write the cluster's marker to the storage that the leader sees now, even if that storage is empty
+    /// Use the storage that the leader sees now as this cluster's storage, even if it is empty, by writing the
+    /// cluster's marker to it
     #[arg(long)]
     adopt: bool,
 }

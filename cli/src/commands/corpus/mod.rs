@@ -83,7 +83,7 @@ pub struct Add {
     #[arg(long, value_name = "SIZE", default_value = "512MiB", value_parser = parse::file_limit)]
     max_file_size: u64,
     /// Interval between listings, which discover new and changed files. `auto` waits 20 times as long as a listing
-    /// takes, and at least 5s. With --events, `auto` waits 2,000 times as long as a listing takes, and at least 1h
+    /// takes (at least 5s), or 2,000 times as long with --events (at least 1h)
     #[arg(long, value_name = "DURATION", default_value = "auto", value_parser = features::Interval::parse)]
     list_every: features::Interval,
     /// Dataset in which to look up each file's SHA-256, so that findings and rules can use the value. May be repeated;

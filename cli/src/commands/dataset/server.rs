@@ -155,8 +155,7 @@ fn format_error(error: LastError) -> String {
     format!("{}: {}", details.join(", "), error.error)
 }
 
-/// Formats a server's desired state as one line: the version to serve, the version to prepare and the fallback version.
-/// The dataset's owner sets this state.
+/// Formats, as one line, the versions that a dataset's owner has asked a server to serve, prepare and fall back to.
 fn format_desired(Desired { owner, generation, selection }: Desired) -> String {
     let Selection { serve, prepare, fallback } = selection;
     let parts = [

@@ -14,8 +14,7 @@ use types::{Exception, Name};
 use super::Args;
 use crate::render::export::Export;
 
-/// Maximum number of distinct errors to add to the SARIF log. These errors occur when a segment's file names cannot be
-/// read.
+/// Maximum number of distinct errors in the SARIF log about segments whose file names cannot be read.
 const MAX_ERRORS: usize = 10;
 
 pub(super) async fn add(export: &mut Export, args: &Args, cluster: &Cluster) -> Result<()> {

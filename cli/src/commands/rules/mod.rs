@@ -109,8 +109,8 @@ pub struct Push {
     /// Scheduling priority relative to the tenant's other rulesets
     #[arg(long, value_enum, default_value_t = Priority::Sweep)]
     priority: Priority,
-    /// Push two versions in sequence. The first omits new rules that would read over 1% of the indexed bytes. The
-    /// second has all rules, and is pushed once the first version's hunts have caught up
+    /// Get results from fast rules sooner by pushing them first. New rules that would read more than 1% of the indexed
+    /// bytes follow in a second version, once the first version's hunts have caught up
     #[arg(long)]
     selective_first: bool,
     /// Push all rules after this time, even if the first version has not caught up

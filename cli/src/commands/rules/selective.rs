@@ -22,8 +22,8 @@ use crate::{
     report::notify,
 };
 
-/// A push that creates two ruleset versions. The first omits the new rules that would read too much of the indexed
-/// data, and the second has all rules.
+/// A push in two steps, so that fast rules deliver their results sooner. New rules that the content index cannot narrow
+/// down to a small part of the data are left out until the second step.
 pub(super) struct TwoStepPush<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) name: &'a Name,
@@ -34,8 +34,8 @@ pub(super) struct TwoStepPush<'a> {
 }
 
 impl TwoStepPush<'_> {
-    /// Pushes the ruleset in two steps: first only the selective rules, then all rules. In between, waits up to
-    /// `time_limit` for the hunts to catch up.
+    /// Pushes the ruleset without its slow new rules, waits up to `time_limit` for the hunts to catch up, and then
+    /// pushes all rules.
     pub(super) async fn run(&self, exists: bool, time_limit: Duration) -> Result<v1::PutRulesetResponse> {
         let Self { cluster, name, artifact, corpora, priority, .. } = *self;
         let Some(first) = self.first_version(exists).await? else {
@@ -105,8 +105,8 @@ impl TwoStepPush<'_> {
         )))
     }
 
-    /// Waits for each hunt of the given ruleset version to stop running. Does not wait again for a hunt that resumes to
-    /// scan new files.
+    /// Waits until each hunt of the given ruleset version has stopped running at least once. Some may since have
+    /// resumed to scan new files.
     async fn wait_for_hunts(&self, version: u32) -> Result<()> {
         let (mut changes, mut done) = (pin!(self.cluster.watch_hunts().changes()), BTreeSet::new());
         while let Some(hunts) = changes.try_next().await? {

@@ -110,7 +110,7 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
 
 /// Returns the outcome for a file that the cluster rejected, or `None` if the error affects all files.
 ///
-/// `upload_bytes` is `None` for a stored file.
+/// `upload_bytes` is the upload's size, or `None` if the file was already in a corpus.
 fn rejection_outcome(error: &client::Error, upload_bytes: Option<u64>) -> Option<Unscanned> {
     let client::Error::Rejected(status) = error else { return None };
     match (status.code(), upload_bytes) {
@@ -211,10 +211,9 @@ fn report_response(
     reporter.scanned(response.bytes, &findings)
 }
 
-/// Removes exceptions from `answers` if they result from an archive problem in `report`. The caller reports these
-/// problems separately.
+/// Clears the exceptions in `answers` that only repeat an archive problem in `report`, which the caller reports itself.
 ///
-/// There is one answer per ruleset. An archive problem causes an exception only if the ruleset produced no findings.
+/// Each ruleset has one answer, and only answers without findings carry such an exception.
 fn clear_archive_exceptions(answers: &mut [v1::FileAnswer], report: &ArchiveReport) {
     for unopened in &report.problems {
         let v1::ExceptedFile { exception, .. } = (FileOrdinal(0), unopened.problem.exception()).into();

@@ -151,8 +151,8 @@ impl<'a> Reporter<'a> {
         Ok(())
     }
 
-    /// Prints the receipt. Returns an error if the scan was interrupted or a `--fail-on` condition is met. The same
-    /// error is returned even if printing fails because standard output is closed.
+    /// Prints the receipt. Fails if the scan was interrupted or a `--fail-on` condition is met. A closed standard
+    /// output does not mask either failure.
     pub(super) fn finish(mut self, hint: &str, interrupted: Option<Interrupted>) -> Result<()> {
         drop(self.bar.take());
         self.receipt.interrupted = interrupted.is_some();

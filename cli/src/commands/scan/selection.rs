@@ -106,7 +106,8 @@ impl Selection {
     }
 }
 
-/// Returns the part of `path` below `dir`. The directory walk separates `dir` from that part with exactly one slash.
+/// Returns `path` relative to `dir`. `path` must start with `dir` and exactly one slash, as paths from the directory
+/// walk do.
 fn relative_key<'p>(dir: &Path, path: &'p Path) -> &'p [u8] {
     path.as_os_str().as_bytes().get(dir.as_os_str().len() + 1..).unwrap_or_default()
 }

@@ -85,10 +85,9 @@ async fn query_all(cluster: &Cluster) -> (Responses, Vec<String>) {
     (responses, missing.into_iter().collect())
 }
 
-/// Returns the members that did not respond to this client but have since responded to the leader.
+/// Asks the leader which of the members that did not respond to this client are still up, and returns their IDs.
 ///
-/// Waits for each member to acknowledge a new heartbeat. An earlier heartbeat is not enough, because the member may
-/// have failed just after it.
+/// Only heartbeats acknowledged during this call count, because a member may have failed since an earlier one.
 async fn confirm_with_leader(cluster: &Cluster, responses: &Responses) -> BTreeSet<u64> {
     let mut confirmed = BTreeSet::new();
     let leaders = responses.iter().filter_map(|(address, response)| Some((address, response.as_ref().ok()?)));

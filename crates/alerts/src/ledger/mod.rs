@@ -1,9 +1,10 @@
-//! Groups alerts into requests and tracks each alert's outcome. An outcome is kept until the destination's committed
-//! position in the outbox (its cursor) moves past the alert.
+//! Groups alerts into requests, and remembers each alert's outcome until that progress is committed.
 //!
-//! Requests are sent in waves, which are small groups of concurrent requests. A rejected batch is halved until the
-//! offending alert is isolated. That alert is marked as failed only if the receiver has accepted a different alert
-//! since the first rejection. A misconfigured receiver that rejects everything therefore causes no loss of alerts.
+//! Requests are sent in small concurrent groups, called waves. A rejected batch is halved until the offending alert is
+//! isolated.
+//!
+//! A misconfigured receiver that rejects everything must not cause alerts to be lost. An alert is therefore marked as
+//! failed only if, since its first rejection, the receiver has accepted another one.
 
 #[cfg(test)]
 mod tests;

@@ -1,10 +1,10 @@
-//! Converts an outbox entry into alerts, and gives each alert an offset within the entry.
+//! Converts an outbox entry into numbered alerts.
 //!
-//! A finding's offset is its index among all findings of the stored object, sorted by ID. Offsets of unscanned files
-//! start after the highest possible offset of a finding. Offsets therefore stay the same if the destination's filter
-//! changes or another object is lost.
+//! A destination stores an alert's number (its offset) to record how far delivery has got. The numbering must therefore
+//! never change, even if the destination's filter is edited or an object is lost.
 //!
-//! Destinations persist these offsets as part of their delivery position, so the numbering must never change.
+//! To ensure this, findings are numbered in ID order before any filtering, and unscanned files are numbered after the
+//! highest offset that a finding could have.
 
 use std::{collections::HashSet, os::unix::ffi::OsStringExt as _, sync::Arc};
 

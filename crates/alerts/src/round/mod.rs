@@ -1,8 +1,8 @@
 //! Plans one round of alert delivery, and computes the progress to commit afterwards.
 //!
-//! The policy for holding back alerts runs twice. Before sending, the policy runs over all alerts of the round to
-//! choose which to send. After sending, it runs over only the completed alerts to compute the counters (`Tallies`) to
-//! store. The stored counters therefore include only alerts before the destination's committed position in the outbox.
+//! A round may end early, and the stored counters (`Tallies`) must cover only the alerts whose progress is committed.
+//! The policy that holds back alerts therefore runs twice: over the whole round to choose what to send, then over the
+//! completed part to update the counters.
 
 #[cfg(test)]
 mod tests;

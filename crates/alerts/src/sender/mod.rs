@@ -41,8 +41,8 @@ enum Next {
 pub(crate) struct Sender<'a> {
     context: &'a Context,
     shared: &'a Shared,
-    /// The destination's revision and settings as of the last round. A new revision resets the endpoint, the queue and
-    /// the ledger's batching state.
+    /// The destination's revision and settings as of the last round, kept to detect edits. An edit resets `endpoint`,
+    /// `queue` and the batching state in `ledger`.
     settings: Option<(u64, DestinationSpec)>,
     /// The client for the destination's receiver. It is created only when there is something to send.
     endpoint: Option<Arc<Endpoint>>,

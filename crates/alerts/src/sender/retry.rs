@@ -10,8 +10,8 @@ use tokio::time::{sleep, timeout};
 use super::Sender;
 use crate::{Failure, backoff, endpoint::Attempt, ledger::Reply, queue::Queue, shared::Signal};
 
-/// The in-memory alert queue is freed if the retry delay exceeds this value. This avoids holding findings in memory for
-/// an unavailable destination.
+/// Longest retry delay for which queued alerts stay in memory. Before a longer delay the queue is freed, so that an
+/// unavailable destination does not tie up memory.
 const MAX_DELAY_WITH_QUEUE: Duration = Duration::from_secs(5);
 /// Minimum delay before sending new alerts to a receiver that has just rejected earlier alerts.
 const REJECTION_DELAY: Duration = Duration::from_secs(1);
@@ -19,9 +19,8 @@ const REJECTION_DELAY: Duration = Duration::from_secs(1);
 impl Sender<'_> {
     /// Waits until the next delivery attempt is due.
     ///
-    /// The wait ends early if the destination changes. It also ends after a successful test alert, unless the receiver
-    /// sent `Retry-After`. `seen` is the destination's state at the start of the round, and is the baseline for
-    /// detecting changes.
+    /// The wait ends early if the destination changes. A successful test alert also ends it, unless the receiver sent
+    /// `Retry-After`. Pass the signal from the start of the round as `seen`, so that tests during the round count too.
     pub(super) async fn back_off(&mut self, attempt: Attempt, seen: Signal) {
         let delay = self.record_failure(&attempt);
         let is_rejected = attempt.reply == Reply::Rejected;

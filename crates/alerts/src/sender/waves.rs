@@ -16,16 +16,16 @@ use crate::{
 /// Time after which a delivery round stops sending and commits its progress. A new leader resends uncommitted alerts,
 /// so this time limits the number of duplicates.
 const ROUND_TIME: Duration = Duration::from_secs(1);
-/// Maximum number of consecutive rejected waves before the sender backs off. A wave is a group of concurrent requests.
+/// Maximum number of consecutive rejected waves (groups of concurrent requests) before the sender backs off.
 ///
-/// Each rejection halves the batch. It takes 11 waves to isolate one bad alert in a batch of the maximum size.
+/// This leaves room to isolate one bad alert by repeatedly halving its batch, which takes up to 11 waves.
 const MAX_REJECTED_WAVES: u32 = 16;
 
 impl Sender<'_> {
-    /// Sends the alerts of one delivery round, several requests at a time. Stops once every alert has an outcome. Stops
-    /// early after `ROUND_TIME`, or if the destination changes.
+    /// Sends one round of alerts, several requests at a time, until all have an outcome, `ROUND_TIME` has passed, or
+    /// the destination changes.
     ///
-    /// Returns the failed attempt as an error if the caller should back off.
+    /// An error holds the failed attempt, and means that the caller should back off.
     pub(super) async fn send(&mut self, destination: &Destination, outgoing: Outgoing) -> Result<(), Attempt> {
         let (mut keys, mut alerts) = (&outgoing.keys[..], &outgoing.alerts[..]);
         let (deadline, mut rejected_waves, mut rejection) = (Instant::now() + ROUND_TIME, 0, None);

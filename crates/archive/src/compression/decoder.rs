@@ -9,8 +9,9 @@ use crate::error::Fault;
 
 /// Maximum number of input bytes per call to the decompressor. This limits the time between two checks of the deadline.
 const STEP_BYTES: usize = 1 << 20;
-/// Base limit on the number of concatenated bzip2 streams. The limit grows by 1 stream for every [`MIN_BZIP2_BYTES`] of
-/// output. Streams are limited because each takes about 70 µs to start.
+/// Number of concatenated bzip2 streams that is always allowed. One more is allowed per [`MIN_BZIP2_BYTES`] of output.
+///
+/// Each stream takes about 70 µs to start, so without a limit a file of tiny streams would be very slow to unpack.
 const BASE_BZIP2_STREAMS: usize = 1_000;
 const MIN_BZIP2_BYTES: usize = 4 << 10;
 

@@ -15,8 +15,8 @@ const MAIL_FIELDS: [&str; 2] = ["mime-version", "received"];
 /// Maximum number of header lines that are not valid fields. Real messages have a few, such as values that were folded
 /// without an indent.
 const MAX_INVALID_FIELDS: usize = 8;
-/// A message is always unpacked if its headers are at least this long. Detection sees only the start of a file, so it
-/// could miss later fields that describe the body.
+/// Header length from which a message is always unpacked. Detection sees only the start of a file, so with headers this
+/// long it might not reach the fields that describe the body.
 const LONG_HEADERS_BYTES: usize = 32 << 10;
 /// The fixed date that identifies the output of `git format-patch`, whose first line looks like an mbox separator.
 const GIT_SEPARATOR_END: &[u8] = b" Mon Sep 17 00:00:00 2001";

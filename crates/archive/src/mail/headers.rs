@@ -106,8 +106,8 @@ pub(super) fn field_name(bytes: &[u8]) -> Option<&[u8]> {
     (!name.is_empty() && matches!(rest, [b':', ..] | [b' ' | b'\t', b':', ..])).then_some(name)
 }
 
-/// Removes a header parameter and returns its value. Also accepts the encoded form `name*=charset'language'value`. A
-/// parameter is left in that form if its character set is unknown.
+/// Removes a header parameter and returns its value. Falls back to the encoded form `name*=charset'language'value`,
+/// which the parser leaves undecoded if it does not know the character set.
 fn take(parameters: &mut BTreeMap<String, String>, name: &str) -> Option<String> {
     parameters.remove(name).or_else(|| Some(parameters.get(&format!("{name}*"))?.splitn(3, '\'').last()?.to_owned()))
 }

@@ -38,12 +38,12 @@ struct Reader<'w, 'a, R> {
     extensions: Extensions,
 }
 
-/// The meaning of a nonzero block that appears where a tar header is expected, but is not a header.
+/// How to interpret a block that should be a tar header, but is neither a header nor all zeros.
 enum NonHeaderBlock {
     Damage,
     TrailingData,
-    /// Data that follows a directory, link or device entry with a nonzero size. Tar programs disagree on whether such
-    /// entries have data.
+    /// The data of a directory, link or device entry that declares a nonzero size. Some tar programs expect data after
+    /// such an entry, and others expect the next header.
     Content {
         name: String,
         size: u64,

@@ -9,8 +9,7 @@ use crate::{
     walker::Walker,
 };
 
-/// Maximum length of a sparse file's map. Each offset and each length counts as one entry. This limits the map to 8
-/// MiB.
+/// Maximum number of values (offsets and lengths) in a sparse file's map. This limits the map to 8 MiB.
 const MAX_MAP_NUMBERS: usize = 1 << 20;
 
 fn invalid() -> Fault {

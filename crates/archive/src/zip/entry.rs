@@ -107,15 +107,15 @@ impl<'a> Entry<'a> {
         self.flags & 8 != 0
     }
 
-    /// Returns true for a directory without content.
+    /// Returns whether the entry is a directory without content, the only kind of entry that is skipped.
     ///
-    /// Links are scanned like files, because programs on Windows extract them as files.
+    /// Even links are scanned, because programs on Windows extract them as files.
     pub(super) fn has_nothing_to_scan(&self, content: &[u8]) -> bool {
         content.is_empty() && matches!(self.raw_name.last(), Some(b'/' | b'\\'))
     }
 
-    /// Returns whether this local header differs from its central directory record in a way that could hide content.
-    /// Only programs that trust the local header would extract the hidden content.
+    /// Returns whether this local header may describe content that its central directory record hides. A program that
+    /// trusts local headers would extract that content, while others would miss it.
     pub(super) fn contradicts(&self, central: &Self) -> bool {
         let is_decoded_alike = self.method == central.method && self.is_encrypted() == central.is_encrypted();
         self.compressed_size > central.compressed_size || (self.compressed_size > 0 && !is_decoded_alike)
@@ -130,8 +130,8 @@ impl<'a> Entry<'a> {
             && self.raw_name.iter().all(|byte| *byte >= b' ')
     }
 
-    /// Checks the bytes that follow this entry's content in `data`. Returns `true` if there are none, or if they start
-    /// with a matching data descriptor. A descriptor matches if it has the entry's checksum and compressed size.
+    /// Returns whether the data descriptor after the entry's content confirms its checksum and compressed size. Also
+    /// returns `true` if nothing follows the content in `data`.
     pub(super) fn has_descriptor_in(&self, data: &[u8]) -> bool {
         let rest = clamp(data, self.compressed_size, u64::MAX);
         let fields = rest.strip_prefix(DESCRIPTOR_SIGNATURE).unwrap_or(rest);
@@ -139,11 +139,11 @@ impl<'a> Entry<'a> {
         rest.is_empty() || (le32(fields, 0) == Some(self.crc) && has_size)
     }
 
-    /// Sets the checksum and the compressed size from the entry's data descriptor. `data` starts after the local
-    /// header.
+    /// Sets the checksum and compressed size from the data descriptor, the record that follows the entry's content.
+    /// `data` starts at the content.
     ///
-    /// The descriptor is recognized by its size field, whose value must equal the descriptor's offset in `data`. If
-    /// there is no descriptor, the compressed size is set to `u64::MAX`.
+    /// The content's length is unknown, so this searches for a descriptor whose size field equals the number of bytes
+    /// before it. If there is none, the size becomes `u64::MAX`.
     pub(super) fn apply_descriptor(&mut self, data: &[u8]) {
         let end = memmem::find_iter(data, b"PK").find_map(|at| {
             let states = |end: usize, fields: usize| {

@@ -117,8 +117,8 @@ fn lzma(entry: &Entry<'_>, input: &mut impl BufRead) -> Result<Box<dyn Engine>, 
     )
 }
 
-/// Marks `content` as damaged if its authentication code is wrong. For an entry without such a code, checks the CRC
-/// instead.
+/// Marks `content` as damaged if it fails its integrity check. `is_authentic` is the result of checking the entry's
+/// authentication code. If it is `None`, the CRC is checked instead.
 fn verify(content: &mut Content, entry: &Entry<'_>, data: &[u8], is_authentic: Option<bool>) {
     if content.fault.is_none() {
         let is_intact = is_authentic.unwrap_or_else(|| crc32fast::hash(content.bytes()) == entry.crc);

@@ -63,10 +63,10 @@ struct Reader<'w, 'a> {
 }
 
 impl Reader<'_, '_> {
-    /// Reads the entries that the central directory lists. Also searches the gap before each entry for unlisted
-    /// entries.
+    /// Reads the entries in the central directory, and any unlisted entries in the gaps before them.
     ///
-    /// Returns `false` if the directory belongs to a nested ZIP file.
+    /// Returns `false` if `directory` turns out to belong to a nested ZIP file, as can happen if the outer file is
+    /// truncated.
     fn read_listed(&mut self, directory: &Directory) -> Result<bool> {
         let (positions, fault) = directory.list(self.bytes);
         if let Some(fault) = fault {
@@ -139,8 +139,8 @@ impl Reader<'_, '_> {
         Ok(())
     }
 
-    /// Returns whether the entry at `range` may be read. An overlap with earlier entries is reported as damage. An
-    /// overlapping entry may be read only if it fits in the `overlap_left` budget.
+    /// Returns whether the entry at `range` may be read. An entry that overlaps earlier ones is reported as damage, but
+    /// is still allowed while the `overlap_left` budget lasts.
     fn may_read(&mut self, range: Range<u64>) -> bool {
         if range.start >= self.position {
             return true;

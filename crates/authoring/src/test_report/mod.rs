@@ -14,7 +14,7 @@ pub use self::schema::{
 };
 use crate::weak;
 
-/// Overhead per file in time estimates. Each file costs as much extra time as scanning this many bytes.
+/// The fixed cost of each file in time estimates, expressed as an equivalent number of bytes to scan.
 const FILE_WEIGHT: u64 = 16 << 10;
 /// A rule is flagged as `defeats_index` if it would read more than this fraction of the indexed bytes.
 const MAX_INDEX_READ_SHARE: f64 = 0.1;

@@ -49,9 +49,9 @@ pub struct Args {
     /// dragnet_shard=I/ for each shard I. Each --part reads only its own rows
     #[arg(long)]
     partitioned: bool,
-    /// Skip the build if the options and input are unchanged since the newest good version, or since a newer version
-    /// that was rolled back. Input files are compared by name, size, and ETag or modification time. Fail if the input
-    /// is being written
+    /// Skip the build if the same options and input already produced the newest good version, or a later one that was
+    /// rolled back. Input files are compared by name, size, and ETag or modification time. Fail if the input is being
+    /// written
     #[arg(long, requires = "from")]
     pub(super) if_changed: bool,
     /// Input format [default: detected from the file extension]

@@ -26,7 +26,8 @@ use crate::{
     signals::StopSignals,
 };
 
-/// Age at which an unfinished build's files are pruned. Until then, the build can be resumed. No build runs this long.
+/// Age at which an unfinished build is considered abandoned, since no build runs this long. Its files are then pruned,
+/// and it can no longer be resumed.
 const UNFINISHED_BUILD_MAX_AGE: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Time allowed for cleanup after a termination signal. Kubernetes sends SIGKILL after 30 s.

@@ -48,9 +48,9 @@ pub fn warnings(compiled: &Compiled) -> Vec<Problem> {
     sources.flat_map(|(source, weak)| locate(source, weak)).take(rules::MAX_PROBLEMS).collect()
 }
 
-/// Returns a warning for each weak rule in `source`. The warning points at the rule's header.
+/// Returns a warning at the header of each rule in `source` that is listed in `weak`.
 ///
-/// `weak` maps the name of each weak rule to a phrase from `runs_on`, such as "nearly every ELF file".
+/// `weak` maps a rule's name to a description of the files that it runs on, such as "nearly every ELF file".
 fn locate(source: &LoadedSource, weak: &BTreeMap<&str, &str>) -> impl Iterator<Item = Problem> {
     rules::statements(&source.text).into_iter().filter_map(move |statement| {
         let (rule, files) = weak.get_key_value(statement.rule()?)?;

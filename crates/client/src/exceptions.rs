@@ -25,8 +25,8 @@ pub struct FileException<'a> {
     pub file: u32,
     /// The file's path in the corpus, or `None` if the segment's manifest cannot be read.
     pub key: Option<&'a [u8]>,
-    /// The file's outcome. `None` for a file that has findings but was not fully scanned, because some rules failed or
-    /// unpacking was incomplete.
+    /// The reason why the file has no result. `None` if the file has findings, and is listed only because some rules
+    /// failed or unpacking was incomplete.
     pub exception: Option<Exception>,
     /// The reason why the corpus's storage did not return this file.
     pub storage_error: Option<&'a str>,
@@ -158,8 +158,8 @@ pub fn files(details: &v1::ReadExceptionsResponse) -> Result<Vec<FileException<'
     Ok(files.collect())
 }
 
-/// Returns whether `reason` could have been caused by a failed rule. A failed rule leaves a file without a result only
-/// if no other rule matched the file.
+/// Returns whether a failed rule could explain the file outcome `reason`. A rule's failure becomes the outcome of the
+/// whole file only if no other rule matched.
 fn can_result_from_rule_failure(reason: Exception) -> bool {
     matches!(reason, Exception::TimedOut | Exception::Crashed | Exception::Unreadable)
 }

@@ -13,8 +13,7 @@ use crate::{Cluster, Error, Notice, Result, status::brief_status};
 /// Timeout for finding a leader, the same as for other requests.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(150);
-/// Maximum time since a follower's last contact with the leader. A follower that exceeds it is tried after the other
-/// followers.
+/// How long a follower may be out of contact with the leader before the client prefers the other followers.
 const MAX_SILENCE_MS: u64 = 2_000;
 
 /// The members of a cluster, in the order in which to try them.

@@ -27,7 +27,8 @@ pub struct Receipt<'a> {
     pub scanned_bytes: u64,
     pub started_at_ms: u64,
     pub caught_up_at_ms: Option<u64>,
-    /// Number of files that a scan found missing. They are counted as gone, but no listing has confirmed that yet.
+    /// Number of files that no longer existed when a scan tried to read them. They count as gone, although no listing
+    /// has confirmed their deletion yet.
     pub missing_files: u64,
     /// Entries that the listing skipped. They are not counted in `stored_files`.
     pub not_listed: Skipped,

@@ -16,10 +16,10 @@ use crate::{
     stream::{ChunkBuffer, next_message},
 };
 
-/// Extra time for a rule test request. The request timeout is the test's time limit plus this value.
+/// Time added to a rule test's time limit to get the request timeout.
 ///
-/// The extra time covers waiting for a worker and compiling. If the request sets no time limit, it also covers the
-/// default limit.
+/// It allows for waiting for a worker and compiling. It is also long enough for the test itself if the request relies
+/// on the default time limit.
 const TEST_SETUP_TIMEOUT: Duration = Duration::from_secs(80);
 
 impl Cluster {

@@ -12,8 +12,8 @@ use tonic::{Response, Status};
 
 use crate::{Cluster, Error, Result};
 
-/// How long a call is retried while its tenant is being cut over to another cell. The source cell blocks the tenant's
-/// writes for at most 2 s.
+/// How long to retry a call while its tenant is being cut over to another cell. This outlasts the cutover, which blocks
+/// the tenant's writes for at most 2 s.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
 const MOVE_BACKOFF: Duration = Duration::from_millis(100);
 
@@ -42,7 +42,7 @@ pub(crate) fn moved_hint_of(error: &CallError) -> Option<Moved> {
     moved_hint(status)
 }
 
-/// Returns the message of a response, or an error if a router has marked the response as incomplete.
+/// Returns the message of a response, or an error if the router reports that some cells did not contribute to it.
 pub fn require_all_cells<T>(response: Response<T>) -> Result<T> {
     check_missing_cells(missing_cells(response.metadata())).map(|()| response.into_inner())
 }

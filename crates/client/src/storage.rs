@@ -20,7 +20,7 @@ pub enum OpenError {
     NotEnabled,
     #[error("it is a directory on another machine")]
     NotLocal,
-    /// An expected object does not exist. This means that the client and the cluster resolve the URL to different
+    /// The client cannot find an object that the cluster has stored, so the URL must lead the client to different
     /// storage.
     #[error("object {key} does not exist there")]
     MissingObject { key: String },

@@ -7,7 +7,7 @@ use tonic::Streaming;
 
 use crate::{Error, Result};
 
-/// Timeout for each message of a stream. The leader's own timeout for reading a chunk is 20 s.
+/// Timeout for each message of a stream. It is longer than the 20 s that the leader may spend reading a chunk.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the next message, or `None` at the end of the stream. Fails if none arrives within 30 s.

@@ -78,8 +78,7 @@ impl Cluster {
         self.call_new_service("revoke the token", request, call).await.map(drop)
     }
 
-    /// Looks up a token. The token's text names the tenant in which to look. Returns `None` if the token is unknown,
-    /// revoked or expired.
+    /// Looks up a token in the tenant that `secret` names. Returns `None` if the token is unknown, revoked or expired.
     ///
     /// The client must have the role `router`, and must not be calling on behalf of a user.
     pub async fn look_up_token(&self, secret: &TokenSecret) -> Result<Option<Token>> {

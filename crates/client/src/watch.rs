@@ -90,10 +90,10 @@ impl<'a> HuntWatch<'a> {
         }
     }
 
-    /// Returns whether the error may be transient, such as an error during startup or an election.
+    /// Returns whether the error may be transient, for example during startup or an election.
     ///
-    /// Before the first successful connection, transport errors such as an untrusted certificate count as permanent. A
-    /// refused connection is the exception.
+    /// A refused connection always counts as transient. Other transport errors, such as an untrusted certificate, count
+    /// only if the watch has connected before.
     fn may_recover(&self, error: &Error) -> bool {
         if error.moved_hint() == Some(Moved::Pending) {
             return true;

@@ -93,14 +93,15 @@ impl<'s> Subject<'s> {
         }
     }
 
-    /// Evaluates `at` as the offset of a read of `len` bytes. The result is undefined if the read is out of bounds.
+    /// Evaluates the offset expression `at`. Returns `NoValue::Undefined` if reading `len` bytes there would be out of
+    /// bounds.
     fn offset(self, at: &Value, len: usize) -> Result<u64, NoValue> {
         let at = u64::try_from(self.value(at)?).ok();
         at.filter(|at| at.saturating_add(len as u64) <= self.size()).ok_or(NoValue::Undefined)
     }
 
-    /// Returns the bytes from `offset` onward, as far as they are available without reading the file. They may include
-    /// padding past the end of the file.
+    /// Returns the bytes at `offset` that are known without reading the file, such as the first bytes that the index
+    /// stores. They may include padding past the end of the file.
     fn known_from(self, offset: u64) -> &'s [u8] {
         let within = |start: u64, bytes: &'s [u8]| bytes.get(usize::try_from(offset.checked_sub(start)?).ok()?..);
         match self {
@@ -128,7 +129,8 @@ impl<'s> Subject<'s> {
     }
 }
 
-/// Returns the value of a string variable. Returns `None` for `owner`, which can change without the file changing.
+/// Returns the value of a string variable, or `None` if it must be treated as unknown. `owner` is always unknown,
+/// because it can change while the file stays the same.
 fn text_of<'t>(variable: TextVariable, texts: &TextVariables<'t>) -> Option<&'t [u8]> {
     match variable {
         TextVariable::FileName => Some(texts.file_name),

@@ -75,7 +75,8 @@ impl Facts {
         self.has(HAS_CERTIFICATE_FIELD).then_some(self.certificates)
     }
 
-    /// Returns the overlay's offset and size in a file of `size` bytes, or `None` if they are undefined.
+    /// Returns the offset and size of the PE overlay (data appended to the executable), or `None` if they are
+    /// undefined. `size` is the size of the file.
     pub(crate) fn overlay(&self, size: u64) -> Option<(u64, u64)> {
         let offset = self.overlay_offset;
         self.has(HAS_OVERLAY_FIELDS).then_some((offset, if offset == 0 { 0 } else { size.saturating_sub(offset) }))

@@ -1,12 +1,13 @@
-//! Extracts the case-folded 4-grams of a byte string.
+//! Extracts the 4-grams (sequences of 4 bytes or characters) of a byte string, ignoring case.
 //!
-//! Files and literals go through the same code, and a gram depends only on its own bytes. A file that contains a
-//! literal therefore has all of the literal's grams.
+//! The index relies on a file having all the grams of any literal that it contains. This holds because files and
+//! literals share this code, and a gram does not depend on the bytes around it.
 
 use crate::bits;
 
 const WINDOW_BYTES: usize = 64;
-/// Number of bytes from the start of one window to the next. Windows overlap by 8 bytes, the length of a UTF-16 gram.
+/// Number of bytes from the start of one window to the next. Windows overlap by 8 bytes, so that even a 4-gram of
+/// UTF-16 characters lies entirely within some window.
 pub(crate) const STRIDE: usize = 56;
 const POSITIONS: u64 = (1 << STRIDE) - 1;
 /// The byte that pads a window past the end of the input. It is neither printable nor 0, so it is never mistaken for
@@ -43,7 +44,8 @@ impl Window {
         }
     }
 
-    /// Returns whether the first two windows of `rest` have the same grams. This happens in long runs of padding bytes.
+    /// Returns whether the first window of `rest` can be skipped because the next one is identical, as in a long run of
+    /// padding.
     #[inline]
     pub(crate) fn repeats(rest: &[u8]) -> bool {
         rest.first_chunk::<{ STRIDE + WINDOW_BYTES }>()

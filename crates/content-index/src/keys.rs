@@ -14,9 +14,10 @@ use crate::{
 /// The tier of printable 4-grams. Every file's bitmap includes this tier, even if it omits higher tiers to save space.
 pub(crate) const TEXT_TIER: u8 = 0;
 pub(crate) const LAST_TIER: u8 = 7;
-/// The tier of a binary gram, indexed by 5 bits of its hash.
+/// Maps 5 bits of a binary gram's hash to its tier.
 ///
-/// The low tiers are kept small. They are the only tiers that fit in the bitmap of a packed file.
+/// Low tiers get a smaller share of the grams, so that they fit in the bitmap even for a packed file, which has very
+/// many distinct grams.
 const TIERS: [u8; 32] =
     [1, 1, 2, 2, 3, 3, 3, 4, 4, 4, 4, 5, 5, 5, 5, 5, 6, 6, 6, 6, 6, 6, 6, 7, 7, 7, 7, 7, 7, 7, 7, 7];
 /// A mask that extracts the column (the offset within a row) from a bitmap position. The remaining bits select the row.
@@ -89,8 +90,8 @@ pub(crate) fn of_literal(literal: &Literal) -> Vec<Key> {
     keys
 }
 
-/// Returns `byte` in lower case, or `None` if `mask` marks any bit as unknown. An unknown case bit is allowed for
-/// letters.
+/// Returns a literal's byte in lower case, or `None` if wildcard bits (zeros in `mask`) leave it undetermined. A letter
+/// that matches either case still has a definite result.
 fn fold(byte: u8, mask: u8) -> Option<u8> {
     let is_known = mask == 0xff || (mask == 0xdf && byte.is_ascii_alphabetic());
     is_known.then_some(byte.to_ascii_lowercase())

@@ -12,10 +12,9 @@ use crate::{
     object::Record,
 };
 
-/// Scales a query's work budget with the size of the segment. The query gets one step per this many bytes. A step is
-/// one test of one file.
+/// Number of file bytes that earn a query one step of its work budget. A step is one test of one file.
 ///
-/// Once the budget is spent, scanning the remaining files is faster than trying to exclude them.
+/// The budget stops a query from spending longer on excluding files than it would take to scan them.
 const BYTES_PER_STEP: u64 = 8;
 /// The fixed cost of scanning a file, as an equivalent number of scanned bytes.
 const FILE_BYTES: u64 = 16 << 10;

@@ -65,9 +65,8 @@ pub(crate) fn width(size: u64, percent: u8) -> usize {
 /// Builds signatures, and reuses its scratch space between files.
 #[derive(Debug, Default)]
 pub struct Builder {
-    /// Scratch space with one byte for each bit of the bitmap. The 4-grams are grouped into tiers, and each byte
-    /// records which tiers would set its bit. This lets the builder choose the tiers after reading the file, without a
-    /// second pass.
+    /// An expanded bitmap, in which each bit is a byte with one flag per tier (group of 4-grams). Keeping the tiers
+    /// apart lets the builder decide afterwards which ones to include, without reading the file again.
     tiers: Vec<u8>,
 }
 
@@ -96,8 +95,8 @@ impl Builder {
     }
 }
 
-/// Records every 4-gram of `content` in `tiers`. Each 4-gram belongs to one tier and maps to one or more positions.
-/// This function sets the tier's flag at each of those positions.
+/// Hashes every 4-gram of `content` into `tiers`, which has one byte for each bit of the final bitmap. Bit N of a byte
+/// records that a gram of tier N hashed to that position.
 ///
 /// Returns `false` if the deadline expires.
 fn mark(content: &[u8], tiers: &mut [u8], is_expired: &dyn Fn() -> bool) -> bool {

@@ -1,7 +1,8 @@
-//! Reads files and directories without updating their access times.
+//! Reads files and directories without updating their access times, which are forensic evidence and are used by cleanup
+//! jobs.
 //!
-//! Access times are forensic evidence, and cleanup jobs rely on them. Linux permits `O_NOATIME` only to the owner of a
-//! file and to processes with `CAP_FOWNER`. All other callers read the file normally.
+//! This is best effort. Linux permits `O_NOATIME` only to the owner of a file and to processes with `CAP_FOWNER`, so
+//! other callers fall back to normal reads.
 
 use std::{
     ffi::{OsStr, OsString},
@@ -13,10 +14,11 @@ use std::{
 
 use rustix::fs::{Dir, Mode, OFlags, fcntl_setfl};
 
-/// Sets `O_NOATIME` on a descriptor if permitted, and makes the descriptor non-blocking. Call it before the first read.
+/// Stops reads from updating the access time, if `O_NOATIME` is permitted, and makes the descriptor non-blocking. Call
+/// it between opening the file and the first read.
 ///
-/// Opening a file does not update its access time, so the flag can be set afterwards. Passing the flag to `open` would
-/// require a second `open` whenever the flag is not permitted.
+/// Opening alone does not update the access time. Setting the flag afterwards avoids having to retry an `open` that
+/// rejects it.
 pub fn preserve(descriptor: impl AsFd) {
     let _ = fcntl_setfl(descriptor, OFlags::NOATIME | OFlags::NONBLOCK);
 }

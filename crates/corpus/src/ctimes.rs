@@ -1,8 +1,8 @@
-//! Change times (ctime) of the files of a segment.
+//! Stores the change times (ctime) of a segment's files, to detect writes that leave the etag unchanged.
 //!
-//! The kernel updates a file's ctime with every write, and users cannot set it back. It also changes with `chmod`,
-//! `chown`, `ln` and `mv`, so a new ctime is only a reason to compare contents. Change times are stored separately from
-//! the manifest, because they can change while a file's content stays the same.
+//! Every write updates a file's ctime, and users cannot set it back. However, `chmod`, `chown`, `ln` and `mv` update it
+//! too, without changing the content. A new ctime is therefore only a reason to compare contents, and is not part of
+//! the manifest.
 
 use bytes::Bytes;
 use types::{Digest, FileOrdinal, MAX_SEGMENT_FILES};

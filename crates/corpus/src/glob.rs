@@ -99,8 +99,8 @@ impl Pattern {
         states[tokens.len()]
     }
 
-    /// Advances past tokens that can match the empty string. Matching can move past `**/` only at the start of a path
-    /// component.
+    /// Adds to `states` the pattern positions that are reachable by letting wildcards match nothing. `**/` matches only
+    /// whole directories, so it can be passed only at the start of a path component.
     fn skip_empty_matches(&self, states: &mut [bool], at_name_start: bool) {
         for (position, token) in self.0.iter().enumerate() {
             let may_be_empty = match token {

@@ -222,11 +222,9 @@ impl Diff<'_> {
 
     /// Returns the stored files that were deleted or changed, sorted by segment and ordinal.
     ///
-    /// A file counts as deleted if the listing did not find it. This does not apply to files below an unreadable or
-    /// unmounted directory.
-    ///
-    /// The [`ListingSummary`] proves that the listing completed. After an interrupted listing, unvisited files would
-    /// wrongly count as deleted.
+    /// A file that the listing did not find counts as deleted, unless it is below an unreadable or unmounted directory.
+    /// That is correct only for a complete listing, so the caller must supply the [`ListingSummary`] as proof of
+    /// completion.
     pub fn finish(self, listed: &ListingSummary) -> Vec<(SegmentOrdinal, Vec<FileOrdinal>)> {
         let unreadable: HashSet<&[u8]> = listed.unreadable.iter().chain(&listed.unmounted).map(Vec::as_slice).collect();
         let mut gone: BTreeMap<SegmentOrdinal, Vec<FileOrdinal>> = BTreeMap::new();

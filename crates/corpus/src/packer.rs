@@ -8,8 +8,8 @@ use crate::{FileEntry, Manifest};
 const SEGMENTS_PER_SIZE: usize = 64;
 /// Number of times that the segment size limit doubles before it reaches its maximum.
 const DOUBLINGS: usize = 4;
-/// Lower bound for the limit on files per segment. With smaller segments, the overhead per job outweighs the gain in
-/// parallelism.
+/// Number of files that a segment may hold, however small the corpus is. With smaller segments, the overhead per job
+/// outweighs the gain in parallelism.
 const MIN_FILE_LIMIT: usize = 512;
 
 /// Splits a stream of files into segments, keeping adjacent files together.
@@ -32,9 +32,8 @@ impl Packer {
 
     /// Creates a packer for a corpus that already has `segments` segments.
     ///
-    /// A corpus's first segments are small. Each segment is assigned to one worker, so a few large segments would leave
-    /// the other workers idle near the end of a sweep. A later segment is at most about 1/64 of the combined size of
-    /// all earlier segments.
+    /// Segments start small and grow with the corpus, up to about 1/64 of its size so far. One worker scans each
+    /// segment, so a few large segments would leave the other workers idle near the end of a sweep.
     pub fn with_existing_segments(segments: usize) -> Self {
         Self { segments, ..Self::default() }
     }

@@ -148,8 +148,8 @@ impl Source {
         }
     }
 
-    /// Returns whether the corpus's volume seems to be unmounted. Two conditions must hold: the root directory has no
-    /// files, and its identity differs from `recorded`.
+    /// Returns whether the corpus's volume seems to be unmounted: the root has no files and is not the directory that
+    /// an earlier listing `recorded`.
     pub fn seems_unmounted(&self, recorded: &Mount) -> bool {
         match &self.kind {
             Kind::Local(dir) => dir.seems_unmounted(recorded),

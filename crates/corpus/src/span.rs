@@ -44,8 +44,8 @@ pub struct ListedFile {
 pub struct SpanListing {
     /// The listed files, sorted by key.
     pub files: Vec<ListedFile>,
-    /// Split points for the part of the span that remains to be listed, in ascending order. That part starts at the
-    /// first entry. Empty if the whole span was listed.
+    /// The remainder of the span that was not listed, divided into ranges. Holds the first key of each range, in
+    /// ascending order. Empty if the whole span was listed.
     pub rest: Vec<Vec<u8>>,
     pub summary: ListingSummary,
 }

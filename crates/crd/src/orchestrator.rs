@@ -260,9 +260,8 @@ pub struct OrchestratorStatus {
     /// Last value of the `dragnet.dev/restart` annotation for which the pods were restarted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restarted: Option<String>,
-    /// CPU architecture of the operator when this resource was created. Pods are scheduled on nodes of this
-    /// architecture by default. The default does not apply if the chart or the spec selects an architecture, or if the
-    /// spec sets an image.
+    /// CPU architecture of the nodes that pods run on by default. It is copied from the operator when this resource is
+    /// created. Ignored if the Helm chart or the spec selects an architecture, or if the spec sets an image.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub architecture: Option<String>,
     /// Default base URL for the web UI links in alerts. It comes from `web.publicUrl` or `web.ingress` of this resource
@@ -290,8 +289,8 @@ pub struct AccessStatus {
     /// Target authentication mode: the last value of `spec.access`, or the default chosen at creation. It stays in
     /// effect if `spec.access` is removed.
     pub wanted: Access,
-    /// Mode with which members are currently started. It is temporarily `both` during a change between `open` and
-    /// `strict`.
+    /// Client authentication mode that members currently start with. A change between `open` and `strict` passes
+    /// through `both`.
     pub members: Access,
     /// Signer name that users put in a CertificateSigningRequest to obtain a client certificate. If this field is
     /// absent, users instead read a certificate from the Secret `dragnet-viewer`, `dragnet-analyst`, `dragnet-curator`

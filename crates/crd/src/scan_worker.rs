@@ -78,8 +78,8 @@ pub struct ScanWorkerSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(min = 1, max = 63)), extend("x-kubernetes-list-type" = "set"))]
     pub datasets: Vec<String>,
-    /// Dark reads, which test a replacement for an entry of `datasets` by also sending a percentage of its lookups to
-    /// another BatchDataset. A changed percentage takes effect in about a minute, without restarting pods.
+    /// Dark reads. Each tests a replacement for one of the `datasets` by sending the replacement a percentage of real
+    /// lookups. A changed percentage takes effect in about a minute, without restarting pods.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["dataset"]))]
     pub dark_reads: Vec<DarkRead>,
@@ -104,8 +104,8 @@ pub struct ScanWorkerSpec {
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = ("self.candidate != self.dataset", "a candidate in darkReads must differ from its dataset"))]
 pub struct DarkRead {
-    /// Name of the BatchDataset that is currently in use. It must be listed in `datasets`. Corpora keep using this
-    /// name.
+    /// Name of the BatchDataset that `candidate` may replace. It must be listed in `datasets`. Corpora refer to this
+    /// name even for lookups that go to `candidate`.
     #[schemars(length(min = 1, max = 63))]
     pub dataset: String,
     /// Name of the BatchDataset to test as a replacement for `dataset`. It must be in this namespace.
@@ -137,13 +137,14 @@ pub struct Autoscaling {
     /// Maximum number of pods.
     #[x_kube(validation = ("self >= 1 && self <= 10000", "autoscaling.maxReplicas must be between 1 and 10000"))]
     pub max_replicas: i32,
-    /// Target number of pending segments per core. The pool grows in proportion to the backlog. Pools of one
-    /// Orchestrator divide the backlog in proportion to their maximum numbers of cores.
+    /// Number of pending segments per core that autoscaling aims for, so the pool grows with the backlog. If an
+    /// Orchestrator has several pools, each is sized for a share of the backlog that is proportional to its maximum
+    /// number of cores.
     #[serde(default = "default_target_backlog")]
     #[x_kube(validation = ("self >= 1 && self <= 1000000", "autoscaling.targetBacklog must be between 1 and 1000000"))]
     pub target_backlog: i32,
-    /// Stabilization window. The pool scales down only if fewer pods would have been enough for this long. A manually
-    /// set size is also kept for this long.
+    /// How long the pool must have had more pods than it needs before it scales down. A manually set size is also kept
+    /// for this long.
     #[serde(default = "default_stabilization")]
     #[x_kube(validation = ("duration(self) <= duration('24h')", "autoscaling.stabilization must be at most 24h"))]
     pub stabilization: Span,
@@ -186,9 +187,8 @@ pub struct ScanWorkerStatus {
     /// Last value of the `dragnet.dev/restart` annotation for which the pods were restarted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restarted: Option<String>,
-    /// CPU architecture of the operator when this resource was created. Pods are scheduled on nodes of this
-    /// architecture by default. The default does not apply if the chart or the spec selects an architecture, or if the
-    /// spec sets an image.
+    /// CPU architecture of the nodes that pods run on by default. It is copied from the operator when this resource is
+    /// created. Ignored if the Helm chart or the spec selects an architecture, or if the spec sets an image.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub architecture: Option<String>,
     /// Number of sessions that the pods have with the Orchestrator.

@@ -34,8 +34,8 @@ pub(crate) fn conditions(_: &mut SchemaGenerator) -> Schema {
     })
 }
 
-/// Returns the schema of a Kubernetes quantity. Each field validates its quantity with a CEL rule that has a readable
-/// message. The schema has no `pattern`, because users would then see the pattern error instead of that message.
+/// Returns the schema of a Kubernetes quantity. It has no `pattern`, because a pattern error would hide the more
+/// readable message of each field's own CEL rule.
 pub(crate) fn quantity(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "type": "string", "maxLength": 32 })
 }

@@ -176,8 +176,8 @@ pub struct SiteStatus {
     /// Last value of the `dragnet.dev/restart` annotation for which the pods were restarted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restarted: Option<String>,
-    /// CPU architecture of the operator when this resource was created. Pods are scheduled on nodes of this
-    /// architecture, unless the chart or the spec selects another, or the spec sets an image.
+    /// CPU architecture of the nodes that pods run on by default. It is copied from the operator when this resource is
+    /// created. Ignored if the Helm chart or the spec selects an architecture, or if the spec sets an image.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub architecture: Option<String>,
     #[serde(default)]

@@ -192,7 +192,8 @@ pub struct YaraRulesetStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     pub warnings: Vec<String>,
-    /// Errors for which the rules in this spec were rejected, with line and column. The previous version stays active.
+    /// Errors that caused this spec's rules to be rejected, with line and column. The previous ruleset version stays
+    /// active.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     pub problems: Vec<String>,

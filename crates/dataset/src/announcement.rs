@@ -12,8 +12,8 @@ use crate::{VersionId, manifest};
 pub struct Announcement {
     pub format: u32,
     pub epoch: u64,
-    /// A random ID that is chosen when `announced.json` is created. If the file is lost and recreated, it gets a new ID
-    /// and `epoch` restarts. If two copies have the same ID, the copy with the lower epoch is stale.
+    /// A random ID for this incarnation of `announced.json`. It changes if the file is lost and recreated, which also
+    /// restarts `epoch`. A lower epoch therefore means that a copy is stale only if the IDs are equal.
     pub lineage: Option<String>,
     /// The dataset version to serve, unless `pin` is set.
     pub version: Option<VersionId>,

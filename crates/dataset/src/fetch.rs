@@ -140,14 +140,13 @@ impl FetchError {
 }
 
 impl Repository {
-    /// Downloads shards of a version to `dir`.
+    /// Downloads shards of a version to `dir`, resuming any earlier download. Anything else in `dir` is deleted.
     ///
     /// The manifest is written last, so its presence means that all shards are complete and durable. Files are verified
     /// by SHA-256. To verify the records too, see [`crate::verify::content`].
     ///
-    /// Valid chunks from an earlier call are reused, and everything else in `dir` is deleted. After an error, or if the
-    /// future is dropped, the partial download stays without a manifest. The partial download is deleted only if it
-    /// cannot be resumed ([`FetchError::is_resumable`]), for example because the disk is full.
+    /// If the download fails or the future is dropped, valid chunks are kept for the next call. They are deleted only
+    /// after an error that rules out resuming ([`FetchError::is_resumable`]), such as a full disk.
     pub async fn fetch(
         &self,
         manifest: &Manifest,

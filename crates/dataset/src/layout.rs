@@ -30,8 +30,8 @@ pub(crate) const SEQUENCES: &str = "sequences";
 /// Prefix of the markers for versions that are being removed.
 pub(crate) const REMOVED: &str = "removed";
 
-/// Returns the key of the object that marks a dataset version as being removed. Pruning first writes this marker, then
-/// deletes the manifest and the files, and deletes the marker last.
+/// Returns the key of the marker that exists while a dataset version is being removed. It is written first and deleted
+/// last, so that the next prune can resume an interrupted removal.
 pub(crate) fn removal_marker(version: VersionId) -> String {
     format!("{REMOVED}/{version}.json")
 }
@@ -62,16 +62,14 @@ pub(crate) fn part(id: &str, shard: u16) -> String {
     format!("{BUILDS}/{id}/{}.json", shard_dir_name(shard))
 }
 
-/// Returns the object key of a build's finish plan. The plan holds values for the manifest, such as the sequence
-/// number.
-///
-/// The first attempt to finish the build writes the plan, and retries reuse it.
+/// Returns the key of the object in which the first attempt to finish a build records its choices, such as the sequence
+/// number. Retries reuse them, so that they write the same manifest.
 pub(crate) fn finish_plan(id: &str) -> String {
     format!("{BUILDS}/{id}/finish.json")
 }
 
-/// Returns the key of the object that records which dataset version a build produced. This object is kept when the
-/// build's other objects are deleted.
+/// Returns the key of the object that records which dataset version a build produced. It outlives the build's other
+/// objects, so that a retry can tell that the build has finished.
 pub(crate) fn finished(id: &str) -> String {
     format!("finished/{id}.json")
 }

@@ -90,8 +90,8 @@ impl Repository {
 
     /// Removes one dataset version, resuming any interrupted removal.
     ///
-    /// Keeps the version and returns `false` if it is no longer removable. This happens if it was announced or pinned
-    /// in the meantime, or if its build has finished.
+    /// Keeps the version and returns `false` if `removal` is out of date: the version has since been announced or
+    /// pinned, or a build that seemed abandoned has finished.
     pub async fn remove(&self, removal: &Removal) -> Result<bool, Error> {
         let (version, store) = (removal.version, self.store());
         let (marker, manifest) = (layout::removal_marker(version), layout::manifest(version));

@@ -8,10 +8,9 @@ use std::{
 
 use tokio::time::{Instant, sleep_until};
 
-/// Maximum amount of lost time that the rate limiter recovers by shortening later waits.
+/// Maximum amount of oversleeping that the rate limiter makes up for by shortening later waits.
 ///
-/// On busy cores, every sleep lasts longer than requested. Without this correction, reads would never reach the
-/// configured rate.
+/// On busy cores, every sleep lasts longer than requested, so reads would otherwise never reach the configured rate.
 const MAX_CATCH_UP: Duration = Duration::from_millis(20);
 
 /// A limit in bytes per second for downloads or background reads. Clones share one limit.

@@ -26,8 +26,8 @@ use crate::{
 /// The built-in modules, listed in the hint for an unknown module.
 const MODULES: &str = "pe, elf, macho, dex, dotnet, hash, math, time, string, console, magic, cuckoo";
 
-/// Maximum number of lines to search backwards for an identifier mentioned in an error message. The line number that
-/// libyara reports is often past the actual error.
+/// Maximum number of lines to search backwards for the identifier that an error message names. The search is needed
+/// because libyara often reports a line after the actual error.
 const MAX_LOOKBACK_LINES: usize = 200;
 /// Stack size of compiler threads, equal to that of a main thread.
 const STACK_BYTES: usize = 8 << 20;
@@ -35,10 +35,10 @@ const STACK_BYTES: usize = 8 << 20;
 /// largest source.
 const MAX_THREADS: usize = 8;
 
-/// Compiles the sources. Returns the warnings on success, or all problems if there is an error.
+/// Checks that the sources compile. Returns `Ok` with any warnings, or `Err` with at least one error and any warnings.
 ///
-/// Returns at most [`MAX_PROBLEMS`] problems, ordered by source and line. If there are more problems than that, errors
-/// are placed before warnings. An `Err` always contains at least one error.
+/// Problems are ordered by source and line. If there are more than [`MAX_PROBLEMS`], errors are moved to the front and
+/// the list is truncated.
 ///
 /// See [`check_each`] for the cost.
 pub fn check(sources: &[LoadedSource]) -> Result<Vec<Problem>, Vec<Problem>> {
@@ -122,14 +122,14 @@ pub(crate) fn in_parallel<S: Sync, R: Send>(sources: &[S], work: impl Fn(&S) -> 
     done.into_iter().map(|(_, result)| result).collect()
 }
 
-/// Makes glibc keep freed memory instead of returning it to the kernel.
+/// Speeds up repeated compilation by making glibc keep freed memory.
 ///
-/// Each compiler allocates and frees megabytes. Having the kernel zero that memory again takes 10 times as long as
-/// compiling a small source.
+/// Each compiler allocates and frees megabytes. If that memory goes back to the kernel, zeroing it for reuse takes 10
+/// times as long as compiling a small source.
 ///
-/// glibc returns free memory only above its trim threshold. Freeing a mapped block of up to 32 MiB raises the threshold
-/// to twice the block's size, so this function allocates and frees such a block. The block is never written, so it
-/// costs only 2 system calls.
+/// This function relies on a glibc heuristic: after a mapped block of up to 32 MiB is freed, glibc keeps up to twice
+/// that much free memory (the trim threshold). Allocating and freeing an unused block triggers it with only 2 system
+/// calls.
 pub fn keep_freed_memory() {
     const LARGEST_BLOCK: usize = (32 << 20) - (64 << 10);
     let mut block = Vec::<u8>::new();
@@ -237,11 +237,11 @@ struct InjectedErrorResult {
     compiles: bool,
 }
 
-/// Returns a source's warnings. The `yara` crate returns warnings only if compilation fails, so this function forces a
-/// failure.
+/// Returns a source's warnings, and whether it compiles.
 ///
-/// It appends the invalid statement `import 1` and discards the resulting error. That error also confirms that the
-/// source is complete: after an unclosed comment or a dangling keyword, the parser reports a different error or none.
+/// The `yara` crate returns warnings only if compilation fails, so this function appends the invalid statement
+/// `import 1`. The source is valid if the expected error is the only one. An incomplete source, such as one with an
+/// unclosed comment or a dangling keyword, causes a different error or none.
 fn collect_warnings(source: &LoadedSource, compiler: Compiler) -> Option<InjectedErrorResult> {
     let injected = format!("{}\nimport 1", source.text);
     let Err(yara::Error::Compile(found)) = compiler.add_rules_str_with_namespace(&injected, &source.namespace) else {

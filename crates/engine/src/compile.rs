@@ -59,11 +59,11 @@ impl fmt::Debug for Compiled {
 }
 
 impl Compiled {
-    /// Creates a scanner for this program. Reuse the scanner for as many files as possible, because the cost of
-    /// creating it grows with the number of patterns.
+    /// Creates a scanner for this program. The cost grows with the number of patterns, so reuse the scanner for as many
+    /// files and batches as possible.
     ///
-    /// The scanner borrows the program, because owning the program would require `unsafe` or a leak. A scanner process
-    /// caches programs, and reuses a scanner across consecutive batches of files for the same program.
+    /// The caller must keep the program alive, for example in a cache. A scanner that owned its program would require
+    /// `unsafe` or a leak.
     pub fn scanner(&self) -> Result<Scanner<'_>, scan::ScanError> {
         Scanner::new(&self.rules, &self.xor_patterns, self.uses_entry_point, self.lazy_externals)
     }
@@ -230,8 +230,9 @@ pub(crate) fn new_compiler(
 
 /// Finishes compiling, and checks that the `yara` crate can read every rule's name, tags and metadata.
 ///
-/// The crate panics on a value that it cannot read. Here that panic can be caught. During a scan it would abort the
-/// process, because C frames are on the stack. `rules::unsafe_syntax` should already have rejected such rules.
+/// The crate panics on an unreadable value. The check triggers that panic here, where it can be caught, rather than in
+/// a scan, where C frames on the stack would make it abort the process. It is a backstop for `rules::unsafe_syntax`,
+/// which should already have rejected such rules.
 pub(crate) fn finish(compiler: Compiler) -> Result<Rules, String> {
     let rules =
         compiler.compile_rules().map_err(|error| format!("libyara failed to finish compiling: {}", error.kind))?;

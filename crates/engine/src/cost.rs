@@ -44,8 +44,8 @@ impl Costs {
         self.file.set(self.file.get() + 1);
     }
 
-    /// Divides the time since `started` equally among `units`. Call this after every libyara run, even a failed one. If
-    /// a unit runs several times on the same file, the file is counted once.
+    /// Charges the time since `started` to `units` in equal shares, and counts the current file at most once for each
+    /// unit. Call this after every libyara run, even a failed one.
     pub(crate) fn add(&self, units: &[usize], started: Instant) {
         let share = started.elapsed() / u32::try_from(units.len().max(1)).unwrap_or(u32::MAX);
         let mut all = self.usage.borrow_mut();

@@ -1,10 +1,10 @@
 //! The external variables that every rule may use.
 //!
-//! The list is fixed because a unit's digest must cover everything that its result depends on. User-defined values are
-//! substituted into the rule text instead (`rules::Definition`).
+//! Users cannot add to this list. Their values are substituted into the rule text instead (`rules::Definition`),
+//! because the digest that identifies a rule unit must cover everything that affects its results.
 //!
-//! Dataset variables ([`EnrichmentVars`]) are the exception: the digest does not cover their values. A finding records
-//! the dataset version that it used, and is not updated when the dataset changes.
+//! The digest does not cover values from datasets ([`EnrichmentVars`]), so findings are not updated when a dataset
+//! changes. Each finding records the dataset version that it used.
 
 use std::{
     borrow::Cow,
@@ -70,11 +70,11 @@ static ALIASES: LazyLock<BTreeMap<&str, String>> = LazyLock::new(|| {
     EXTERNALS.iter().map(|external| (external.name, format!("dragnet_variable_{}", external.name))).collect()
 });
 
-/// Returns the alias that compiled programs use for one of the [`EXTERNALS`].
+/// Returns the alias under which one of the [`EXTERNALS`] is defined in libyara. Sources are rewritten to use the
+/// alias.
 ///
-/// Dragnet allows a rule to have the same name as a built-in variable. The rule then shadows the variable within the
-/// rule's source. libyara would reject such a rule in any namespace, so the variable is defined under an alias instead.
-/// Sources that use the variable are rewritten to use the alias.
+/// Aliases let a rule have the same name as a built-in variable, which libyara would reject in any namespace. Such a
+/// rule shadows the variable within its own source.
 pub(crate) fn alias(name: &str) -> &'static str {
     &ALIASES[name]
 }
@@ -115,7 +115,8 @@ pub struct FileVars {
     pub(crate) enrichment: EnrichmentVars,
 }
 
-/// Enrichment data for a file's content. The default applies if the content is unknown or the datasets are unavailable.
+/// The variables that datasets supply for a file, such as `known_good`. They have default values if no dataset contains
+/// the file or the datasets are unavailable.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct EnrichmentVars {
     pub known_good: bool,

@@ -1,8 +1,7 @@
-//! Detects a file's type from its magic bytes. Type names match the values of the `filetype` variable in the Loki and
-//! THOR scanners.
+//! Detects a file's type from its magic bytes, for the `filetype` variable.
 //!
-//! A format is detected only if those scanners name it and it has a fixed signature. Rules test for exact type names,
-//! so more specific names would stop them from matching.
+//! Rules compare this variable with the exact type names of the Loki and THOR scanners, so a more specific name would
+//! break them. This module therefore detects only formats that those scanners name and that have a fixed signature.
 
 /// Number of leading bytes examined. The TAR signature starts at offset 257.
 pub(crate) const HEADER_BYTES: usize = 264;

@@ -52,8 +52,8 @@ impl FullProgram {
         self.remaining_cost() * SAFETY_FACTOR <= timeout
     }
 
-    /// Records the duration of a fallback scan. A scan uses a fallback program when the full program is needed but not
-    /// compiled yet.
+    /// Records the duration of a scan that had to use a fallback because the full program was not compiled yet. The
+    /// total determines when compiling pays off.
     pub(crate) fn record_miss(&self, time: Duration) {
         self.missed.set(self.missed.get() + time);
     }

@@ -1,15 +1,12 @@
-//! Combines units into groups that share one compiled program.
+//! Saves compile time by combining rule units into groups that share one program.
 //!
-//! A group is created when the prefilter selects several units for a file. It contains the selected units that are not
-//! in a group yet.
-//!
-//! Compiling a group takes only slightly longer than compiling one unit, and the same units are often selected together
-//! again.
+//! Compiling a group takes only slightly longer than compiling one unit. Units that pass the prefilter together often
+//! do so again, so the ungrouped units that pass for one file become a new group.
 
 use std::{cell::RefCell, collections::HashMap, rc::Rc};
 
-/// Maximum number of wasteful runs before a unit leaves its group and gets its own program. A run is wasteful if the
-/// file needs this unit but not all other units of the group.
+/// Number of times that a unit may cause unneeded units of its group to run. After that, it leaves the group and gets
+/// its own program.
 const MAX_WASTED_RUNS: u32 = 4;
 
 /// Units that run in one program.
@@ -39,8 +36,8 @@ struct Member {
 }
 
 impl Groups {
-    /// Returns the groups to run for `units`. Each unit appears in the `wanted` list of exactly one group. `units` must
-    /// be sorted.
+    /// Chooses the groups to run so that they cover `units`, which must be sorted. Groups can overlap, so each unit is
+    /// `wanted` in only one of them, which reports its hits.
     pub(crate) fn assign(&self, units: &[usize]) -> Vec<Group> {
         let mut members = self.0.borrow_mut();
         let (known, new): (Vec<_>, Vec<_>) = units.iter().copied().partition(|unit| members.contains_key(unit));

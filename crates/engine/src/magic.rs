@@ -16,7 +16,7 @@ const KEY_BYTES: usize = size_of::<u64>();
 /// string. Without the encoding, virus scanners would flag this executable.
 static MASKED: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/magic.masked"));
 
-/// The unmasked database (about 8 MB), decoded when a rule first uses the module. It is stored as `u64` values for
+/// libmagic's database (about 8 MB), decoded when a rule first uses the `magic` module. The elements are `u64` for
 /// alignment, because libmagic reads 64-bit fields in place.
 static DATABASE: LazyLock<Vec<u64>> = LazyLock::new(|| {
     let (words, rest) = MASKED.as_chunks::<KEY_BYTES>();

@@ -1,9 +1,8 @@
-//! Memory-maps files that are too large to copy.
+//! Memory-maps large files. A copy would duplicate the page cache and cost up to 0.5 GB per scanner.
 //!
-//! Mapping is `unsafe` because another process may modify the file. Here the bytes affect only that file's result,
-//! which is discarded if the file changed. Truncating the file kills this process, which is handled like any other
-//! scanner crash and affects only that file. Mapping saves up to 0.5 GB per scanner, because a copy of the file would
-//! duplicate the page cache.
+//! Mapping is `unsafe` because another process may modify the file, but only that file's result is at risk. If the
+//! content changes, the result is discarded. If the file is truncated, this process dies, which is handled like any
+//! other scanner crash.
 #![expect(unsafe_code, reason = "the module comment explains why it is sound")]
 
 use std::{fs::File, ptr::NonNull, slice};

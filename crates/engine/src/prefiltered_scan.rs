@@ -10,9 +10,10 @@ use crate::{
     cost::Costs, deadline::Deadline, groups::Group, scan::Hits,
 };
 
-/// Minimum size of a large file. For such a file, all units that pass the prefilter are compiled into one program.
+/// File size from which all units that pass the prefilter are compiled into one program, so that the file is scanned
+/// only once.
 ///
-/// This avoids scanning the file repeatedly. Each libyara scan takes at least 1 ms per MiB, even with a small program.
+/// Each additional scan would take at least 1 ms per MiB, even with a small program.
 const LARGE_FILE_BYTES: usize = 1 << 20;
 
 /// Scans files sequentially with one program and its prefilter.
@@ -59,8 +60,8 @@ impl<'p> ProgramScanner<'p> {
         &self.candidates
     }
 
-    /// Returns the prefilter false negatives found since the last call. The scan results already include the hits that
-    /// the prefilter would have missed.
+    /// Returns the prefilter false negatives that self-checks have found since the last call. They are only diagnostic,
+    /// because the scan results already include the missed hits.
     pub fn take_false_negatives(&mut self) -> Vec<FalseNegative> {
         std::mem::take(&mut self.false_negatives)
     }
@@ -264,11 +265,11 @@ impl<'p> ProgramScanner<'p> {
 
     /// Scans with one group of units and appends the hits to `hits`.
     ///
-    /// A failed scan normally appends nothing. The exception is a single unit with a pattern that exceeded libyara's
-    /// match limit: the rules that matched are still appended.
+    /// The scan gets half of the time left until `deadline`, so that a slow unit leaves time for the others. Set
+    /// `is_last` for the last remaining unit to give it all the time.
     ///
-    /// The scan normally gets half of the time left until `deadline`. It gets all of that time if `is_last` is set,
-    /// which means that only one unit remains to be run.
+    /// A failed scan appends nothing, with one exception: a single unit keeps its hits if it failed because a pattern
+    /// exceeded libyara's match limit.
     fn scan_group(
         &self,
         Group { units, wanted }: &Group,

@@ -24,13 +24,13 @@ use crate::{
     self_check::SelfCheck,
 };
 
-/// Maximum number of candidates for which small programs are faster than the full program. This limit applies only
-/// after the full program is compiled.
+/// Threshold for switching from small programs to the full program, if it is already compiled. The full program is
+/// faster when more than this many units pass the prefilter for a file.
 ///
-/// A candidate is a unit that passes the prefilter for a file. Hot units are not counted.
+/// Hot units, which pass for many files and share one program, are not counted.
 const MAX_CANDIDATES: usize = 16;
-/// Threshold for running the full program instead of small programs. The full program is faster if more than 1 in
-/// `FULL_SCAN_RATIO` units pass the prefilter. Hot units that pass are not counted.
+/// Like `MAX_CANDIDATES`, but relative to the total number of units: the full program is faster when more than 1 in
+/// this many units pass the prefilter.
 const FULL_SCAN_RATIO: usize = 4;
 
 /// The units of one ruleset.
@@ -78,7 +78,8 @@ pub struct RuleFailure {
 #[derive(Debug)]
 pub struct Program {
     parts: Vec<ProgramPart>,
-    /// Maps a program-wide unit number to the index of the unit's ruleset and the unit's index within that ruleset.
+    /// The location of each unit as (ruleset index, index within that ruleset), indexed by the program-wide unit
+    /// number.
     unit_indexes: Vec<(usize, usize)>,
     pub(crate) mode: PrefilterMode,
     pub(crate) prefilter: Option<Prefilter>,
@@ -126,7 +127,8 @@ impl Program {
         Self { parts, unit_indexes, mode, prefilter, full, cache, groups, hot, self_check: SelfCheck::new(mode) }
     }
 
-    /// Compiles all units now if compiling them during a scan might exceed `timeout`, the time limit per file.
+    /// Compiles the full program in advance if compiling it on demand might make a scan time out. `timeout` is the time
+    /// limit per file.
     pub fn prepare_for(&self, timeout: Duration) {
         if !self.full.compiles_within(timeout) {
             self.compile_full();

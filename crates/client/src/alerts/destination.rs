@@ -68,7 +68,7 @@ pub struct DeliveryStatus {
     pub last_delivered_at: Option<Timestamp>,
     /// The commit time of the oldest scan result that still has undelivered alerts.
     pub oldest_pending_at: Option<Timestamp>,
-    /// The reason why an alert was most recently counted as `failed`. Escape it before printing to a terminal.
+    /// The cause of the most recent failure counted in `failed`. Escape it before printing to a terminal.
     pub last_loss: Option<String>,
 }
 

@@ -26,8 +26,8 @@ impl Download {
         Ok(Self { key, version, segment, expected: object.findings, bytes })
     }
 
-    /// Decodes the object's findings. Keeps a finding only if it has the ruleset version and segment that the leader
-    /// listed for this object.
+    /// Decodes the object's findings, ignoring any that belong to a different ruleset version or segment than the
+    /// leader listed.
     pub fn decode(self) -> Result<Vec<Finding>> {
         let Self { key, version, segment, expected, bytes } = self;
         let mut rows =

@@ -56,8 +56,8 @@ pub async fn read<E: From<Error>>(
     read_indexed(reader, filter, None, on_segment).await
 }
 
-/// Reads findings like [`read()`], but uses `index` if [`Filter::rule`] is set. Skips the findings objects that are
-/// known to contain no matching rule. Records the rule names of the other objects in `index`.
+/// Like [`read()`], but faster when [`Filter::rule`] is set. `index` remembers which rules occur in each findings
+/// object, so that later reads can skip objects with no matching rule.
 pub async fn read_indexed<E: From<Error>>(
     mut reader: ObjectReader<'_>,
     filter: &Filter,

@@ -32,8 +32,10 @@ pub struct UnseenBatch {
 }
 
 impl<'a> UnseenReader<'a> {
-    /// Starts a pass over the findings objects. `extra_filter` describes any additional filter that the caller applies.
-    /// If the description differs from that of earlier passes, all objects are read again.
+    /// Starts a pass over the findings objects.
+    ///
+    /// If the caller filters the findings further, it must describe that filter in `extra_filter`. Changing the text
+    /// causes all objects to be read again, since a new filter may select other findings.
     pub async fn start(reader: &ObjectReader<'_>, filter: &'a Filter, extra_filter: &str) -> Result<Self> {
         let selection = format!("{:?} {} {extra_filter}", filter.rule, filter.gone);
         let objects = list(reader.cluster(), filter).await?;
@@ -68,8 +70,8 @@ impl<'a> UnseenReader<'a> {
         Ok(None)
     }
 
-    /// Ends a complete pass over the findings objects. Prunes `cursor` so that it tracks only objects that are still
-    /// listed. Call this after [`Self::next`] has returned `None`.
+    /// Ends the pass after [`Self::next`] has returned `None`, and removes from `cursor` the findings objects that the
+    /// cluster no longer lists.
     pub fn finish(self, cursor: &mut Cursor) -> ReadSummary {
         cursor.retain_objects(&self.listed);
         self.summary

@@ -28,7 +28,8 @@ pub(super) fn open_within_all(first: &Path, others: &[PathBuf], path: &Path, fla
 
 /// Opens `path` if it resolves to `approved` or to something below it. Fails with `EXDEV` otherwise.
 ///
-/// Symbolic links in `approved` itself are trusted. The error for a link does not reveal whether its target exists.
+/// Symbolic links in the path of `approved` are trusted. A dangling link below it also yields `EXDEV`, so that errors
+/// do not reveal which outside paths exist.
 fn open(approved: &Path, path: &Path, flags: OFlags) -> Result<OwnedFd, Errno> {
     let root = rustix::fs::open(approved, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
     let open_below = |base: &Path, path: &Path| {

@@ -54,8 +54,8 @@ impl LocalDir {
         self.open_root().map(Root::new).map_err(|error| OpenError::Transient(error.to_string()))
     }
 
-    /// Returns whether the corpus's volume seems to be unmounted. Two conditions must hold: the root directory has no
-    /// files, and its identity does not match `recorded`.
+    /// Returns whether the corpus's volume seems to be unmounted: the root has no files and is not the directory that
+    /// an earlier listing `recorded`.
     pub(crate) fn seems_unmounted(&self, recorded: &types::Mount) -> bool {
         self.open_root().is_ok_and(|root| !mounts::is_recorded_root(&root, recorded)) && self.walk().next().is_none()
     }
@@ -85,7 +85,8 @@ impl LocalDir {
     }
 }
 
-/// An open corpus root, for opening a batch of files. It holds directory descriptors, so it must be short-lived.
+/// An open corpus root, for opening a batch of files. Drop it after the batch, because its descriptors go stale if a
+/// directory is replaced.
 #[derive(Debug)]
 pub(crate) struct Root {
     dir: OwnedFd,
@@ -177,8 +178,8 @@ impl Etag {
 
     /// Parses the output of the `etag` function. Returns `None` if `text` is malformed.
     ///
-    /// A scan checks twice that a file's etag has not changed since the listing. Comparing parsed values is cheaper
-    /// than formatting the current etag as a string.
+    /// Parsing the listed etag is cheaper than formatting the current one for comparison. This matters because a scan
+    /// compares them twice per file.
     fn parse(text: &str) -> Option<Self> {
         let mut numbers = text.split('-').map(parse_hex);
         let (inode, modified_ns, size) = (numbers.next()??, numbers.next()??, numbers.next()??);

@@ -59,10 +59,11 @@ impl MountTracker {
         }
     }
 
-    /// Returns the mounts to record, and the keys of the directories whose volume seems to be unmounted.
+    /// Returns the mounts to remember for the next listing, and the keys of the directories whose volume seems to be
+    /// unmounted.
     ///
-    /// The `search` callback returns whether a directory contains any files. The callback is needed because some walks
-    /// do not call [`MountTracker::record_file`].
+    /// `search` must return whether a directory contains any files. It is the fallback for walks that do not report
+    /// files through [`MountTracker::record_file`].
     pub(super) fn finish(&self, root: &OwnedFd, search: impl Fn(&[u8]) -> bool) -> (Vec<Mount>, Vec<Vec<u8>>) {
         let (mut mounts, mut unmounted) = (Vec::new(), Vec::new());
         for Visit { directory, has_files } in &self.visits {

@@ -36,7 +36,8 @@ struct Level {
     prefix: Vec<u8>,
     /// The next entries. Names of directories end with `/`.
     names: vec::IntoIter<Box<[u8]>>,
-    /// A sample of the directory entries that sort after those in `names`. Holds 1 in every `stride` entries.
+    /// One in every `stride` of the entries that sort after `names`. If the walk stops early, they serve as possible
+    /// split points for the remaining key range.
     samples: Vec<Box<[u8]>>,
     stride: u64,
     /// The value of the walk's `visited` counter when it entered this directory.
@@ -162,8 +163,8 @@ impl SpanWalk<'_> {
 
     /// Records a directory that was not read.
     ///
-    /// A directory can overlap several key ranges, but must be counted once. Only the range that contains `prefix`
-    /// counts it as skipped.
+    /// The walks of several key ranges may reach the same directory. To avoid double counting, only the walk whose
+    /// range contains `prefix` counts it as skipped.
     fn skip_directory(&mut self, prefix: &[u8], reason: NotEntered) {
         let (summary, count) = (&mut self.listing.summary, u64::from(self.span.contains(prefix)));
         match reason {
@@ -176,10 +177,10 @@ impl SpanWalk<'_> {
         }
     }
 
-    /// Ends the walk before `key`, and chooses where to split the remaining key range.
+    /// Ends the walk before `key`, and splits the remaining key range into parts with similar numbers of files.
     ///
-    /// The split relies on estimated file counts. An unvisited directory entry is assumed to hold the average number of
-    /// files of its visited siblings.
+    /// The numbers are estimates, which assume that each unvisited entry holds as many files as its visited siblings
+    /// did on average.
     fn stop_at(&mut self, key: Vec<u8>) {
         let mut remaining = Vec::new();
         for Level { prefix, names, samples, stride, visited_before, taken } in self.levels.drain(..).rev() {

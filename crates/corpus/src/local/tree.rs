@@ -11,8 +11,8 @@ use super::{LocalDir, beneath, file_type, pseudo_fs};
 use crate::Error;
 
 const DIRECTORY: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
-/// Depth at which [`Tree::has_files`] stops searching and assumes that there are files. The search holds 2 file
-/// descriptors per level.
+/// Depth at which [`Tree::has_files`] gives up and assumes that there are files. This bounds its use of file
+/// descriptors, which is 2 per level.
 const MAX_SEARCH_DEPTH: usize = 32;
 
 #[derive(Debug)]
@@ -83,8 +83,8 @@ impl Tree {
         })
     }
 
-    /// Checks that the path still leads to this directory. A deleted directory looks empty through its descriptor, and
-    /// a moved or unmounted directory no longer represents the corpus.
+    /// Checks that the corpus's path still leads to the open root directory. If not, a listing cannot be trusted: a
+    /// deleted root looks empty, and a moved or unmounted root is no longer the corpus.
     pub(super) fn ensure_current(&self) -> Result<(), Error> {
         let current = self.dir.open_root().ok().and_then(|root| identity(&root));
         if current.is_some() && current == identity(&self.root) {

@@ -15,9 +15,9 @@ use crate::{Resources, Span, StorageLocation, schemas};
 pub struct DatasetSource {
     /// A file, or a directory whose files are read in order.
     pub storage: StorageLocation,
-    /// Whether the source is a directory with a `_SUCCESS` marker and a `dragnet_shard=I` subdirectory per shard. Each
-    /// build pod then reads only its own subdirectory. The source must be partitioned for the same `shards` and
-    /// `prefix`.
+    /// Whether the source is already split by shard, so that each build pod reads only its own part. The source must be
+    /// a directory with a `_SUCCESS` marker and a `dragnet_shard=I` subdirectory for each shard I. It must have been
+    /// split with the same `shards` and `prefix` as this dataset.
     // Not serialized when false, so that the field does not change the digest of sources that do not use it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub partitioned: bool,

@@ -47,9 +47,8 @@ pub struct BatchDatasetSpec {
     /// Settings of the build Job.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub build: Option<Build>,
-    /// Maximum age of the served version, after which the `Fresh` condition is false. Default: with `build.schedule`,
-    /// the dataset is stale once 2 scheduled builds in a row have not led to a new served version. Without a schedule,
-    /// it is never stale.
+    /// Age at which the served version becomes stale, which sets the `Fresh` condition to false. By default, it becomes
+    /// stale once 2 scheduled builds in a row have not replaced it, or never if there is no `build.schedule`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = ("duration(self) >= duration('10s')", "maxAge must be at least 10s"))]
     pub max_age: Option<Span>,
@@ -137,9 +136,9 @@ pub struct DatasetTls {
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Rollout {
-    /// Percentage of servers that switch first, rounded up. If `replicas` is 2 or more, the percentage applies to each
-    /// shard, so that every shard is tested. If `replicas` is 1, it applies to all servers together, and shards without
-    /// a canary switch untested. The value 100 switches all servers at once.
+    /// Percentage of servers that switch to a new version first, as canaries, rounded up. With 2 or more `replicas`, it
+    /// applies per shard, so every shard is tested. With 1, it applies across all shards, so some may not be tested.
+    /// The value 100 switches all servers at once.
     #[serde(default = "default_canary_percent")]
     #[x_kube(validation = ("self >= 1 && self <= 100", "rollout.canaryPercent must be between 1 and 100"))]
     pub canary_percent: i32,

@@ -63,9 +63,8 @@ pub struct BatchDatasetStatus {
     /// Last value of the `dragnet.dev/restart` annotation for which the pods were restarted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restarted: Option<String>,
-    /// CPU architecture of the operator when this resource was created. Pods are scheduled on nodes of this
-    /// architecture by default. The default does not apply if the chart or the spec selects an architecture, or if the
-    /// spec sets an image.
+    /// CPU architecture of the nodes that pods run on by default. It is copied from the operator when this resource is
+    /// created. Ignored if the Helm chart or the spec selects an architecture, or if the spec sets an image.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub architecture: Option<String>,
     /// Capacity of the largest volume.

@@ -17,9 +17,10 @@ pub struct SpanError {
 }
 
 impl Span {
-    /// Parses the duration. This can fail for a value that was stored under an earlier, less strict schema.
+    /// Parses the duration.
     ///
-    /// The schema accepts only whole hours, minutes and seconds, a subset of what the parser accepts.
+    /// The current schema allows only whole hours, minutes and seconds, which the parser accepts. A value stored under
+    /// an earlier, less strict schema may fail to parse.
     pub fn duration(&self) -> Result<Duration, SpanError> {
         types::parse::duration(&self.0).map_err(|_| SpanError { text: self.0.clone() })
     }

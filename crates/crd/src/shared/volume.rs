@@ -32,8 +32,8 @@ pub struct Volume {
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct VolumePolicy {
-    /// Policy for the volumes of pods that are removed when `replicas` is reduced. The remaining pods hold copies of
-    /// the same data.
+    /// Whether to retain or delete the volume of a pod that is removed when `replicas` is reduced. Any remaining pods
+    /// have their own copies of its data.
     #[serde(default = "delete")]
     pub when_scaled: RetainPolicy,
     /// Policy for the volumes when this resource is deleted.

@@ -19,8 +19,8 @@ use super::{
 };
 use crate::{ContentDigest, Manifest, Repository, VersionId, layout, manifest::Builder};
 
-/// Maximum number of concurrent storage requests. Copies need no local memory, except on Azure, where objects are
-/// downloaded and uploaded again. There, 8 concurrent copies need about 320 MiB.
+/// Maximum number of concurrent storage requests. On Azure, this also limits memory use to about 320 MiB, because
+/// objects are copied by downloading and uploading them. Elsewhere, copies need no local memory.
 const MAX_REQUESTS: usize = 8;
 
 /// The manifest values that could differ between attempts to finish a build, such as the sequence number. The first
@@ -36,9 +36,9 @@ struct FinishPlan {
 impl Build {
     /// Assembles the uploaded shards into a dataset version. Repeated calls return the same version.
     ///
-    /// Returns [`Error::PartMissing`] if a shard has not been built. Also fails if the shards were built with different
-    /// options or from different sources. If the source must stay unchanged during the build, the shards must also have
-    /// been built from [`Build::listing`].
+    /// Returns [`Error::PartMissing`] if a shard has not been built. Also fails unless all shards were built with the
+    /// same options and from the same source. If the build requires a stable source, that source must match
+    /// [`Build::listing`].
     pub async fn finish(self, id: &BuildId, repository: &Repository) -> Result<Built, Error> {
         self.check_options()?;
         let should_announce = self.announce;

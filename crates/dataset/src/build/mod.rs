@@ -131,10 +131,10 @@ impl Build {
         self.run_until(repository, on_progress, future::pending()).await
     }
 
-    /// Builds one version, cancelling the build if `stop` completes first.
+    /// Builds one version, cancelling the build if `stop` completes before the upload does.
     ///
-    /// Cancellation removes the uploaded files and returns [`Error::Cancelled`]. Cancellation is ignored once the
-    /// upload is complete. In contrast, dropping the future leaves the uploaded files behind.
+    /// A cancelled build removes its uploaded files and returns [`Error::Cancelled`]. Prefer `stop` to dropping the
+    /// future, which leaves those files behind.
     pub async fn run_until(
         self,
         repository: &Repository,
@@ -221,7 +221,8 @@ impl Build {
     }
 }
 
-/// Runs `work`, and drops it if `stop` completes first. Do not use this function for work that writes to the dataset.
+/// Runs `work`, and drops it if `stop` completes first. `work` must not write to the dataset, because it gets no chance
+/// to clean up.
 async fn cancellable<T>(
     stop: Pin<&mut impl Future<Output = ()>>,
     work: impl Future<Output = Result<T, Error>>,

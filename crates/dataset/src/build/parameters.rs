@@ -61,8 +61,8 @@ impl Build {
 
     /// Checks that this step of a distributed build uses the same options as an earlier step.
     ///
-    /// For an unpartitioned source, comparing [`LAYOUT_OPTIONS`] is enough. A separate check confirms that all steps
-    /// read the same rows.
+    /// For an unpartitioned source, only [`LAYOUT_OPTIONS`] are compared, because a separate check confirms that all
+    /// steps read the same rows.
     pub(super) fn check_parameters(&self, earlier: &Parameters) -> Result<(), ParameterMismatch> {
         let describe = |value: &serde_json::Value| match value {
             serde_json::Value::Null | serde_json::Value::Bool(false) => "not set".to_owned(),

@@ -18,7 +18,8 @@ pub struct Part {
     /// Total size of the source files read to build the shard. This is 0 if the shard already existed.
     #[serde(skip)]
     pub source_bytes_read: u64,
-    /// Digest of all source rows, computed by the machine that built the shard. Set only for an unpartitioned source.
+    /// Digest of all source rows as this shard's builder read them, used to check that all shards come from the same
+    /// data. `None` for a partitioned source.
     pub(super) source: Option<ContentDigest>,
     /// The ID of the build attempt that wrote the shard's files. Attempts must be told apart, because building the same
     /// shard twice does not produce identical bytes.

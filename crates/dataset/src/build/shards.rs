@@ -22,16 +22,17 @@ use crate::{
 
 /// Number of rows between progress reports.
 const PROGRESS_INTERVAL_ROWS: u64 = 16_384;
-/// Divisor that gives the shard writers 25% of [`Build::memory`] in total. Rows held in memory use almost 50%. Buffers
-/// for reading sorted rows from disk use another 25%.
+/// Limits the shard writers to 25% of [`Build::memory`] in total. The rest is needed for rows held in memory (almost
+/// 50%) and for reading sorted rows from disk (25%).
 const WRITER_MEMORY_DIVISOR: u64 = 4;
-/// Lower bound for the limit on keys per shard file.
+/// Number of keys that a shard file may hold, however small the memory budget is.
 ///
-/// Smaller files would save at most about 1.3 MB of memory per build thread. Opening the extra files would cost the
-/// server more than that.
+/// Smaller files are not worthwhile. They would save at most about 1.3 MB per build thread, and the server would need
+/// more than that to open the extra files.
 const MIN_FILE_KEYS: u64 = 64 << 10;
 const MIN_FILE_BYTES: u64 = 64 << 20;
-/// Ratio of file size to index size. The index has one entry of about 100 bytes per 4 KiB block.
+/// Approximate ratio of a shard file's size to that of its index, which takes about 100 bytes per 4 KiB block. Used to
+/// limit the file size so that the index fits in the writer's memory.
 const FILE_TO_INDEX_RATIO: u64 = 32;
 
 /// The manifest data for shards that have been written to the local disk.

@@ -1,8 +1,7 @@
-//! Detects whether a build has the same input as an earlier build.
+//! Detects whether a build can be skipped because an earlier build had the same input.
 //!
-//! Each build writes an object to reserve its version's sequence number. That object also stores a digest of the input.
-//! Unlike the manifest, it survives pruning. The input of a rolled-back version can therefore be recognized after the
-//! version's files are deleted.
+//! The input of a rolled-back version must be recognized even after that version is pruned. Its digest is therefore
+//! stored in the object that reserves the version's sequence number, which outlives the manifest.
 
 use std::collections::BTreeSet;
 
@@ -18,8 +17,8 @@ pub struct Unchanged {
     /// The newest version that is not marked bad.
     pub manifest: Manifest,
     pub is_announced: bool,
-    /// The rolled-back version that has the same input, if that is why the build was skipped. In that case, `manifest`
-    /// describes a different version.
+    /// The rolled-back version that this build would have reproduced, if that is why it was skipped. This is never the
+    /// version in `manifest`.
     pub rolled_back: Option<VersionId>,
 }
 
@@ -52,11 +51,10 @@ impl Build {
     }
 }
 
-/// Returns whether the version in `manifest` is still waiting to be announced. This is true if neither it nor a newer
-/// version was announced, and its parent is still the version to serve.
+/// Returns whether the version in `manifest` was built but is still waiting to be announced.
 ///
-/// A user may have announced this version and then announced an older one. In that case, `announcement.previous` names
-/// this version.
+/// It stops waiting once it or a newer version is announced, or the version to serve changes after its build began.
+/// `previous` is checked because a user may have announced this version and then gone back to an older one.
 fn was_never_announced(manifest: &Manifest, announcement: &Announcement) -> bool {
     let version = Some(manifest.version);
     announcement.version < version && announcement.previous != version && announcement.target() == manifest.parent

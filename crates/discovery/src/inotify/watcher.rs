@@ -69,8 +69,8 @@ pub(super) fn run(
 struct Watcher<'w> {
     tree: Tree<'w>,
     backlog: &'w Backlog,
-    /// Files that may still be open for writing. Each is reported when it is closed or when the quiet period ends. The
-    /// quiet period is needed because `link` and `utimes` cause no close event.
+    /// Files that are not reported yet, because they may still be open for writing. Each is reported when it is closed,
+    /// or else after a quiet period, since `link` and `utimes` cause no close event.
     maybe_open: HashSet<Vec<u8>>,
 }
 

@@ -45,10 +45,10 @@ pub(super) fn read_sns(notification: &mut Notification, event: &Value, envelopes
     }
 }
 
-/// Adds two versions of a key: the raw text and the form-decoded text.
+/// Adds a key both as received and form-decoded, because a message does not show whether its key is encoded.
 ///
-/// Amazon sends `a b+c` as `a+b%2Bc`, while some S3-compatible servers send it unchanged. A message does not show
-/// whether its key is encoded, and the wrong version costs only one extra look-up.
+/// Amazon sends `a b+c` as `a+b%2Bc`, while some S3-compatible servers send it unchanged. The wrong spelling costs only
+/// one extra look-up.
 fn add_encoded(notification: &mut Notification, bucket: &str, key: &str) {
     notification.add(bucket, key);
     if let Ok(decoded) = percent_decode_str(&key.replace('+', " ")).decode_utf8() {

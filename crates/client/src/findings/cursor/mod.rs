@@ -122,8 +122,8 @@ impl Cursor {
         journal.file.write_all(text.as_bytes()).map_err(|source| CursorError::Io { path: journal.path.clone(), source })
     }
 
-    /// Keeps only the findings objects in `listed`. The others have been replaced by newer objects, so the leader no
-    /// longer lists them.
+    /// Forgets the findings objects that are not in `listed`, the leader's current list. Newer objects have replaced
+    /// them.
     pub fn retain_objects(&mut self, listed: &HashSet<ObjectId>) {
         let before = self.objects.len();
         self.objects.retain(|object| listed.contains(object));

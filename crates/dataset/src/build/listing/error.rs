@@ -53,8 +53,8 @@ pub enum ListError {
 }
 
 impl ListError {
-    /// Returns the path of the changed source file that caused this error, if any. Call this only if an earlier listing
-    /// of the same source succeeded.
+    /// Interprets this error as a change to the source, and returns the path that changed, if any. This is valid only
+    /// if an earlier listing of the same source succeeded.
     pub(super) fn changed_file(&self) -> Option<PathBuf> {
         match self {
             Self::Io { path, source } => (source.kind() == io::ErrorKind::NotFound).then(|| path.clone()),

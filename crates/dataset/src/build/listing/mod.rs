@@ -38,8 +38,8 @@ pub struct SourceSpec {
     pub format: Option<Format>,
     /// The number of shards, if the source is partitioned by shard.
     pub partitions: Option<u16>,
-    /// Whether the source must be stable. No job may be writing to a stable source, and every machine must see the same
-    /// files throughout the build. A partitioned source must always be stable, regardless of this field.
+    /// Whether to require that no job is writing to the source, and that every machine sees the same files throughout
+    /// the build. This is always required of a partitioned source.
     pub require_stable: bool,
 }
 
@@ -61,8 +61,8 @@ pub struct Listing {
 struct Found {
     /// The non-empty data files, sorted by name.
     files: Vec<FoundFile>,
-    /// The canonical path of a local source, or `None` for a remote source. It distinguishes different files that have
-    /// the same size and modification time.
+    /// The canonical path of a local source, or `None` for a remote source. The listing's fingerprint includes it,
+    /// because unrelated files can have the same size and modification time.
     local_root: Option<PathBuf>,
     is_dir: bool,
     has_success_marker: bool,
@@ -113,11 +113,10 @@ impl SourceSpec {
         Ok((files, Listing { spec: self.clone(), fingerprint, revisions, tables_with_logs }))
     }
 
-    /// Lists the source again to find a data file that is newer than the `_SUCCESS` marker in its directory. Checks
-    /// only sources that must stay unchanged during the build.
+    /// Returns a data file that is newer than the `_SUCCESS` marker in its directory, a sign that the source is still
+    /// being copied. Callers should only warn, because a finished copy may have written the marker first.
     ///
-    /// Such a file suggests that the source is still being copied. However, the copy may also be complete, with the
-    /// marker copied first. Callers should therefore only warn. Listing errors are ignored.
+    /// Lists the source again, ignoring errors. Returns `None` if the source is allowed to change during the build.
     pub async fn find_newer_than_marker(&self) -> Option<PathBuf> {
         for location in self.from.iter().filter(|_| self.must_be_stable()) {
             let newer = match Location::parse(location).ok()? {

@@ -26,8 +26,8 @@ use arena::Arena;
 pub(super) use merge::Row;
 use run::Run;
 
-/// Maximum number of sorted runs that are merged at once. Each run needs one read buffer for every shard that is being
-/// written.
+/// Maximum number of sorted runs that are merged at once. This bounds the number of read buffers, because every shard
+/// that is being written needs one per run.
 const MAX_FAN_IN: usize = 128;
 
 /// All rows of the source, in order.
@@ -195,8 +195,8 @@ impl Sorted {
 
     /// Visits the rows of one shard, ordered by key and then by source order.
     ///
-    /// `threads` is the maximum number of concurrent callers. The read buffers of all callers together use 25% of the
-    /// memory budget. Another 25% is left for writing the shards.
+    /// `threads` is the maximum number of concurrent calls. They share half of the memory budget: 25% for read buffers
+    /// and 25% for writing the shards.
     pub(super) fn shard_rows(
         &self,
         shard: u16,

@@ -41,8 +41,8 @@ pub(super) fn read_head(text: impl BufRead, head: &mut Vec<u8>) -> io::Result<()
 }
 
 impl Dialect {
-    /// Detects the dialect from the start of a file. The header is recognized by a column named `key`. `values` lists
-    /// the other column names that the user specified.
+    /// Detects the dialect from `head`, the start of a file. `key` and `values` are the column names that the user
+    /// specified. The header is found by looking for the key column's name.
     pub(super) fn detect(head: &[u8], key: &str, values: &[&str]) -> Self {
         let mut lines = lines(head);
         // Excel can declare the separator in the first line, as in `sep=;`.
@@ -181,9 +181,9 @@ pub(super) fn is_hash(text: &[u8]) -> bool {
     HASH_LENGTHS.contains(&text.len()) && text.iter().all(u8::is_ascii_hexdigit)
 }
 
-/// Returns whether the file puts a space after each separator. `lines` starts with the header.
+/// Returns whether the file puts a space after each separator, as in `a, b, c`. `lines` starts with the header.
 ///
-/// One unquoted value that starts with a space is not enough to conclude that the file is padded.
+/// A space before just one unquoted value is treated as data.
 fn is_padded(lines: &[Line<'_>], separator: u8) -> bool {
     let all_start_with = |line: &Line<'_>, prefix: &[u8]| {
         line.width(separator) > 1 && line.fields(separator).skip(1).all(|field| field.starts_with(prefix))

@@ -25,8 +25,7 @@ use super::{
     listing::{SHARD_COLUMN, download_dir},
 };
 
-/// Limits the memory for decoded rows to 1/20 (5%) of [`Build::memory`]. The sort buffers use 90%, so this is half of
-/// the remainder.
+/// Limits decoded rows to 5% of [`Build::memory`], which is half of the 10% that the sort buffers leave free.
 const READER_MEMORY_DIVISOR: usize = 20;
 
 /// The format of a source file.

@@ -72,8 +72,8 @@ impl RowGroupSize {
     }
 }
 
-/// Returns the number of rows per batch, at most [`MAX_BATCH_ROWS`]. A batch should fit in `limit` bytes, so the
-/// estimate uses the row group with the largest average row size.
+/// Estimates how many rows fit in a batch of `limit` bytes, up to [`MAX_BATCH_ROWS`]. To be conservative, it assumes
+/// the largest average row size of any row group.
 fn batch_rows(groups: impl Iterator<Item = RowGroupSize>, limit: u64) -> usize {
     let row_bytes = groups.map(|RowGroupSize { rows, bytes }| bytes.div_ceil(rows.max(1))).max().unwrap_or_default();
     usize::try_from(limit / row_bytes.max(1)).map_or(MAX_BATCH_ROWS, |rows| rows.clamp(1, MAX_BATCH_ROWS))
@@ -94,10 +94,10 @@ enum ValueSource {
     Column(usize),
     /// The value of a partition column, or `None` for null.
     Partition(Option<String>),
-    /// A JSON object built from several columns.
+    /// A JSON object built from several columns. Holds the order of the object's fields and the values of the partition
+    /// columns.
     ///
-    /// `FieldOrder` gives the order of the object's fields. It numbers the file's columns first, and then the partition
-    /// columns. The vector holds the values of the partition columns.
+    /// In `FieldOrder`, the partition columns are numbered after the file's own columns.
     Json(FieldOrder, Vec<Option<String>>),
 }
 
@@ -158,8 +158,7 @@ impl RowMapper {
         Ok(Self { key: position(key), columns, selected, value })
     }
 
-    /// Passes each row of `batch` to `sink`. `row` is the number of rows before the batch. Returns the row count
-    /// including the batch.
+    /// Passes each row of `batch` to `sink`. Takes the number of rows read so far in `row`, and returns the new total.
     fn emit(&self, context: &ReadContext<'_>, sink: Sink<'_>, batch: &RecordBatch, mut row: u64) -> Result<u64, Error> {
         let plain = |index: usize| Some(PlainColumn::new(batch.column(index), self.columns[index].shape.as_ref()?));
         let keys = plain(self.key).expect("its type was checked");

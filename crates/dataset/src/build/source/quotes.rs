@@ -8,8 +8,8 @@ use std::io::{self, Read};
 
 use crate::build::RowError;
 
-/// A reader that fails with a [`RowError`] on invalid CSV quoting. The error occurs before the CSV parser leaves the
-/// row where the invalid value starts.
+/// A reader that fails with a [`RowError`] on invalid CSV quoting. It fails while the CSV parser is still on the row
+/// where the invalid value starts, so the error is attributed to that row.
 pub(super) struct QuoteValidator<R> {
     inner: R,
     /// The field separator.

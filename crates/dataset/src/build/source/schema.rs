@@ -100,8 +100,8 @@ impl Columns {
     }
 }
 
-/// Removes type annotations from a column so that Arrow can read it. Returns the simplified type, and whether the
-/// values can still be interpreted correctly.
+/// Removes the type annotations that prevent Arrow from reading a column. The returned flag is `false` if all
+/// annotations had to be removed, in which case the values cannot be interpreted.
 fn simplify(column: &TypePtr) -> Result<(TypePtr, bool)> {
     let is_interval = |parquet_type: &Type| parquet_type.get_basic_info().converted_type() == ConvertedType::INTERVAL;
     let without_intervals = strip_annotations(column, &is_interval)?;

@@ -15,8 +15,8 @@ pub const MAX_MATCH_DATA: usize = 512;
 /// Maximum number of matches kept per rule and file.
 pub const MAX_MATCHES_PER_RULE: usize = 1000;
 
-/// Maximum number of match bytes kept per file. Each rule may use half of the remaining budget, and always keeps its
-/// first match.
+/// Maximum number of matched bytes kept per file. To leave room for later rules, each rule may use only half of what
+/// remains. A rule's first match is always kept.
 pub const MAX_MATCH_BYTES_PER_FILE: usize = 512 << 10;
 
 /// A rule that matched the file.
@@ -93,8 +93,8 @@ pub struct Scanner<'c> {
     /// Whether libyara's scanner must be replaced before the next file. An aborted scan leaves stale module data in the
     /// scanner. For example, a scan is aborted if the file shrinks.
     is_stale: bool,
-    /// The dataset values currently set in libyara. They rarely change between files, since most files are not in any
-    /// dataset.
+    /// The dataset values last passed to libyara, kept to avoid setting them again. They rarely change between files,
+    /// since most files are not in any dataset.
     enrichment: Option<EnrichmentVars>,
 }
 
@@ -246,8 +246,8 @@ pub(crate) struct Hits {
     budget: usize,
     /// Maximum number of matches kept per rule.
     max_matches: usize,
-    /// Set if libyara reports a namespace without an `{index}:` prefix. Compilation adds that prefix, so its absence
-    /// indicates a bug and is reported as an error.
+    /// A namespace that libyara reported without the `{index}:` prefix added at compilation. This indicates a bug, and
+    /// is reported as an error.
     unknown_namespace: Option<String>,
     /// Whether libyara disabled a pattern for having too many matches, which can cause false negatives.
     has_disabled_pattern: bool,

@@ -6,13 +6,13 @@ use crate::PrefilterMode;
 
 /// Minimum ratio of the total scan time to the total time spent on prefilter self-checks.
 const TIME_RATIO: u32 = 100;
-/// Limits the cost of a single self-check. The total scan time so far must be at least this many times the check's
-/// estimated duration. Large files are therefore checked only in long runs.
+/// A self-check may take at most 1/20 of the total scan time so far, going by its estimated duration. Large files are
+/// therefore checked only in long runs.
 const SINGLE_CHECK_RATIO: u32 = 20;
 /// Scan time that must accumulate before regular self-checks start.
 const INITIAL_DELAY: Duration = Duration::from_secs(1);
-/// The position, in scan order, of the only file that gets a self-check during `INITIAL_DELAY`. The check is skipped if
-/// it would take longer than [`EARLY_CHECK_TIME`].
+/// One early self-check runs after this many files, even if `INITIAL_DELAY` has not passed yet. It is skipped if it
+/// would take longer than [`EARLY_CHECK_TIME`].
 const EARLY_CHECK_FILE: u32 = 2048;
 const EARLY_CHECK_TIME: Duration = Duration::from_millis(10);
 /// Typical time to scan 1 KiB with thousands of rules and no prefilter.

@@ -207,10 +207,8 @@ impl<'a> Selection<'a> {
         if index < self.valid_until { None } else { self.isolated_error(index) }
     }
 
-    /// Compiles a batch of rules, beginning at statement `start`.
-    ///
-    /// Moves `valid_until` past the rules that compile, and moves `suspect_until` past the rules near an error.
-    /// Afterwards, at least one of these indexes is greater than `start`.
+    /// Compiles a batch of rules from statement `start`, to classify them as valid (`valid_until`) or as near an error
+    /// and in need of a separate check (`suspect_until`). Always classifies at least the first rule.
     fn compile_batch(&mut self, start: usize) {
         let is_rule = |statement: &&Statement<'_>| statement.rule().is_some();
         let mut end = start + self.statements[start..].iter().take(self.batch).take_while(is_rule).count();

@@ -27,8 +27,8 @@ use crate::{
 const MAX_ROUTING_ROUNDS: u32 = 3;
 /// Approximate number of keys to fetch when sampling a dataset.
 const SAMPLE_KEYS: usize = 32;
-/// Maximum number of `SCAN` calls when sampling keys. If only 1 in 1,000 of a server's keys belongs to the dataset, the
-/// sample may come back empty.
+/// Maximum number of `SCAN` calls per server when sampling keys. This covers about 1,000 keys, so the sample may be
+/// empty if nearly all of a server's keys belong to other datasets.
 const MAX_SAMPLE_STEPS: usize = 32;
 /// Minimum interval between topology refreshes that are triggered by failures.
 const TOPOLOGY_REFRESH_INTERVAL: Duration = Duration::from_millis(500);
@@ -336,10 +336,10 @@ impl Dataset {
         Ok(node)
     }
 
-    /// Returns the topology, which maps hash slots to servers. The cached topology is refreshed if needed. To replace
-    /// an outdated topology, pass it as `stale`.
+    /// Returns the map from hash slots to servers, refreshing the cached copy if needed. If a topology has proved
+    /// outdated, pass it as `stale` to force a refresh.
     ///
-    /// If no topology is available, returns the last server's error.
+    /// If no topology is available, returns the error of the last server that was tried.
     async fn topology(&self, stale: Option<&Arc<Topology>>) -> Result<Arc<Topology>, Reason> {
         if !self.cluster {
             let seed = self.seeds.first().cloned().unwrap_or_default();

@@ -283,10 +283,10 @@ impl Node {
         result
     }
 
-    /// Sends a pipeline. Retries on a new connection if the server has closed the existing connection, as servers do
-    /// with idle connections.
+    /// Sends a pipeline. Retries on a new connection if the server has closed the old one, for example for being idle.
     ///
-    /// Sets `connection_number` to the ID of the connection in use, or to 0 while connecting.
+    /// Stores the connection's ID in `connection_number` (0 while connecting), so that the caller can discard that
+    /// connection after a timeout.
     async fn send(
         &self,
         slot: &Slot,
@@ -428,8 +428,7 @@ fn split_versions(mut values: Vec<Value>) -> (Option<(Value, Value)>, Vec<Value>
 
 /// Returns the server's error if every command failed. A redirect does not count as a failure.
 ///
-/// The error is taken from the middle response, because the first and last responses are for `KV.VERSION`. Most servers
-/// do not support that command.
+/// Reports the middle command's error. The first and last commands are `KV.VERSION`, which most servers reject anyway.
 fn all_failed(values: &[Value]) -> Option<&ServerError> {
     let reply = server_error(values.get(values.len() / 2)?)?;
     values.iter().all(|value| server_error(value).is_some()).then_some(reply)

@@ -14,7 +14,7 @@ use crate::{
 
 /// Number of rows at which a batch should be written to disk. A batch of this size takes about 10 MB.
 const FULL_ROWS: usize = 32_768;
-/// The last millisecond that RFC 3339 can represent in every time zone. Later times come from a broken clock.
+/// Timestamps from a broken clock are clamped to this value, the last that RFC 3339 can represent in every time zone.
 const MAX_TIME_MS: u64 = 253_402_207_200_000;
 
 /// Findings that are ready to be added to an [`Index`](crate::Index).

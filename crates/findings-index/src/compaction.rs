@@ -1,7 +1,7 @@
-//! Merges small runs (immutable index files) into larger runs.
+//! Size-tiered compaction of runs (immutable index files).
 //!
-//! Small runs are grouped into tiers by the base-4 logarithm of their size, and 4 runs of a tier are merged at a time.
-//! A row is thus rewritten at most 7 times as the index grows, and there are at most 21 small runs.
+//! Small runs fall into 7 tiers: under 4 rows, under 16, under 64, and so on. As soon as a tier has 4 runs, they are
+//! merged. A row is thus rewritten at most 7 times as the index grows, and at most 21 small runs remain.
 
 use std::collections::BTreeMap;
 

@@ -65,10 +65,9 @@ impl RuleIndex {
         Self { dir: dir.to_owned(), objects: load(&path).unwrap_or_default(), path, has_changed: false }
     }
 
-    /// Removes stale findings objects from the index. An object is stale if no search has seen it since the index was
-    /// opened.
+    /// Removes the findings objects that no search has seen since the index was opened.
     ///
-    /// Call this method only after a complete search of all rulesets and corpora.
+    /// Call this only after a complete search of all rulesets and corpora, or it will remove objects that still exist.
     pub fn remove_unlisted(&mut self) {
         let known = self.objects.len();
         self.objects.retain(|_, object| object.is_listed);

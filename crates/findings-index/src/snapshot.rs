@@ -27,10 +27,10 @@ pub struct Snapshot {
     unreadable: Vec<Arc<v1::FindingsObject>>,
 }
 
-/// An index file (run), with the leader's current entry for each findings object in the file.
+/// An index file (run), and which of its findings objects are still visible to queries.
 ///
-/// If an object's entry in `sources` is `None`, queries ignore that object's rows. A replaced object stays visible
-/// until its replacement is indexed.
+/// `sources` has one element per object: its entry in the leader's list, or `None` if its rows must be ignored. A
+/// replaced object stays visible until its replacement is indexed.
 #[derive(Debug)]
 pub(crate) struct LiveRun {
     pub(crate) run: Arc<Run>,

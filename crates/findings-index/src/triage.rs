@@ -28,8 +28,8 @@ pub struct Triage {
     /// The latest decision for each finding. The triage state is duplicated outside the `Arc`, so that queries need not
     /// follow the pointer.
     decisions: HashMap<FindingId, (TriageState, Arc<Decision>)>,
-    /// The version of the triage state cache. A cached `StateColumn` is valid only if it has this epoch. The epoch is 0
-    /// until the first changes are applied.
+    /// The current cache generation. Changing it invalidates every `StateColumn`. It is 0 until `apply` is first
+    /// called.
     epoch: u64,
     /// The triage states that were set since `epoch` last changed. They override the cached states.
     recent: HashMap<FindingId, TriageState>,
@@ -76,9 +76,9 @@ impl Triage {
         self.decisions.get(id).map_or(TriageState::New, |(state, _)| *state)
     }
 
-    /// Returns the triage state of each row in `keys` from `cache`. Rebuilds `cache` first if it has been invalidated.
+    /// Returns the cached triage state of each row in `keys`, rebuilding `cache` first if it is no longer valid.
     ///
-    /// A cached state may predate recent decisions. Pass it to [`Triage::current_state`] to get the latest state.
+    /// The cache lacks the most recent decisions. Pass each state to [`Triage::current_state`] to apply them.
     pub(crate) fn column(&self, cache: &StateColumn, keys: &[[u8; Key::BYTES]]) -> Arc<[TriageState]> {
         let mut cached = cache.0.lock().unwrap_or_else(PoisonError::into_inner);
         if cached.0 != self.epoch {

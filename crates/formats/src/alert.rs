@@ -47,8 +47,8 @@ pub struct UnscannedFile {
     pub ruleset: String,
     pub version: u32,
     pub corpus: String,
-    /// The ETag, which identifies this version of the file. Compaction can change a file's position in a segment, but
-    /// not its ETag.
+    /// The ETag of this version of the file. The alert's ID uses it rather than the file's position in a segment, which
+    /// compaction can change.
     pub etag: String,
     /// The file's location, as in [`Finding::path`].
     pub path: Vec<u8>,

@@ -6,11 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::VersionId;
 
-/// Environment variable with the path of the [`DesiredFile`]. Setting the variable lets an external controller (the
-/// owner), such as the operator, choose the dataset versions to serve.
+/// Environment variable with the path of the [`DesiredFile`]. Setting it lets an external controller (the owner), such
+/// as the operator, choose the dataset versions to serve.
 ///
-/// A variable is safe to set for older servers that lack this feature. They ignore an unknown variable, but would
-/// reject an unknown flag.
+/// This is a variable rather than a flag because older servers would reject an unknown flag.
 pub const DESIRED_FILE_ENV: &str = "DRAGNET_KV_DESIRED_FILE";
 
 /// Environment variable with the server's name, which selects its entry in [`Assignment::servers`].

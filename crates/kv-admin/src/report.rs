@@ -40,7 +40,7 @@ pub struct Announcement {
     pub epoch: u64,
     /// A random ID that changes when the announcement is lost and recreated.
     ///
-    /// A lower epoch can mean either a recreated announcement or a stale copy. This ID distinguishes the two cases.
+    /// If `epoch` goes backwards, this ID tells a recreated announcement from a stale copy of the old one.
     pub lineage: Option<String>,
     pub announced: Option<VersionId>,
     pub announced_previous: Option<VersionId>,

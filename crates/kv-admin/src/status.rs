@@ -68,8 +68,7 @@ pub struct Observed {
     pub desired_at_ms: Option<Millis>,
 }
 
-/// A manual override of the dataset version to serve. The override lasts until the next announcement, which has a new
-/// epoch.
+/// A manual override of the dataset version to serve. It expires at the next announcement in object storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ManualOverride {
     pub version: VersionId,

@@ -40,8 +40,8 @@ impl Reach {
     }
 }
 
-/// Resolves a URL's host, and checks its addresses. The caller must connect to these addresses, and not resolve the
-/// name again.
+/// Resolves a URL's host, and checks that `reach` allows its addresses. The caller must connect to these addresses,
+/// because resolving the name again could yield unchecked ones.
 pub async fn resolve(url: &Url, reach: Reach) -> Result<Vec<SocketAddr>, RequestError> {
     let port = url.port_or_known_default().unwrap_or_default();
     match literal(url) {

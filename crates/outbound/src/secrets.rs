@@ -98,11 +98,10 @@ pub struct UpdatedSecrets {
 }
 
 impl DestinationSecrets {
-    /// Validates a change to a destination's secrets, and applies the change to the stored secrets, if any.
+    /// Validates `change` and returns the destination's new secrets. `stored` holds its existing secrets, if any.
     ///
-    /// A stored secret is kept only if the URL's origin and the kind of authentication stay the same. A webhook without
-    /// a secret gets a generated secret. A Splunk URL without a path gets the path of the HTTP Event Collector (HEC)
-    /// endpoint.
+    /// Changing the URL's origin or the kind of authentication discards the stored secret. If a webhook has no secret,
+    /// one is generated. The path of a Splunk URL defaults to the HTTP Event Collector (HEC) endpoint.
     pub fn update(
         stored: Option<&Self>,
         change: SecretsChange<'_>,

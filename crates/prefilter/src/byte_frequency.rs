@@ -18,8 +18,8 @@ const STEPS: f64 = 8.0;
 /// Base-2 logarithm of the lowest frequency that the sketch can represent.
 const MIN_LOG_FREQUENCY: f64 = -26.0;
 
-/// Returns the sketch key for 3 case-folded bytes. They are padded to 4 bytes with `A`, which cannot occur in folded
-/// input.
+/// Returns the frequency table's key for 3 case-folded bytes. The key is padded with `A`, which never occurs in folded
+/// input, so it differs from the key of every 4-byte sequence.
 pub fn three_byte_key([one, two, three]: [u8; 3]) -> u32 {
     u32::from_le_bytes([one, two, three, b'A'])
 }
@@ -51,10 +51,10 @@ pub(crate) fn fold_byte(byte: u8) -> u8 {
     byte | (byte & 0x40) >> 1
 }
 
-/// Counts the wildcard bits in one byte of a literal, after case folding.
+/// Counts the wildcard bits that remain in one byte of a literal after case folding.
 ///
-/// The case bit (0x20) is not counted if case folding applies to the byte. It is counted for other bytes, as in the hex
-/// pattern `( 00 | 20 )`.
+/// For example, a case-insensitive letter has none. The alternatives in `( 00 | 20 )` also differ only in the case bit
+/// (0x20), but folding does not merge them, so that bit counts.
 pub(crate) fn unknown_bits(byte: u8, mask: u8) -> u32 {
     (!mask & !((byte & 0x40) >> 1)).count_ones()
 }

@@ -16,8 +16,7 @@ use crate::{
 /// A file and the cached results of evaluating preconditions against it.
 pub(crate) struct Evaluation<'l> {
     pub(crate) literals: &'l [Literal],
-    /// Whether the multi-literal filter searches for each literal. Such a literal occurs in the file if and only if it
-    /// is in `found`.
+    /// For each literal, whether the multi-literal filter has already searched for it. If so, `found` has the result.
     pub(crate) in_filter: &'l [bool],
     pub(crate) found: &'l BitSet,
     pub(crate) file: &'l [u8],
@@ -170,8 +169,8 @@ impl Evaluation<'_> {
         self.present.contains(literal)
     }
 
-    /// Returns whether the literal may occur in the version information. libyara reads that information only from the
-    /// bytes after the key `VS_VERSION_INFO`.
+    /// Returns whether the literal may occur in a PE file's version information. Searches only from the marker
+    /// `VS_VERSION_INFO` onwards, because libyara reads nothing before it as version information.
     fn is_in_version(&mut self, literal: u32) -> bool {
         const KEY: &[u8] = b"V\0S\0_\0V\0E\0R\0S\0I\0O\0N\0_\0I\0N\0F\0O\0";
         static AS_LITERAL: LazyLock<Literal> =

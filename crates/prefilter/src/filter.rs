@@ -1,7 +1,7 @@
-//! Searches a file for tens of thousands of literals at once by sampling windows of it (see `window`).
+//! Searches a file for tens of thousands of literals at once, by looking for short substrings of them (see `window`).
 //!
-//! A bitmap of the literals' windows rejects most positions. The remaining positions are looked up in a hash table,
-//! which yields the literals to verify. Windows are case-folded, but verification uses the exact literal.
+//! A Bloom filter rules out most positions. For each remaining position, a hash table lists the literals that may occur
+//! there. Both steps ignore case, so those literals are then compared exactly.
 
 use std::ops::Range;
 
@@ -70,8 +70,8 @@ const HASH_MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Entry {
-    /// A case-folded, 8-byte excerpt of the literal that includes the window. Comparing this excerpt rejects most false
-    /// positives, and avoids the cache miss of loading the literal.
+    /// A case-folded copy of 8 bytes of the literal, including the window. Comparing these first rejects most false
+    /// positives without the cache miss of loading the literal.
     bytes: u64,
     literal: u32,
     /// Offset of the window in the literal.
@@ -222,8 +222,8 @@ impl Table {
 
     /// Returns the candidate positions that have entries in the hash table.
     ///
-    /// Buckets and entries are rarely in the CPU cache. The CPU can overlap the cache misses because no branch depends
-    /// on the loaded values.
+    /// Most lookups miss the CPU cache. The loop avoids branching on their results so that the CPU can overlap the
+    /// misses.
     #[inline(always)]
     fn look_up<'p, L: Lanes>(&self, lanes: L, candidates: &'p mut [Candidate]) -> &'p [Candidate] {
         let mut count = 0;
@@ -238,9 +238,9 @@ impl Table {
 
     /// Verifies each candidate position, and adds the literals that occur there to `found`.
     ///
-    /// If `hits` is `Some((list, mask))`, also records filter hits in `list` for statistics, up to `MAX_HITS`. `mask`
-    /// selects the bytes of one window. A hit requires only the literal's window to match, not the whole literal. For a
-    /// 3-byte window, the next byte must match too.
+    /// To collect statistics, pass a list and the window's byte mask in `hits`. A literal is appended whenever its
+    /// window matches, even if the rest of it does not, up to `MAX_HITS` entries. A 3-byte window counts only if the
+    /// next byte matches too.
     fn verify(
         &self,
         chunk: &Chunk<'_>,

@@ -34,8 +34,8 @@ pub(crate) struct Finder {
 }
 
 impl Finder {
-    /// Creates a finder whose work budget allows a few dozen searches of the file. Even the full budget costs less than
-    /// running one rule in libyara.
+    /// Creates a finder for a file of size `bytes`. Its work is capped at a few dozen passes over the file, which still
+    /// costs less than running one rule in libyara.
     pub(crate) fn for_file(bytes: usize, simd: InstructionSet) -> Self {
         Self { steps: StepBudget(bytes.saturating_mul(64).saturating_add(1 << 16)), simd, rarity: None }
     }
@@ -211,8 +211,8 @@ impl<F: FnMut(usize) -> bool> SimdTask for Search<'_, F> {
     }
 }
 
-/// Skips ahead to the first batch of SIMD vectors in which both probe bytes match at the same position. Returns the
-/// number of bytes skipped. Examines at most `positions` positions.
+/// Returns how many leading bytes of `file` can be skipped because the two probes never match together there. Skips
+/// only whole batches of SIMD vectors, and at most `positions` bytes.
 #[inline(always)]
 fn skip_batches<L: Lanes>(lanes: L, [one, other]: [Probe; 2], file: &[u8], positions: usize) -> usize {
     let batches = |probe: Probe| file[probe.at..][..positions].chunks_exact(BATCH * L::BYTES);

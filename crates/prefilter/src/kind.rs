@@ -23,8 +23,8 @@ impl FileClass {
         }
     }
 
-    /// Evaluates `precondition` for all files of this class. Returns `None` if the result may differ between files.
-    /// Does not recurse into operands.
+    /// Returns the result of `precondition` if it is known to be the same for every file in this class. Always returns
+    /// `None` for a compound precondition, whose operands are not examined.
     pub(crate) fn decide(self, precondition: &Precondition, literals: &[Literal]) -> Option<bool> {
         match precondition {
             Precondition::Always => Some(true),

@@ -50,12 +50,11 @@ pub use small_set::SmallSetSearcher;
 use stats::{AdaptiveStats, FileSample};
 pub use weak::weak_kinds;
 
-/// Minimum file size of each size class. Files are grouped by kind, and then by size class.
-///
-/// Many rules match only small files. The search can omit their literals in larger files.
+/// Minimum file size of each size class. Each file kind has a separate search plan per size class, so that large files
+/// need not be searched for the many rules that match only small files.
 const SIZE_CLASSES: [u32; 4] = [0, 1 << 20, 4 << 20, 16 << 20];
-/// Threshold for giving a size class its own search plan, in scanned bytes per literal. Below this threshold, building
-/// the plan costs more than it saves.
+/// A size class gets its own search plan once its files total this many bytes times the number of literals. With less
+/// input, building the plan would cost more than it saves.
 const CLASS_BYTES_PER_LITERAL: usize = 512;
 
 /// Internals exported for `examples/learn.rs`.
@@ -101,11 +100,10 @@ struct ClassState {
 }
 
 impl Prefilter {
-    /// Creates a prefilter for several rulesets. Each item of `parts` holds the units of one ruleset. Units are
-    /// numbered consecutively across the rulesets.
+    /// Creates a prefilter from the units of each ruleset in `parts`. Units are numbered consecutively across the
+    /// rulesets, and are copied only if there are several rulesets.
     ///
-    /// If there is only one ruleset, its units are shared instead of copied. With 10,000 rules, prefiltering the first
-    /// file of each kind takes about 20 ms.
+    /// Search plans are built lazily, so with 10,000 rules the first file of each kind takes about 20 ms.
     pub fn new<'u>(parts: impl Iterator<Item = &'u Arc<Units>>) -> Self {
         let catalog = Catalog::new(&parts.collect::<Vec<_>>());
         Self { catalog, classes: Default::default(), small_sets: Default::default() }
@@ -119,10 +117,10 @@ impl Prefilter {
         })
     }
 
-    /// Returns the prefilter state for the file's kind and size class, and adds the file's size to the class's total.
+    /// Returns the search plan and statistics to use for `file`, based on its kind and size.
     ///
-    /// A class gets its own search plan only after it has seen enough bytes. Until then, its files use a lower size
-    /// class.
+    /// Plans are expensive to build, so a size class borrows a smaller class's plan until it has seen enough bytes.
+    /// This call counts `file` towards that total.
     fn state_for(&self, file: &[u8]) -> &ClassState {
         let kind = FileKind::detect(file);
         let is_worth_a_plan = |size_class: &usize| {
@@ -134,8 +132,8 @@ impl Prefilter {
         self.state(kind, fitting.rev().find(is_worth_a_plan).unwrap_or(0))
     }
 
-    /// Returns a fast searcher for files of the given kind, if one is available. The searcher rules out only files that
-    /// no unit can match.
+    /// Returns a fast searcher for ruling out files of the given kind, if the rules allow one. It has no false
+    /// negatives.
     pub fn small_set(&self, kind: FileKind) -> Option<&SmallSetSearcher> {
         let build = || {
             let plan = self.state(kind, 0).plan.borrow();

@@ -13,13 +13,11 @@ use crate::{
     window::Anchor,
 };
 
-/// Maximum frequency at which a literal counts as rare, in occurrences per file position.
+/// Literals with fewer occurrences per file position than this are almost free to add to the multi-literal filter. They
+/// are added even if they are not needed to choose which units to evaluate.
 ///
-/// Rare literals add almost no cost to the multi-literal filter. The filter therefore includes them even if they are
-/// not needed to choose which units to evaluate.
-///
-/// Common literals are at first searched for one at a time, as are literals that need many table entries. They move
-/// into the filter if statistics show that this would be cheaper.
+/// Literals that are more common, or need many table entries, are searched for one at a time until statistics show that
+/// the filter would be cheaper.
 const RARE_FREQUENCY: f64 = 2e-5;
 const MAX_ENTRIES: usize = 8;
 

@@ -18,8 +18,8 @@ const MAX_BYTES: usize = 16;
 /// Maximum number of case-insensitive letters per pattern. 4 letters expand to 16 combinations of upper and lower case.
 const MAX_LETTERS: usize = 4;
 
-/// A search for a small set of patterns. A unit can match a file only if the file contains at least one of the
-/// patterns.
+/// A fast test for ruling out files when there are few literals. It searches for a substring (pattern) of each literal.
+/// A file that contains none of them cannot match any unit.
 #[derive(Debug)]
 pub struct SmallSetSearcher {
     searcher: Searcher,
@@ -41,7 +41,7 @@ impl SmallSetSearcher {
         Some(Self { searcher: Searcher::new(texts)?, longest })
     }
 
-    /// Returns whether `bytes` contains any pattern. If a file contains none of the patterns, no unit matches it.
+    /// Returns whether `bytes` contains any of the patterns. A file that contains none cannot match any unit.
     pub fn may_match(&self, bytes: &[u8]) -> bool {
         self.searcher.find(bytes).is_some()
     }

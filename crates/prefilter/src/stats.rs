@@ -1,7 +1,7 @@
-//! Collects statistics on one class of scanned files. The next search plan uses the observed literal frequencies
-//! instead of the built-in estimates.
+//! Measures how often literals occur in one class of files, so that the next search plan need not rely on the built-in
+//! estimates. The statistics affect only speed.
 //!
-//! The statistics affect only speed. Costs are relative: searching 1 byte for a single literal costs 1.
+//! The unit of cost is the work of searching 1 byte of input for a single literal.
 
 use crate::bit_set::BitSet;
 
@@ -87,9 +87,8 @@ impl AdaptiveStats {
         should_replan
     }
 
-    /// Returns whether adding the literal to the filter would reduce the search cost. Compares the expected cost in the
-    /// filter with the observed cost of searching for the literal separately. `frequency` is the expected number of
-    /// filter hits per input byte.
+    /// Returns whether moving the literal into the multi-literal filter would cost less than searching for it
+    /// separately has so far. `frequency` is the expected number of filter hits per input byte.
     pub(crate) fn is_cheaper_in_filter(&self, literal: u32, frequency: f64) -> bool {
         f64::from(self.counts[literal as usize].single_searches) * 1024.0
             > frequency * self.positions() * to_f64(HIT_COST)
@@ -100,9 +99,8 @@ impl AdaptiveStats {
         f64::from(self.counts[literal as usize].hits) * f64::from(SAMPLE_INTERVAL) / self.positions()
     }
 
-    /// Returns how often the literal occurs per byte of input. Selecting units by a frequent literal is expensive.
-    ///
-    /// The estimate is based on the filter's hit rate and on the share of files that contain the literal.
+    /// Estimates the literal's occurrences per input byte, from its filter hit rate and the share of files that contain
+    /// it. A frequent literal is a poor trigger, because its units would be evaluated for many files.
     pub(crate) fn frequency(&self, literal: u32) -> f64 {
         let found = f64::from(self.counts[literal as usize].found) / f64::from(self.files.max(1));
         self.hit_rate(literal).max(found * UBIQUITOUS_FREQUENCY)

@@ -9,9 +9,8 @@ use crate::{catalog::Catalog, kind::FileClass, stats::AdaptiveStats, window::Anc
 
 /// Maximum frequency per position of a trigger literal.
 const MAX_TRIGGER_FREQUENCY: f64 = 4e-3;
-/// Maximum hit rate of a trigger literal, in observed filter hits per byte position.
-///
-/// Above this rate, searching for the literal separately is cheaper than verifying its hits.
+/// A literal with more filter hits per input byte than this is not used as a trigger. Verifying so many hits would cost
+/// more than searching for the literal separately.
 const MAX_TRIGGER_HIT_RATE: f64 = 5e-4;
 
 /// The literals chosen for one unit.
@@ -48,9 +47,10 @@ impl<'c> TriggerChooser<'c> {
         Choice { triggers: cost.is_finite().then_some(&self.triggers), used: &self.used }
     }
 
-    /// Pushes the cheapest trigger literals of `precondition` onto `triggers`, and returns their cost (see
-    /// [`Anchor::cost`]). The cost is 0 if the precondition can never hold, and infinite if the precondition has no
-    /// suitable literals.
+    /// Appends to `triggers` the cheapest set of literals of which a file must contain one to satisfy `precondition`.
+    ///
+    /// Returns their search cost (see [`Anchor::cost`]): 0 if the precondition can never hold, or infinity if there is
+    /// no suitable set.
     fn visit(&mut self, precondition: &Precondition) -> f64 {
         match precondition {
             Precondition::Contains(literal) => self.visit_literal(*literal),
@@ -95,8 +95,8 @@ impl<'c> TriggerChooser<'c> {
         }
     }
 
-    /// Chooses trigger literals for each operand in `all`, and keeps only those of the `wanted` cheapest operands.
-    /// Returns their total cost.
+    /// Chooses trigger literals from the `wanted` operands in `all` that are cheapest to search for. Returns their
+    /// total cost.
     fn visit_operands(&mut self, all: &[Precondition], wanted: usize) -> f64 {
         let (first_trigger, first_used, first_operand) = (self.triggers.len(), self.used.len(), self.operands.len());
         for operand in all {

@@ -1,9 +1,9 @@
 //! Chooses short substrings (windows) of a literal, so that the literal can be found without testing every position of
 //! a file.
 //!
-//! The search tests `w` bytes at every multiple of the stride `s`. If a literal has at least `w + s - 1` consecutive
-//! known bytes, every occurrence covers one of the tested ranges. The table therefore stores `s` windows per literal,
-//! one for each alignment. Most literals are long enough for a stride of 4.
+//! For most literals, the search reads an 8-byte window at every 4th position (the stride). The table stores 4
+//! overlapping windows of the literal, so one of them lines up wherever the literal starts. This takes
+//! `window + stride - 1` consecutive non-wildcard bytes, here 11.
 
 use rules::Literal;
 
@@ -16,8 +16,7 @@ pub(crate) struct Shape {
 }
 
 impl Shape {
-    /// Returns the minimum literal length for this window length and stride. Only consecutive non-wildcard bytes count
-    /// towards the length.
+    /// Returns how many consecutive non-wildcard bytes a literal needs to be found with this window length and stride.
     const fn required_bytes(self) -> usize {
         self.window + self.stride - 1
     }
@@ -34,10 +33,10 @@ pub(crate) const SHAPES: [Shape; 2] = [Shape { window: 8, stride: 4 }, Shape { w
 /// The baseline search cost of each window shape. False positives cause this cost even if the literal never occurs.
 /// Short windows have more false positives, so they cost more.
 const BASE_COST: [f64; SHAPES.len()] = [1e-9, 1e-6];
-/// Frequency at which a substring is rare enough to search for, in occurrences per file position. A rarer substring
-/// would not speed up the search.
+/// The search for a literal's rarest substring stops below this frequency, in occurrences per file position. An even
+/// rarer substring would not make scans faster.
 const NEGLIGIBLE_FREQUENCY: f64 = 1e-10;
-/// Probability that a 3-byte window passes the Bloom filter when the fourth byte does not match the literal.
+/// Probability that the Bloom filter accepts a position where a 3-byte window matches but the next byte does not.
 const FOURTH_BYTE_PASS_RATE: f64 = 0.1;
 /// Minimum length of a literal that the filter can search for. With a literal this short, the last search window
 /// extends past the literal's end.
@@ -54,8 +53,8 @@ pub(crate) struct Anchor {
     pub(crate) start: usize,
     /// Expected number of matches per file position, for all of the anchor's windows combined.
     pub(crate) frequency: f64,
-    /// Estimated cost of searching for this anchor. It equals `frequency` plus `BASE_COST`, which accounts for false
-    /// positives. A literal's cheapest anchor is chosen.
+    /// Estimated search cost, used to choose among a literal's possible anchors: `frequency` for the real matches, plus
+    /// `BASE_COST` for false positives.
     pub(crate) cost: f64,
     /// Number of table entries required.
     pub(crate) entries: usize,
@@ -81,10 +80,10 @@ pub(crate) fn cheapest(literal: &Literal) -> Option<Anchor> {
     long.into_iter().chain(short).min_by(|one, other| one.cost.total_cmp(&other.cost))
 }
 
-/// Returns an upper bound on a literal's frequency per position.
+/// Returns an upper bound on a literal's occurrences per file position: the frequency of its rarest substring.
 ///
-/// The bound is the frequency of the literal's rarest 4 consecutive known bytes. If the literal has no such run, 3
-/// bytes with at most `MAX_UNKNOWN_BITS` wildcard bits are used. Returns `None` if it has neither.
+/// Considers 4-byte substrings without wildcards or, failing that, 3-byte ones with at most `MAX_UNKNOWN_BITS` wildcard
+/// bits. Returns `None` if there are neither.
 pub(crate) fn max_frequency(literal: &Literal) -> Option<f64> {
     let unknown = |at: usize| unknown_bits(literal.bytes[at], literal.mask[at]);
     let starts = |length: usize| 0..(literal.len() + 1).saturating_sub(length);
@@ -161,8 +160,8 @@ pub(crate) fn eight_at(bytes: &[u8], offset: usize) -> u64 {
     }
 }
 
-/// Returns every value that can match the window at `offset` in `literal`. The values are case-folded and distinct.
-/// There are several if the window has wildcard bits.
+/// Expands the wildcard bits of the window at `offset` in `literal`. Returns each distinct value that the window can
+/// have after case folding.
 #[inline]
 pub(crate) fn windows_at(literal: &Literal, shape: usize, offset: usize) -> impl Iterator<Item = u64> {
     const FOLDED: u64 = 0x4040_4040_4040_4040;

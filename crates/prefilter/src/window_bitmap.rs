@@ -21,8 +21,8 @@ pub(crate) const LANE_BYTES: usize = 4;
 /// Size in bytes of a row of 64 positions.
 pub(crate) const ROW_BYTES: usize = 64 * LANE_BYTES;
 
-/// Number of Bloom filter bits per stored window, for long and short windows respectively. Rounding the filter's size
-/// up to a power of 2 may double this number. More bits cause cache misses, and fewer cause false positives.
+/// Bloom filter bits to allocate per window, as `[long, short]`. A larger filter has fewer false positives but more
+/// cache misses. The total is rounded up to a power of 2.
 const BITS_PER_WINDOW: [usize; 2] = [16, 32];
 /// Minimum bitmap size in words. The size is a power of 2.
 const MIN_WORDS: usize = 1 << 10;
@@ -31,7 +31,7 @@ const MAX_WORDS: usize = 1 << 20;
 const HASH_MULTIPLIER: [u32; 2] = [0x9e37_79b1, 0x85eb_ca77];
 /// Multiplier for each 16-bit half of a hash. It makes both bytes of the result depend on the high byte of the input.
 const HALF_MULTIPLIER: u16 = 0x9e37;
-/// A mask over a bitmap word. When a 3-byte window is hashed, the byte that follows it affects only these bits.
+/// The bits of a bitmap word that encode the byte after a 3-byte window. Setting all of them accepts any byte there.
 const FOURTH_BYTE_BITS: u32 = 0xffff_0000;
 /// A placeholder for the byte that follows a 3-byte window, used when that byte is unknown. It is an upper-case letter,
 /// because those never occur in case-folded input.
@@ -40,10 +40,8 @@ pub(crate) const WILDCARD: u8 = b'A';
 /// Common padding bytes, which the bitmap should reject. A false positive on such a byte would make the search stop at
 /// every position in a run of padding.
 const PADDING_BYTES: [u8; 3] = [0, 0xff, b' '];
-/// Maximum number of hash seeds to try when building the bitmap.
-///
-/// A seed is accepted if the resulting bitmap rejects runs of padding bytes. That is impossible if one of the stored
-/// windows consists of padding.
+/// Maximum number of hash seeds to try in search of a bitmap that rejects runs of padding bytes. The limit is needed
+/// because no seed works if a stored window itself consists of padding.
 const SEEDS: u32 = 3;
 
 #[derive(Debug)]
@@ -53,8 +51,8 @@ pub(crate) struct WindowBitmap {
 }
 
 impl WindowBitmap {
-    /// Builds the bitmap from `windows`. For a 3-byte window, the bitmap also checks the byte that follows it, unless
-    /// that byte is given as [`WILDCARD`].
+    /// Builds the bitmap from `windows`. Each 3-byte window must come with the literal's next byte, which helps to
+    /// reject false positives, or with [`WILDCARD`] if that byte is unknown.
     pub(crate) fn new<const SHAPE: usize>(windows: impl ExactSizeIterator<Item = u64> + Clone) -> Self {
         let with = |seed: u32| Self::with_seed::<SHAPE>(windows.clone(), seed.wrapping_mul(HASH_MULTIPLIER[1]));
         let rejects_padding = |bitmap: &Self| {

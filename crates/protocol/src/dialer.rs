@@ -28,8 +28,8 @@ const TUNNEL_TIMEOUT_FACTOR: u32 = 3;
 
 /// A tunnel to cluster members that this machine cannot reach directly at their advertised addresses.
 pub trait Tunnel: fmt::Debug + Send + Sync {
-    /// Returns the `HOST:PORT` to dial instead of `address`. If the future is dropped, a later call resumes opening the
-    /// tunnel.
+    /// Opens a tunnel to `address`, and returns the `HOST:PORT` to dial in its place. Cancel-safe: a later call
+    /// continues where a dropped one left off.
     fn open<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<String>>;
 }
 

@@ -24,8 +24,8 @@ pub enum PatternError {
 }
 
 impl v1::SearchPattern {
-    /// Returns the source of a YARA rule that searches for the pattern. A text query is fully escaped. From a hex
-    /// query, only hexadecimal digits and `?` are copied into the rule.
+    /// Returns the source of a YARA rule that searches for the pattern. A query cannot inject YARA syntax: text is
+    /// fully escaped, and hex is limited to digits and `?`.
     pub fn to_rule(&self) -> Result<String, PatternError> {
         let strings = if self.hex { self.hex_string()? } else { self.text_strings()? };
         Ok(format!("rule search {{ strings: {strings} condition: any of them }}"))

@@ -17,7 +17,8 @@ use crate::{
     index::{IndexedRule, SourceIndex},
 };
 
-/// Target size of an excerpt. Starting a compiler for each excerpt costs about as much as compiling 2 KB of rules.
+/// Target size of an excerpt. Large enough to amortize starting a compiler, which costs about as much as compiling 2 KB
+/// of rules.
 const EXCERPT_BYTES: usize = 128 << 10;
 
 const ALL_WARNINGS: &[u8] = b"all warnings";
@@ -44,10 +45,10 @@ pub struct CompilerSettings<'a> {
 }
 
 impl Analyzer<'_> {
-    /// Checks each text by compiling it in short excerpts. Returns one list of warnings per text. If an entry is
-    /// `None`, the caller must compile that whole text to find its problems.
+    /// Confirms that each text compiles by compiling it in short excerpts, and returns its warnings. `None` means that
+    /// the check was inconclusive, and the caller must compile that text as a whole.
     ///
-    /// `compile` receives the excerpts and must return a result for each. It is called at most once.
+    /// `compile` is called at most once, with all excerpts, and must return a result for each.
     pub fn check(
         &self,
         texts: &[&str],

@@ -10,12 +10,12 @@ use crate::{
     split, substitute_variables,
 };
 
-/// Builds an artifact from loaded sources, substituting variables as [`substitute_variables`] does. Also returns the
-/// names of unused variables.
+/// Like [`split()`], but keeps only one copy of a rule that several sources include. Also applies
+/// [`substitute_variables`], and returns the names of unused variables.
 ///
-/// If several sources include the same rule, [`split()`] creates a unit in each source. This function keeps only the
-/// unit of the first source in namespace order. Another source keeps its unit only if the rule has a different meaning
-/// there, for example because of a global rule. The extra cost is one more pass over the rules of shared files.
+/// The first source in namespace order keeps the rule. Another source keeps its copy only if the rule behaves
+/// differently there, for example because of a global rule. Finding the copies costs one extra pass over the shared
+/// rules.
 pub fn split_loaded<'d>(sources: &[LoadedSource], definitions: &'d [Definition]) -> (RulesetArtifact, Vec<&'d str>) {
     Analyzer::default().split_loaded(sources, definitions)
 }
@@ -60,10 +60,9 @@ impl Analyzer<'_> {
 
 /// Recomputes the units of an untrusted artifact from its sources. Costs as much as [`split()`].
 ///
-/// The supplied units could be forged to hide findings. For example, a unit could point at another rule's text, or
-/// reuse a digest from an older ruleset version.
-///
-/// A missing unit is restored unless it duplicates an existing unit. [`split_loaded`] omits such duplicates on purpose.
+/// A client could hide findings by omitting a unit, pointing it at another rule's text, or reusing a digest from an
+/// older ruleset version. The only omissions that are preserved are duplicates, which [`split_loaded`] removes on
+/// purpose.
 #[must_use]
 pub fn recompute_units(artifact: RulesetArtifact) -> RulesetArtifact {
     let claimed: BTreeSet<Digest> = artifact.units.iter().map(|unit| unit.digest).collect();
@@ -88,8 +87,8 @@ pub fn recompute_units(artifact: RulesetArtifact) -> RulesetArtifact {
     artifact
 }
 
-/// Returns the origins of the rules that are defined in `shared` files. Each origin is keyed by namespace and rule
-/// name.
+/// Returns the original location of each rule that `source` got from one of the `shared` files, keyed by namespace and
+/// rule name.
 fn rule_origins<'a>(
     source: &'a LoadedSource,
     shared: &BTreeSet<&str>,

@@ -1,8 +1,8 @@
 //! User-defined variables, equivalent to `yara -d`.
 //!
-//! Values are substituted into the sources as constants. A unit's digest then covers exactly the values that the unit
-//! uses, and scanners need not know about the variables. libyara accepts a constant wherever it accepts a variable, and
-//! evaluates both at compile time.
+//! Values are substituted into the sources as constants. Scanners thus need not know about the variables, and changing
+//! a value changes the digests of only the units that use it. Substitution is safe because libyara accepts a constant
+//! wherever it accepts a variable, and evaluates both at compile time.
 
 use std::{
     collections::BTreeSet,
@@ -17,7 +17,7 @@ use crate::{Replaced, replace_variables};
 
 /// Maximum length of an identifier in libyara.
 const MAX_NAME_BYTES: usize = 128;
-/// Maximum length of a string value. libyara's string buffer holds 8 KiB, and an escaped byte takes 4 characters.
+/// Maximum length of a string value. Even with every byte escaped as `\xNN`, it fits in libyara's 8 KiB buffer.
 const MAX_TEXT_BYTES: usize = 2000;
 
 const KEYWORDS: &str = "all and any ascii at base64 base64wide condition contains defined endswith entrypoint false filesize for \

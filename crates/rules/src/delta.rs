@@ -49,11 +49,10 @@ pub fn all_owners(artifact: &RulesetArtifact) -> Owners {
     owners(artifact, |_| true)
 }
 
-/// Plans the incremental rescan from an old ruleset version (`from`) to a new version (`to`). If there is no old
-/// version, the plan contains every unit of the new version.
+/// Plans the incremental rescan from ruleset version `from` to version `to`: the units to scan and the findings to
+/// reuse. Together they give the same findings as a full scan. If `from` is `None`, every unit is scanned.
 ///
-/// The reused findings plus the rescan's findings equal the findings of a full scan with the new version. The artifact
-/// must already have been validated. This function parses the sources that have new units.
+/// `to` must already have been validated. Only sources with new units are parsed.
 pub fn program(to: &RulesetArtifact, from: Option<&RulesetArtifact>) -> Program {
     Analyzer::default().program(to, from)
 }

@@ -184,8 +184,8 @@ fn wrong_extension(path: PathBuf) -> SkippedFile {
     SkippedFile { path, reason, hint: "rename it, or include it in a file that is loaded" }
 }
 
-/// Checks whether the user may have meant to load a file that lacks a `.yar` or `.yara` extension. If so, returns the
-/// reason why it was skipped.
+/// Detects a file that the user probably meant to load, although it lacks a `.yar` or `.yara` extension. Returns an
+/// explanation of why it was skipped.
 ///
 /// Called only for directories without rule files.
 fn inspect(path: &Path) -> Option<SkippedFile> {

@@ -59,11 +59,10 @@ impl Skipped {
 }
 
 impl LoadedSource {
-    /// Returns the source without the dropped parts. A [`SkippedSource`] comment is appended for each dropped part.
+    /// Returns the source without the dropped parts. The remaining text keeps its file, line and column.
     ///
-    /// Locations in the remaining text (file, line and column) do not change. `file_name` converts a problem's file
-    /// path to the name to record in the comment. The ranges in `dropped` may overlap or be invalid, because they come
-    /// from an untrusted sandboxed process.
+    /// Each part is recorded in a trailing [`SkippedSource`] comment, under the name that `file_name` returns for its
+    /// path. Overlapping and invalid ranges are tolerated, because `dropped` comes from an untrusted sandboxed process.
     #[must_use]
     pub fn without(&self, dropped: &[Dropped], file_name: impl Fn(&str) -> String) -> Self {
         if dropped.is_empty() {

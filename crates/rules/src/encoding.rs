@@ -114,8 +114,7 @@ fn is_quoted(kind: Kind, token: &str) -> bool {
 /// digests.
 ///
 /// libyara allows arbitrary bytes in metadata, but the `yara` crate aborts the process on a value that is not UTF-8.
-/// The escapes in such a value are turned into literal text. For example, the value of `"caf\xe9"` becomes the 7
-/// characters between the quotes.
+/// The offending escapes are therefore turned into plain text: `"caf\xe9"` becomes `"caf\\xe9"`.
 pub fn sanitize_metadata(text: &str) -> Cow<'_, str> {
     let invalid = invalid_metadata(text);
     if invalid.is_empty() {

@@ -1,11 +1,9 @@
 //! Infers from a rule's condition whether the rule can match only ELF files, only files that start with `MZ`, or only
 //! those two kinds.
 //!
-//! An `and` is false if any operand is false or undefined, and an `or` is false if all operands are false or undefined.
-//! The file type constraint of both operators therefore follows from the constraints of their operands. An operand is
-//! constrained to a file type if it is false or undefined for files of every other type. Operands of `not` and
-//! `defined` are not analysed, because those operators can turn such values into true. Unrecognised forms imply no
-//! constraint.
+//! An expression requires a file type if it is false or undefined for all other files. An `and` allows the types that
+//! all of its operands allow, and an `or` allows those that any operand allows. `not` and `defined` can turn false or
+//! undefined into true, so they allow every type, as do unrecognised forms.
 //!
 //! Based on libyara 4.5.5:
 //!
@@ -280,9 +278,9 @@ impl Module {
         name.text == self.name && dot.kind == SyntaxKind::DOT && listed.contains(&field.text)
     }
 
-    /// Returns whether the operand loops over one of this module's arrays, as in
-    /// `for any section in elf.sections : ( .. )`. Such a loop is empty for other file types. The quantifier must be a
-    /// keyword or an integer literal.
+    /// Returns whether the operand loops over an array that is empty unless this module recognises the file, as in
+    /// `for any section in elf.sections : ( .. )`. Detects only loops whose quantifier is a keyword or an integer
+    /// literal.
     fn makes_loop_empty(&self, operand: &[Word<'_>]) -> bool {
         let [first, quantifier, variable, within, name, dot, array, colon, body @ ..] = operand else { return false };
         first.kind == SyntaxKind::FOR_KW

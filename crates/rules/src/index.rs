@@ -53,8 +53,8 @@ pub(crate) struct Summary {
     pub(crate) mentions: Vec<String>,
     /// The prefixes in the condition's wildcard rule sets.
     pub(crate) wildcards: Vec<String>,
-    /// The file types that the rule can match. Valid only if the condition references no other rule and all required
-    /// modules are imported.
+    /// The file types that the rule can match, judging by its own text. Must be recomputed if the rule references
+    /// another rule, or a module that is not imported.
     constraint: FileTypeConstraint,
 }
 

@@ -234,8 +234,8 @@ pub fn mentions(text: &str, words: &[&str]) -> bool {
     words.iter().any(|word| occurrences(text, word).next().is_some())
 }
 
-/// Returns a `(rule name, pattern name)` pair for each pattern with the `xor` modifier. A rule's anonymous patterns are
-/// included only if all of them have the modifier.
+/// Returns `(rule name, pattern name)` for each pattern with the `xor` modifier. A rule's anonymous patterns share the
+/// name `$`, so that name is listed only if all of them have the modifier.
 pub fn xor_patterns(text: &str) -> BTreeSet<(&str, &str)> {
     let (mut with, mut without) = (BTreeSet::new(), BTreeSet::new());
     if !mentions(text, &["xor"]) {
@@ -313,8 +313,8 @@ pub fn unsafe_syntax(text: &str) -> Vec<SyntaxProblem> {
     problems
 }
 
-/// Returns whether a text contains a NUL byte or an unsafe module name. Unlike the other problems that
-/// [`unsafe_syntax`] finds, these can also occur between statements.
+/// Returns whether a text contains a NUL byte or an unsafe module name. These can occur between statements, so calling
+/// [`unsafe_syntax`] on each statement could miss them.
 pub(crate) fn has_unsafe_bytes(text: &str) -> bool {
     memchr(0, text.as_bytes()).is_some() || !invalid_imports(text).is_empty()
 }
@@ -368,12 +368,11 @@ pub(crate) fn invalid_metadata(text: &str) -> Vec<Range<usize>> {
     found
 }
 
-/// Finds module names that would make libyara's "unknown module" message invalid UTF-8. This can happen because libyara
-/// unescapes the name and truncates the message at 255 bytes.
+/// Finds imports for which libyara's "unknown module" message would be invalid UTF-8. The message contains the
+/// unescaped module name, and truncation at 255 bytes can split a character.
 ///
-/// The function checks the string after every `import` in the raw text. Lexing could miss an import, because after a
-/// syntax error libyara's lexer and ours may disagree on what is quoted. The raw search also rejects text that only
-/// resembles an unsafe import, but real rules contain no such text.
+/// Every occurrence of `import` is checked, even in comments and strings, because after a syntax error libyara may
+/// disagree with our lexer on what is quoted. This could reject harmless text, but does not in real rules.
 fn invalid_imports(text: &str) -> Vec<Range<usize>> {
     // Bound the lookahead, or a text full of unclosed comments would take quadratic time.
     const WINDOW: usize = 1024;

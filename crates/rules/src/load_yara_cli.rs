@@ -130,8 +130,8 @@ fn include_path(including: &str, name: &str) -> String {
 /// An unclosed comment is removed. libyara ignores such a comment, but after concatenation the comment would extend
 /// into the next file.
 fn decode(bytes: Vec<u8>) -> String {
-    /// The first code point of a Unicode private use plane. Its code points serve as placeholders for bytes that are
-    /// not valid UTF-8. The final encoding of such a byte depends on where in the rule it appears.
+    /// An invalid UTF-8 byte is temporarily stored as the private-use character `PLACEHOLDER_BASE + byte`. It can be
+    /// converted only once it is known which part of a rule contains it.
     const PLACEHOLDER_BASE: u32 = 0xF_0000;
     let mut text = String::from_utf8(bytes).unwrap_or_else(|error| {
         let mut text = String::new();

@@ -38,8 +38,8 @@ pub(super) struct Series {
 }
 
 impl Series {
-    /// Counts a comparison that ended in [`Outcome::VersionSkew`]. `difference` describes how the two sources' values
-    /// differ, and becomes the metric's label.
+    /// Counts a mismatch between sources that serve different dataset versions ([`Outcome::VersionSkew`]). The metric
+    /// is labelled with `difference`, the outcome of comparing only the values.
     pub(super) fn count_skewed(&self, difference: Outcome) {
         if let Some((_, counter)) = self.skewed.iter().find(|(kind, _)| *kind == difference) {
             counter.inc();
@@ -100,8 +100,8 @@ impl Metrics {
         }
     }
 
-    /// Returns all time series of a dataset. Missing series are created with the value 0, so that alerting rules see
-    /// the first difference as an increase.
+    /// Returns all time series of a dataset. New series start at 0, because an alert on a counter's increase would
+    /// otherwise miss the first mismatch.
     pub(super) fn series(&self, dataset: &Name) -> Series {
         let dataset = || ("dataset", dataset.to_string());
         let labels = |label, value: &str| [dataset(), (label, value.to_owned())];

@@ -68,8 +68,8 @@ impl Side {
 /// The current and candidate sources of one dataset. The dataset's name is taken from `candidate`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Sources {
-    /// The source that currently serves the dataset. Dark reads query it only to verify the candidate's answers. If it
-    /// is `None`, each such comparison is counted as unavailable.
+    /// The source that currently serves the dataset, used here only to check the candidate's answers. If `None`, those
+    /// checks are counted as unavailable.
     pub current: Option<Source>,
     pub candidate: Source,
 }

@@ -39,8 +39,8 @@ impl Percentages {
     }
 }
 
-/// Returns `true` for the lowest `percent`% of all `u64` values. `number` supplies the value to test, which must be
-/// uniformly distributed.
+/// Returns `true` with a probability of `percent`%, provided that `number` returns a uniformly distributed value. The
+/// lowest values are the ones selected.
 fn is_selected(percent: f64, number: impl FnOnce() -> u64) -> bool {
     percent >= 100.0 || (percent > 0.0 && (number() as f64) < percent / 100.0 * u64::MAX as f64)
 }

@@ -31,8 +31,8 @@ struct State {
 
 /// The answers of one lookup.
 pub(super) struct Chunk {
-    /// Generates the alternative encodings of a key. The original lookup tried these encodings if it did not find the
-    /// key.
+    /// Generates the alternative spellings to try if a key is missing. Kept so that the comparison tries the same
+    /// spellings as the original lookup.
     pub(super) variants: Variants,
     /// Each entry's key, followed by its value.
     data: Vec<u8>,

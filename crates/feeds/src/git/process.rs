@@ -27,8 +27,8 @@ pub(super) const MAX_OUTPUT_BYTES: usize = 32 << 20;
 const MAX_STDERR_BYTES: u64 = 64 << 10;
 const REPOSITORY: &str = "repository";
 
-/// Git settings that reduce memory use and store a fetch as a single pack file. The file size limit then bounds the
-/// size of the whole fetch.
+/// Git settings that reduce memory use. They also keep each fetch in a single pack file, so that the per-file size
+/// limit applies to the whole fetch.
 const CONFIG: [(&str, &str); 7] = [
     ("fetch.unpackLimit", "1"),
     ("pack.threads", "1"),
@@ -73,8 +73,8 @@ impl Git {
         self.config.push((key, value.into()));
     }
 
-    /// Runs a git command and returns its output. The resource limits take effect before `input` is written to the
-    /// command.
+    /// Runs a git command and returns its output. Resource limits are applied just after git starts, so they are
+    /// certain to cover only what git does after reading `input`.
     pub(super) async fn run(&self, args: &[&str], input: &[u8]) -> Result<Result<Vec<u8>, Failure>, FetchError> {
         let mut child = self.command(args).spawn().map_err(|error| match error.kind() {
             ErrorKind::NotFound => FetchError::GitMissing("it is not installed".to_owned()),
@@ -98,10 +98,10 @@ impl Git {
         Ok(if status.success() { Ok(output) } else { Err(Failure::Exited(errors)) })
     }
 
-    /// Returns whether a failed fetch reached the file size limit.
+    /// Returns whether a fetch failed because it reached the file size limit.
     ///
-    /// At the limit, SIGXFSZ kills git's helper process. Git does not report the signal, so this checks the size of the
-    /// partial pack file. If SIGXFSZ is ignored, the write fails instead and the error appears in `stderr`.
+    /// Normally SIGXFSZ kills git's helper process without a message, so the only evidence is the size of the partial
+    /// pack file. If that signal is ignored, git reports a write error in `stderr` instead.
     pub(super) fn has_hit_file_limit(&self, stderr: &str) -> bool {
         let packs = fs::read_dir(self.dir().join(REPOSITORY).join("objects/pack")).into_iter().flatten().flatten();
         let mut sizes = packs.filter_map(|pack| Some(pack.metadata().ok()?.len()));

@@ -8,7 +8,7 @@ use outbound::{FeedCredentials, Reach, Secret, Url};
 use super::process::{Failure, Git, MAX_OUTPUT_BYTES};
 use crate::{FetchError, Request};
 
-/// The first git release that can pin a host name to given IP addresses. Older releases ignore that setting.
+/// Minimum git version. Older releases ignore the setting that restricts git to the IP addresses that were checked.
 const MIN_VERSION: (u32, u32) = (2, 37);
 /// The user name to send with a token. GitHub documents this name. GitLab, Gitea and Azure DevOps accept any name.
 const TOKEN_USERNAME: &str = "x-access-token";

@@ -48,9 +48,10 @@ impl Selection {
         Ok(Self { rules, ..selection })
     }
 
-    /// Selects files for `include` directives by their base names. Each file is returned at most once across calls.
+    /// Returns the files whose base names are in `names`, skipping files that an earlier call returned.
     ///
-    /// Matching by base name may select files that no rule file includes. The rule loader resolves the actual paths.
+    /// This finds the targets of `include` directives, and possibly unrelated files with the same names. Those are
+    /// harmless, because the rule loader resolves the full paths.
     pub(super) fn take_includes(&mut self, names: &BTreeSet<String>) -> Result<Vec<Blob>, String> {
         let taken: Vec<_> = self.others.extract_if(.., |blob| names.contains(base_name(&blob.path))).collect();
         self.count(&taken)?;

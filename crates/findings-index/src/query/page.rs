@@ -52,11 +52,12 @@ impl Snapshot {
     }
 }
 
-/// Builds one page of results. It considers only items below the pagination cursor, and keeps the top `limit` of them.
-/// Takes amortized O(1) time per item.
+/// Collects one page of results from unsorted items: the newest `limit` items that are older than the pagination
+/// cursor. Takes amortized O(1) time per item.
 pub(super) struct PageBuilder<T> {
     ceiling: Option<Cursor>,
-    /// Exclusive lower bound on the sort positions in the page. It is the highest position dropped by `trim` so far.
+    /// The highest position that `trim` has dropped. Items at or below it cannot be on the page, so they are not
+    /// stored.
     floor: Option<Cursor>,
     limit: usize,
     items: Vec<(Cursor, T)>,

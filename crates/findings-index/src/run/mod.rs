@@ -3,10 +3,9 @@
 //! ```text
 //! 64 × (keys | file hashes | member hashes | paths) | records | record table | footer | trailer
 //! ```
-//! Rows are partitioned by the hash of their stored file. A query reads one partition of every run before the next
-//! partition, so grouping by file needs memory for only 1/64 of the files. Within a partition, the rows of a file are
-//! adjacent and newest first. These rows share one copy of the file's hash. Grouping therefore looks up the hash once
-//! per run instead of once per row.
+//! The layout makes it cheap to group findings by scanned file. Rows are partitioned by that file's hash, and a query
+//! finishes one partition across all runs before the next, so only 1/64 of the groups are in memory at a time. A file's
+//! rows are adjacent, newest first, and share one copy of the hash, so their group is looked up once per run.
 //!
 //! The footer, each column of a partition and each record has a checksum that is verified on every read. Runs are
 //! therefore not synced to disk: if a crash damages a run, the checksum fails and the run is discarded.

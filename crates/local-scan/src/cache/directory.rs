@@ -80,8 +80,8 @@ impl Directory {
     }
 }
 
-/// Returns whether only the current user can modify a file. Otherwise another user could forge a cache entry that makes
-/// a rule miss matching files.
+/// Returns whether only the current user can modify a file. Anyone with write access could forge a cache entry that
+/// causes false negatives.
 fn is_private(metadata: &Metadata) -> bool {
     metadata.uid() == rustix::process::geteuid().as_raw() && metadata.mode() & 0o022 == 0
 }

@@ -108,11 +108,10 @@ impl Pack {
         self.used().filter_map(|record| Some((record.key, self.value(record)?)))
     }
 
-    /// Returns the path of this pack if the pack can be deleted.
+    /// Returns this pack's path if the pack is no longer worth keeping.
     ///
-    /// All entries that this run used are copied to a new pack. The old pack is therefore obsolete if at least 90% of
-    /// its entries were used. This typically happens after a ruleset is edited. A pack with no readable entries is also
-    /// obsolete.
+    /// Each run copies the entries that it used to a new pack. Once at least 90% have been copied, as is typical after
+    /// a ruleset is edited, the old pack is nearly redundant. A pack with no readable entries is also obsolete.
     pub(super) fn path_if_obsolete(&self) -> Option<&Path> {
         let Storage::File { path, .. } = &self.storage else { return None };
         (self.used().count() * 10 >= self.records().len() * 9).then_some(path)

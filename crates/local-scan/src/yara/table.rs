@@ -41,11 +41,10 @@ impl RuleTable {
     }
 }
 
-/// Returns the sources to send to the scanners, and the rule table. Variables in the sources are replaced by their
-/// values.
+/// Returns the sources to send to the scanners, with variables replaced by their values, and the rule table.
 ///
-/// Set `with_patterns` if matches will be printed. This adds each rule's patterns to the table. It also renames
-/// anonymous patterns in the sources where they would be ambiguous.
+/// Set `with_patterns` if matches will be printed. The table then lists each rule's patterns, and anonymous patterns
+/// are renamed where their matches must be told apart.
 pub fn prepare(
     gathered: &YaraCliSources,
     variables: &Variables,
@@ -87,9 +86,8 @@ pub fn program(analyzer: &Analyzer<'_>, sources: Vec<RulesetSource>, prefilter: 
 
 /// Returns a rule's patterns by name.
 ///
-/// Matches of hex patterns are printed differently from other matches. Anonymous patterns cannot be told apart, because
-/// they are all named `$`. They are therefore given unique names if a rule has both hex and non-hex ones. `renamed`
-/// receives the new names, keyed by source offset.
+/// Printing a match requires knowing whether its pattern is hex, but all anonymous patterns are named `$`. If a rule
+/// mixes hex and other anonymous patterns, they get unique names, which are added to `renamed` by source offset.
 fn patterns(text: &str, rule: &RuleOutline, renamed: &mut BTreeMap<usize, String>) -> BTreeMap<String, PatternEntry> {
     let anonymous = || rule.patterns.iter().filter(|pattern| &text[pattern.name.clone()] == "$");
     let is_mixed = anonymous().any(|pattern| pattern.is_hex) && anonymous().any(|pattern| !pattern.is_hex);

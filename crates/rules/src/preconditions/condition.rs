@@ -43,7 +43,8 @@ pub(super) struct Scope<'s> {
     pub(super) rules: &'s dyn Fn(&str) -> Vec<Precondition>,
     /// The pattern that `$` refers to inside a loop over patterns.
     pub(super) loop_pattern: Option<&'s Pattern<'s>>,
-    /// Whether the current expression is inside a loop over values. In such a loop, a name may be a loop variable.
+    /// Whether loop variables are in scope, as in the body of `for any i in (1..3)`. If so, an identifier cannot be
+    /// assumed to name a rule or an external variable.
     pub(super) has_variables: bool,
     pub(super) constraints: &'s file_type::Scope<'s>,
     pub(super) analysis: &'s Analysis<'s>,
@@ -169,7 +170,8 @@ fn analyze_count_sums(operand: &[Word<'_>], scope: Scope<'_>) -> Option<Precondi
     Some(Precondition::all([any, scope.count_comparison(&left, &right).unwrap_or_default()]))
 }
 
-/// Analyses a term that uses the offset or length of a match. Such a term is undefined if the pattern does not match.
+/// Handles a term that uses the offset (`@a`) or length (`!a`) of a match. The pattern must occur in the file, because
+/// the term is otherwise undefined.
 fn analyze_match_position(operand: &[Word<'_>], scope: Scope<'_>) -> Option<Precondition> {
     let is_match_position =
         |word: &Word<'_>| matches!(word.kind, SyntaxKind::PATTERN_OFFSET | SyntaxKind::PATTERN_LENGTH);
@@ -331,8 +333,8 @@ fn analyze_loop(words: &[Word<'_>], scope: Scope<'_>) -> Option<Precondition> {
     Some(quantified(quantifier, patterns.iter().map(analyze_body).collect()))
 }
 
-/// Returns whether a condition is a boolean expression. Such an expression evaluates to exactly 1 when it is true. A
-/// bare term such as `@a` is not boolean.
+/// Returns whether a condition evaluates to exactly 1 when true, unlike a numeric term such as `@a`. This matters in
+/// loops, where libyara counts the successful iterations by summing the body's values.
 fn is_boolean(condition: &[Word<'_>]) -> bool {
     const BOOLEAN_KEYWORDS: &str = " not defined for of true false == != < <= > >= contains icontains startswith istartswith endswith iendswith \
         iequals matches ";
@@ -408,8 +410,8 @@ impl<'s> Scope<'s> {
     /// Derives a precondition from a comparison of match counts, such as `#a > #b`. Returns `None` if the patterns'
     /// literals are unknown.
     ///
-    /// The same literal can contribute to both sides. For the comparison to hold, the file must contain a literal that
-    /// contributes more to the left side than to the right.
+    /// A literal that counts equally on both sides cancels out. The file must therefore contain one that adds more to
+    /// the left side than to the right.
     fn count_comparison(&self, left: &[String], right: &[String]) -> Option<Precondition> {
         let places = |name: &String| {
             // `$` is ambiguous: it may be the loop's pattern or any anonymous one.

@@ -18,8 +18,8 @@ pub(crate) struct Derived {
     pub(crate) precondition: Precondition,
     /// The literal table that `precondition` indexes into.
     pub(crate) literals: Vec<Literal>,
-    /// Number of steps that the analysis took. A cache hit is charged the same number of steps, because the step budget
-    /// also serves to limit the size of the preconditions.
+    /// Number of steps that the analysis took. Cache hits are charged these steps too, because the step budget limits
+    /// the size of the preconditions as well as the analysis time.
     steps: usize,
 }
 

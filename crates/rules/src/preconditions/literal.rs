@@ -44,7 +44,7 @@ impl Literal {
         Self { bytes: self.bytes[start..end].to_vec(), mask: self.mask[start..end].to_vec() }
     }
 
-    /// Returns the length of the longest run of known bytes. A byte counts as known even if its case bit is masked out.
+    /// Returns the length of the longest run of bytes without wildcards. Case-insensitive letters do not end a run.
     pub fn longest_known_run(&self) -> usize {
         self.mask.split(|mask| mask | 0x20 != 0xff).map(<[u8]>::len).max().unwrap_or(0)
     }

@@ -41,8 +41,8 @@ pub(crate) use outline::outline;
 pub use tree::{Piece, Precondition, TextVariable};
 pub use value::{Comparison, Operator, Test, Value};
 
-/// Combines each rule's own precondition with the preconditions of the source's global rules. Adds all literals to the
-/// shared table `literals`, and renumbers the preconditions to match.
+/// Returns each rule's final precondition, which also requires those of the source's global rules. The rules' literals
+/// are moved to the shared table `literals`, to which the results refer.
 pub(crate) fn merge(
     index: &SourceIndex,
     derived: Vec<Derived>,

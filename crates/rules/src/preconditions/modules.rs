@@ -91,11 +91,11 @@ fn name(texts: &[&str], analysis: &Analysis<'_>) -> Option<Precondition> {
     Some(Precondition::all([contains, exports]))
 }
 
-/// Handles strings that are used with `pe.version_info` and `pe.section_index`. The string's bytes must occur in the
-/// file, possibly interleaved with other bytes.
+/// Handles `pe.version_info[..] == "text"`, `pe.section_index("text") >= 0` and similar tests by requiring the text to
+/// occur in the file. In version information, it occupies every other byte.
 ///
-/// A certificate's `subject` and `issuer` are not handled. The BER encoding can split such a name into fragments that
-/// OpenSSL joins, so the whole name need not occur in the file.
+/// This would be wrong for a certificate's `subject` and `issuer`. BER can store those names in fragments, which
+/// OpenSSL joins.
 fn text(texts: &[&str], analysis: &Analysis<'_>) -> Option<Precondition> {
     match texts {
         ["pe", ".", "version_info", "[", _, "]", "==" | "contains" | "startswith" | "endswith", text] => {
@@ -120,8 +120,8 @@ fn text(texts: &[&str], analysis: &Analysis<'_>) -> Option<Precondition> {
     }
 }
 
-/// Returns the content of a string literal. Returns `None` if the content is too short, or has a character that is not
-/// common to all encodings.
+/// Returns the content of a string literal if it is long enough to search for and has only ASCII letters, digits,
+/// spaces and `.,-_`. These characters are common to all encodings.
 fn plain(text: &str) -> Option<&str> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b" .,-_".contains(&byte);
     quoted(text).filter(|text| text.len() >= MIN_TEXT && text.bytes().all(is_plain))

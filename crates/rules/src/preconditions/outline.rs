@@ -21,8 +21,8 @@ pub struct Requirement {
     pub text: String,
 }
 
-/// Returns the outline of `precondition`. All lines at depth 0 must hold. An empty outline means that any file may
-/// match.
+/// Describes `precondition` as a nested, human-readable list. A file must meet all top-level requirements, so an empty
+/// list means that any file may match.
 pub(crate) fn outline(precondition: &Precondition, literals: &[Literal]) -> Vec<Requirement> {
     let mut outline = Outline { literals, lines: Vec::new() };
     match precondition {

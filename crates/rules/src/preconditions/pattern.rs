@@ -161,12 +161,11 @@ fn analyze_text(bytes: &[u8], modifiers: &Modifiers, analysis: &Analysis<'_>) ->
     Some(PatternInfo { precondition, exact_matches: places(literals.clone()), prefixes: Some(literals) })
 }
 
-/// Returns every form in which an `xor` string may occur in a file, truncated to the maximum literal length.
+/// Returns every byte sequence that an `xor` string can match, truncated to the maximum literal length.
 ///
-/// libyara searches for a 4-byte atom of the string in each requested width and with each key. On a hit, it verifies
-/// the whole string using whichever key fits the first byte. It always tries the narrow form, and also tries the wide
-/// form if the rule requests it. The string can therefore match in a width, and with a key, that the rule did not
-/// request. For example, `"aaaa1234" xor wide` matches `aaaa12341\x002\x00`.
+/// This includes encodings and keys that the rule did not request. libyara honours the modifiers when it searches for a
+/// 4-byte atom of the string. When it verifies a hit, however, it accepts whichever key fits the first byte, and tries
+/// ASCII even for a wide-only string. For example, `"aaaa1234" xor wide` matches `aaaa12341\x002\x00`.
 fn xor_variants(
     bytes: &[u8],
     ascii: bool,
@@ -224,8 +223,8 @@ pub(super) fn mask_of(byte: u8, nocase: bool) -> u8 {
     }
 }
 
-/// Encodes `text` in Base64, as if `before` other bytes preceded it in its first 3-byte group. Leading and trailing
-/// characters are omitted if they depend on bytes outside `text`.
+/// Returns the Base64 characters that `text` always produces when it starts at offset `before` (0 to 2) of a 3-byte
+/// group. Characters that also depend on neighbouring bytes are omitted.
 fn encode(text: &[u8], before: usize, alphabet: &[u8; 64]) -> Vec<u8> {
     let mut bytes = vec![0_u8; before];
     bytes.extend(text);

@@ -27,11 +27,11 @@ const MAX_REPEAT: usize = 32_767;
 /// and checks the distance between them.
 const SPLIT_THRESHOLD: usize = 200;
 
-/// Derives the preconditions of `/expression/flags`. Returns `None` if the expression is not recognised.
+/// Derives one precondition for each part of `/expression/flags`, or `None` if the expression is not recognised.
 ///
-/// libyara splits an expression at long gaps and matches the parts separately, so the result has one precondition per
-/// part. The number of parts does not depend on `wide`. One part may match as wide text and the next as ASCII, with any
-/// bytes between them.
+/// libyara splits an expression at long gaps and matches the parts separately. One part may thus match as wide text and
+/// the next as ASCII, with any bytes between them. The split does not depend on `wide`, so callers can combine the
+/// results for both encodings part by part.
 pub(super) fn analyze(
     source_text: &str,
     nocase: bool,
@@ -86,11 +86,12 @@ const MAX_GAP: usize = 64;
 /// Maximum number of literals in a `Chain`. More literals would rule out few additional files, and matching recurses
 /// once per literal.
 pub(super) const MAX_PIECES: usize = 64;
-/// Minimum number of known bytes in a `Chain`, not counting its longest literal. Below this size, checking the whole
-/// chain is not worth the extra cost.
+/// Number of non-wildcard bytes that a `Chain` must have in addition to its longest literal. With fewer, it rules out
+/// too few extra files to be worth checking.
 const MIN_EXTRA_BYTES: usize = 2;
 
-/// Literals separated by bounded gaps. For example, `p\^?o\^?w` is a `p`, then an `o` after 0 or 1 bytes, and so on.
+/// A sequence of literals separated by bounded gaps. For example, `ab.?cd` becomes `ab`, a gap of 0 or 1 bytes, and
+/// `cd`.
 #[derive(Default)]
 struct Chain {
     pieces: Vec<Piece>,

@@ -87,12 +87,11 @@ impl DarkRead {
         }
     }
 
-    /// Rereads keys from the current source to learn which dataset version it serves. Returns each new result with its
+    /// Rereads mismatched keys from the current source to learn their dataset version. Returns each new result with its
     /// index in `batch`.
     ///
-    /// The answer to a proxied `GET` carries no dataset version. The version is needed to tell a real mismatch from two
-    /// sources that serve different versions. A key is reread only if the candidate source returned a different value
-    /// and reported its own version.
+    /// A mismatch may only mean that the sources serve different versions, but the answer to a proxied `GET` has no
+    /// version to compare. Keys for which the candidate source reported no version either are not reread.
     async fn reread_unversioned(&self, batch: &[Queued<'_>], candidate: &[&Lookup]) -> Vec<(usize, Lookup)> {
         let client = self.comparers[Side::Current as usize].client.as_ref();
         let Some(client) = client.filter(|client| client.may_report_versions()) else { return Vec::new() };
@@ -129,10 +128,10 @@ fn deduplicate<'a>(batch: &[Queued<'a>]) -> (Vec<Queued<'a>>, Vec<usize>) {
     (distinct, positions)
 }
 
-/// Fills in the dataset version of `reply` by comparing it with `later`, a more recent lookup in the same source.
+/// Infers the dataset version of `reply` from `later`, a second lookup of the same key in the same source.
 ///
-/// If both returned the same value, the version is copied from `later`. Otherwise, `reply` must come from an older
-/// version, which is recorded as the placeholder `"earlier"`.
+/// If the value is unchanged, `reply` gets the version of `later`. Otherwise the dataset has changed in between, and
+/// `reply` gets the placeholder version `"earlier"`.
 fn with_version_of<'a>(reply: Reply<'a>, later: &'a Lookup) -> Reply<'a> {
     match Reply::of(later).filter(|later| later.version.is_some()) {
         Some(later) if later.value == reply.value => later,

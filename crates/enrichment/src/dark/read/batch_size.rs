@@ -5,13 +5,11 @@ use crate::{Lookup, Options, Reason};
 
 /// The target size of a reply, in bytes.
 const TARGET_BYTES: usize = 4 << 20;
-/// Size limit for the reply to a batch, assuming that every value has the maximum size.
-///
-/// Dividing this limit by the maximum value size gives the maximum keys per batch. The result is raised to at least
-/// [`LOWEST_MAX_KEYS`], then capped at `Options::batch`.
+/// Memory budget for the reply to one batch. The number of keys is capped so that the reply fits even if every value
+/// has the maximum size. [`LOWEST_MAX_KEYS`] and `Options::batch` take precedence over that cap.
 const WORST_CASE_BYTES: usize = 32 << 20;
-/// Lower bound for `BatchSize::max_keys`. It keeps round trips from becoming the bottleneck when values are small. A
-/// smaller `Options::batch` overrides this bound.
+/// A batch may grow to this many keys regardless of `WORST_CASE_BYTES`, unless `Options::batch` is smaller. Otherwise
+/// round trips would be the bottleneck when the actual values are small.
 const LOWEST_MAX_KEYS: usize = 32;
 const INITIAL_KEYS: usize = 4;
 

@@ -98,8 +98,8 @@ impl DarkRead {
         self.read(Side::Candidate, &self.candidate, keys, |_| Vec::new()).await
     }
 
-    /// Queues the answers of one source for comparison with the other. Never waits: answers that do not fit into the
-    /// queue are dropped and counted. The caller samples the keys with [`Percentages::should_compare`].
+    /// Queues one source's answers for comparison with the other source. Pass only the keys selected by
+    /// [`Percentages::should_compare`]. Never waits: if the queue is full, answers are dropped and counted.
     pub fn compare<'a>(&self, answered_by: Side, answers: impl IntoIterator<Item = (&'a [u8], &'a Lookup)>) {
         self.enqueue(answered_by, answers, no_variants);
     }
@@ -178,8 +178,8 @@ impl DarkRead {
         self.record_dropped(dropped as u64);
     }
 
-    /// Compares a queued `reply` with the `result` read from `side`. Counts the outcome and logs a sample of the
-    /// differences.
+    /// Compares both sources' answers for `key`: `result` from the source `side`, and `reply` from the other one.
+    /// Updates the metrics, and logs a sample of the mismatches.
     fn record(&self, key: &[u8], reply: Reply<'_>, side: Side, result: &Lookup) {
         let (current, candidate) = match (Reply::of(result), side) {
             (Some(other), Side::Current) => (other, reply),

@@ -19,7 +19,7 @@ pub struct Statement<'a> {
     pub range: Range<usize>,
     pub text: &'a str,
     pub kind: StatementKind<'a>,
-    /// Whether the statement is inside an unclosed `/*` comment. Only comments that start at the top level count.
+    /// Whether the statement follows a `/*` that is never closed. A `/*` inside a rule does not count.
     pub is_commented_out: bool,
 }
 

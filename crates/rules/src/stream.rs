@@ -37,7 +37,7 @@ pub(crate) struct Stream {
 }
 
 impl Stream {
-    /// Reads a pipe to its end. An unnamed pipe is treated as a file in the current directory.
+    /// Reads a pipe to its end. For an unnamed pipe, includes are resolved relative to the current directory.
     pub(crate) fn read(pipe: &Path) -> Result<Self, LoadError> {
         let failed = |source| LoadError::Read { path: display_path(pipe), source };
         let mut bytes = Vec::new();

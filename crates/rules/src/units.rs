@@ -256,8 +256,8 @@ impl Selection {
 /// thousands of members each would exhaust memory.
 const MAX_EXPANDED_BYTES: usize = 2 * MAX_RULESET_BYTES;
 
-/// Replaces each `prefix*` wildcard in a rule set with the names of the matching rules. Returns the source unchanged if
-/// the result would be too long.
+/// Expands rule name wildcards, for example `any of (a*)` to `any of (a1, a2)`. Returns the source unchanged if the
+/// result would be too long.
 fn expanded(namespace: &str, text: &str) -> RulesetSource {
     let text = expand_wildcards(text).unwrap_or_else(|| text.to_owned());
     RulesetSource { namespace: namespace.to_owned(), text }

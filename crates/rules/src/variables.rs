@@ -118,8 +118,8 @@ impl<'a> Condition<'a> {
         self.before.push(lexeme);
     }
 
-    /// Discards the last recorded variable use if it was actually part of a rule wildcard, as in `any of (package*)`.
-    /// Unlike a multiplication, a wildcard has no operand after the `*`.
+    /// Discards the last recorded variable use if it turns out to be a rule name prefix, as in `any of (package*)`.
+    /// Call this once the next token has ruled out a multiplication.
     fn discard_rule_prefix(&mut self) {
         if let [.., name, star] = &self.before[..]
             && star.kind == Kind::Punct(b'*')
@@ -134,8 +134,8 @@ impl<'a> Condition<'a> {
         }
     }
 
-    /// Reclassifies the names before `in` as declarations of loop variables, rather than uses of external variables. An
-    /// expression such as `#a in (0..9)` declares no loop variables.
+    /// Records the variables that a loop declares, such as `k` and `v` in `for any k, v in`, so that they do not count
+    /// as external variables. The `in` of `#a in (0..9)` declares nothing.
     fn take_variables(&mut self) {
         let mut first = None;
         let mut variables = Vec::new();

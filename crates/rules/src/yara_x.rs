@@ -121,8 +121,8 @@ fn is_jump_end(token: &str) -> bool {
     matches!(token, "]" | "-")
 }
 
-/// Returns whether the set in an `of` expression contains an operator or a constant. `tokens` must start at the set's
-/// first member.
+/// Returns whether an `of` set holds boolean expressions, as in `any of ($a and $b, true)`, which only YARA-X accepts.
+/// `tokens` must start at the set's first member.
 fn has_expression(statement: &str, tokens: &[Lexeme]) -> bool {
     const OPERATORS: &str = "true false and or not at in defined contains matches = < > ! .";
     let tokens = tokens.iter().map(|token| &statement[token.range.clone()]);

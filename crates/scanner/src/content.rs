@@ -11,8 +11,8 @@ use rustix::fs::fstat;
 /// be copied into memory. It may also be endless.
 pub const MAX_UNSIZED_BYTES: usize = 64 << 20;
 const PAGE_BYTES: usize = 4096;
-/// Length of the read that probes for the end of a file. Some kernel files accept only reads whose length is a multiple
-/// of their record size.
+/// Length of the read that probes for the end of a file. One byte would not do, because some kernel files can be read
+/// only in whole records.
 const PROBE_BYTES: usize = 8;
 
 /// Reads a file from its start to its end into `buffer`, and returns the content.
@@ -44,9 +44,9 @@ pub fn read_to_end<'b>(file: &File, size: u64, buffer: &'b mut Vec<u8>) -> io::R
     }
 }
 
-/// Returns whether the file system misreported the file's length as `size`.
+/// Returns whether the file's real length differs from its reported `size`, as it does for files in `/proc`.
 ///
-/// Returns `false` if the file system now reports a different size, because that means the file was modified.
+/// A file whose reported size has since changed was modified rather than misreported, and yields `false`.
 pub fn has_wrong_size(file: &File, size: u64) -> io::Result<bool> {
     let has_byte = |offset| read_at(file, &mut [0; PROBE_BYTES], offset).map(|read| read > 0);
     let ends_at_size = !has_byte(size)? && (size == 0 || has_byte(size - 1)?);

@@ -106,11 +106,11 @@ impl ArchiveRescans {
         }
     }
 
-    /// Returns the rescans that are due. Each rescan is returned only once. Old results are reexamined only if the
-    /// archive limits or worker capabilities have changed.
+    /// Returns the rescans that are due, each only once. Old results are reexamined only if the archive limits or
+    /// worker capabilities have changed.
     ///
-    /// Some workers may have a session but no connection yet, for example after a change of leader. Nothing is returned
-    /// until they connect, because their password lists could wrongly appear to be out of use.
+    /// Returns nothing until every worker with a session has connected, for example after a change of leader. Otherwise
+    /// an absent worker's password list would appear to have been replaced, causing needless rescans.
     pub fn take_due(&mut self, state: &State) -> Vec<Command> {
         if !self.is_current {
             if state.sessions().any(|(session, _)| !self.workers.contains_key(&session)) {

@@ -25,8 +25,8 @@ const MAX_DOUBLINGS: u32 = 6;
 impl Attempts {
     /// Returns the time at which the segment may be leased again.
     ///
-    /// Transient failures do not count toward the attempt limit, so they can repeat indefinitely. The backoff therefore
-    /// grows with each one. Only the leader's planner applies this extra delay.
+    /// Adds exponential backoff for transient failures, which are exempt from the attempt limit and so can repeat
+    /// indefinitely. Only the leader's planner enforces this extra delay.
     fn backoff_until(&self) -> Timestamp {
         let Self { acquired, failed, lost, not_before, last_error: _ } = self;
         let transient_failures = acquired.saturating_sub(*failed).saturating_sub(*lost);
@@ -52,8 +52,7 @@ type Rows = BTreeMap<SegmentOrdinal, Attempts>;
 #[derive(Clone, Debug, PartialEq, Default, Serialize, Deserialize)]
 #[serde(from = "Rows", into = "Rows")]
 pub(crate) struct AttemptTable {
-    /// A sparse bitset of the segments whose attempts equal [`FIRST_ATTEMPT`]. Maps each word index to a 64-bit word.
-    /// Zero words are not stored.
+    /// The segments on their [`FIRST_ATTEMPT`], as a sparse bitset: a map from word index to nonzero 64-bit word.
     first: BTreeMap<u32, u64>,
     /// All other segments. No value equals [`FIRST_ATTEMPT`].
     others: Rows,

@@ -32,8 +32,8 @@ pub struct Stamp {
     pub index: u64,
     /// The leader's clock when it proposed the entry.
     pub at: Timestamp,
-    /// The first slot number that the command may use. Slot numbers distinguish the lease and session IDs that one log
-    /// entry creates. Equals the sum of [`Command::slots`] over the preceding commands in the entry.
+    /// The first slot for the lease and session IDs that this command creates. Commands in one log entry share an
+    /// index, so slots keep their IDs unique. Equals the sum of [`Command::slots`] over the entry's earlier commands.
     pub first_slot: u32,
 }
 
@@ -193,8 +193,8 @@ pub enum RescanScope {
         /// workers report the same problem.
         before: Timestamp,
     },
-    /// Rescans files that have exceptions. A segment is selected if one of its exceptions is in `kinds`. Within that
-    /// segment, files with any kind of exception are rescanned.
+    /// Retries the segments that have an exception of one of these `kinds`. Every file with an exception in such a
+    /// segment is rescanned, even if its own kind is not listed.
     ///
     /// All other files keep their results, including incompletely scanned archives.
     Exceptions {
@@ -207,10 +207,8 @@ pub enum RescanScope {
     /// results are kept. Added in log format 5.
     #[serde(rename = "Unanswered")]
     Incomplete,
-    /// Selects the segments that have a missing file. In those segments, rescans every file that has an exception.
-    /// Added in log format 6.
-    ///
-    /// A file is missing if a scan could not find it and no listing has confirmed that it is gone.
+    /// Retries the segments that have a missing file: one that a scan could not find, but that no listing has confirmed
+    /// as gone. Other files with exceptions in those segments are rescanned too. Added in log format 6.
     Missing,
 }
 
@@ -291,8 +289,8 @@ impl Command {
         }
     }
 
-    /// Returns the maximum number of ID slots that the command uses. A slot number distinguishes the lease and session
-    /// IDs that are created by the same log entry.
+    /// Returns the maximum number of lease and session IDs that the command creates. Each ID takes one slot number
+    /// within the log entry.
     pub fn slots(&self) -> u32 {
         match self {
             Self::GrantLeases { grants } => u32::try_from(grants.len()).unwrap_or(u32::MAX),
@@ -427,8 +425,8 @@ impl AttemptResult {
 
 /// Estimates the encoded size of a segment's archive records, in bytes.
 ///
-/// The estimate may be too high. It counts one copy of the unpack settings per run of archives with equal settings, but
-/// the encoding stores each distinct value only once.
+/// The estimate may be too high: the encoding deduplicates all unpack settings, but this function deduplicates only
+/// adjacent ones.
 fn estimated_archives_size(archives: &SegmentArchives) -> usize {
     let listed = || archives.listed.values();
     let changes = listed().zip(listed().skip(1)).filter(|(first, second)| first.settings != second.settings).count();

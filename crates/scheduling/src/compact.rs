@@ -6,7 +6,8 @@
 use crate::{AttemptResult, Command, Grant, Lease, RulesetResult, SegmentGrant, Target, Work};
 
 impl Command {
-    /// Converts a job's results to the compact form if possible. `lease` is the current state of that job's lease.
+    /// Shrinks a command that reports scan results by storing the rulesets' common outcome only once. `lease` is the
+    /// scan's lease. Returns the command unchanged if it has no compact form.
     #[must_use]
     pub fn compact(self, lease: Option<&Lease>) -> Self {
         match (self, lease.map(|lease| &lease.work)) {

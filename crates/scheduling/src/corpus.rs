@@ -22,8 +22,8 @@ pub struct Corpus {
     pub created_at: Timestamp,
     /// The live segments, by ascending ordinal.
     ///
-    /// A corpus is copied on write while a snapshot shares the state. Leases change far more often than this list, so
-    /// the list has its own `Arc`. Otherwise a lease change could copy megabytes.
+    /// The list can take megabytes and changes far less often than leases. Its own `Arc` keeps it from being copied
+    /// when a lease changes in a corpus that a snapshot shares.
     segments: Arc<Vec<SegmentDescriptor>>,
     manifests: Arc<BTreeSet<Digest>>,
     /// Number of files in the live segments. Includes files that have since been deleted or changed.
@@ -251,8 +251,8 @@ impl Corpus {
 impl Corpus {
     /// Returns a copy to send to another cell, without leases and without the set of manifests.
     ///
-    /// The target cell can rebuild that set. Exporting the set would be costly: each new segment would change a
-    /// different chunk of its encoding, and every changed chunk must be sent again.
+    /// The target cell rebuilds that set. Transfers resend every changed chunk of the state, and new segments would
+    /// scatter changes across the set's chunks.
     pub(crate) fn exported(&self) -> Self {
         let listing = Listing { lease: None, ..self.listing.clone() };
         Self {

@@ -110,8 +110,8 @@ pub enum FeedCommand {
 
 /// Pushes the rules from a feed revision and records that revision. Works like [`crate::Command::PutRuleset`].
 ///
-/// The ruleset keeps its priority, and a paused ruleset stays paused. A source's first update reactivates a retired
-/// ruleset. Later updates do not.
+/// The ruleset keeps its priority, and a paused ruleset stays paused. A retired ruleset is reactivated only by the
+/// first update from the feed's source.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FeedUpdate {
     pub key: RulesetKey,

@@ -53,8 +53,8 @@ pub(crate) fn outermost<'a>(prefixes: &'a [String], url: &str) -> Option<&'a str
     enclosing(&url).into_iter().find_map(|location| prefixes.iter().map(String::as_str).find(|it| *it == location))
 }
 
-/// Returns whether a URL parser could resolve `url` to another location. Parsers drop control characters and trailing
-/// spaces, and decode `%2e` before they resolve dot segments.
+/// Returns whether a URL parser could resolve `url` to another location through a `.` or `..` segment. Also detects
+/// segments disguised with `%2e`, or with the control characters and trailing spaces that parsers drop.
 fn may_escape(url: &str) -> bool {
     let decoded = url.trim_end().to_ascii_lowercase().replace("%2e", ".").replace("%2f", "/");
     url.contains(char::is_control) || decoded.split(['/', '\\', '?', '#']).any(|name| matches!(name, "." | ".."))

@@ -108,24 +108,21 @@ impl Rechecks {
         due
     }
 
-    /// Returns whether the corpus's running listing is confirm-only. Such a listing confirms that missing files are
-    /// gone, and leaves new files to the next listing.
+    /// Returns whether the corpus's running listing should only confirm that missing files are gone, and add no new
+    /// files.
     ///
-    /// A file such as a log may always change between the listing and the scan. The scan then reports the file as
-    /// missing, so the hunt would never catch up. To break this cycle, listings alternate between normal and
-    /// confirm-only while a hunt waits for them.
+    /// A constantly changing file, such as a log, could otherwise keep a hunt from ever catching up: each listing would
+    /// add a version that is missing by the time it is scanned. Every other listing is therefore confirm-only while a
+    /// hunt waits on missing files.
     pub fn is_confirm_only(&self, corpus: CorpusId) -> bool {
         self.listings.get(&corpus).is_some_and(|listing| listing.confirm_only)
     }
 
-    /// Filters `gone`, the files that a listing reported as deleted or changed. A file is removed from `gone` if a scan
-    /// found it missing during the listing.
+    /// Keeps a short outage from making files count as gone. If a scan found a file missing while this listing ran,
+    /// both may have hit the same outage. The file is then removed from the listing's `gone` report, and the next
+    /// listing decides.
     ///
-    /// The scan and the listing may have hit the same short outage, so the next listing decides whether the file is
-    /// gone.
-    ///
-    /// Has no effect on a listing of a key range. Such a listing writes a new catalog that already omits the reported
-    /// files.
+    /// Has no effect on a range listing, whose new catalog already omits the reported files.
     pub fn defer_recent(&self, state: &State, lease: LeaseId, gone: &mut [(SegmentOrdinal, Vec<FileOrdinal>)]) {
         let Some(Work::List { corpus: id }) = state.lease(lease).map(|lease| &lease.work) else { return };
         let listing = self.listings.get(id).filter(|listing| listing.lease == lease);

@@ -6,8 +6,8 @@ use crate::lexer::{Kind, Lexer, has_unsafe_bytes};
 
 /// Returns the byte range of each top-level statement, from its first token to its last.
 ///
-/// Returns `None` if the source is certainly invalid. Otherwise, validating each statement is enough to validate the
-/// whole source.
+/// Returns `None` if splitting already shows that the source is invalid. Otherwise the statements can be validated
+/// separately: the source is valid if all of them are.
 pub(crate) fn statement_ranges(text: &str) -> Option<Vec<Range<usize>>> {
     if has_unsafe_bytes(text) {
         return None;

@@ -5,8 +5,8 @@
 
 use crate::lexer::{Kind, Lexeme, Lexer};
 
-/// Approximate number of times that the parser reads the arguments of a function call. The factor applies again at each
-/// level of nesting.
+/// Approximate number of times that the parser reads a function call's arguments because of backtracking. Nesting
+/// multiplies the cost: in `f(g(x))`, `x` is read about 16 times.
 const READS_PER_CALL: u64 = 4;
 /// Limit on the backtracking parser's average number of reads per token. This allows 6 nested calls in an otherwise
 /// empty rule.

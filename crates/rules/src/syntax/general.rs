@@ -1,6 +1,7 @@
 //! Parses any statement with `yara-x-parser`, and locates syntax errors.
 //!
-//! Before parsing, the `*` in a rule name wildcard is replaced with a space. This keeps all byte offsets unchanged.
+//! YARA-X lacks rule name wildcards such as `any of (a*)`, so the `*` is first replaced with a space, which preserves
+//! byte offsets.
 
 use std::ops::Range;
 

@@ -8,7 +8,8 @@ use super::Word;
 
 /// Maximum recursion depth, far below the limits of `yara-x-parser` and `unsafe_syntax`.
 const MAX_DEPTH: usize = 64;
-/// Number of nested constructs that may be tried per token. Without a limit, backtracking can take exponential time.
+/// The backtracking budget per token of a statement. Each attempt to parse a nested construct costs 1. Without a
+/// budget, parsing can take exponential time.
 const ATTEMPTS_PER_WORD: usize = 16;
 
 const ARITHMETIC: &[SyntaxKind] = &[PLUS, HYPHEN, ASTERISK, BACKSLASH, PERCENT, SHL, SHR, AMPERSAND, PIPE, CARET];

@@ -21,8 +21,8 @@ pub(crate) fn wildcard_prefixes(text: &str) -> Vec<Range<usize>> {
     rule_wildcards(text).iter().map(|Wildcard { prefix, range }| range.start..range.start + prefix.len()).collect()
 }
 
-/// Finds each `prefix*` in a rule set. A match must come after `(` or `,` and before `,` or `)`. This excludes
-/// multiplications, where `*` is always followed by an operand.
+/// Finds rule name wildcards, such as `a*` and `b*` in `any of (a*, b*)`. Only whole list items match, so a
+/// multiplication such as `(a * 2)` does not.
 pub(super) fn rule_wildcards(text: &str) -> Vec<Wildcard<'_>> {
     if !text.contains('*') {
         return Vec::new();

@@ -29,7 +29,8 @@ pub(super) fn unpack(bytes: &[u8]) -> Result<(Contents, Contents), String> {
     Ok((rules, includes))
 }
 
-/// Returns whether a member is a symbolic link to a rule file. ZIP stores a link's target as its content.
+/// Guesses whether a member is a symbolic link to a rule file. ZIP stores a link's target as its content, so this
+/// checks for content that looks like such a path.
 fn is_link(content: &[u8]) -> bool {
     let is_path = |text: &&str| !text.contains(['\n', '{', '"']);
     let name = str::from_utf8(content).ok().filter(is_path).and_then(|text| text.rsplit('/').next());

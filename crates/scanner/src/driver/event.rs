@@ -22,9 +22,8 @@ pub enum Event<T> {
 pub struct ScannedFile<T> {
     pub context: T,
     pub outcome: ScanOutcome,
-    /// Prefilter false negatives: units that were skipped but do match the file. `outcome` already includes the hits of
-    /// these units. Callers must still report the units, because the prefilter may have wrongly skipped them for other
-    /// files too.
+    /// Units that match the file although the prefilter ruled them out. `outcome` already includes their hits. Callers
+    /// must still report them, because the prefilter may have missed matches in other files too.
     pub false_negatives: Vec<FalseNegative>,
 }
 

@@ -51,8 +51,8 @@ const GRACE_PERIOD: Duration = Duration::from_secs(30);
 pub struct Request {
     /// The expected SHA-256 of the file. If the hash differs, nothing is unpacked or reported.
     pub sha256: Digest,
-    /// The last component of the file's path. If the file is a compressed stream, its only member is named after this
-    /// value.
+    /// The last component of the file's path. Used to name the single member of a compressed stream, such as a gzip
+    /// file.
     pub name: String,
     /// The SHA-256 of the archive member to inspect instead of the file itself.
     pub member: Option<Digest>,

@@ -204,7 +204,7 @@ pub struct FalseNegative {
     pub sequence: u64,
 }
 
-/// A compile error in one part of a program. Each part is a ruleset. The other parts can still be compiled.
+/// A compile error in one of a program's rulesets, identified by `part`. The other rulesets can still be compiled.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct CompileFailure {
     pub part: usize,

@@ -16,14 +16,14 @@ pub(crate) const MAX_REPLACED: usize = 3;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct SegmentHistory {
-    /// The exceptions that the segment had before a full rescan. They are kept until the segment has a new scan result.
+    /// The exceptions that a full rescan discarded. Kept until the segment's next result, so that they are not reported
+    /// again.
     pub(crate) discarded: BTreeMap<FileOrdinal, Exception>,
     /// The segment's earlier findings objects, oldest first.
     pub(crate) replaced: Vec<ReplacedFindings>,
 }
 
-/// A findings object from an earlier scan of a segment. It holds the last successful result of files that have failed
-/// every scan since.
+/// A superseded findings object, kept for files that no later scan has succeeded on.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ReplacedFindings {
     pub(crate) object: FindingsObject,
@@ -40,10 +40,10 @@ impl SegmentHistory {
         self.replaced.iter().map(|replaced| replaced.object)
     }
 
-    /// Returns the history after a new scan result replaces the findings in `object`.
+    /// Returns the history after a new scan result replaces the findings in `object`. Old findings are remembered only
+    /// for files that the new scan failed on.
     ///
-    /// `excepted` holds the files that still exist but could not be scanned this time. `lost` holds the files in
-    /// `excepted` whose previous scan succeeded.
+    /// `excepted` holds those files, excluding any that are gone. `lost` is the subset whose previous scan succeeded.
     pub(crate) fn after(
         mut self,
         object: Option<FindingsObject>,

@@ -33,10 +33,9 @@ pub const MAX_DESTINATIONS: usize = if cfg!(test) { 2 } else { 100 };
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Cursor {
     pub sequence: u64,
-    /// The index of the alert within its outbox entry.
+    /// The position within an outbox entry, counting its findings in ID order and then its unscanned files.
     ///
-    /// An entry lists its findings in order of ID, followed by its unscanned files. A finding takes up an index even if
-    /// it causes no alert, because it is not new or is filtered out.
+    /// Every finding counts, including those that are filtered out or not new and so cause no alert.
     pub offset: u32,
 }
 
@@ -72,8 +71,8 @@ pub struct Destination {
     /// The time of the last [`Progress`] that delivered an alert.
     pub last_delivered_at: Option<Timestamp>,
     pub tallies: Tallies,
-    /// The starting point of the most recent replay of alerts, as a sequence number in the outbox. Cleared when `spec`
-    /// changes.
+    /// The outbox sequence number at which the latest replay starts. Used to ignore repeated requests until that replay
+    /// has begun. Cleared when `spec` changes.
     pub(crate) replay_from: Option<u64>,
 }
 

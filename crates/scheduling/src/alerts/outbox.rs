@@ -6,22 +6,23 @@ use types::{DestinationSpec, Digest, Exception, FileOrdinal, Name, RulesetVersio
 use super::Cursor;
 use crate::{FindingsObject, paged::PagedMap};
 
-/// Maximum total [weight](OutboxEntry::weight) of a tenant's outbox. The weight of an entry is its relative size.
+/// Maximum size of a tenant's outbox, as the total [weight](OutboxEntry::weight) of its entries. A minimal entry weighs
+/// 1.
 ///
-/// A full outbox encodes to about 700 MB. This is small enough to move the tenant to another cell. This crate's tests
-/// use a low limit so that random command sequences reach it.
+/// A full outbox encodes to about 700 MB, which still allows moving the tenant to another cell. This crate's tests use
+/// a low limit so that random command sequences reach it.
 pub(crate) const MAX_OUTBOX_WEIGHT: u64 = if cfg!(test) { 6 } else { 2_000_000 };
-/// Number of bytes that count as one unit of outbox weight. This is about the size of an entry that lists no unscanned
-/// files.
+/// The unit in which outbox size (weight) is measured, in bytes. It is about the size of a minimal entry, which lists
+/// no unscanned files.
 const BYTES_PER_WEIGHT: usize = 256;
 
 /// One segment's scan result, queued for alerting.
 ///
-/// The entry first produces an alert for each distinct new finding, in ID order. It then produces an alert for each
-/// file in `unscanned`. A finding is new if its ID is in `findings` but not in `previous`.
+/// It yields one alert per finding ID that is in `findings` but not in `previous`, in ID order, followed by one per
+/// file in `unscanned`.
 ///
-/// The entry keeps its findings objects in storage, even if the corpus is deleted. If it has unscanned files, it also
-/// keeps the segment's manifest.
+/// The storage objects needed to build these alerts are retained even if the corpus is deleted. They are the findings
+/// and, if there are unscanned files, the segment's manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OutboxEntry {
     pub sequence: u64,
@@ -37,8 +38,8 @@ pub struct OutboxEntry {
     /// The segment's earlier findings objects, used to decide which findings are new. They may come from other ruleset
     /// versions. Empty if `findings` is `None`.
     ///
-    /// Includes the most recent object and up to 3 older ones. An older object is needed if it holds a file's last
-    /// successful result.
+    /// The latest object says nothing about files that its scan failed on, so up to 3 older objects supply their last
+    /// successful results.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub previous: Vec<FindingsObject>,
     /// The files to report as unscanned, sorted. A file is reported again only if the user replays alerts.

@@ -1,7 +1,7 @@
-//! Counts of held-back alerts that have not been reported yet.
+//! Counts of alerts that were held back by an hourly cap or for a retrohunt summary, and are not yet reported.
 //!
-//! The alert delivery engine computes the counts. The replicated state only stores them and limits their size, so that
-//! hourly caps and retrohunt summaries survive a change of leader.
+//! The counts are replicated so that they survive a change of leader. The alert delivery engine computes them; this
+//! module only stores them and limits their size.
 
 use std::collections::BTreeMap;
 

@@ -44,11 +44,10 @@ pub struct AuditAction {
     /// value to [`AuditRecord::refused`]. Added in log format 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub denied: Option<String>,
-    /// The leader's archiving progress when it proposed this action. Audit records up to this log index had been
-    /// archived.
+    /// The log index up to which the leader had archived audit records when it proposed this action.
     ///
-    /// Recording the action moves this value to [`AuditArchive`]. This replicates the progress without extra log
-    /// entries. Added in log format 6.
+    /// The value piggybacks on the action so that replicating it needs no extra log entry. It moves to [`AuditArchive`]
+    /// when the action is recorded. Added in log format 6.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub archived_through: u64,
 }

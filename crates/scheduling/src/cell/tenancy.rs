@@ -76,26 +76,27 @@ pub struct Tenancy {
     pub epoch: u64,
     /// The epoch of the move in progress; 0 if there is none.
     pub move_epoch: u64,
-    /// The highest epoch of an aborted move. The cell rejects further steps of any uncommitted move whose epoch is at
-    /// most this value.
+    /// The highest epoch of an aborted move. Steps of uncommitted moves up to this epoch are rejected, so that a
+    /// delayed request cannot revive one.
     pub aborted_through: u64,
     /// The other cell involved in the current move. If the tenant has already moved away, this is the cell that
     /// received it.
     pub peer: Option<Name>,
-    /// The digest of the tenant's state at the time when a move sealed it or handed it off.
+    /// The digest of the tenant state that a move transfers. The target cell records it at the `Prepare` step, and the
+    /// source cell at `Handoff`.
     pub digest: Option<Digest>,
-    /// A lower bound for the lease IDs that the tenant's new cell may grant. Set when the tenant moves away.
+    /// The lowest lease index that the tenant's new cell may use. Set when the tenant moves away.
     ///
-    /// The bound applies to the index in a lease ID. It exceeds the index of every lease that this cell granted before
-    /// the move.
+    /// It is above every lease that this cell had granted. Storage keys include the lease ID, so reusing one could
+    /// overwrite findings.
     pub lease_floor: u64,
     /// Whether this record may be stale because the cell was restored from a backup. Cleared once the tenancy is
     /// confirmed.
     pub suspended: bool,
     /// The time when `phase` or `suspended` last changed.
     pub since: Timestamp,
-    /// The record of the tenant's earlier move away from this cell. Set only while the tenant is moving back. If that
-    /// import is discarded, the `Moved` phase is restored from this record.
+    /// The record of where the tenant went when it last left this cell. Kept while the tenant is moving back, so that
+    /// the `Moved` phase can be restored if that import is discarded.
     pub redirect: Option<Redirect>,
 }
 

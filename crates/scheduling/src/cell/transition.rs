@@ -86,8 +86,8 @@ impl Tenancy {
         }
     }
 
-    /// Aborts a move that has not committed. The abort is recorded even if the move has not begun in this cell. A
-    /// delayed request to begin the move is then rejected.
+    /// Aborts a move that has not committed. The abort is recorded even if the move has not begun in this cell, so that
+    /// a delayed request cannot begin it later.
     fn abort(&self, epoch: u64, is_own_side: bool) -> Option<Self> {
         if epoch <= self.epoch {
             return None;

@@ -20,8 +20,8 @@ const MAX_FINDINGS: u64 = 50_000;
 /// The [size] of a full segment.
 const FULL: u64 = MAX_SEGMENT_FILES as u64;
 
-/// Returns a segment's size relative to the segment limits. A segment at the limit has size `FULL`. Uses the file count
-/// or the byte count, whichever is closer to its limit.
+/// Returns how full a segment is, where `FULL` means at its limit. Uses the file count or the byte count, whichever is
+/// closer to its limit.
 fn size(segment: &SegmentDescriptor) -> u64 {
     u64::from(segment.files).max(segment.bytes.div_ceil(MAX_SEGMENT_BYTES / FULL))
 }
@@ -63,10 +63,10 @@ impl State {
         idle
     }
 
-    /// Divides segments into groups that can be merged with each other.
+    /// Divides segments into groups whose members can be merged.
     ///
-    /// Segments are also grouped by their number of failed merges, so that a damaged segment cannot make the merges of
-    /// new segments fail.
+    /// Members must also have failed the same number of merges. This keeps a damaged segment out of the merges of new
+    /// segments.
     fn groups(&self, id: CorpusId, corpus: &Corpus, segments: RoaringBitmap) -> Vec<RoaringBitmap> {
         let mut by_failures: BTreeMap<u32, RoaringBitmap> = BTreeMap::new();
         for segment in segments {

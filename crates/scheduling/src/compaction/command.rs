@@ -8,10 +8,10 @@ use types::{CorpusId, LeaseId, RulesetId, SegmentDescriptor, Timestamp};
 pub enum CompactionCommand {
     /// Ends a compaction's lease and applies its result.
     Settle { lease: LeaseId, result: CompactionResult },
-    /// Expires the records of gone (deleted or changed) files.
+    /// Applies retention to gone (deleted or changed) files.
     ///
-    /// First, each record whose timestamp is no later than `before` expires. Next, a segment is dropped if all of its
-    /// files have expired. Finally, the other gone files are stamped with the current time.
+    /// Files whose retention period started by `before` expire, and segments with only expired files are dropped. The
+    /// period starts now for other gone files, unless an earlier period is still running in their segment.
     ///
     /// Skips leased segments, unknown corpora, and tenants that currently reject writes.
     Expire { corpora: Vec<CorpusId>, before: Timestamp },

@@ -16,11 +16,12 @@ use types::{FileOrdinal, SegmentOrdinal, Timestamp};
 use super::Layout;
 use crate::Corpus;
 
-/// A compaction removes a segment's expired files only if they make up at least `1 / OMIT_RATIO` of its files.
+/// The threshold for removing expired files during compaction: at least 1 in this many of the segment's files must have
+/// expired.
 const OMIT_RATIO: u64 = 4;
 
-/// Tracks the retention period of one segment's deleted or changed files. The `stamped` and `expired` sets are
-/// disjoint.
+/// Tracks the retention period of one segment's deleted or changed files. A file enters `stamped` when its period
+/// starts, and moves to `expired` when it ends.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Expiry {
     pub(crate) expired: RoaringBitmap,
@@ -68,8 +69,8 @@ impl Corpus {
 
     /// Returns the segments that [`Self::expire`] would change.
     ///
-    /// Leased segments are skipped until a later run, because a compaction may hold the lease. A compaction removes
-    /// expired files, so no more files may expire while it runs.
+    /// Leased segments wait for a later run. The lease may belong to a compaction, which needs the set of expired files
+    /// to stay fixed while it removes them.
     pub(crate) fn due_for_expiry(&self, before: Timestamp) -> impl Iterator<Item = SegmentOrdinal> {
         let free = self.gone().filter(|(segment, _)| !self.leased.contains(segment.0));
         let due = free.filter(move |(segment, gone)| self.expiry.get(segment).is_none_or(|it| it.is_due(gone, before)));

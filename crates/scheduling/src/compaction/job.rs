@@ -45,8 +45,8 @@ pub struct MergeInput {
     pub findings: Option<FindingsObject>,
     /// Whether the source segment has a stored list of rule failures.
     ///
-    /// The worker needs a lease ID to find the list in storage, and normally takes it from `findings`. No lease ID is
-    /// recorded for a segment without findings. In that case, the worker reads the list with the highest lease ID.
+    /// Such lists are stored by lease ID. The worker uses the ID in `findings`, or the highest ID in storage if the
+    /// segment has no findings.
     pub has_rule_failures: bool,
 }
 

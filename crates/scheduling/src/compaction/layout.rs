@@ -75,8 +75,8 @@ impl Layout {
         is_useful && (1..=MAX_SEGMENT_FILES).contains(&(self.files() as usize))
     }
 
-    /// Returns whether the file count and size of `merged` are consistent with this layout. If files are omitted, any
-    /// size up to the sources' total is accepted, because only the worker knows the sizes of those files.
+    /// Returns whether the file count and size of `merged` are consistent with this layout. Only the worker knows the
+    /// size of omitted files, so a merge that omits any may report any size up to the sources' total.
     pub(crate) fn describes(&self, merged: &SegmentDescriptor) -> bool {
         let bytes = self.source_bytes();
         merged.files == self.files() && if self.omitted() == 0 { merged.bytes == bytes } else { merged.bytes <= bytes }

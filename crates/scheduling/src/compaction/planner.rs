@@ -23,8 +23,8 @@ pub struct MergePlanner {
 
 #[derive(Clone, Debug, Default)]
 struct MergeSearch {
-    /// Number of segments that were added to the corpus other than by a merge. `arrived_at` records when this number
-    /// last changed.
+    /// Number of segments added to the corpus, not counting merge outputs. A change means that new files have arrived,
+    /// and updates `arrived_at`.
     arrivals: u64,
     arrived_at: Timestamp,
     /// The corpus's merge count when the planner last searched for segments to merge.

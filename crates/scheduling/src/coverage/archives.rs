@@ -38,8 +38,8 @@ impl Coverage {
         self.archives.get(&segment)
     }
 
-    /// Returns the files that a job must rescan with all rules. For these files, the job does not reuse the results of
-    /// ruleset version `target.from`.
+    /// Returns the files that a job must rescan with all rules, instead of only those that changed since version
+    /// `target.from`.
     pub fn files_to_repeat(&self, segment: SegmentOrdinal, target: &Target, corpus: &Corpus) -> BTreeSet<FileOrdinal> {
         let files = |(file, _)| file;
         let excepted: BTreeSet<_> = self.excepted_of(segment).map(files).collect();

@@ -31,8 +31,8 @@ pub struct Coverage {
     pub(crate) first_fresh: SegmentOrdinal,
     /// The findings objects, by segment. Segments without findings have no entry.
     ///
-    /// `Coverage` is copied on write while a snapshot shares the state. Like `excepted`, this map has its own `Arc`.
-    /// Committing a clean segment therefore does not copy the map.
+    /// Like `excepted`, the map has its own `Arc`, so that committing a clean segment does not copy it while a snapshot
+    /// shares the state.
     findings: Arc<BTreeMap<SegmentOrdinal, FindingsObject>>,
     /// The files that have an exception in each segment's latest result.
     excepted: Arc<BTreeMap<SegmentOrdinal, BTreeMap<FileOrdinal, Exception>>>,
@@ -77,10 +77,10 @@ pub struct Coverage {
     /// also in `marked_for_rescan`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     archive_rescans: BTreeMap<SegmentOrdinal, ArchiveRescan>,
-    /// The merged segments that have not been scanned yet and whose files predate the hunt.
+    /// Unscanned segments that were created by merging files older than the hunt.
     ///
-    /// A merge gives its segment a new ordinal, which is at least `first_fresh`. Without this set, the segment would be
-    /// scheduled as if its files had just arrived. Added in log format 11.
+    /// A merged segment gets a new ordinal, so `first_fresh` alone would schedule it as if its files had just arrived.
+    /// Added in log format 11.
     #[serde(default, skip_serializing_if = "RoaringBitmap::is_empty")]
     backdated: RoaringBitmap,
     /// For each segment, the number of files that count as clean because the content index ruled out a match. Zero
@@ -123,10 +123,10 @@ pub struct Hunt {
     /// `outcomes.clean`. Added in log format 11.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub index_excluded: u64,
-    /// Number of files that retention removed from the corpus after this hunt was superseded.
+    /// Number of files that retention removed from the corpus after a newer ruleset version superseded this hunt.
     ///
-    /// The hunt's receipt still counts these files. Their outcomes cannot be subtracted, because a newer ruleset
-    /// version has replaced their results. Added in log format 11.
+    /// The receipt still counts these files, because the old results that would have to be subtracted have been
+    /// overwritten. Added in log format 11.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub expired_files: u64,
     /// Total size of the files counted in `expired_files`. Added in log format 11.
@@ -281,8 +281,8 @@ impl Coverage {
         self.reset_at.max(first.unwrap_or_default())
     }
 
-    /// Returns the start time that was saved when the first hunt was deleted. Returns `None` if that hunt has not been
-    /// deleted.
+    /// Returns the start time of the first hunt if that hunt has been deleted. Until then the hunt itself holds the
+    /// time, and this returns `None`.
     pub(crate) fn first_started_at(&self) -> Option<Timestamp> {
         self.first_started_at
     }
@@ -412,8 +412,8 @@ impl Coverage {
         u32::try_from(segments.len()).unwrap_or(u32::MAX)
     }
 
-    /// Recomputes a hunt's byte total from scratch. The total may have saturated, in which case subtracting from it
-    /// would give a wrong result.
+    /// Recomputes a hunt's byte total from scratch. Used instead of subtraction, which gives a wrong result once the
+    /// total has saturated.
     fn recount_bytes(&mut self, version: RulesetVersion, corpus: &Corpus) {
         if let Some(hunt) = self.hunts.get_mut(&version) {
             let counted = self
@@ -547,8 +547,8 @@ impl Coverage {
         self.done.entry(version).or_default().insert(ordinal.0);
     }
 
-    /// Returns whether the hunt's `caught_up_at` is out of date. The field must be set exactly when the hunt is
-    /// complete. A hunt is complete if the corpus has been listed and every file has an outcome.
+    /// Returns whether the hunt has caught up or fallen behind since `caught_up_at` was last updated. A hunt is caught
+    /// up if the corpus has been listed and every file has an outcome.
     pub(crate) fn progress_changed(&self, version: RulesetVersion, corpus: &Corpus) -> bool {
         self.hunts.get(&version).is_some_and(|hunt| hunt.caught_up_at.is_some() != hunt.is_complete(corpus))
     }

@@ -4,18 +4,16 @@ use types::Timestamp;
 
 use crate::Corpus;
 
-/// Ratio of the adaptive listing interval to the cost of the last listing. The cost is the total duration of that
-/// listing's jobs.
+/// Ratio of the adaptive listing interval to the total job time of the last listing. A listing that took 1 minute
+/// repeats after 20.
 ///
 /// Listings therefore use at most 5% of one job slot, or 0.05% with `COST_FACTOR_WITH_EVENTS`.
 const COST_FACTOR: u64 = 20;
 const COST_FACTOR_WITH_EVENTS: u64 = 2_000;
 const MIN_INTERVAL_WITH_EVENTS_MS: u64 = 3_600_000;
 const MAX_ADAPTIVE_INTERVAL_MS: u64 = 7 * 24 * 3_600_000;
-/// Limit on the number of files that are not yet in a catalog. The limit exists because workers track these files in
-/// memory.
-///
-/// A listing becomes due when the number exceeds both this limit and 1% of the corpus.
+/// Triggers a listing when more than this many files, and more than 1% of the corpus, are not yet in a catalog. Workers
+/// must track such files in memory until a listing catalogs them.
 const MAX_TAIL_FILES: u64 = 200_000;
 
 impl Corpus {
@@ -36,8 +34,8 @@ impl Corpus {
         self.listing.lease.is_some() || self.discovery.pending > 0
     }
 
-    /// Makes a full listing due now. If a listing is in progress, schedules another to follow. The running listing may
-    /// already have passed the changed files.
+    /// Makes a full listing due now. A listing that is in progress may already have passed the changed files, so
+    /// another is scheduled to follow it.
     pub(crate) fn request_listing(&mut self, now: Timestamp) {
         if self.is_listing() {
             self.discovery.relist = true;

@@ -1,10 +1,10 @@
 //! The replicated state of incremental discovery: key ranges, look-ups and the interval between listings.
 //!
-//! A small corpus has no ranges, and one job lists all of it. A large corpus is divided into ranges, each with a
-//! catalog of its files.
+//! One job lists all of a small corpus. A large corpus is divided into key ranges that are listed separately.
 //!
-//! A catalog covers the segments before its range's `through` ordinal. The remaining live segments form the range's
-//! *tail*, except for those marked as catalogued. The known files of a range are those in its catalog and in its tail.
+//! A range's known files are recorded in two places. Its *catalog* lists those in the segments before the range's
+//! `through` ordinal, and in later segments that are marked as catalogued. The rest are in the remaining live segments,
+//! called the range's *tail*.
 
 mod interval;
 mod ranges;
@@ -29,16 +29,15 @@ pub struct Discovery {
     pub(crate) ranges: Arc<BTreeMap<Vec<u8>, KeyRange>>,
     /// Number of pending ranges. A nonzero value means that a full listing is in progress.
     pub(crate) pending: u32,
-    /// The segments whose files all appear in catalogs. A catalog normally covers only the segments before its range's
-    /// `through` ordinal. These segments count as covered regardless of their ordinal.
+    /// Segments that the catalogs cover in addition to those before each range's `through` ordinal.
     pub(crate) catalogued: Arc<RoaringBitmap>,
     /// The running range listings.
     pub(crate) jobs: BTreeMap<LeaseId, RangeJob>,
-    /// The largest file count seen in any key range. It approximates the workers' limit on files per range. The planner
-    /// uses it when combining small ranges into one job.
+    /// The largest file count seen in any key range. The planner takes it as the workers' limit on files per range when
+    /// it combines small ranges into one job.
     pub(crate) largest_range: u64,
-    /// Number of files added since the last full listing began. Counts only files that were added without a catalog
-    /// entry.
+    /// Number of files added without a catalog entry since the last full listing began. Too many of them trigger
+    /// another listing.
     pub(crate) tail_files: u64,
     /// Whether another listing is due as soon as the current one completes.
     pub(crate) relist: bool,
@@ -89,8 +88,8 @@ pub struct RangeView<'a> {
 pub(crate) struct RangeJob {
     pub(crate) start: Vec<u8>,
     pub(crate) end: Option<Vec<u8>>,
-    /// The first segment ordinal that was unused when the job was granted. While the job runs, only this job adds files
-    /// to its key ranges.
+    /// The corpus's next segment ordinal when the job was granted. The job's catalogs cover all earlier segments, and
+    /// no other job can add files to its key ranges while it runs.
     pub(crate) through: SegmentOrdinal,
     /// The segments that the job has appended.
     pub(crate) appended: RoaringBitmap,
@@ -141,7 +140,8 @@ impl Discovery {
         Some(RangeView { start, end, range })
     }
 
-    /// Returns whether `key` is in a range that is being listed. Such a key must not be assigned to a look-up job.
+    /// Returns whether `key` is in a range that is being listed. Such a key must not be assigned to a look-up job, or
+    /// both jobs could add the same file.
     pub fn is_being_listed(&self, key: &[u8]) -> bool {
         self.jobs.values().any(|job| contains(&job.start, job.end.as_deref(), key))
     }
@@ -151,8 +151,8 @@ impl Discovery {
         self.jobs.keys().copied()
     }
 
-    /// Returns the segments whose files all appear in catalogs. May omit segments that precede the `through` ordinal of
-    /// every key range.
+    /// Returns the segments that are marked as covered by catalogs. Segments before every range's `through` ordinal are
+    /// covered implicitly, and may be left out.
     pub fn catalogued(&self) -> &RoaringBitmap {
         &self.catalogued
     }

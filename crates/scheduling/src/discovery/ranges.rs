@@ -143,10 +143,9 @@ impl Discovery {
         new
     }
 
-    /// Returns a new pending key range that begins at `start`.
+    /// Returns a pending range for the part of an existing range that a job left unlisted.
     ///
-    /// Its parent is the existing range that contains `start`. The new range inherits the parent's catalog. It stops at
-    /// `end` or at the end of the parent, whichever comes first.
+    /// The part runs from `start` to `end`, clipped to the existing range, and inherits that range's catalog.
     fn remainder(&self, start: &[u8], end: Option<&[u8]>) -> Option<KeyRange> {
         let old = self.range_of(start)?;
         let is_whole = old.start == start && end.is_none_or(|end| !contains(old.start, old.end, end));

@@ -9,8 +9,8 @@ const SLOTS: u32 = 3;
 
 /// Checks that the state accepts every planned grant, and that the plan fills as many slots as it can.
 ///
-/// At even log indexes, the simulated worker supports all kinds of job. The number of filled slots is checked only at
-/// odd indexes.
+/// Log entries alternate between a simulated worker that supports every kind of job and one that only lists and scans.
+/// The number of filled slots is checked only for the latter.
 pub(super) fn check(step: &Step<'_>) {
     let Some((session, _)) = step.after.sessions().next() else {
         return;

@@ -57,8 +57,7 @@ impl AlertTables {
 
 /// Converts the alert histories in `state` to rows of the reference model.
 ///
-/// An unknown corpus or ruleset gets ID 0. The model never uses ID 0, so such a row fails the comparison with the
-/// model.
+/// A history for an unknown corpus or ruleset gets the unused ID 0, so that it shows up as a difference from the model.
 pub(super) fn history_rows(state: &State) -> impl Iterator<Item = (SegmentKey, HistoryRow)> {
     let all = state.all_alerts().flat_map(|(tenant, alerts)| alerts.histories().map(move |it| (tenant, it)));
     all.map(|(tenant, (hunt, segment, history))| {

@@ -33,8 +33,7 @@ impl Model {
         vec![Event::RescanScheduled { corpus, ruleset, segments }]
     }
 
-    /// Returns the segments that have a scan lease for this hunt. Pairs each segment with the `archive_rescan` field of
-    /// its result.
+    /// Returns the segments that this hunt is scanning, each with its requested archive rescan, if any.
     pub(super) fn leased_rescans(
         &self,
         corpus: CorpusId,
@@ -53,8 +52,8 @@ impl Model {
         rescans
     }
 
-    /// Ends the scan lease of each segment whose archive rescan has changed. `before` holds the value that
-    /// `leased_rescans` returned before the change.
+    /// Cancels running scans whose rescan request has grown since they were granted, because their workers do not know
+    /// about the added files. `before` is the result of `leased_rescans` from before the change.
     pub(super) fn end_widened_scans(
         &mut self,
         corpus: CorpusId,

@@ -55,11 +55,9 @@ impl CellRows {
 }
 
 impl Model {
-    /// Removes the parts of a command that affect fenced tenants. A tenant is fenced if this cell rejects changes to
-    /// it.
+    /// Removes the parts of a command that affect fenced tenants, whose changes this cell rejects.
     ///
-    /// Returns the reason why the first such part was removed, if any. Fails if the whole command applies to a fenced
-    /// tenant.
+    /// Returns the rejection for the first removed part, if any. Fails if the whole command applies to a fenced tenant.
     pub(super) fn gate(&self, command: &mut Command) -> Result<Option<Rejection>> {
         let fence = |tenant: &Tenant| self.cell.fence(tenant, &[Phase::Serving, Phase::Exporting, Phase::Draining]);
         let of_corpus = |corpus: &CorpusId| fence(&self.corpora.get(corpus)?.key.tenant);

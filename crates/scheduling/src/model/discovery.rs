@@ -101,8 +101,7 @@ impl Model {
 
     /// Starts a merge and returns its attempt number.
     ///
-    /// The merged segment will not be in any catalog. Catalogued files from the source segments are therefore added
-    /// back to the count of uncatalogued files.
+    /// No catalog will cover the merged segment, so the files being merged count as uncatalogued again.
     pub(super) fn start_merge(&mut self, corpus: CorpusId, sources: &[SegmentOrdinal]) -> Result<u32> {
         let attempt = self.check_merge(corpus, sources)?;
         let row = &self.corpora[&corpus];

@@ -42,11 +42,10 @@ impl Model {
         Some(Event::SegmentsDropped { corpus, segments: count(segments.iter()), files })
     }
 
-    /// Runs one retention step for a segment's deleted or changed files. Expires the files that an earlier step
-    /// timestamped, and timestamps the rest.
+    /// Expires a segment's deleted or changed files whose retention period started by `before`, and starts the period
+    /// for the rest. Does nothing while a later period is running.
     ///
-    /// Does nothing if the existing timestamp is later than `before`. Returns whether this call expired the segment's
-    /// last file.
+    /// Returns whether this call expired the segment's last file.
     fn advance_stamp(&mut self, corpus: CorpusId, segment: SegmentOrdinal, before: Timestamp) -> bool {
         let gone: BTreeSet<_> = self.gone_of(corpus, segment).collect();
         if gone.is_empty() {

@@ -112,7 +112,7 @@ fn corpus_row(corpus: &Corpus) -> CorpusRow {
 
 /// Converts a segment's scan result to a row of the model.
 ///
-/// A full rescan discards the result but leaves its findings visible. In that case, the row describes those findings.
+/// A result that a full rescan discarded still gets a row if it had findings, because they remain visible.
 fn result_row(coverage: &Coverage, segment: SegmentOrdinal, current: RulesetVersion) -> Option<ResultRow> {
     let found = coverage.findings_of(segment);
     let (version, validity) = match (coverage.done_version(segment), found) {

@@ -162,7 +162,8 @@ impl Model {
 
     /// Combines one ruleset's results from all source segments of a merge. Returns `None` if a source has no result.
     ///
-    /// The counts still include omitted files, but the lists of exceptions and archives do not.
+    /// Expired files that the merge omits are removed from the lists of exceptions and archives, but not from the
+    /// counts.
     fn concatenate(&self, merge: &Merge, ruleset: RulesetId) -> Option<ScanDone> {
         let (mut sum, mut archives) = (ScanDone::default(), SegmentArchives::default());
         let mut reasons = Reasons::default();

@@ -138,8 +138,8 @@ pub(crate) struct LeaseRow {
     pub(crate) work: Work,
     attempt: u32,
     granted_at: Timestamp,
-    /// The next unused segment ordinal in the corpus, recorded when the job was granted. Used only by jobs that list a
-    /// key range.
+    /// For a range listing, the corpus's next segment ordinal when the job was granted. The catalogs that the job
+    /// writes cover all earlier segments.
     through: SegmentOrdinal,
     /// The segments that this job has added to the corpus while listing a key range.
     appended: Vec<SegmentOrdinal>,
@@ -180,8 +180,8 @@ pub struct Model {
     /// The first segment that counts as newly arrived, by corpus and ruleset. Segments count as new if they arrive
     /// after the hunt starts. A full rescan resets this starting point.
     first_fresh: BTreeMap<(CorpusId, RulesetId), SegmentOrdinal>,
-    /// Merged segments that must not count as newly arrived, because their source segments did not. Holds only segments
-    /// that have no result yet.
+    /// Unscanned segments that were created by merging files older than the hunt. Their ordinals are new, so they would
+    /// otherwise count as newly arrived.
     backdated: BTreeSet<SegmentKey>,
     sessions: BTreeMap<SessionId, SessionRow>,
     pub(crate) leases: BTreeMap<LeaseId, LeaseRow>,

@@ -94,9 +94,9 @@ impl CorpusRow {
         Ok(())
     }
 
-    /// Builds new key ranges from the result of a listing job. `old` holds the start keys of the ranges to replace.
+    /// Builds the key ranges that replace those starting at the keys in `old`, from a listing job's result.
     ///
-    /// The old boundaries are kept in any range that the job did not list.
+    /// Parts that the job did not list keep their old boundaries, because each old range has its own catalog.
     fn new_ranges(
         &self,
         through: SegmentOrdinal,

@@ -11,10 +11,10 @@ use types::{CorpusId, RulesetId, RulesetVersion, SegmentOrdinal, Timestamp};
 use super::{Reservations, Selectivity};
 use crate::{Corpus, Priority, State, Target, Work, WorkClass};
 
-/// Number of segments that a sweep postpones until its end. They are taken from the start of the corpus, and scanned
-/// from largest to smallest.
+/// Number of segments that a sweep saves for last and scans from largest to smallest. Ending with small segments keeps
+/// the workers from idling while one of them finishes a large segment.
 ///
-/// Ending with small segments prevents one worker from scanning a large segment while the others are idle.
+/// The saved segments are taken from the start of the corpus.
 const SWEEP_TAIL_SEGMENTS: u32 = 1_024;
 
 const CLASSES: usize = WorkClass::ALL.len();
@@ -50,8 +50,8 @@ pub(crate) struct CorpusBacklog {
     corpus: CorpusId,
     /// The rulesets with pending segments and their current versions, sorted.
     rulesets: Vec<(RulesetId, RulesetVersion)>,
-    /// The entries of `rulesets` that are weak and not urgent. A ruleset is weak if the content index excludes few
-    /// files for it.
+    /// The rulesets whose scans may be deferred because the content index lets them skip few files. This is a subset of
+    /// `rulesets`, and never includes urgent ones.
     weak: Vec<RulesetId>,
     /// Pending segments by class. A segment that qualifies for several classes appears only in the class with the
     /// highest priority. Segments that were granted or completed after this backlog was computed are removed lazily.
@@ -124,10 +124,10 @@ impl CorpusBacklog {
         pending
     }
 
-    /// Adds the segments that weak rulesets still need to sweep. A ruleset is weak if the content index lets it skip
-    /// only a few files.
+    /// Adds the sweep of weak rulesets, for which the content index skips few files.
     ///
-    /// If another sweep is pending, indexed segments are added as background work instead.
+    /// If other rulesets are also sweeping, the indexed segments become background work so that the faster sweeps
+    /// finish first.
     fn add_weak_sweep(&mut self, mut segments: RoaringBitmap, corpus: &Corpus) {
         if !segments.is_empty() && !self.class_mut(WorkClass::Sweep).is_empty() {
             let deferred = &segments & corpus.index.at_least(0);

@@ -35,8 +35,8 @@ impl Planner {
     /// Assigns jobs to the free slots of single-tenant workers. As on shared workers, listings have priority, but scans
     /// get a minimum share.
     ///
-    /// `tenant_work` must be sorted by tenant. The `avoids` callback returns whether a job should go to another worker.
-    /// A job of `None` stands for any scan of the corpus.
+    /// `tenant_work` must be sorted by tenant. `avoids(session, corpus, job)` returns whether the job should go to
+    /// another worker. It is called with `None` to ask about the corpus's scans in general.
     pub(super) fn plan_dedicated(
         &mut self,
         state: &State,

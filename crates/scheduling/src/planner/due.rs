@@ -10,11 +10,11 @@ use types::{CorpusId, SessionId, Timestamp};
 use super::Reservations;
 use crate::{Corpus, Grant, MAX_RANGES_PER_JOB, MergePlanner, RangeView, State, Work, discovery::contains};
 
-/// Sets the minimum delay before an unscheduled listing of a corpus with key ranges. The delay is this factor
-/// multiplied by the total duration of the previous listing's jobs.
+/// Throttles early listings of corpora that are large enough to have key ranges. If the last listing took 1 minute of
+/// job time, an early one may start no sooner than this many minutes after it.
 const EARLY_COST_FACTOR: u64 = 4;
-/// Maximum number of key ranges to combine into one listing job. The job may split ranges, so it can return more ranges
-/// than it received.
+/// Maximum number of key ranges to combine into one listing job. It is well below the limit on ranges in a job's
+/// result, because the job may split them.
 const MAX_COALESCED: usize = MAX_RANGES_PER_JOB / 16;
 
 /// The leader's state for scheduling listings, look-ups and compactions.
@@ -25,8 +25,8 @@ pub(super) struct DueJobs {
     /// Corpora that have keys to look up.
     pub(super) look_ups: BTreeSet<CorpusId>,
     merges: MergePlanner,
-    /// Records when each [`kind`] of job was last planned in each corpus. Each entry is the value of the `grants`
-    /// counter at that time.
+    /// When each [`kind`] of job was last planned in each corpus, using `grants` as a clock. The kind that has waited
+    /// longest goes next.
     turns: BTreeMap<CorpusId, [u64; 3]>,
     grants: u64,
     /// Grants that were planned for range listings. They may not be in the replicated state yet.
@@ -39,7 +39,7 @@ pub(super) struct Round<'a> {
     pub(super) state: &'a State,
     pub(super) reservations: &'a Reservations,
     pub(super) now: Timestamp,
-    /// Number of sessions that have a free slot and can run the job kinds added in log format 11.
+    /// Number of sessions that have a free slot and support range listings, look-ups and compactions.
     pub(super) capable: usize,
 }
 
@@ -120,8 +120,8 @@ fn kind(work: &Work) -> Option<usize> {
 
 /// Plans listing jobs for the corpus's key ranges. Returns at most one job per available worker session.
 ///
-/// Small adjacent ranges are combined into one job. To leave room for growth, their total file count may be at most
-/// half that of the largest range ever seen. A range of unknown size gets its own job.
+/// Small adjacent ranges share a job, up to half the file count of a full range to leave room for growth. The largest
+/// range ever seen is taken as full. A range of unknown size gets its own job.
 fn range_jobs(round: Round<'_>, id: CorpusId, corpus: &Corpus) -> Vec<Work> {
     let discovery = &corpus.discovery;
     let is_reserved = |key: &[u8]| {

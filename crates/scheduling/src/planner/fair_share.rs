@@ -12,12 +12,13 @@ use types::Tenant;
 
 use crate::Share;
 
-/// Time credited to a tenant in each round, in milliseconds per unit of weight. A tenant with the default weight gets 1
-/// s. A smaller value would only increase the number of rounds.
+/// Converts a tenant's weight to its scanner time per round, in milliseconds. The default weight yields one second.
+/// Shorter rounds would give the same shares and only take more iterations.
 const MS_PER_WEIGHT: i64 = 10;
 /// Initial estimate of a tenant's job cost, in milliseconds.
 const INITIAL_ESTIMATE_MS: i64 = 1_000;
-/// Smoothing of the cost estimate. The newest job has a weight of `1 / SMOOTHING`, so outliers have little effect.
+/// Smoothing factor for the moving average of job cost. Each new job contributes only `1 / SMOOTHING`, so outliers have
+/// little effect.
 const SMOOTHING: i64 = 8;
 /// Maximum scanner time that a tenant can owe. Without this cap, a job that hung for days would also lock its tenant
 /// out for days.
@@ -101,8 +102,8 @@ impl DeficitRoundRobin {
         }
     }
 
-    /// Advances the scheduler by `rounds` rounds, and credits the tenants. An idle tenant's credit only reduces its
-    /// debt, so its balance never rises above zero.
+    /// Skips ahead by `rounds` rounds and credits each tenant with its time for them. Idle tenants pay off debt, but
+    /// cannot save up credit.
     fn advance(&mut self, rounds: u64, waiting: &[(&Tenant, Share)]) {
         self.round += rounds;
         let rounds = i64::try_from(rounds).unwrap_or(i64::MAX);

@@ -19,16 +19,16 @@ pub(super) struct Listings<'a> {
     over_share: VecDeque<Work>,
     /// How many more listings each tenant may start without exceeding its share of the workers.
     remaining: BTreeMap<&'a Tenant, u64>,
-    /// The session and corpus of each running range listing. A worker runs one range listing per corpus at a time. This
-    /// bounds the worker's memory and leaves slots for other jobs.
+    /// The session and corpus of each running range listing. Used to limit a worker to one range listing per corpus,
+    /// which bounds its memory and leaves slots for other jobs.
     range_listers: BTreeSet<(SessionId, CorpusId)>,
 }
 
 impl<'a> Listings<'a> {
-    /// Collects the listings that are due.
+    /// Collects the listings that are due, and computes each tenant's share of the workers.
     ///
-    /// `waiting` yields the tenants whose segments are ready to be assigned. `jobs` is the number of running jobs plus
-    /// the number of free slots.
+    /// `jobs` is the capacity to divide: running jobs plus free slots. `waiting` yields the tenants that compete for it
+    /// with pending scans.
     pub(super) fn new(
         round: Round<'a>,
         due_jobs: &mut DueJobs,
@@ -68,8 +68,8 @@ impl<'a> Listings<'a> {
         }
     }
 
-    /// Takes the tenant's next listing that passes `is_eligible`, regardless of the tenant's share. All calls must
-    /// precede the first call to [`Self::next`].
+    /// Takes the tenant's next eligible listing for a dedicated worker, ignoring the tenant's share. Must not be called
+    /// after [`Self::next`], which removes listings that exceed the share from the queue.
     pub(super) fn next_of(
         &mut self,
         tenant: &Tenant,

@@ -72,7 +72,8 @@ pub struct Planner {
     selectivity: Selectivity,
 }
 
-/// Round-robin state for one tenant's work. It is kept between calls, because most calls fill a single slot.
+/// Round-robin state for one tenant's work. It outlives a planning pass, because most passes fill a single slot and
+/// would otherwise always make the same choice.
 #[derive(Clone, Debug, Default)]
 struct RoundRobin {
     /// How long each work class has waited, measured in scan jobs granted to other classes. Capped at
@@ -80,8 +81,8 @@ struct RoundRobin {
     since: [u32; WorkClass::ALL.len()],
     /// The corpus last served in each class.
     last: [Option<CorpusId>; WorkClass::ALL.len()],
-    /// Number of listing jobs that the tenant's dedicated workers have received since their last scan job. Capped at
-    /// [`SCAN_SHARE_PERIOD`].
+    /// Number of consecutive listings granted to the tenant's dedicated workers, capped at [`SCAN_SHARE_PERIOD`]. Used
+    /// to keep listings from starving scans.
     dedicated_listings: u32,
 }
 
@@ -219,8 +220,8 @@ impl Planner {
         self.fleet.sessions.insert(session, capabilities);
     }
 
-    /// Sets the corpora that need a look-up job. A corpus needs one if it has a queued file key outside the ranges that
-    /// are being listed.
+    /// Sets the corpora that need a look-up job to check files from change notifications. Files in a key range that is
+    /// being listed do not count.
     pub fn want_look_ups(&mut self, corpora: BTreeSet<CorpusId>) {
         self.due.look_ups = corpora;
     }

@@ -70,15 +70,13 @@ impl Reachability {
         });
     }
 
-    /// Returns whether the jobs of a corpus should go to a worker other than `session`.
+    /// Returns whether a corpus's jobs should go to another worker because `session` failed to reach the corpus.
     ///
-    /// A worker is avoided if it failed to reach the corpus and a better worker has a free slot. A better worker is one
-    /// that has not failed, or that failed less recently.
+    /// The jobs prefer any worker with a free slot that has not failed, or that failed longer ago. While `session` is
+    /// in backoff, they also wait for a busy worker that has not failed. With no such alternative, `session` still gets
+    /// them.
     ///
-    /// During its backoff, `session` is also avoided in favour of a busy worker that has not failed. The jobs then wait
-    /// for that worker. If there is no alternative, `session` still gets the jobs.
-    ///
-    /// `can_serve` returns whether a worker is eligible for the corpus's jobs at all.
+    /// Only workers that `can_serve` accepts count as alternatives.
     pub(super) fn avoids(
         &self,
         state: &State,

@@ -200,8 +200,8 @@ impl State {
 
     /// Resumes a corpus and schedules an immediate listing.
     ///
-    /// `error` is stored as the corpus's listing error, and is normally `RESUMED`. If the corpus is still suspended for
-    /// another reason, pass that reason instead.
+    /// `error` becomes the corpus's listing error, which keeps its hunts from counting as caught up until it is listed.
+    /// Pass `RESUMED`, or the reason for any other suspension that still applies.
     pub(super) fn resume_with(&mut self, id: CorpusId, error: &str, events: &mut Vec<Event>) {
         let now = self.now;
         if let Some(corpus) = self.corpus_mut(id) {

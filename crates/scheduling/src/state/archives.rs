@@ -43,11 +43,10 @@ impl State {
         scans.collect()
     }
 
-    /// Ends the hunt's running scans whose archive rescan now covers more files. `before` holds the value that
-    /// `running_scans` returned before the change.
+    /// Cancels the hunt's running scans if files were added to their archive rescan. The worker does not know about
+    /// those files, so its result would wrongly mark them as rescanned.
     ///
-    /// The worker does not know about the added files. If the scan continued, its result would wrongly mark them as
-    /// rescanned.
+    /// `before` is the result of `running_scans` from before the files were added.
     pub(super) fn end_widened_scans(
         &mut self,
         hunt: (CorpusId, RulesetId),

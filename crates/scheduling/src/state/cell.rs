@@ -74,11 +74,10 @@ impl State {
         self.cell.as_ref().map_or(0, |cell| cell.lease_offset)
     }
 
-    /// Converts a Raft log index to the index used in lease IDs. A lease gets its index from the log entry that granted
-    /// it.
+    /// Returns the index in the ID of any lease that the Raft log entry at `log_index` grants.
     ///
-    /// For the last applied entry, the result is at least the index of every existing lease. Every future lease has a
-    /// higher index.
+    /// Passing the last applied entry gives a boundary: existing leases are at or below it, and future leases are above
+    /// it.
     pub fn lease_index(&self, log_index: u64) -> u64 {
         log_index.saturating_add(self.lease_offset())
     }
@@ -181,8 +180,8 @@ impl State {
     }
 }
 
-/// Returns the rejection for a request that conflicts with a tenant's current epoch or phase. The text may be stored in
-/// an audit record, which is replicated state.
+/// Returns the rejection for a request that conflicts with a tenant's current epoch or phase. Changing its text can
+/// make members on different releases diverge, because audit records replicate it.
 pub(crate) fn conflict(request: &str, epoch: u64, tenant: &Tenant, tenancy: &Tenancy) -> Rejection {
     let Tenancy { phase, epoch: own, move_epoch, aborted_through, suspended, .. } = tenancy;
     let suspended = if *suspended { " and suspended" } else { "" };

@@ -125,9 +125,10 @@ impl Corpus {
         }
     }
 
-    /// Applies a job's result. The kind of result must match the kind of job.
+    /// Applies the result of a listing or look-up job. The kind of result must match the kind of job.
     ///
-    /// Returns `true` if the result completes a full listing, or reports a failure during a full listing.
+    /// Returns `true` if the caller must emit `ListingSettled`: a full listing has completed, or one of its jobs has
+    /// failed.
     fn settle(&mut self, lease: LeaseId, result: ListingResult, cost_ms: u64, now: Timestamp) -> bool {
         let checked = match result {
             ListingResult::Done { skipped } => return self.complete_listing(skipped, cost_ms, now),

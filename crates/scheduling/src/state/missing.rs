@@ -1,7 +1,7 @@
-//! Queries about missing files. A missing file was not found by a scan, but no listing has confirmed that it is gone.
+//! Queries about missing files: those that a scan did not find, but that no listing has confirmed as gone.
 //!
-//! The counts of missing files are computed from the results instead of being stored. They therefore also cover results
-//! from earlier releases.
+//! The counts are derived from the scan results rather than stored, so they are also available for state written by
+//! earlier releases.
 
 use std::sync::Arc;
 

@@ -13,10 +13,10 @@ use crate::{
 
 /// Maximum number of tenants that a cell imports at once. Their manifests take at most 8 MiB.
 const MAX_IMPORTS: usize = 16;
-/// A tenant move's freeze timeout grows by 1 ms per this many rows. A row is a segment or a scan result.
+/// Extends a move's freeze timeout by 1 ms for every this many segments and scan results.
 ///
-/// The tenant stays frozen while its state is encoded and validated. A fixed timeout would therefore abort every move
-/// of a large tenant.
+/// The tenant stays frozen while its state is encoded and validated, so a fixed timeout would abort every move of a
+/// large tenant.
 const ROWS_PER_FROZEN_MS: u64 = 50;
 /// A tenant move's freeze timeout grows by 1 ms per this many bytes of triage data.
 const TRIAGE_BYTES_PER_FROZEN_MS: u64 = 4 << 10;

@@ -21,7 +21,8 @@ struct AlertedHunt<'a> {
 }
 
 impl State {
-    /// Queues the alerts for a valid scan result. Call this while the segment's previous result is still stored.
+    /// Queues the alerts for a valid scan result. Call this before storing the result, because the previous one
+    /// determines which findings are new.
     pub(super) fn queue_alerts(
         &mut self,
         lease: LeaseId,
@@ -174,8 +175,8 @@ impl AlertedHunt<'_> {
 /// Returns the files in `done` that could not be scanned and still need an alert. `before` holds the segment's earlier
 /// exceptions.
 ///
-/// `live` is true for the first scan of a newly arrived segment. Only such scans report deleted files. This keeps each
-/// retrohunt from reporting every file ever deleted.
+/// Deleted files are reported only on the first scan of a newly arrived segment (`live`). Otherwise each retrohunt
+/// would report every file ever deleted.
 fn newly_unscanned(
     done: &ScanDone,
     before: &BTreeMap<FileOrdinal, Exception>,

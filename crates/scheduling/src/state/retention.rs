@@ -128,8 +128,7 @@ impl State {
         referenced
     }
 
-    /// Returns a corpus and a target for each ruleset of each running scan. The target names the ruleset versions in
-    /// use.
+    /// Returns the ruleset versions that running scans use, each with the corpus being scanned.
     fn scans(&self) -> impl Iterator<Item = (CorpusId, Target)> {
         self.leases.values().flat_map(|lease: &Lease| {
             let corpus = lease.work.corpus();

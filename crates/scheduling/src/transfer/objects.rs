@@ -22,8 +22,8 @@ pub enum TenantObject {
     Findings(ScanAttempt),
     /// The list of rules that failed in a scan.
     ///
-    /// The list's storage key includes the scan's lease ID. The state keeps that ID only if the scan had findings, so
-    /// the list cannot be copied otherwise.
+    /// It is copied only for scans with findings. For other scans, the state does not keep the lease ID that is part of
+    /// the list's storage key.
     RuleFailures(ScanAttempt),
     /// The catalog of a key range.
     Catalog(Digest),
@@ -54,11 +54,11 @@ impl TenantState {
         self.0.objects_since(None)
     }
 
-    /// Returns the objects that are new or may have changed since the `earlier` copy of the state. The list is sorted
-    /// and has no duplicates.
+    /// Returns the objects that are new or may have changed since the `earlier` copy of the state, sorted and without
+    /// duplicates.
     ///
-    /// If a segment's scan results have changed, its mutable objects are assumed to have changed too. This misses
-    /// objects that were rewritten by a rescan with identical results.
+    /// Some objects are rewritten under the same key, which is inferred from a change in their segment's scan results.
+    /// A rewrite by a rescan with identical results is therefore missed.
     pub fn objects_since(&self, earlier: &Self) -> Vec<TenantObject> {
         self.0.objects_since(Some(&earlier.0))
     }
@@ -79,8 +79,8 @@ impl Contents {
         objects
     }
 
-    /// Adds the storage objects that alerts refer to. These objects may belong to a replaced result or a deleted
-    /// corpus.
+    /// Adds the storage objects that alerts refer to. They need a separate pass because alerts can outlive the scan
+    /// result or corpus that an object belongs to.
     fn add_alert_objects(&self, earlier: Option<&Alerts>, objects: &mut Vec<TenantObject>) {
         let Some(alerts) = &self.alerts else { return };
         let findings = |ruleset: &Name, corpus: &Name, segment, FindingsObject { version, lease, .. }| {

@@ -1,4 +1,5 @@
-//! Replays commands on one slice of the state (a subset of its segments) and on the reference model of that slice.
+//! Checks one slice of the state (a subset of its segments) by replaying the same commands on it and on its reference
+//! model.
 
 use super::{Slice, SliceTotals, commands::Effect};
 use crate::{

@@ -5,10 +5,10 @@ use types::{CorpusId, SegmentOrdinal, SessionId};
 use super::Slice;
 use crate::{AlertCommand, Command, Event, Grant, SegmentGrant, State, Work};
 
-/// An invalid session ID, which is substituted into grants for segments outside this slice.
+/// An invalid session ID that makes a slice reject grants for other slices' segments.
 ///
-/// The slice rejects such a grant, but the grant still consumes a lease ID. This keeps the slice's lease IDs equal to
-/// those in the full state.
+/// Such grants cannot simply be removed: each must still consume a lease ID, so that the slice's IDs match those of the
+/// full state.
 const NO_SESSION: SessionId = SessionId { index: u64::MAX, slot: u32::MAX };
 
 /// The result of applying a command to the full state rather than to a slice.

@@ -26,8 +26,8 @@ pub use totals::SliceTotals;
 
 use crate::{Command, State, Work};
 
-/// Number of file records that use about as much memory as one model row. A file has a record if it is gone or has an
-/// exception.
+/// Converts file records to model rows when estimating memory: this many records take about as much as one row. Only
+/// files that are gone or have an exception have a record.
 const FILES_PER_ROW: u64 = 16;
 
 /// A subset of the state's segments: every `count`th segment of each corpus.
@@ -97,8 +97,8 @@ impl Slice {
         end.saturating_sub(self.first(corpus)).div_ceil(self.count)
     }
 
-    /// Returns the ordinal of this slice's first segment in `corpus`. The result differs between corpora, which keeps
-    /// slices balanced even if there are many small corpora.
+    /// Returns the ordinal of this slice's first segment in `corpus`. It rotates by corpus, so that small corpora do
+    /// not all fall into the first slices.
     fn first(self, corpus: CorpusId) -> u32 {
         let first = (u64::from(self.number) + u64::from(corpus.0)) % u64::from(self.count);
         u32::try_from(first).expect("the remainder is less than the count")

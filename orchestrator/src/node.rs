@@ -69,8 +69,8 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Creates the node and the leader's event loop (the driver). The caller must run the driver. `startup_term` is the
-    /// last Raft term on disk at process start.
+    /// Creates the node and the leader's event loop (the driver), which the caller must run. The driver never leads in
+    /// `startup_term`, the last Raft term on disk at process start.
     pub(crate) fn new(
         config: &Config,
         replica: Replica,

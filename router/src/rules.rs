@@ -176,8 +176,7 @@ static ROUTES: &[Route] = routes! {
 
 /// Returns the routing rule for the gRPC method at `path`.
 ///
-/// The permission table marks some methods as affecting a whole cluster. The router refuses those methods unless this
-/// module has a rule for them.
+/// Methods that the permission table marks as cluster-wide are refused by default, unless `ROUTES` lists them.
 pub(crate) fn find(path: &str) -> Option<&'static Route> {
     static REFUSED: Route = Route { path: "", rule: Rule::Refuse };
     let listed = ROUTES.iter().find(|route| route.path == path);

@@ -20,12 +20,11 @@ use crate::{
     server::Router,
 };
 
-/// Maximum time that a call waits for its tenant to move to another cell. After that, the client is told to retry.
-///
-/// The value exceeds the 2 s base timeout of a move's freeze phase.
+/// Maximum time that a call waits for its tenant to finish moving, before the client is told to retry. Long enough to
+/// outlast a typical move's freeze phase, whose base timeout is 2 s.
 pub(crate) const MOVE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum time to wait for a moving tenant. Applies only to calls that clients do not retry. It is shorter than the
-/// client's 10 s timeout for reading tables.
+/// A longer `MOVE_TIMEOUT` for calls that clients do not retry. It stays below the client's 10 s timeout for reading
+/// tables.
 pub(crate) const LONG_MOVE_TIMEOUT: Duration = Duration::from_secs(9);
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// Poll interval while a call waits for a tenant to move. Each poll checks whether another cell now serves the tenant.

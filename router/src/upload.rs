@@ -11,7 +11,8 @@ use futures::{Stream, StreamExt as _, stream::BoxStream};
 
 /// Maximum number of bytes to buffer so that an upload can be resent after a redirect.
 ///
-/// Servers redirect immediately. Flow control lets only about 1 MiB through before the redirect arrives.
+/// Buffering the start of the upload is enough: servers redirect immediately, and flow control lets only about 1 MiB
+/// through before then.
 const MAX_REPLAY_BYTES: usize = 4 << 20;
 
 /// The body of a request.

@@ -210,8 +210,8 @@ pub struct Config {
     pub range_files: u64,
     pub datasets: Vec<Source>,
     pub candidates: Vec<Source>,
-    /// The dark-reads file. For each source in `candidates`, the file sets two percentages: lookups to compare with
-    /// that source, and lookups to serve from it.
+    /// The file that controls dataset migrations. For each new source in `candidates`, it sets the percentage of
+    /// lookups to compare with that source and the percentage to serve from it.
     pub dark_reads: Option<PathBuf>,
     pub metrics_listen: Option<SocketAddr>,
     /// Access control for the metrics endpoint.

@@ -1,8 +1,8 @@
 //! Queues audit records for the leader, and rate-limits the records of denied calls.
 //!
-//! Denials are tracked per caller in time windows. The first few distinct denials in a window are recorded immediately.
-//! Further denials are only counted. When the window closes, the counts become one summary record per kind of call. The
-//! window length doubles while denials continue.
+//! Only a caller's first few distinct denials in each time window get their own record. The rest are counted, and
+//! summarized in one record per kind of call when the window closes. While the denials continue, each window is twice
+//! as long as the last.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},

@@ -30,10 +30,8 @@ impl GapDetector {
         self.last_seen.insert(tenant, position);
     }
 
-    /// Reports a gap if the audit record at position `expected` has not been read. Ignores records outside the
-    /// requested range.
-    ///
-    /// The report is placed at log index `index` in the output.
+    /// Checks that the tenant's audit record at `expected` has been seen, unless it is outside the requested range. If
+    /// it is missing, returns a gap record with the log index `index`.
     pub(super) fn check(
         &self,
         tenant: &Option<Tenant>,

@@ -14,7 +14,8 @@ use crate::cluster::{LogVersions, Replica};
 
 /// Prepares audit records for the Raft log, in a format that every member can read.
 ///
-/// Each record gets a description of the change. It also gets the log index that archiving has reached.
+/// Adds a description of the change to each record. Also attaches the progress of archiving, so that replicating it
+/// needs no log entry of its own.
 pub(crate) struct ActionPreparer {
     replica: Arc<Replica>,
     log_versions: Arc<LogVersions>,

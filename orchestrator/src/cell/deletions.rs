@@ -45,8 +45,8 @@ impl Deletions {
         Ok(batch)
     }
 
-    /// Waits until garbage collection has finished its current batch of deletions. That batch may have started before
-    /// the tenant import. No further objects are deleted during the import.
+    /// Waits for any batch of deletions that garbage collection started before the tenant import. Once this returns, no
+    /// object is deleted until the import ends.
     pub(super) async fn wait_for_batch(&self) {
         drop(self.batch.lock().await);
     }

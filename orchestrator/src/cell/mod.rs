@@ -82,9 +82,8 @@ impl Cell {
 
     /// Commits a command to the Raft log.
     ///
-    /// A standalone cluster first tries the command on a copy of the state, and proposes it only on success. Otherwise
-    /// a rejected command would leave a log entry that older releases cannot read. Nothing in the state would show that
-    /// the log contains such an entry.
+    /// A standalone cluster proposes the command only if it succeeds on a copy of the state. Even a rejected command
+    /// would make the log unreadable for older releases, and the state would not record that this had happened.
     async fn propose(&self, command: CellCommand, action: Option<AuditAction>) -> Result<(), Status> {
         let command = Command::Cell(command);
         if self.replica.view.read(|state| state.site().is_none()) {

@@ -1,8 +1,8 @@
-//! Checks that this cell's workers can read the corpora of a tenant that is moving here. For each corpus, a worker
-//! opens one file and looks the file up in the corpus's datasets.
+//! Checks that this cell's workers can read the corpora of a tenant that is moving here. Otherwise, workers that see an
+//! empty directory would report every file as deleted (`gone`).
 //!
-//! Without this check, workers that see an empty directory would report every file as deleted (`gone`). The probe is an
-//! ordinary on-demand scan with a rule that always matches, so workers of older releases support it too.
+//! For each corpus, a worker opens one file and looks it up in the corpus's datasets. This probe is an ordinary
+//! on-demand scan with a rule that always matches, so workers of older releases support it too.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -35,8 +35,7 @@ const MAX_PROBLEMS: usize = 20;
 
 /// The segments that are being probed, keyed by a temporary corpus ID.
 ///
-/// To find a file, a worker requests the corpus's segments from the leader by corpus ID. A corpus that is still being
-/// imported has no real ID yet.
+/// Workers need a corpus ID to request segments from the leader, but a corpus has no real ID until its import finishes.
 #[derive(Default)]
 pub(crate) struct ProbedSegments(Mutex<BTreeMap<u32, (Tenant, v1::Segment)>>);
 
@@ -47,8 +46,8 @@ struct TemporaryId<'p> {
 }
 
 impl ProbedSegments {
-    /// Answers a `ListSegments` request with only the segment being probed. Each probe has a temporary corpus ID.
-    /// Returns `None` if the request is for any other ID.
+    /// Answers a `ListSegments` request for a probe's temporary corpus ID with the one segment being probed. Returns
+    /// `None` for any other ID.
     pub(crate) fn list(&self, request: &v1::ListSegmentsRequest) -> Option<v1::ListSegmentsResponse> {
         let (owner, segment) = self.lock().get(&request.corpus_id).cloned()?;
         let is_visible = request.tenant.is_empty() || request.tenant == owner.0.as_str();

@@ -28,10 +28,11 @@ const OPTIONAL_FORMAT_TIMEOUT: Duration = Duration::from_secs(1);
 const RULE_FAILURES_FORMAT: u32 = 2;
 /// The first log format that records why a scan could not read a file.
 const REASONS_FORMAT: u32 = 6;
-/// Interval between polls of the members' supported log formats. Any member may be upgraded or rolled back at any time.
+/// Interval between polls of the members' supported log formats. Polling repeats because a member may be upgraded or
+/// rolled back at any time.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval between checks of whether this node has become the leader. A new leader writes only old log formats until
-/// it has polled the members for their supported formats.
+/// Interval at which a follower checks whether it has become the leader. It is short, because a new leader is limited
+/// to old log formats until it has polled the members.
 const LEADERSHIP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The newest Raft log format that every member can read, as far as the leader knows.
@@ -186,11 +187,11 @@ impl LogVersions {
         (status.node_id == member.id).then_some(status.log_format)
     }
 
-    /// Keeps the [`NegotiatedVersion`] up to date by asking the members which log formats they support. After each
-    /// poll, calls `on_supported` if they all support `format`. Never returns.
+    /// Keeps the [`NegotiatedVersion`] up to date by polling the members. Calls `on_supported` each time they all
+    /// support `format`. Never returns.
     ///
-    /// The queries stop once the log has an entry in the newest format, because a member cannot run without supporting
-    /// that format.
+    /// Once the log has an entry in the newest format, members are no longer asked: any member that still runs must
+    /// support it.
     pub(crate) async fn negotiate_loop<F: Future<Output = ()>>(&self, format: u32, on_supported: impl Fn() -> F) {
         let mut tick = interval(POLL_INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);

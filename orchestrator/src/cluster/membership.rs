@@ -1,8 +1,8 @@
 //! Adds, promotes and removes members. Changes are serialized and safe to retry.
 //!
-//! Voters change in two steps (joint consensus). After the first step, every commit needs a majority of both the old
-//! and the new voters, so a cluster of three may not tolerate a failure. The second step therefore runs even if the
-//! caller disconnects, and the next leader completes that step if the current leader fails.
+//! Voters change in two steps (joint consensus), and must not be left halfway. Between the steps, every commit needs a
+//! majority of both the old and the new voters, so one failure can stall a cluster of three. The second step therefore
+//! runs even if the caller disconnects, and the next leader completes it if this one fails.
 
 use std::{collections::BTreeSet, fmt::Display, sync::Arc, time::Duration};
 

@@ -13,8 +13,8 @@ use tokio::time::Instant;
 use super::Replica;
 use crate::{leader, raft::HEARTBEAT};
 
-/// Maximum lag of a ready member, measured in log entries that are committed but not yet applied. A busy leader has
-/// about this many entries in flight between two heartbeats.
+/// Maximum number of committed entries that a member may have left to apply and still be ready. This much lag is
+/// normal, because a busy leader has about this many entries in flight between two heartbeats.
 const MAX_APPLY_LAG: u64 = 1_000;
 /// Time without leader contact after which a follower is not ready. Several times as long as an election.
 const LEADER_CONTACT_TIMEOUT_MS: u64 = 5_000;

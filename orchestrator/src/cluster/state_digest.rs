@@ -15,7 +15,8 @@ use crate::raft::codec;
 
 /// A digest computation triggers the rate limit only if it takes longer than this.
 const UNTHROTTLED_DURATION: Duration = Duration::from_millis(50);
-/// Length of the pause after a slow digest computation, as a multiple of the time that the computation took.
+/// Ratio of the pause after a slow digest computation to the time that it took. A ratio of 9 limits digests to 10% of a
+/// core.
 const COOLDOWN_FACTOR: u32 = 9;
 
 #[derive(Debug, Default)]

@@ -71,8 +71,8 @@ impl Tracker {
 }
 
 impl PollGuard<'_> {
-    /// Starts a poll, and returns the feed's cached download, if any. First resets the feed's status and cache if they
-    /// belong to a different `generation` of the feed.
+    /// Starts a poll, and returns the feed's cached download, if any. A new `generation` means that the feed's settings
+    /// have changed, so it resets the status and the cache.
     pub(super) fn start(&self, generation: u64) -> Option<CachedDownload> {
         let mut entries = self.tracker.lock();
         let entry = entries.get_mut(self.key)?;

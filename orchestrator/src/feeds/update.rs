@@ -36,10 +36,10 @@ pub(super) struct Poll<'a> {
     node: &'a Node,
     key: &'a RulesetKey,
     feed: &'a Feed,
-    /// The feed's last applied revision. `None` if there is no such revision, or if this poll must compile it again.
+    /// The feed's last applied revision, if any, which this poll can skip. Set to `None` to force recompilation.
     applied: Option<&'a str>,
-    /// The feed revision that was rejected or held for review. `None` if there is no such revision, or if this poll
-    /// must check it again.
+    /// The revision that was rejected or held for review, if any, which this poll can skip. Set to `None` to force a
+    /// recheck.
     blocked: Option<&'a BlockedRevision>,
     /// The feed revision that a user has accepted after it was held for review.
     accepted: Option<&'a str>,
@@ -49,8 +49,8 @@ pub(super) struct Poll<'a> {
 impl<'a> Poll<'a> {
     /// Prepares a poll. Fails if `trigger` accepts a revision that is not held for review.
     ///
-    /// A poll does two extra things when a user requests it. It rechecks any rejected or held revision. If a user has
-    /// pushed rules since the feed's last update, it also reapplies the feed's current revision.
+    /// Unlike a scheduled poll, one requested by a user rechecks any rejected or held revision. It also reapplies the
+    /// feed's current revision over any rules pushed since the last update.
     pub(super) fn new(node: &'a Node, key: &'a RulesetKey, feed: &'a Feed, trigger: Trigger) -> Result<Self, Status> {
         let current = node.replica.view.read(|state| Some(state.ruleset(state.ruleset_id(key)?)?.current().number));
         // If the feed's settings changed, compile the applied revision again, because it may now yield different rules.

@@ -25,10 +25,8 @@ pub(super) async fn resolve(
     }
 }
 
-/// Adds the prefix `cannot {change}: ` to a `FailedPrecondition` error. This error occurs when a member cannot read the
-/// required log format.
-///
-/// Redirects and all other errors are returned unchanged.
+/// Adds the prefix `cannot {change}: ` to the `FailedPrecondition` error that reports an unsupported log format.
+/// Returns redirects and all other errors unchanged.
 pub(super) fn explain(change: &str, status: Status) -> Status {
     let is_redirect = status.metadata().contains_key(protocol::LEADER_METADATA);
     if status.code() != Code::FailedPrecondition || is_redirect {

@@ -36,8 +36,8 @@ pub(super) struct Object {
 
 /// Returns the findings object that `request` identifies. Fails if the findings have been superseded.
 ///
-/// Compaction may merge a segment away after a client has listed its findings. The findings of such segments are
-/// therefore still served until garbage collection removes them.
+/// Findings of segments that compaction has replaced stay available until garbage collection, because a client may have
+/// listed them just before the compaction.
 pub(super) fn find(state: &State, request: v1::ReadFindingsRequest) -> Result<Object, Status> {
     let v1::ReadFindingsRequest { tenant, corpus, ruleset, corpus_id, ruleset_id, segment, object } = request;
     gate::check_read(state, &tenant)?;

@@ -28,8 +28,8 @@ pub(super) fn check_read(state: &State, tenant: &str) -> Result<(), Status> {
 
 /// Checks that this cell accepts writes for `tenant`.
 ///
-/// The state machine repeats the check, but checking early has two benefits. The request is not validated against a
-/// state that lacks the tenant. Rejected retries also stay out of the Raft log.
+/// The state machine repeats the check. Doing it early avoids validating the request against a state that lacks the
+/// tenant, and keeps rejected retries out of the Raft log.
 pub(super) fn check_write(state: &State, tenant: &Tenant) -> Result<(), Status> {
     state.check_write(tenant).map_err(|rejection| rejection_status(&rejection))
 }

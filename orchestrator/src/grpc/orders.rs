@@ -21,7 +21,7 @@ use crate::{
 
 /// Runs an order (an on-demand request) on a worker that supports `kind`. Dropping the future cancels the order.
 ///
-/// Returns the worker's name and its report. The report is never `Report::Missing` or `Report::Hindered`.
+/// Returns the worker's name and its report. `Report::Missing` and `Report::Hindered` are converted to errors.
 pub(crate) async fn run(
     node: &Node,
     tenant: &Tenant,
@@ -53,8 +53,8 @@ pub(super) async fn assign<'n>(
 
 /// Waits for a worker's result.
 ///
-/// Clients retry if the worker disconnects. They do not retry other failures or timeouts, because a user is waiting to
-/// see the reason.
+/// The error is retryable only if the worker disconnected. Timeouts and other failures are final, because a user is
+/// waiting to see the reason.
 pub(super) async fn wait(worker: &str, result: ResultReceiver, time_limit: Duration) -> Result<Report, Status> {
     match timeout(time_limit, result).await {
         Ok(Ok(Report::Missing(message))) => Err(Status::not_found(message)),

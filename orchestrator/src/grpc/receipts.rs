@@ -34,8 +34,8 @@ const MAX_GAP_BYTES: u64 = 32 << 20;
 /// Allows 2 concurrent segment reads across all callers. Each read decodes at most 32 MiB of rule failures.
 static READ_PERMITS: Semaphore = Semaphore::const_new(2);
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
-/// Timeout for listing a hunt's objects. There is one object per segment, and the storage lists 1,000 objects per
-/// request.
+/// Timeout for listing a hunt's objects. It is long, because a hunt has one object per segment and the storage lists
+/// only 1,000 per request.
 const LIST_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) struct Service(pub(crate) Arc<Node>);

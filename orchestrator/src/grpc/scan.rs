@@ -454,9 +454,8 @@ pub(super) fn check_url(node: &Node, url: &str) -> Result<(), Status> {
     Ok(())
 }
 
-/// Returns whether `url` is `file:///` with a plain path.
-///
-/// Rejects backslashes, which URL parsers treat as slashes. Also rejects control characters, which URL parsers drop.
+/// Returns whether `url` is a `file:///` URL without backslashes or control characters. URL parsers would alter such a
+/// path, by turning backslashes into slashes and dropping control characters.
 fn is_directory(url: &str) -> bool {
     url.starts_with("file:///") && !url.contains(|letter: char| letter == '\\' || letter.is_control())
 }

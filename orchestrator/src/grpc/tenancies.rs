@@ -132,8 +132,8 @@ impl tenancies_server::Tenancies for Service {
 }
 
 impl Service {
-    /// Waits for the cluster to write its marker object to object storage. In a new cell, this call can be the first
-    /// use of the storage.
+    /// Waits for the cluster to claim its object storage by writing the marker object. A new cell may not have done so
+    /// yet.
     async fn adopt_storage(&self) {
         let _ = self.0.storage.await_adoption().await; // on failure, the next storage access reports the error
     }

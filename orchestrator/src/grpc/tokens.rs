@@ -100,10 +100,11 @@ fn grantable_role(caller: &Caller, requested: &str) -> Result<Name, Status> {
     Name::new(role.as_str()).map_err(|error| Status::internal(error.to_string()))
 }
 
-/// Returns the unexpired tokens that the caller may list and revoke.
+/// Returns the unexpired tokens that the caller may list and revoke: all of them for an admin, and otherwise the
+/// caller's own.
 ///
-/// Two users with different roles can have the same name. A token with a higher role than the caller's is therefore
-/// assumed to belong to another user.
+/// A matching name does not prove ownership, because users with different roles can share a name. Tokens with a higher
+/// role than the caller's are therefore excluded.
 fn managed_by<'a>(
     caller: &'a Caller,
     state: &'a State,

@@ -108,10 +108,10 @@ fn parse_command(request: v1::SetTriageRequest, user: String) -> Result<SetTriag
     Ok(command)
 }
 
-/// Returns an ID for the tenant's triage history. Revision numbers are comparable only within one history.
+/// Returns an ID for the tenant's triage history. Revision numbers are comparable only while the ID stays the same.
 ///
-/// The ID changes whenever revision numbers may be reused. A restored cluster reuses the numbers issued after its
-/// backup. The ID also changes when the tenant moves, because the other cell may have been restored.
+/// The ID changes after a restore, because the cluster then reuses the numbers issued since the backup. It also changes
+/// when the tenant moves, because the other cell may have been restored.
 fn history_id(cluster_id: &str, index: u64, state: &State, tenant: &Tenant) -> String {
     let restored_at = first_index_since_restore(index);
     let epoch = state.tenancy(tenant).map_or(0, |tenancy| tenancy.epoch);

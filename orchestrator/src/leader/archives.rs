@@ -1,13 +1,10 @@
-//! Completes the result of a partial rescan. Such a rescan retries only some of a segment's unscanned files. This
-//! module fills in the error reasons for the files that were not retried.
+//! Preserves the error messages of unreadable files when a rescan retries only some of a segment's unscanned files.
 
 use scheduling::{AttemptResult, Command, State, Work};
 use types::Exception;
 
-/// Preserves the recorded errors of unreadable files across a rescan.
-///
-/// A rescan may skip some unreadable files, so the worker cannot report why they failed. This function copies those
-/// reasons from `state` into `command`.
+/// Copies the recorded errors of unreadable files from `state` into the rescan result in `command`. They would
+/// otherwise be lost, because the worker cannot report errors for files that it did not retry.
 pub(super) fn keep_reasons(state: &State, command: &mut Command) -> Option<()> {
     let Command::SettleAttempt { lease, results } = command else { return None };
     let Work::Scan { corpus, segment, targets } = &state.lease(*lease)?.work else { return None };

@@ -17,8 +17,8 @@ use super::{
 };
 use crate::metrics::{EventStatus, EventStatuses};
 
-/// Maximum number of queued file keys to examine when deciding whether a corpus can start a look-up job. The oldest
-/// keys are examined first. The limit bounds the cost of the decision.
+/// Maximum number of queued file keys to examine, oldest first, when deciding whether a corpus has work for a look-up
+/// job. Keys must wait while their range is being listed, so without a limit the check could walk the whole queue.
 const CHECKED_KEYS: usize = 1024;
 
 /// A channel that tells the gRPC service whether a webhook's change events were processed.

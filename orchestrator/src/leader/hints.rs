@@ -1,8 +1,8 @@
-//! Queues the file keys from change events (hints). A key stays queued until a look-up job has checked the file and the
-//! result is committed.
+//! Queues the file keys from change events (hints) until a look-up job has checked the files and its result is
+//! committed.
 //!
-//! The queues are not replicated. A request is acknowledged only after the commit, so a sender can resend any keys that
-//! were not acknowledged.
+//! The queues are not replicated, so a change of leader loses them. Senders can recover by resending unacknowledged
+//! keys, because a request is acknowledged only after the commit.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -175,8 +175,8 @@ impl<S> Hints<S> {
         std::mem::take(&mut self.answers)
     }
 
-    /// Calls `answer` on each of the corpus's requests. If it returns a result, removes the request and queues that
-    /// result for the sender.
+    /// Completes each of the corpus's requests for which `answer` returns a result, and queues that result for the
+    /// sender. The other requests keep waiting.
     fn answer_where(&mut self, corpus: CorpusId, answer: &mut AnswerFn<'_, S>) {
         let Some(mut queue) = self.corpora.remove(&corpus) else { return };
         for mut request in std::mem::take(&mut queue.requests) {

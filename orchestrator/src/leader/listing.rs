@@ -14,8 +14,8 @@ pub(super) fn done(skipped: v1::Skipped, mounts: Vec<v1::Mount>) -> ListingResul
 
 /// Like [`done`], but converts a report that covers key ranges.
 ///
-/// The result omits the end key of each range. For a pending range, it holds only the start key. The state machine
-/// derives the omitted values.
+/// Omits the values that the state machine can derive: each range's end key, and everything but the start key for a
+/// range that has not been listed yet.
 pub(super) fn ranges(ranges: Vec<v1::KeyRange>, mounts: Vec<v1::Mount>) -> Result<ListingResult, ConvertError> {
     let new_range = |range: v1::KeyRange| {
         let skipped = range.skipped.unwrap_or_default().into();

@@ -21,8 +21,8 @@ const MAX_WAITING: usize = 256;
 /// Timeout for finding a free worker. Long enough for other scans to finish and for workers to reconnect after a
 /// failover.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time to wait for a suitable worker to connect. Applies to on-demand requests other than scans. Workers try to
-/// reconnect every 200 ms.
+/// Time that an on-demand request other than a scan waits if no suitable worker is connected. It allows for several
+/// reconnection attempts, which workers make every 200 ms.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of chunks in flight from a worker during a file download. Together the chunks take 1 MiB.
 pub(crate) const DOWNLOAD_CREDITS: u32 = 4;

@@ -61,8 +61,8 @@ impl Planning {
 
     /// Returns commands to start the archive rescans that are due.
     ///
-    /// All members are known to support these commands. Enabling archive scanning for the corpus already required the
-    /// same log format.
+    /// No log format check is needed, because enabling archive scanning already required all members to support the
+    /// same format.
     pub(super) fn archive_rescans(&mut self, state: &State) -> Vec<Command> {
         self.archive_rescans.take_due(state)
     }
@@ -114,8 +114,9 @@ impl Planning {
         Some(Command::Rescan { hunts, scope }).filter(|command| self.format.supports(state, command.format()))
     }
 
-    /// Returns whether the current listing of `corpus` may report only deleted or changed files. If so, new content is
-    /// not added until the next listing.
+    /// Returns whether the current listing of `corpus` is limited to confirming that files were deleted or changed.
+    /// Such a listing leaves new content to the next one, so that a constantly changing file cannot keep a hunt from
+    /// catching up.
     pub(super) fn is_confirm_only(&self, corpus: CorpusId) -> bool {
         self.rechecks.is_confirm_only(corpus)
     }
@@ -125,8 +126,8 @@ impl Planning {
         self.format.supports(state, SCALE_FORMAT)
     }
 
-    /// Returns whether a job result uses a log format that not all members support yet. Such a result is invalid,
-    /// because the leader would not have assigned the job.
+    /// Returns whether a job result is invalid because some member cannot read its log format yet. The leader assigns
+    /// no jobs that need such a format.
     ///
     /// Results that split a corpus into key ranges are exempt, because an ordinary listing job can produce them.
     pub(super) fn is_premature(&self, state: &State, command: &Command) -> bool {

@@ -14,7 +14,7 @@ use types::SessionId;
 use super::{Attached, ToWorker};
 use crate::raft::Instant;
 
-/// Maximum number of jobs that a worker may have requested but not yet received. Each such request is one credit.
+/// Maximum number of credits per worker. A credit is a job that the worker has requested but not yet received.
 const MAX_CREDITS: u32 = 1024;
 
 struct LiveSession {

@@ -402,8 +402,8 @@ impl LeaderState {
 
     /// Sends job assignments (grants) to workers.
     ///
-    /// If a grant was rejected, the worker's request for a job counts as outstanding again, because the worker will not
-    /// repeat the request.
+    /// If the state machine rejected a grant, restores the worker's request for a job, because the worker will not ask
+    /// again.
     fn deliver(&mut self, view: &StateView, grants: &[Grant], events: &[Event]) {
         // There is one event per grant, or a single rejection of all.
         for (position, grant) in grants.iter().enumerate() {

@@ -79,11 +79,10 @@ impl Rescans {
         Ok(events)
     }
 
-    /// Returns the rescans needed after `put` updates a corpus. Returns `None` if this cluster is not a cell, or if it
-    /// would reject `put`.
+    /// Predicts the rescans that the corpus update `put` will require, so that a cell can propose them together with
+    /// it. If they were proposed separately, a tenant move could block writes in between.
     ///
-    /// A cell must submit `put` and the rescans in one proposal. Otherwise, a tenant move could block writes after the
-    /// update but before the rescans.
+    /// Returns `None` if this cluster is not a cell, or if `put` would be rejected.
     fn plan_in_cell(&self, put: &Command, is_size_raised: bool) -> Option<Vec<Command>> {
         let (index, mut state) = self.replica.view.clone_state();
         state.site()?;
@@ -104,10 +103,10 @@ impl Rescans {
         }
     }
 
-    /// Rescans archives that exceeded an extraction limit. Called after the limit is raised.
+    /// Rescans the archives that exceeded an extraction limit which has just been raised.
     ///
-    /// The leader's event loop would otherwise start the rescan on its next tick. In the meantime, the hunts would
-    /// wrongly appear to be caught up.
+    /// The leader's event loop would do this on its next tick, but until then the hunts would wrongly appear to be
+    /// caught up.
     async fn rescan_archives(&self, corpus: CorpusId) {
         let (_, state) = self.replica.view.clone_state();
         for command in ArchiveRescans::due_by_limits(&state, corpus) {

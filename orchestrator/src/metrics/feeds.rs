@@ -7,8 +7,8 @@ use scheduling::State;
 use super::exposition::{MetricWriter, limit_names};
 use crate::node::Node;
 
-/// The metric values of one feed. Feeds beyond the label cardinality limit are combined under the label `other`. Their
-/// sample holds the worst value of each metric.
+/// The metric values of one feed. Feeds beyond the label cardinality limit share one sample, labelled `other`, which
+/// holds their worst value for each metric.
 struct Sample {
     failures: u64,
     is_blocked: bool,

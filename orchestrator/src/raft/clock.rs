@@ -31,8 +31,8 @@ impl Clock {
         self.read((self.wall)(), Instant::now(), latest)
     }
 
-    /// Returns the cluster time at the instant `at`. `wall` is the wall clock time at the same instant. The result is
-    /// never earlier than `latest`.
+    /// Computes the cluster time from simultaneous readings of the wall clock (`wall`) and the monotonic clock (`at`).
+    /// The result is never earlier than `latest`.
     fn read(&mut self, wall: Timestamp, at: Instant, latest: Timestamp) -> Timestamp {
         let elapsed = u64::try_from(at.saturating_duration_since(self.since).as_millis()).unwrap_or(u64::MAX);
         let now = wall.max(self.from.plus_ms(elapsed));

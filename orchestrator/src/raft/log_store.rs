@@ -26,10 +26,11 @@ use tokio::sync::oneshot;
 
 use super::{AuditedCommand, Entry, LogEntry, LogId, Term, TypeConfig, Vote, codec::Packed, shared::Shared};
 
-/// Maximum size of one log file in bytes. A purge deletes whole files. Entries of the open file stay in memory.
+/// Maximum size of one log file in bytes. It sets the granularity of purges, which delete whole files. It also affects
+/// memory use, because the entries of the open file stay in memory.
 const FILE_BYTES: usize = 16 << 20;
-/// Size of the cache of recent entries, which saves disk reads during replication. The cache holds a few seconds of
-/// entries at peak load. A purge frees the cached entries all at once, and blocks Raft while it frees them.
+/// Size of the cache of recent entries, which saves disk reads during replication. It holds only a few seconds of
+/// entries at peak load, because a purge blocks Raft while it frees the cached entries.
 const CACHE_BYTES: usize = 32 << 20;
 /// Approximate maximum size of one read. A read returns at least one entry.
 const READ_BYTES: usize = 8 << 20;

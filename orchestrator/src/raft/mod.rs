@@ -112,9 +112,9 @@ pub const HEARTBEAT: Duration = Duration::from_millis(200);
 const HEARTBEAT_AFTER_ENTRIES: Duration = Duration::from_millis(150);
 /// Minimum and maximum election timeout.
 ///
-/// The timeout starts when the leader lease expires, and openraft uses the maximum timeout as the length of the lease.
-/// An election therefore starts after 1.2 to 1.4 s without a leader. This is long enough to tolerate CPU starvation
-/// when scanners use every core, and still keeps failover short.
+/// A follower first waits for the leader lease to expire, which openraft sets to the maximum (700 ms), and then for the
+/// timeout. An election therefore starts after 1.2 to 1.4 s without a leader. That tolerates CPU starvation when
+/// scanners use every core, and still keeps failover short.
 const ELECTION_TIMEOUT: (Duration, Duration) = (Duration::from_millis(500), Duration::from_millis(700));
 
 /// Returns the openraft configuration.

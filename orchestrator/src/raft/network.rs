@@ -391,8 +391,8 @@ fn on_error_status(health: &ConnectionHealth, status: &Status) -> RpcError {
 
 /// Converts a gRPC error status to an openraft error.
 ///
-/// The error `Unreachable` makes openraft back off. A member also counts as unreachable if a different node responds at
-/// the member's address.
+/// Returns `Unreachable`, which makes openraft back off, if the member cannot be reached or a different node responds
+/// at its address.
 fn rpc_error(status: &Status) -> RpcError {
     match status.code() {
         Code::Unavailable | Code::FailedPrecondition | Code::Unimplemented | Code::Unauthenticated => {

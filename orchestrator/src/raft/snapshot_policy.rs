@@ -25,8 +25,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const LOG_TO_SNAPSHOT_RATIO: u64 = 4;
 /// Length of the time slots in which members take turns to snapshot. Most snapshots finish within one slot.
 const SLOT_MS: u64 = 5_000;
-/// Multiple of the log size threshold at which a snapshot becomes urgent. A member takes an urgent snapshot without
-/// waiting for its turn.
+/// Factor by which the log must exceed its size threshold for a member to take a snapshot immediately, without waiting
+/// for its time slot.
 const URGENT_FACTOR: u64 = 3;
 
 /// Growth of the log since the last snapshot.

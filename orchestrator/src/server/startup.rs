@@ -20,8 +20,8 @@ use crate::{
     raft::{self, Raft, Term, log_store::LogStore, machine::Machine, network::Network, snapshot::SnapshotDir},
 };
 
-/// TCP listen backlog, sized for a whole fleet that reconnects at once. A dropped connection attempt is retried only
-/// after 1 s. The kernel caps the backlog at `net.core.somaxconn`.
+/// TCP listen backlog. It has room for a whole fleet to reconnect at once, because a connection attempt that does not
+/// fit is delayed by 1 s. The kernel caps it at `net.core.somaxconn`.
 const BACKLOG: i32 = 16_384;
 
 /// Creates the directory and locks it exclusively. Two processes would corrupt the log.
@@ -42,8 +42,8 @@ pub(super) fn listen_on(address: SocketAddr) -> io::Result<TcpListener> {
     TcpListener::from_std(listener)
 }
 
-/// Duplicates a listener for two servers that run one after the other. Connections that arrive between the two runs
-/// wait for the second server.
+/// Duplicates a listener so that one server can hand the port over to another. Connections that arrive in between are
+/// queued instead of refused.
 pub(super) fn duplicate_listener(listener: TcpListener) -> io::Result<(TcpListener, TcpListener)> {
     let listener = listener.into_std()?;
     let other = listener.try_clone()?;

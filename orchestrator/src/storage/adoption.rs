@@ -59,9 +59,9 @@ pub(super) fn oldest_objects(state: &State) -> Vec<String> {
 
 /// Returns whether the storage belongs to this cluster, so that the marker object may be written.
 ///
-/// Looks for the cluster's oldest objects, whose keys are in `oldest`. `had_marker` is true if this member has seen the
-/// marker before. In that case, all of the objects must exist. Otherwise, one is enough. If `oldest` is empty, returns
-/// `!had_marker`.
+/// The evidence is `oldest`, the keys of the cluster's oldest objects. Normally it is enough that one of them exists,
+/// or that the cluster has no objects yet. If this member saw the marker before it went missing (`had_marker`), the
+/// test is stricter: `oldest` must not be empty, and all of its objects must exist.
 pub(super) async fn is_adoptable(store: &Store, oldest: &[String], had_marker: bool) -> Result<bool, Error> {
     let unguarded = store.clone().requiring_marker("");
     let mut present = 0;

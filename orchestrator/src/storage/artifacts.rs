@@ -22,8 +22,8 @@ pub(crate) struct Artifacts {
     replica: Arc<Replica>,
     storage: Arc<Storage>,
     rescans: Arc<Rescans>,
-    /// Locks that prevent concurrent pushes of identical rule sources. The digest of the sources selects the lock. A
-    /// later push waits for the first push, and then reuses its stored units.
+    /// Striped locks that serialize pushes of identical rule sources, so that a later push reuses the units stored by
+    /// the first. Indexed by the digest of the sources.
     locks: [Mutex<()>; 16],
 }
 
@@ -34,11 +34,11 @@ impl Artifacts {
 
     /// Stores a pushed ruleset and returns it.
     ///
-    /// If the same ruleset is already stored, returns the stored copy, because a version's units must not change. For
-    /// example, suppose that the first push omitted a duplicate rule. If a later push added that rule's unit, the unit
-    /// would wrongly count as already scanned.
+    /// If the same sources are already stored, returns the stored copy, because a version's units must not change. A
+    /// unit added later, such as a duplicate rule that the first push omitted, would wrongly count as already scanned.
     ///
-    /// The stored copy is replaced only if its units do not match its sources. The affected hunts are then rescanned.
+    /// The exception is a stored copy whose units do not match its sources. It is replaced, and the affected hunts are
+    /// rescanned.
     pub(crate) async fn store(&self, mut sent: RulesetArtifact) -> Result<RulesetArtifact, Status> {
         let digest = sent.digest();
         let _guard = self.locks[usize::from(digest.as_bytes()[0]) % self.locks.len()].lock().await;
@@ -112,8 +112,8 @@ fn hunts_with(state: &State, digest: Digest) -> Vec<(CorpusId, RulesetId)> {
 
 /// Returns whether a ruleset's stored units are equivalent to the units recomputed from its sources.
 ///
-/// A stored unit may accept any file type even if the recomputed unit accepts only some. This difference is harmless,
-/// and occurs in units stored by earlier releases.
+/// Tolerates a stored unit that lacks its file type constraint. Earlier releases stored such units, and they are
+/// harmless.
 fn are_equivalent(received: &[UnitSource], recomputed: &[UnitSource]) -> bool {
     let is_same = |(received, recomputed): (&UnitSource, &UnitSource)| {
         let file_types =

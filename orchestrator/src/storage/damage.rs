@@ -13,9 +13,8 @@ use types::{CorpusId, SegmentOrdinal};
 
 use super::{object::Object, repair};
 
-/// Maximum number of segments queued for verification. A segment is queued when a client reports it as damaged.
-///
-/// Reports are dropped while the queue is full. A client repeats its report after the next failed read.
+/// Maximum number of segments that await verification after a client reported them as damaged. Further reports can
+/// safely be dropped, because clients repeat them after the next failed read.
 const MAX_SUSPECTS: usize = 4_096;
 /// Maximum number of damaged objects listed per response. A full response takes about 3 MB.
 const MAX_LISTED: usize = 10_000;

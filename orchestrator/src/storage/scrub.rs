@@ -22,11 +22,11 @@ const TICK: Duration = Duration::from_secs(1);
 const MIN_ROUND: Duration = Duration::from_secs(15);
 /// Maximum number of objects to verify per tick in response to clients' damage reports.
 const SUSPECTS_PER_TICK: usize = 32;
-/// Maximum number of verification steps per tick. This bounds the checks of missing objects, which are cheap and
-/// therefore exempt from the rate limit.
+/// Maximum number of verification steps per tick. The rate limit alone would not bound them, because it exempts the
+/// cheap checks of missing objects.
 const MAX_STEPS_PER_TICK: usize = 1_000;
-/// Conversion factor from bytes to objects for the rate limit, which is in objects per second. Reading this many bytes
-/// counts as one extra object, so that large objects cost more than small ones.
+/// Number of bytes that count as one extra object against the rate limit, so that large objects cost more than small
+/// ones.
 const BYTES_PER_OBJECT: u64 = 1 << 20;
 
 /// Verifies and repairs objects while this node is the leader. `rate` is in objects per second. If the rate is 0, only
@@ -173,8 +173,8 @@ async fn verify(storage: &Storage, object: Object) -> Verified {
 
 /// Reads and verifies an object.
 ///
-/// An unmounted volume can look like damage. If the object seems damaged, checks that the cluster's marker object
-/// exists, then reads the object again and returns the second result.
+/// An unmounted volume can look like damage. Damage is therefore reported only if the cluster's marker object exists
+/// and a second read confirms the problem.
 async fn confirm(store: &Store, object: Object, key: &str) -> Result<Verified, Error> {
     let first = read(store, object, key).await?;
     if !matches!(first, Verified::Damaged(_)) {

@@ -71,7 +71,8 @@ impl Call {
 
     /// Starts the search for the cell that will handle a write.
     ///
-    /// If the write would create a tenant, first checks that every cell accepts the caller's authentication method.
+    /// The router places new tenants itself, so a write that creates one fails unless every cell would accept the
+    /// caller's authentication method.
     pub(super) fn search_for_write<'a>(
         &'a self,
         tenant: &'a Tenant,

@@ -76,10 +76,10 @@ impl Call {
         Ok((encode(&response), missing))
     }
 
-    /// Waits until the router's tenant directory maps the tenant to a cell other than `cell`.
+    /// Waits until the router's directory maps the tenant to a cell other than `cell`.
     ///
-    /// A client can start watching a tenant before the tenant exists. If the tenant is then created in a different
-    /// cell, `cell` does not notice and never ends the watch stream.
+    /// The router cannot rely on `cell` to end the watch stream. If the watch starts before the tenant exists and the
+    /// tenant is then created elsewhere, `cell` never finds out.
     async fn wait_until_moved(&self, tenant: &Tenant, cell: Name) {
         while self.router.directory.owner(tenant).is_none_or(|owner| owner.cell == cell) {
             sleep(OWNER_CHECK_INTERVAL).await;

@@ -168,8 +168,8 @@ impl Cell {
     }
 }
 
-/// Returns whether `status` indicates that the orchestrator is unreachable or is not the leader. Returns `false` for
-/// the leader's own errors, because clients retry those.
+/// Returns whether the router should retry elsewhere, because the orchestrator is unreachable or is not the leader.
+/// Errors from the leader itself are left for the client to retry.
 fn needs_other_leader(status: &Status) -> bool {
     let is_leaders_own = status.metadata().contains_key(FAILING_METADATA)
         || matches!(status.code(), Code::ResourceExhausted | Code::DeadlineExceeded | Code::Aborted);

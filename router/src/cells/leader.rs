@@ -10,10 +10,8 @@ use tokio::{
 /// How long the router may have no contact with a leader before the cell counts as down. This is long enough for an
 /// election. It is also short enough that a read across all cells finishes within the client's 5 s timeout.
 pub(super) const DOWN_AFTER: Duration = Duration::from_secs(3);
-/// How long a Raft term stays valid after the last contact with a leader.
-///
-/// During this time, the router rejects leaders with an older term. Afterwards it accepts them, because the cell may
-/// have been restored from a backup.
+/// How long the router rejects leaders with an older Raft term, counted from its last contact with a leader. It must
+/// accept them eventually, because the term can go backwards when a cell is restored from a backup.
 const TERM_VALIDITY: Duration = Duration::from_secs(1);
 
 pub(super) struct Leader(watch::Sender<State>);

@@ -78,10 +78,10 @@ fn summarize(ruleset_id: u32, rows: &[Finding], failures: &[&RuleFailureRecord])
 }
 
 impl Objects<'_> {
-    /// Locates each source segment's result in storage. A location consists of a ruleset version and a lease ID.
+    /// Finds the ruleset version and lease ID under which each source segment's result is stored.
     ///
-    /// If a result has no findings, the leader does not record its lease. This function then uses the latest scan
-    /// attempt in storage, as receipts do.
+    /// The leader records the lease only for results with findings. For the others, the latest scan attempt in storage
+    /// is used, as it is for receipts.
     async fn locate<'l>(
         &self,
         layout: &'l Layout,

@@ -1,8 +1,7 @@
 //! Looks up files and archive members in datasets before a scan, for rules that use the enrichment variables.
 //!
-//! A segment can have millions of archive members, so the work is done in rounds. Each round hashes files up to a limit
-//! on member hashes. The round then looks up those hashes and scans the files. Afterwards, lookup results are discarded
-//! for the members that matched no rule.
+//! A segment can have millions of archive members. To bound memory use, files are hashed, looked up and scanned in
+//! rounds with a limited number of members. A member's lookup results outlive the round only if it matched a rule.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,12 +50,11 @@ impl Runner {
         Ok(members.into_keys().collect())
     }
 
-    /// Computes the missing hashes of the `pending` files. If archives are opened, also hashes the archive members.
-    /// Files that cannot be hashed are not enriched. The result may cover only some of the files, and leaves the rest
-    /// for the next call.
+    /// Computes the hashes needed to look up the `pending` files in datasets, including those of archive members if
+    /// archive scanning is on. One call may cover only some of the files. Files that cannot be hashed are not enriched.
     ///
-    /// Hashing runs in the scanner processes, so that a hung read blocks a scanner and not the worker. The scan later
-    /// reads the files again, from the page cache if the segment fits there.
+    /// Hashing runs in the scanner processes, so that a hung read cannot block the worker. The scan later reads the
+    /// files again, from the page cache if the segment fits there.
     async fn hash_files(
         &self,
         owner: &TaskOwner,

@@ -1,13 +1,12 @@
 //! Shares prefilter false negatives ("wrong proofs") across the cluster.
 //!
-//! A false negative occurs when the prefilter skips a rule unit that would have matched. The worker that detects this
-//! records the unit in a shared storage object. Every job reads that object before scanning, and runs the listed units
-//! on every file.
+//! A false negative occurs when the prefilter skips a rule unit that would have matched. To protect future scans, the
+//! worker that detects one lists the unit in a shared storage object. Every job reads that list first, and runs the
+//! listed units on every file.
 //!
-//! Earlier scans may have missed matches of the unit. The worker therefore requests a rescan of the affected rulesets
-//! that its own job uses. The leader also cancels the running scans of those rulesets, so that their hunts are not
-//! wrongly reported as caught up. A few seconds later, the leader reads the shared object and rescans all other
-//! rulesets that contain the unit.
+//! To correct past scans, every ruleset that contains the unit is rescanned. The worker requests this for the rulesets
+//! in its own job, and the leader cancels their running scans so that their hunts do not wrongly appear caught up. The
+//! remaining rulesets follow a few seconds later, when the leader reads the list.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

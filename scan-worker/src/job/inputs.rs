@@ -121,11 +121,11 @@ impl Inputs {
         Ok(Arc::new(manifest))
     }
 
-    /// Determines why a manifest is missing. Either the object is lost, or the whole storage is unavailable, which is
-    /// not the segment's fault.
+    /// Determines whether a missing manifest is lost or the whole storage is unavailable. An outage must not be blamed
+    /// on the segment.
     ///
-    /// The storage's marker object distinguishes the two cases. Leaders of earlier releases write no marker. With such
-    /// a leader, the worker checks whether the job's rulesets exist in the storage instead.
+    /// Normally the cluster's marker object proves that the storage is available. Leaders of earlier releases write no
+    /// marker, so the job's stored rulesets serve as proof instead.
     async fn classify_missing_manifest(&self, job: &ScanJob) -> Result<Error, Error> {
         let digest = job.segment.manifest;
         if self.store.marker().is_some() {
@@ -155,11 +155,9 @@ impl Inputs {
 
     /// Loads and analyzes the rules of one ruleset in a job.
     ///
-    /// An incremental scan analyzes the full ruleset only if some file needs all the rules. That analysis can take
-    /// longer than scanning many segments with just the new rules.
-    ///
-    /// If the full analysis is already cached, it is returned even when no file needs it. The caller can then see any
-    /// compile error or prefilter false negatives recorded in it.
+    /// An incremental scan analyzes only the new rules unless some file needs all of them, because a full analysis can
+    /// take longer than scanning many segments. A full analysis that is already cached is always included, so that the
+    /// caller sees its compile errors and prefilter false negatives.
     pub async fn parts(&self, target: &Target) -> Result<TargetRules, Error> {
         let delta = self.part(target, target.from.map(|version| version.digest)).await?;
         let full = match target.from {
@@ -202,9 +200,9 @@ impl Inputs {
         }
     }
 
-    /// Returns whether all rule units in `prior` exist in the previous ruleset version.
+    /// Returns whether every rule unit named in the earlier results, `prior`, belongs to the previous ruleset version.
     ///
-    /// Units can be missing if an older release wrote the results. That release may have split the rules differently,
+    /// Results from an older release can name unknown units, because that release may have split the rules differently
     /// or accepted units that did not match the rule sources.
     async fn has_all_units(&self, target: &Target, prior: &Prior) -> Result<bool, Error> {
         let Some(from) = target.from else { return Ok(true) };

@@ -24,8 +24,8 @@ use super::variables::{from_lookups, other_key_encodings};
 
 /// Number of archive members per dataset lookup. This equals the maximum number of files in a segment.
 const MEMBERS_PER_LOOKUP: usize = 4096;
-/// Maximum total size of cached dataset values for archive members, per scan round. Values that do not fit are dropped.
-/// If a member then has a finding, its dropped values are looked up again.
+/// Maximum total size of the dataset values cached for archive members in one scan round. A value that does not fit is
+/// fetched again if its member turns out to have a finding.
 const MAX_ROUND_VALUE_BYTES: usize = 32 << 20;
 
 /// The dataset lookup results for each file and archive member. Each list of results follows the order of the corpus's
@@ -82,8 +82,8 @@ impl LookupResults {
     /// Looks up archive members before they are scanned, and returns their enrichment variables. Omits members that
     /// have only default values.
     ///
-    /// The results are also stored, so that findings report the values that the rules used. Call
-    /// [`Self::retain_members`] after the scan.
+    /// The results are kept, so that findings report the same values that the rules saw. After the scan, call
+    /// [`Self::retain_members`] to free those that are not needed.
     pub async fn member_variables(
         &mut self,
         datasets: &Datasets,

@@ -11,10 +11,10 @@ use tracing::{debug, warn};
 use super::{Runner, ScanJob, Target, merge::Merged, verdict::transient_failure};
 
 impl Runner {
-    /// Writes the segment's file hashes if they differ from `stored`.
+    /// Writes the segment's file hashes if they differ from `stored`, for example because a previously unreadable file
+    /// now has one.
     ///
-    /// A file that was unreadable in the first scan may get its hash in a later scan. Listings need that hash too: when
-    /// a file's ctime changes, they use the hash to check whether its content changed.
+    /// Listings rely on these hashes to tell whether a file with a new ctime really has new content.
     pub(super) async fn write_hashes(
         &self,
         job: &ScanJob,

@@ -38,8 +38,8 @@ impl PreparedTarget {
     }
 }
 
-/// Returns the number of known prefilter false negatives in the job's rulesets. The number grows when a scan detects a
-/// new false negative.
+/// Returns the number of known prefilter false negatives in the job's rulesets. Compare it before and after a scan to
+/// learn whether the scan detected a new one.
 pub(super) fn false_negative_count(prepared: &[PreparedTarget]) -> usize {
     let parts = prepared.iter().flat_map(|prepared| prepared.parts.loaded());
     parts.map(|part| part.units.false_negative_count()).sum()

@@ -28,8 +28,8 @@ pub struct Corpus {
     pub id: types::CorpusId,
     pub key: CorpusKey,
     pub url: String,
-    /// The URL prefixes that the corpus must stay within. The list contains the corpus's allowed prefix. If an analyst
-    /// added the corpus, the list also contains the location approved for analysts.
+    /// The URL prefixes that the corpus must stay within: its allowed prefix and, if an analyst added the corpus, the
+    /// location approved for analysts.
     pub approved_urls: Vec<String>,
     pub max_file_bytes: u64,
     /// `None` if archives are not opened.

@@ -194,8 +194,8 @@ pub(super) fn plan_passes(files: &SegmentFiles, prepared: &[PreparedTarget]) -> 
     passes(file_count, &prepared.iter().map(PreparedTarget::work).collect::<Vec<_>>())
 }
 
-/// Returns the memory budget for new findings. Incremental scans may reuse earlier findings, so those are deducted from
-/// the budget.
+/// Returns the memory budget that is left for new findings, after allowing for the earlier findings that incremental
+/// scans may reuse.
 fn findings_budget(prepared: &[PreparedTarget]) -> FindingsBudget {
     // A full scan reuses only the timestamps of the earlier findings.
     let incremental = prepared.iter().filter(|prepared| prepared.target.from.is_some());

@@ -82,8 +82,8 @@ struct Reader {
     merging: BTreeMap<Key, AuditEntry>,
     /// For each tenant, the position of the last audit record that was evicted from the replicated state.
     ///
-    /// A missing record is normally detected because the next record links to it. The last evicted record may have no
-    /// next record, so the reader checks for it separately at the end.
+    /// The reader checks at the end that it has seen these records. Normal gap detection relies on a link from the next
+    /// record, which may not exist.
     evicted: Vec<(Option<Tenant>, AuditPosition)>,
     gaps: GapDetector,
     /// The log index of the last record returned.

@@ -3,8 +3,8 @@
 //! A corpus has no recorded author if it was created by an older release, during a rolling upgrade, or before the
 //! cluster required certificates.
 //!
-//! An analyst's corpus is suspended unless its location is approved. This module must not suspend any corpus. It
-//! therefore attributes a corpus to an analyst only if the location will be approved.
+//! A corpus is attributed to an analyst only if its location will be approved. Otherwise, filling in the author would
+//! suspend a working corpus.
 
 use std::collections::BTreeMap;
 
@@ -17,8 +17,8 @@ const UPGRADE: &str = "upgrade";
 
 /// Returns a command that fills in the missing authors of corpora, or `None` if no author is missing.
 ///
-/// The author is taken from the audit record that was written when the corpus was created. If there is no such record,
-/// a corpus inside an older corpus's location is attributed to an analyst.
+/// The author comes from the audit record of the corpus's creation. Without that record, the author is assumed to be an
+/// analyst if the corpus lies within an older corpus's location.
 pub(super) fn plan(state: &State) -> Option<Command> {
     let unrecorded: Vec<_> =
         state.corpora().filter(|(id, _)| state.clearance(*id).is_none() && state.is_corpus_writable(*id)).collect();

@@ -1,8 +1,8 @@
-//! Checks that corpus changes use approved locations. Proposes each change in a log format that every member can read.
+//! Checks that corpus changes use approved locations, and proposes them in a log format that every member can read.
 //!
-//! The check needs the author of each corpus. The log omits authors until all members are upgraded, and in standalone
-//! clusters without certificates. In those cases, the leader infers the authors and adds them to a copy of the state.
-//! It then checks changes against that copy.
+//! The check depends on who created each corpus. Authors are not recorded until all members are upgraded, nor in
+//! standalone clusters without certificates. In those cases, the check runs on a copy of the state with inferred
+//! authors.
 
 mod adoption;
 
@@ -63,12 +63,11 @@ impl Approvals {
         self.choose_command(caller, command, Command::DeleteCorpus { key }).await
     }
 
-    /// Returns either `command` or its equivalent in an older log format, `fallback`.
+    /// Authorizes a change if the caller is an analyst, and returns the command to propose for it.
     ///
-    /// `command` is chosen only if every member can read it. In addition, the cluster must use approvals or the caller
-    /// must have a role.
-    ///
-    /// If the caller is an analyst, this method first checks that the change is allowed.
+    /// `command` records approvals, and `fallback` is its equivalent in an older log format. The fallback is used if
+    /// some member cannot read `command`, or if approvals do not apply: the cluster does not use them and the caller
+    /// has no role.
     async fn choose_command(
         &self,
         caller: &Caller,
@@ -93,12 +92,11 @@ impl Approvals {
         Ok(fallback)
     }
 
-    /// Returns whether this cluster records the author of each corpus.
+    /// Returns whether this cluster records the author of each corpus, which is needed to restrict analysts to approved
+    /// locations.
     ///
-    /// A standalone cluster without certificates has no analysts, so it does not need this information.
-    ///
-    /// A cell of a site always records authors, because it might be unable to infer them later. Inference needs the
-    /// audit log, which is not copied when a tenant moves to another cell.
+    /// A standalone cluster without certificates has no analysts, so it can omit authors. A cell always records them:
+    /// inferring them later would take the audit log, which stays behind when a tenant moves.
     fn uses_approvals(&self) -> bool {
         self.has_certificates || self.replica.view.read(|state| state.has_approvals() || state.site().is_some())
     }

@@ -65,9 +65,9 @@ impl Cell {
 
 /// Validates the object keys in a request, and returns the keys to process.
 ///
-/// If the tenant is leaving this cell, pass the cell's current state as `source`. The result then omits objects that
-/// the tenant does not use. Requesting them is not an error, because a corpus may have been removed since the caller
-/// last exported the tenant.
+/// If the tenant is leaving this cell, pass the current state as `source` to restrict the result to objects that the
+/// tenant uses. Other keys are skipped rather than rejected, because their corpus may have been removed since the
+/// caller's last export.
 fn select_keys(id: &MoveId, keys: Vec<String>, source: Option<&State>) -> Result<Vec<String>, Status> {
     if keys.len() > MAX_KEYS {
         return Err(too_many_keys());

@@ -1,10 +1,9 @@
 //! Stores the objects of a tenant that is moving to this cell.
 //!
-//! Objects named by a digest are shared between tenants, so an import must not be able to damage such objects.
-//! Manifests and rulesets are checked against the digest in their key, and are never replaced.
-//!
-//! An object with file hashes or change times is replaced only if no other tenant uses it. The object must also be
-//! unchanged since the move controller read its checksum.
+//! Objects named by a digest are shared between tenants, so two rules keep an import from damaging them. First,
+//! manifests and rulesets must match the digest in their key, and are never replaced. Second, file hashes and change
+//! times are replaced only if no other tenant uses the object and it is unchanged since the move controller read its
+//! checksum.
 
 use std::{collections::BTreeMap, pin::pin};
 

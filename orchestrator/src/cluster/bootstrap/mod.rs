@@ -39,8 +39,8 @@ use crate::{
 /// Capacity of the queue of bootstrap, join and restore requests. A client that retries after a timeout may have
 /// several requests queued.
 const QUEUE_CAPACITY: usize = 16;
-/// Shutdown timeout for the temporary server that runs until bootstrap. The wait lets the last response reach the
-/// client. The timeout keeps an idle connection from delaying startup for long.
+/// Shutdown timeout for the temporary server that runs until bootstrap. Long enough for the last response to reach the
+/// client, but short because an idle connection can delay startup by this much.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for reserving a node ID. Shorter than the client's timeout, so that the client receives the error.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(20);

@@ -55,8 +55,8 @@ pub(super) fn plan(
 
 /// Like [`DestinationSecrets::update`], but uses the client's `default_secret` instead of generating a secret.
 ///
-/// The result reports `default_secret` as generated, even if it is already stored. In that case the request is a retry,
-/// which must get the same response as the first attempt.
+/// The result reports `default_secret` as generated even if it is already stored, so that a retry gets the same
+/// response as the first attempt.
 fn update(
     old: Option<&DestinationSecrets>,
     change: SecretsChange<'_>,

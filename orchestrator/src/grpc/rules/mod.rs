@@ -18,8 +18,7 @@ use crate::{auth::admit, leader::job, node::Node, storage::artifacts};
 const DEFAULT_SECONDS: u32 = 5;
 const MAX_SECONDS: u32 = 60;
 const MAX_CORPORA: usize = 64;
-/// Rates that limit the sample size of a rule test. Each rate is multiplied by the number of seconds that the test may
-/// run.
+/// Limits on the sample size of a rule test, per second that the test may run.
 const FILES_PER_SECOND: u32 = 5_000;
 const SMALL_SEGMENTS_PER_SECOND: u32 = 400;
 const BYTES_PER_SECOND: u64 = 1 << 30;

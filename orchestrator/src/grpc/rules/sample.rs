@@ -72,8 +72,8 @@ fn select(segments: &[u32], size: SampleSize, seed: u32) -> Vec<(u32, Vec<u32>)>
     nonempty().filter_map(pick_files).collect()
 }
 
-/// A systematic sampler. It keeps a running sum of the items' probabilities, and picks an item whenever the sum reaches
-/// the next integer.
+/// A systematic sampler, which spreads its picks evenly from a random start. For example, if every item has probability
+/// 0.25, it picks every fourth item.
 struct Picker(f64);
 
 impl Picker {

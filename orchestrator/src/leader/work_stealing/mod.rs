@@ -92,9 +92,8 @@ impl StealCoordinator {
         self.loans.remove(&session);
     }
 
-    /// Pairs idle workers with busy workers, after removing finished and expired assignments. A busy worker's load is
-    /// the size of its jobs divided by the number of workers that share them. Each idle worker helps the worker with
-    /// the highest load.
+    /// Assigns each idle worker to help the busy worker with the most bytes to scan per worker, counting existing
+    /// helpers. Also removes finished and expired assignments.
     ///
     /// Runs in O(assignments + free sessions), plus O(leases) while any worker is idle.
     pub(super) fn tick(&mut self, state: &State, now: Timestamp, sessions: &mut Sessions) {
@@ -163,8 +162,8 @@ impl StealCoordinator {
         pairs.len()
     }
 
-    /// Handles a busy worker's response to [`v1::AskForPiece`], which offers part of a job to an idle worker. The
-    /// leader builds the idle worker's job description from the replicated state instead of the offer.
+    /// Forwards the part of a job that a busy worker offers, in response to [`v1::AskForPiece`], to the idle worker.
+    /// The accompanying job description comes from the replicated state, not from the busy worker.
     pub(super) fn on_offer(
         &mut self,
         state: &State,
@@ -252,8 +251,8 @@ impl StealCoordinator {
         self.workers.get(&session).is_some_and(|worker| worker.lends_from <= now) && sessions.has_stream(session)
     }
 
-    /// Returns the jobs that idle workers could help with, grouped by the owner's session. Skips owners that cannot
-    /// share work right now.
+    /// Returns the jobs that idle workers could help with, grouped by the worker that runs them. Skips workers that
+    /// cannot share work right now.
     fn backlogs(
         &self,
         state: &State,
@@ -279,8 +278,8 @@ impl StealCoordinator {
 }
 
 impl Backlog {
-    /// Returns the priority of helping the busy worker `owner`. The priority is the size of its jobs divided by the
-    /// number of workers that share them. Returns `None` if `owner` already has `MAX_BORROWERS` helpers.
+    /// Ranks the busy worker `owner` by how much it needs help, measured in bytes to scan per worker, counting itself
+    /// and its helpers. Returns `None` if it already has `MAX_BORROWERS` helpers.
     fn rank(&self, owner: SessionId) -> Option<(u64, SessionId)> {
         (self.borrowers < MAX_BORROWERS).then(|| (self.bytes / (self.borrowers + 1), owner))
     }

@@ -19,15 +19,15 @@ use crate::{
 /// of this value.
 const INDEX_STEP: u64 = 1 << 32;
 
-/// Returns the first log index of a cluster restored from a backup at `index`. The result depends on a hash of the
-/// cluster's name, so that clusters restored from the same source do not reuse each other's IDs.
+/// Returns the first log index of a cluster restored from a backup at `index`. Log indexes serve as lease and session
+/// IDs, so a hash of the cluster's name offsets the result to keep clusters restored from the same source apart.
 fn first_index(index: u64, cluster_id: &str) -> u64 {
     let [high, low, ..] = *Digest::of(cluster_id.as_bytes()).as_bytes();
     (index / INDEX_STEP + 1 + u64::from(u16::from_be_bytes([high, low]))) * INDEX_STEP
 }
 
-/// Returns the first log index after the cluster's restore, or 0 if it was never restored. The argument can be any log
-/// index from that point on.
+/// Given any log index since the cluster was restored, returns the index at which the restored log began. Returns 0 if
+/// the cluster was never restored.
 pub(crate) fn first_index_since_restore(index: u64) -> u64 {
     index - index % INDEX_STEP
 }

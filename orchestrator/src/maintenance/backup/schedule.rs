@@ -228,10 +228,10 @@ impl BackupRunner {
     }
 }
 
-/// Returns whether a backup is still current at log index `index`. `backed_up` is the log index of the backup.
+/// Returns whether the backup taken at log index `backed_up` is still current at `index`.
 ///
-/// Pruning old backups writes an audit record, which does not count as a change. Otherwise each backup would cause
-/// another, and an idle cluster would replace its older backups with copies of the same state.
+/// Ignores the audit record that a backup writes when it prunes older ones. Otherwise each backup would trigger the
+/// next, and an idle cluster would replace all its backups with copies of the same state.
 fn is_up_to_date(backed_up: u64, index: u64, state: &State) -> bool {
     let is_pruning = || state.audit_after(backed_up).map(|record| record.action.call.as_str()).eq([AUDIT_CALL]);
     index == backed_up || (index.checked_sub(backed_up) == Some(1) && is_pruning())

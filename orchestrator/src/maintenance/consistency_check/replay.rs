@@ -1,5 +1,5 @@
-//! Replays the log in bounded memory. The log is read in windows of consecutive entries. The state is divided into
-//! slices, and each window is checked against one slice at a time.
+//! Replays the log against the reference model. To bound memory use, it loads only one batch of entries (a window) and
+//! models only one part of the state (a slice) at a time.
 
 use std::{
     io,
@@ -178,8 +178,8 @@ impl Replay {
     }
 }
 
-/// Applies a log entry to both `whole` and `check`, and describes any differences in their events. `whole` is the real
-/// state. `check` is the reference model for one slice of that state.
+/// Applies a log entry to the real state (`whole`) and to the reference model of one slice of it (`check`). Returns the
+/// differences between the events that they produce.
 fn follow(index: u64, entry: &LogEntry, whole: &mut State, check: &mut SliceCheck) -> Vec<String> {
     let mut stamps = Vec::with_capacity(entry.commands.len());
     let events = entry.clone().apply(index, whole, |stamp, _| stamps.push(stamp));

@@ -1,9 +1,8 @@
 //! Exchanges known prefilter false negatives between the source and target cells when a tenant moves.
 //!
-//! The source bypasses the prefilter for the affected rule units, and the target must do the same.
-//!
-//! Scans that ran before the source detected a false negative are unreliable. The target must redo them, even if it
-//! detected the same false negative earlier than the source did.
+//! The target needs them to bypass the prefilter for the same rule units, and to redo the scans that the source ran
+//! before detecting each one. The source's detection time is the one that matters for those scans, even if the target
+//! knew of the problem earlier.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -85,10 +84,8 @@ impl MissTracker {
     }
 }
 
-/// Returns a false negative's detection time, to send to the destination cell when tenants move.
-///
-/// This cell has its own detection time. Each departing tenant may also have one from a previous cell. The result is
-/// the latest of these times.
+/// Returns the time before which a false negative makes the departing tenants' results unreliable, to send to their new
+/// cell. This is the latest detection time in this cell or in those tenants' previous cells.
 fn for_departing_tenants(state: &State, detection: &Detection) -> Timestamp {
     let departing = state.tenancies().filter(|(_, tenancy)| tenancy.phase.is_owner() && tenancy.move_epoch > 0);
     departing.map(|(tenant, _)| detection.noticed_for(tenant)).fold(detection.noticed_at, Timestamp::max)

@@ -1,8 +1,8 @@
-//! Rescans the hunts affected by a prefilter false negative, in which the prefilter wrongly skipped a rule unit.
+//! Rescans the hunts that may have missed matches because the prefilter wrongly skipped a rule unit.
 //!
-//! A worker records the affected unit in object storage, and requests a rescan of the rulesets in its current job. The
-//! leader handles all other hunts with that unit, including hunts that are caught up, paused or reactivated later. The
-//! leader uses only cluster time, because workers' clocks are unreliable.
+//! The worker that detects such a false negative records it in object storage, but requests a rescan only for its
+//! current job's rulesets. This module covers all other hunts with that unit, even those that are caught up, paused or
+//! reactivated later. It uses cluster time to decide which results are stale, because workers' clocks are unreliable.
 
 mod merge;
 
@@ -43,13 +43,12 @@ struct PrefilterMiss {
 struct Detection {
     /// The time at which the worker found the false negative, according to its own clock.
     ///
-    /// The value serves only to identify the report. It changes if the list of false negatives is cleared and a worker
-    /// then reports the unit again.
+    /// Used only as an ID, to recognize a new report of the same unit after the list of false negatives was cleared.
     found_at_ms: u64,
     /// Cluster time at which the leader saw the false negative. Earlier results may lack the unit's findings.
     noticed_at: Timestamp,
-    /// Overrides `noticed_at` for tenants that moved to this cell. Each value is the detection time in the tenant's
-    /// previous cell. It is stored only if it is later than `noticed_at`.
+    /// Overrides `noticed_at` for tenants that moved here from a cell that detected the false negative later. Their
+    /// results are unreliable up to that later time.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     imported: BTreeMap<Tenant, Timestamp>,
 }
@@ -61,8 +60,8 @@ impl Detection {
         self.imported.get(tenant).copied().unwrap_or(self.noticed_at)
     }
 
-    /// Records that another cell detected the false negative at `noticed_at`. That cell is the source of a tenant move.
-    /// The time is recorded for every tenant that this cell is importing.
+    /// Records when the source cell of a tenant move detected this false negative, so that the results it produced
+    /// before then are rescanned. Applies to every tenant being imported.
     fn record_at_source(&mut self, state: &State, noticed_at: Timestamp) {
         for (tenant, _) in state.tenancies().filter(|(_, tenancy)| tenancy.phase.is_importing()) {
             if noticed_at > self.noticed_for(tenant) {
@@ -119,10 +118,10 @@ impl MissTracker {
         }
     }
 
-    /// Requests the rescans that are due.
+    /// Reads the reported false negatives and requests rescans of the affected hunts.
     ///
-    /// `at_source` is used during a tenant move. It holds the times at which the source cell detected false negatives,
-    /// keyed by unit.
+    /// When a tenant is moving here, `at_source` holds the time at which its old cell detected each unit's false
+    /// negative. Otherwise it is empty.
     async fn poll(&self, at_source: &BTreeMap<Digest, Timestamp>) -> Result<Detections, Error> {
         let _polling = self.polling.lock().await;
         let Some(misses) = self.store.get_optional(keys::PREFILTER_MISSES).await? else { return Ok(Detections::new()) };
@@ -175,11 +174,10 @@ async fn record_detections(
     Ok(detections)
 }
 
-/// Returns the hunts that need a rescan because their results may predate the detection of a false negative. Groups the
-/// hunts by detection time. If several detections affect a hunt, uses the latest.
+/// Returns the hunts that may have missed matches because of a false negative, grouped by the time before which their
+/// results are unreliable. That time is the latest detection that affects the hunt.
 ///
-/// Skips hunts that have ended, because they produce no new results until they resume. Also skips a tenant if this cell
-/// does not accept its writes.
+/// Skips ended hunts, which produce no new results until they resume, and tenants that are not writable in this cell.
 fn stale_hunts(state: &State, detections: &Detections) -> BTreeMap<Timestamp, Vec<(CorpusId, RulesetId)>> {
     let mut latest: BTreeMap<(CorpusId, RulesetId), Timestamp> = BTreeMap::new();
     for (unit, detection) in detections {
@@ -199,8 +197,8 @@ fn stale_hunts(state: &State, detections: &Detections) -> BTreeMap<Timestamp, Ve
     stale
 }
 
-/// Returns the hunts whose current ruleset version contains `unit`, each with a timestamp. None of the hunt's results
-/// is older than that timestamp.
+/// Returns the hunts whose current ruleset version contains `unit`, each with the earliest time that its results can
+/// date from.
 fn hunts_with(state: &State, unit: Digest) -> Vec<((CorpusId, RulesetId), Timestamp)> {
     let has_unit = |id: RulesetId| state.ruleset(id).is_some_and(|it| it.units().binary_search(&unit).is_ok());
     let mut hunts = Vec::new();

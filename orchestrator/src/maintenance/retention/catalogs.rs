@@ -1,7 +1,7 @@
-//! Deletes replaced catalogs, even if no retention period is set. A catalog lists the files in one key range of a
-//! corpus.
+//! Deletes obsolete catalogs.
 //!
-//! Each listing of a changed key range writes a new catalog. The old catalog is not needed for history or for backups.
+//! A catalog lists the files in one key range of a corpus, and is replaced whenever a listing finds that the range has
+//! changed. Neither history nor backups need old catalogs, so they are deleted even if no retention period is set.
 
 use std::time::Duration;
 

@@ -6,10 +6,13 @@
 //! An object is deleted only after being unreferenced for the retention period, so a backup that is younger than that
 //! period still finds all of its objects.
 //!
-//! Findings are stored under the lease that wrote them. An ended lease cannot commit a result, so its unreferenced
-//! objects stay unreferenced. Manifests are written before they are referenced, so the collector keeps every manifest
-//! that was written after a running listing or compaction started. Manifests and sources can also be rewritten at any
-//! time, when a deleted corpus is added again or the same version is pushed again.
+//! The collector must not delete an object that the state is about to reference:
+//!
+//! - Findings are safe to collect once the lease that wrote them has ended, because it can no longer commit a result.
+//! - Manifests are written before they are referenced, so any written since a running listing or compaction started are
+//!   kept.
+//! - Manifests and sources are rewritten when a deleted corpus is added again or the same version is pushed again, so a
+//!   rewrite restarts the retention period.
 //!
 //! Catalogs are deleted without being marked first, because a restored cluster rebuilds any that are missing.
 
@@ -27,10 +30,10 @@ use crate::cell::Deletions;
 const MAX_CONCURRENT_REQUESTS: usize = 16;
 /// Number of objects per batch of deletions. Before each batch, the collector confirms that its plan is still valid.
 const BATCH_SIZE: usize = 256;
-/// Minimum retention period for unreferenced manifests and ruleset sources. It applies regardless of the storage's
-/// clock.
+/// Minimum retention period for unreferenced manifests and ruleset sources.
 ///
-/// These objects are written up to a few minutes before the state references them.
+/// These objects look like garbage when new, because they are written up to a few minutes before the state references
+/// them. The minimum protects them even if the storage's clock is wrong.
 const MIN_RETENTION_MS: u64 = 3_600_000;
 
 pub(crate) struct GarbageCollector<'a> {
@@ -67,9 +70,8 @@ pub(crate) struct GcStats {
     pub(crate) waiting: Usage,
 }
 
-/// The set of stored objects that are still in use.
-///
-/// Some kinds of object can be looked up directly in the state by their storage key. This set omits those kinds.
+/// The stored objects that are still in use. Covers only the kinds that cannot be looked up directly in the state by
+/// storage key.
 struct LiveSet<'a> {
     manifests: BTreeSet<Digest>,
     rulesets: BTreeSet<Digest>,
@@ -257,10 +259,8 @@ impl GarbageCollector<'_> {
     }
 }
 
-/// Deletes the objects in `listed`.
-///
-/// Skips any object that may have been rewritten since the listing. The state may be about to reference a rewritten
-/// object.
+/// Deletes the objects in `listed`. Spares any that may have been rewritten since the listing, because the state may be
+/// about to reference them again.
 async fn remove(store: &Store, listed: Vec<ObjectInfo>) -> Result<(), store::Error> {
     let removals = stream::iter(listed).map(async |listed: ObjectInfo| match store.stat(&listed.key).await? {
         Some(now) if (1..=listed.written_at_ms).contains(&now.written_at_ms) => store.remove(&listed.key).await,

@@ -1,8 +1,7 @@
-//! Removes expired data from the state, and then garbage-collects its stored objects.
+//! Enforces the retention period for hunts, ruleset versions and the records of deleted or changed ("gone") files.
 //!
-//! This applies to hunts, ruleset versions and the records of gone files. A file is gone if it was deleted or changed.
-//!
-//! A dry run works on a copy of the state and only counts objects.
+//! Expired data is removed from the state, and its stored objects are then garbage-collected. A dry run works on a copy
+//! of the state and only counts the objects.
 
 mod catalogs;
 pub(crate) mod gc;
@@ -219,8 +218,7 @@ fn record_deletion(before: &State, event: &Event, response: &mut v1::ForgetRespo
     }
 }
 
-/// Counts the hunts that have ended but are not yet deleted from `state`. Each reason for keeping a hunt has its own
-/// counter in `response`.
+/// Counts the ended hunts that still await deletion, by reason, and adds the counts to `response`.
 ///
 /// `already_ended` holds the hunts whose end was recorded by an earlier garbage collection.
 fn count_waiting(

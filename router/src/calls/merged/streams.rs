@@ -27,8 +27,8 @@ pub(super) struct Reachable {
 }
 
 impl Call {
-    /// Concatenates the response streams of all tenants. `header` is the number of header messages at the start of each
-    /// stream. Only the first tenant's header messages are forwarded.
+    /// Concatenates the response streams of all tenants. Each stream starts with `header` header messages, which are
+    /// forwarded only once.
     pub(super) async fn chain(&self, field: TenantField, request: Bytes, header: usize) -> Outcome {
         let Reachable { cells, tenants, missing } = self.reachable().await?;
         let mut requests = tenants.into_iter().map(move |tenant| ((field.set)(&request, tenant.0.as_str()), tenant));

@@ -1,5 +1,5 @@
-//! Detects false negatives of the content index. Some files are scanned even though the index excluded them. A finding
-//! in such a file shows that the index was wrong.
+//! Spot-checks the content index for false negatives. Each job scans a few files that the index excluded, and a finding
+//! in one of them proves the index wrong.
 
 use std::collections::BTreeSet;
 
@@ -16,11 +16,11 @@ use crate::{
 };
 
 impl Runner {
-    /// Fails the job if a file has a finding even though the content index excluded it. Such an index may have wrongly
-    /// excluded other files too.
+    /// Fails the job if the content index excluded a file that has a finding, because it may have wrongly excluded
+    /// other files too.
     ///
-    /// Before failing, this function disables the prefilter for the rule unit that matched. It also deletes the index,
-    /// which the next scan rebuilds. The caller must then share the false negative with the cluster.
+    /// So that the retry is correct, also disables the prefilter for the rule unit that matched, and deletes the index
+    /// for the next scan to rebuild. The caller must then share the false negative with the cluster.
     pub(in crate::job) async fn check_index(
         &self,
         job: &ScanJob,

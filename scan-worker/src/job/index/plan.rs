@@ -13,8 +13,7 @@ use crate::{
     pool::{SegmentFiles, plan::Pass},
 };
 
-/// Sampling interval for detecting false negatives in the content index. The job scans 1 in every `CHECK_EVERY`
-/// excluded files.
+/// A job scans 1 in this many of the files that the content index excluded, as a spot check for false negatives.
 const CHECK_EVERY: usize = 1024;
 
 /// A scan job's use of the content index.
@@ -111,11 +110,10 @@ impl IndexPlan {
         removed
     }
 
-    /// Adds content index statistics to one ruleset's result. `target` is the ruleset's position among the job's loaded
-    /// rulesets.
+    /// Adds content index statistics to the result of the job's `target`th loaded ruleset.
     ///
-    /// The job may read an excluded file anyway, because another ruleset needs it or to verify the index. The file
-    /// still counts as excluded, which keeps the count reproducible.
+    /// To keep the statistics reproducible, a file counts as excluded even if the job read it for another ruleset or to
+    /// verify the index.
     pub(in crate::job) fn report(&self, target: usize, mut merged: Merged) -> Merged {
         let Merged { rows, done, rule_failures: _ } = &mut merged;
         let not_clean: BTreeSet<_> =

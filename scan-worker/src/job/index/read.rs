@@ -13,8 +13,8 @@ use types::{Digest, FileOrdinal};
 use super::{Error, trust};
 use crate::pool::SegmentFiles;
 
-/// Maximum gap for combining two row reads into one request. Transferring a gap of this size costs as much as a second
-/// request.
+/// Maximum distance between two index rows that are fetched in one request. Beyond it, transferring the unneeded bytes
+/// between them costs more than a second request.
 const MAX_GAP_BYTES: u64 = 64 << 10;
 /// Minimum size of the first read of a content index. For a small segment, this read covers the whole index.
 const FIRST_READ_BYTES: usize = 256 << 10;
@@ -22,10 +22,10 @@ const CONCURRENT_READS: usize = 16;
 /// The number of index rows to fetch in each round of a query. Most queries rule out all files within 2 rounds.
 const ROUNDS: [Fetch; 3] = [Fetch::Few, Fetch::Few, Fetch::All];
 
-/// Returns the candidate files for each query. These files must be read.
+/// Returns, for each query, the files that the content index cannot rule out and that must therefore be read.
 ///
-/// `files` lists all files in the segment, with their hashes from earlier scans. A file is always a candidate if its
-/// index entry cannot be trusted. Files that are gone or too large are also candidates, so that the scan reports them.
+/// They include files whose index entry cannot be trusted, as well as files that are gone or too large, which the scan
+/// must report. `files` must hold the whole segment, with the hashes from earlier scans.
 pub(crate) async fn candidates(
     store: &Store,
     manifest: &Digest,

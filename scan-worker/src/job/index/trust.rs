@@ -11,12 +11,12 @@ use types::{Digest, FileOrdinal};
 use super::Error;
 use crate::{origin::Origin, pool::SegmentFiles};
 
-/// Returns the files that the content index must not exclude. These are files that are gone, are too large, or may have
-/// a stale index signature. If archive scanning is on, possible archives are included too.
+/// Returns the files that the content index must not exclude: those that are gone, too large or possibly changed since
+/// indexing. If archive scanning is on, possible archives are included too.
 ///
-/// A local file can be rewritten without changing its size or modification time. Listings detect this by comparing the
-/// file with its stored hash. A signature is therefore trusted if the indexed content matches that hash. If no hash is
-/// stored, the file must be untouched since it was listed.
+/// Size and modification time do not prove that a local file is unchanged. Its index signature is trusted only if the
+/// indexed content matches the stored hash, which listings compare with the file. If there is no stored hash, the file
+/// must be untouched since it was listed.
 ///
 /// Objects in a bucket need no such check, because their etag changes with their content.
 pub(super) async fn untrusted_files(

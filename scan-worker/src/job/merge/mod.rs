@@ -55,16 +55,14 @@ pub struct MissingResults {
     pub files: usize,
 }
 
-/// Builds the result of the ruleset at position `index` in the job.
+/// Builds the result of the job's `index`th ruleset from the new scan `results` and the previous version's findings,
+/// `prior`. Every file in `planned` must have a result.
 ///
-/// `planned` is the set of files to be scanned, and `prior` holds the findings of the previous ruleset version. A prior
-/// finding is reused on two conditions: its rule unit is in both versions, and its file was not rescanned with all
-/// rules. If a file's outcome is now an exception, the file's findings are dropped, so that findings and counts agree.
+/// A prior finding is kept if its rule unit is in both versions, unless its file was rescanned with all rules. A file
+/// that now counts as unscanned (an exception) loses its findings, so that findings and counts agree. A file without
+/// findings is clean only if every rule completed and, for an archive, all of it was scanned.
 ///
-/// The ruleset's hits are moved out of `results` instead of copied. There can be many hits, and no other ruleset needs
-/// them.
-///
-/// A file without findings is clean only if every rule completed. An archive must also have been scanned completely.
+/// Moves the ruleset's hits out of `results`, because there can be many and no other ruleset needs them.
 pub fn merge(
     segment: &SegmentContext<'_>,
     index: usize,

@@ -20,8 +20,8 @@ use crate::{
 /// The budget is divided equally among the indexed corpora. Once a corpus has used its share, its remaining segments
 /// are skipped.
 const TIME_LIMIT: Duration = Duration::from_secs(2);
-/// Hard timeout for the content index estimates. With thousands of rules, the estimate for a single segment takes
-/// seconds.
+/// Hard timeout for the content index estimates. `TIME_LIMIT` alone is not enough, because it is checked only between
+/// segments, and one segment takes seconds with thousands of rules.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The sample of a corpus that has an index.
@@ -34,8 +34,7 @@ pub(super) struct IndexedSample {
 
 /// A running estimate of how much of a sample must be read.
 ///
-/// `unit_bytes` has one entry per unit. The entry is the total size of the files that the content index cannot rule
-/// out.
+/// For each rule unit, `unit_bytes` holds the total size of the files that the content index cannot rule out.
 struct Totals {
     estimate: v1::IndexEstimate,
     unit_bytes: Vec<u64>,
@@ -92,8 +91,8 @@ impl Runner {
 impl Totals {
     /// Adds a file to the estimate.
     ///
-    /// `found` has one set of candidate files for each query of the content index. It is empty if the segment has no
-    /// usable index.
+    /// `found` holds the files that the content index cannot rule out: first those that are always read, then one set
+    /// per rule unit. It is empty if the segment has no usable index.
     fn add(&mut self, files: &SegmentFiles, file: FileOrdinal, found: &[BTreeSet<FileOrdinal>]) {
         let size = files.manifest.files.get(file.0 as usize).map(|entry| entry.size);
         let Some(size) = size.filter(|size| *size <= files.max_file_bytes) else { return };

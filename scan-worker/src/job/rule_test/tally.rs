@@ -31,10 +31,10 @@ pub(super) struct Tally {
     exceptions: Vec<v1::SampleException>,
 }
 
-/// The matches to report, keyed by rank and then by arrival order. A rule's nth match in a corpus has rank n.
+/// The matches to report, keyed by `(n, arrival order)` for a rule's nth match in a corpus.
 ///
-/// When the map is full, the match with the highest rank is dropped. This keeps one noisy rule, or the first corpus
-/// scanned, from crowding out all other matches.
+/// A full map drops its last entry, so every rule's first match takes priority over any second match. This keeps one
+/// noisy rule, or the first corpus scanned, from crowding out the rest.
 type Listed = BTreeMap<(u64, u64), v1::SampleMatch>;
 
 impl Tally {

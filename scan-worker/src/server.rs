@@ -36,8 +36,8 @@ use crate::{
     work_stealing,
 };
 
-/// Interval between checks for rule cost statistics that are due to be written. It determines how soon the first
-/// statistics become visible.
+/// How often the worker checks whether it is time to write its rule cost statistics. A short interval makes the first
+/// statistics appear sooner.
 const COSTS_POLL_INTERVAL: Duration = Duration::from_secs(2);
 const FINAL_COSTS_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -211,8 +211,8 @@ struct Worker {
     /// The cancellation token for all jobs other than scans. It is cancelled when the session ends or the worker
     /// drains.
     background: CancellationToken,
-    /// A cancellation token for each job, by lease. A job's token is also cancelled when the job ends, which marks the
-    /// map entry for removal.
+    /// Each job's cancellation token, by lease. The token is also cancelled when its job ends normally, so any
+    /// cancelled entry can be removed.
     leases: BTreeMap<LeaseId, CancellationToken>,
     /// Cancels the scan of files stolen from another worker.
     stolen: CancellationToken,

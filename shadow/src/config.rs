@@ -18,9 +18,9 @@ Example:
 
 /// Run a Redis proxy that compares a current server with a candidate
 ///
-/// Clients connect to the proxy instead of the current server. It compares a percentage of the keys in GET and MGET
-/// with the candidate in the background, and answers another percentage from the candidate. All other commands go to
-/// the current server. Writes are refused while any keys are answered by the candidate.
+/// Clients connect to the proxy instead of the current server. For GET and MGET, you choose what percentage of keys to
+/// compare with the candidate in the background, and what percentage the candidate serves. All other commands go to the
+/// current server. Writes are refused while the candidate serves any keys.
 #[derive(Debug, Parser)]
 #[command(name = "shadow", bin_name = "dragnet shadow", display_name = "dragnet-shadow")]
 #[command(version, after_help = EXAMPLE)]

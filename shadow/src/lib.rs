@@ -1,9 +1,10 @@
-//! `dragnet shadow`, a Redis proxy for migrations by dark reads.
+//! `dragnet shadow`, a proxy for migrating from the current Redis server to a candidate server. It tests the candidate
+//! by repeating reads there and comparing the replies (dark reads).
 //!
 //! ```text
 //! client ◄──► Session ◄──► current server      one connection per client
 //!                │
-//!                ├──► candidate                live keys
+//!                ├──► candidate                serves the keys that have been switched over
 //!                └──► comparison queue         read from the other server in the background
 //! ```
 //!

@@ -22,7 +22,8 @@ use tokio::{
 
 use crate::session::{self, Session, Shared};
 
-/// Time after which a client is disconnected if the request queue is full and the client reads no replies.
+/// Timeout for a stalled client: one that has filled the request queue but reads no replies. Such a client is
+/// disconnected.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 const READ_SIZE: usize = 16 << 10;

@@ -1,7 +1,7 @@
-//! A minimal HTTP server for `GET /metrics` and `GET /healthz`.
+//! A minimal HTTP server for `GET /metrics` and `GET /healthz`, used because an HTTP library would be larger than the
+//! filter itself.
 //!
-//! It serves one connection at a time. Scrapes are seconds apart, and an HTTP library would be larger than the filter
-//! itself.
+//! It serves one connection at a time, which is enough for scrapes that are seconds apart.
 
 use std::io::{self, PipeReader, Read, Write};
 use std::net::{TcpListener, TcpStream};

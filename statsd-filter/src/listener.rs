@@ -33,13 +33,12 @@ pub enum Error {
 #[derive(Debug)]
 pub(crate) struct Listener {
     fd: OwnedFd,
-    /// Maximum time that the worker thread may sleep without reading the socket.
+    /// Maximum time that the worker thread can sleep without the socket filling up.
     ///
-    /// For UDP, this is the time to fill half the receive buffer at 1 GB/s. One core cannot send that fast over
-    /// loopback.
+    /// For UDP, this is a conservative estimate: the time to fill half the receive buffer at 1 GB/s, which is faster
+    /// than one core can send over loopback.
     ///
-    /// For a Unix socket, the time is zero. The socket's queue may hold only 10 datagrams, and a full queue blocks
-    /// clients.
+    /// Zero for a Unix socket, whose queue may hold only 10 datagrams and blocks clients when full.
     pub(crate) max_sleep: Duration,
     /// The socket file to remove on drop.
     path: Option<PathBuf>,

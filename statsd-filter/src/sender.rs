@@ -15,8 +15,8 @@ use crate::metrics::{Count, Tally};
 use crate::pack::{MAX_DATAGRAMS, Packer};
 use crate::shared::{Destination, ResolveTrigger};
 
-/// Timeout for sending to a slow metrics agent. A flush can time out at most once. While a send is blocked, incoming
-/// datagrams accumulate in the filter's receive buffer.
+/// How long a send may block on a slow metrics agent, while incoming datagrams pile up in the receive buffer. After one
+/// timeout, the rest of the flush does not block.
 const SEND_TIMEOUT: Duration = Duration::from_millis(100);
 
 pub(crate) struct BatchSender {
@@ -27,8 +27,8 @@ pub(crate) struct BatchSender {
     is_failing: bool,
     /// Whether a flush has succeeded since the socket was connected.
     ///
-    /// The first success does not prove that the agent is reachable. Over UDP, a refused datagram causes an error only
-    /// on the next send.
+    /// UDP reports a refused datagram only on the next send, so it takes a second successful flush to show that the
+    /// agent is reachable.
     has_sent: bool,
 }
 

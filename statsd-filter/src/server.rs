@@ -20,8 +20,8 @@ use crate::resolver::{Resolver, resolve};
 use crate::shared::{ActiveConfig, Destination, ResolveTrigger, Shared};
 use crate::worker::{self, Worker};
 
-/// Stack size per thread. This is 20 times the size of the arrays for one batch of datagrams. The default would reserve
-/// 2 MiB, mostly unused.
+/// Stack size per thread, reduced from the default 2 MiB, which would go mostly unused. It is still 20 times what the
+/// arrays for one batch of datagrams need.
 const STACK_BYTES: usize = 256 << 10;
 
 #[derive(Debug, thiserror::Error)]

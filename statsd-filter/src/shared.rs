@@ -1,7 +1,7 @@
 //! The active configuration, shared between threads.
 //!
-//! Worker threads check a generation counter on each loop iteration. They lock the configuration only when the counter
-//! has changed.
+//! To avoid taking a lock on every loop iteration, worker threads poll a version counter and reread the configuration
+//! only when the counter changes.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -57,8 +57,7 @@ pub(crate) struct Shared {
     current: Mutex<ActiveConfig>,
     /// The pending request for an early DNS lookup of the metrics agent.
     ///
-    /// Shutdown also takes this lock. One condition variable can therefore wake the resolver thread for both lookup
-    /// requests and shutdown.
+    /// Shutdown takes this lock too, so that the resolver thread can wait for either event on one condition variable.
     trigger: Mutex<ResolveTrigger>,
     woken: Condvar,
 }

@@ -1,8 +1,8 @@
-//! The worker thread. It receives datagrams from one socket and filters their lines. It packs the accepted lines into
-//! new datagrams and forwards them.
+//! The worker thread, which receives datagrams from one socket, filters their lines, and forwards the accepted lines in
+//! new datagrams.
 //!
-//! If lines are buffered, the worker sleeps until they must be sent. It then reads all queued datagrams at once. Waking
-//! up for each datagram would cost more than processing it.
+//! Waking up for each datagram would cost more than processing it. While the worker has lines buffered, it therefore
+//! sleeps until they are due, and then reads all queued datagrams at once.
 
 #![expect(clippy::disallowed_types, reason = "this program has no async runtime, so it cannot use tokio's clock")]
 
@@ -23,8 +23,8 @@ use crate::receiver::BatchReceiver;
 use crate::sender::BatchSender;
 use crate::shared::{ActiveConfig, ResolveTrigger, Shared};
 
-/// Maximum number of batches read during shutdown. That is 32,768 datagrams, several times the capacity of a receive
-/// buffer.
+/// Maximum number of batches read during shutdown, so that continuing traffic cannot prevent an exit. The 32,768
+/// datagrams are enough to drain a full receive buffer several times.
 const MAX_SHUTDOWN_BATCHES: usize = 1024;
 
 #[derive(Debug, thiserror::Error)]

@@ -25,12 +25,11 @@ use crate::{ApiError, ErrorCode, login::Grant};
 const MAX_CLIENTS: usize = 128;
 /// The trust domain to use for user identities when the cluster does not use certificates.
 const LOCAL_DOMAIN: &str = "local";
-/// Minimum Raft log format that the leader must support.
+/// The Raft log format used to detect whether the leader is new enough to enforce user roles.
 ///
-/// Releases that support this format also honor the `dragnet-caller` header. That header names the user on whose behalf
-/// a request is made.
+/// Releases with this format or a later one honor the `dragnet-caller` header, which names the user behind a request.
 const FORWARDING_FORMAT: u32 = 8;
-/// How long to cache a successful release check. The check verifies that the leader's release can enforce user roles.
+/// How long to remember that the leader's release is new enough to enforce user roles.
 const RELEASE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const ROUTER_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 const RELEASE_CHECK_TIMEOUT: Duration = Duration::from_secs(10);

@@ -10,8 +10,8 @@ use crate::test_counts::TestCounts;
 use crate::workspace::path;
 
 const DIR: &str = "web/ui";
-/// Directory in which [`check`] builds the UI bundle. The web server embeds the committed bundle, so overwriting that
-/// bundle would make cargo recompile the server.
+/// Directory in which [`check`] builds a fresh UI bundle to compare with the committed one. Building in place would
+/// make cargo recompile the web server, which embeds the bundle.
 const FRESH_BUNDLE: &str = "target/ui";
 
 /// Runs Prettier, ESLint and tsc, and checks that the API types and the committed bundle are current.

@@ -83,9 +83,10 @@ impl Runner {
         Ok(StealResults { steal_id, cost: meter.cost(started.elapsed()), files })
     }
 
-    /// Loads the rules for each entry of `parts`, in order. An entry is a `(from, to)` pair of ruleset versions.
+    /// Loads the rules needed to scan stolen files. `parts` gives the old and new version of each ruleset, and the
+    /// result is in the same order.
     ///
-    /// The list comes from an untrusted worker, so versions outside the job are rejected.
+    /// `parts` comes from an untrusted worker, so versions that are not in `job` are rejected.
     async fn prepare_parts(
         &self,
         job: &ScanJob,
@@ -105,11 +106,11 @@ impl Runner {
     }
 }
 
-/// Converts a stolen file's result for sending to the worker that owns the job. Each hit's `part` becomes an index into
-/// the list of rulesets that the owner sent.
+/// Prepares a stolen file's result for the worker that owns the job, renumbering each hit's ruleset (`part`) to match
+/// the owner's list.
 ///
-/// Returns `None` if the owner must rescan the file. This happens if the file was not scanned with all rulesets at
-/// once, if a rule failed, or if the owner might unpack more of an archive.
+/// Returns `None` if the owner must rescan the file: the rulesets did not all run together, a rule failed, or the owner
+/// might unpack more of an archive.
 fn complete_result(result: FileResult, parts: usize, same_passwords: bool) -> Option<StolenFileResult> {
     let FileResult { file, pass_targets, outcome } = result;
     let FileOutcome::Scanned { bytes: _, sha256, mut hits, rule_failures, archive } = outcome else { return None };
@@ -122,10 +123,10 @@ fn complete_result(result: FileResult, parts: usize, same_passwords: bool) -> Op
     is_complete.then(|| StolenFileResult { file, sha256, hits, archive: archive.map(|archive| archive.report) })
 }
 
-/// Returns whether the result for `archive` is final. It is final if the worker that owns the job could not unpack any
-/// more of the archive.
+/// Returns whether the result for a stolen archive is final, meaning that the job's owner would get no further by
+/// unpacking the archive itself.
 ///
-/// The leader allows work stealing only between workers that support the same archive formats.
+/// The two workers support the same archive formats, because the leader requires that for work stealing.
 fn is_final(archive: &ScannedArchive, same_passwords: bool) -> bool {
     let is_shared = |problem| match problem {
         ArchiveProblem::Encrypted

@@ -146,8 +146,8 @@ impl Ledger {
         true
     }
 
-    /// Discards the outstanding file-change hints and returns their request numbers. Hints are valid only on the stream
-    /// that carried them.
+    /// Discards unacknowledged reports of changed files (hints) after a disconnect, because they would not be valid on
+    /// a new stream. Returns their request numbers.
     pub(super) fn abandon_hints(&mut self) -> Vec<u64> {
         let hints = self.outstanding.extract_if(.., |_, message| matches!(message, Message::Hints(_)));
         hints.map(|(number, _)| number).collect()

@@ -36,8 +36,8 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Capacity of the queue that carries requests from jobs to the session task.
 ///
-/// Jobs wait for each response, so a scan queues about one request and a listing queues a few. Sending a work-stealing
-/// message blocks while the queue is full.
+/// A small queue is enough, because jobs wait for their responses: a scan has about one request queued, and a listing a
+/// few. If the queue does fill up, senders of work-stealing messages wait for room.
 const COMMAND_QUEUE_CAPACITY: usize = 64;
 
 #[derive(Clone, Debug)]
@@ -65,10 +65,10 @@ pub enum Event {
     Opened {
         storage_url: String,
     },
-    /// The key of the storage's marker object. The marker's presence shows that the storage is mounted.
+    /// The key of the marker object, whose presence shows that the storage is mounted.
     ///
-    /// This event is sent for every new stream, because an upgrade may add marker support to the leader during a
-    /// session.
+    /// Sent after every reconnect rather than once per session, because the leader may have been upgraded from a
+    /// release without markers.
     StorageMarker(String),
     Granted(Box<v1::Grant>),
     /// The lease was revoked, so its job must stop.
@@ -229,8 +229,8 @@ pub struct Session {
     metrics: Metrics,
     dataset_report: watch::Receiver<Option<v1::SurveyedDatasets>>,
     passwords: CurrentPasswords,
-    /// The salt for the password list's ID, which is the key of the storage marker object. `None` before the first
-    /// `Welcome`.
+    /// The salt for deriving the password list's ID. The storage marker's key serves as the salt, so this is `None`
+    /// before the first `Welcome`.
     salt: Option<String>,
     /// The archive capabilities that were last announced on the current stream.
     announced: Option<Unpacker>,
@@ -444,8 +444,8 @@ impl Session {
         }
     }
 
-    /// Returns the worker's archive capabilities, which include the ID of its password list. Returns `None` if the ID
-    /// cannot be computed yet because the leader has not sent the salt.
+    /// Returns the worker's archive capabilities, or `None` while it is waiting for the leader's salt. The salt is
+    /// needed to compute the ID of the worker's password list.
     async fn unpacker(&mut self) -> Option<Unpacker> {
         let list = Arc::clone(&self.passwords.borrow_and_update());
         let id = match &self.salt {

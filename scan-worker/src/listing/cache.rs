@@ -33,10 +33,11 @@ impl IndexCache {
         self.0.remove(&corpus).map(|entry| (entry.index, now - entry.used_at)).unwrap_or_default()
     }
 
-    /// Puts a corpus's index back into the cache, and schedules a check that the corpus still exists.
+    /// Puts a corpus's index back into the cache after a listing.
     ///
-    /// `unused` is how long the index had been idle, as returned by [`IndexCache::take`]. The check is due after
-    /// `2 * unused`, clamped between `MIN_CHECK_INTERVAL` and `MAX_CHECK_INTERVAL`.
+    /// `unused` is the gap between the last two listings, as returned by [`IndexCache::take`]. If twice that time
+    /// passes without another listing, the worker checks that the corpus still exists. This delay is clamped between
+    /// `MIN_CHECK_INTERVAL` and `MAX_CHECK_INTERVAL`.
     pub(super) fn put(&mut self, corpus: CorpusId, url: String, index: CorpusIndex, unused: Duration, now: Instant) {
         let check_after = (unused * 2).clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL);
         self.0.insert(corpus, Entry { index, url, used_at: now, check_after });

@@ -11,7 +11,8 @@ use types::Digest;
 
 use super::{Error, Lister, lock};
 
-/// Size of the first read of a catalog. This covers the whole header of a catalog with about 500,000 typical files.
+/// Number of bytes to read at first when fetching a catalog's header. One read is enough for catalogs of up to about
+/// 500,000 typical files.
 const FIRST_READ_BYTES: u64 = 64 << 10;
 /// Maximum size of the header cache. This fits the catalog headers for about 100 million files.
 const MAX_CACHED_BYTES: usize = 16 << 20;

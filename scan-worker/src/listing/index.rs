@@ -48,10 +48,10 @@ pub(super) struct CorpusIndex {
 }
 
 impl CorpusIndex {
-    /// Updates the index with the segments that were stored since the last call. Removes dropped segments. Also removes
-    /// files that are marked as gone.
+    /// Brings the index up to date with the leader: adds new segments, and removes dropped segments and deleted or
+    /// changed files.
     ///
-    /// Returns `false` and loads nothing if the index would exceed `max_files` files.
+    /// Returns `false` and adds nothing if the index would exceed `max_files` files.
     pub(super) async fn catch_up(
         &mut self,
         corpus: CorpusId,
@@ -116,8 +116,8 @@ impl CorpusIndex {
         }
     }
 
-    /// Empties the index and returns its previous contents. The mount points stay in `self`. The next
-    /// [`CorpusIndex::catch_up`] rereads every manifest.
+    /// Empties the index, except for its mount points, so that the next [`CorpusIndex::catch_up`] rereads every
+    /// manifest. Returns the previous contents.
     pub(super) fn take_segments(&mut self) -> Self {
         let mounts = std::mem::take(&mut self.mounts);
         std::mem::replace(self, Self { mounts, ..Self::default() })
@@ -173,7 +173,8 @@ pub(crate) async fn list_segments(
     pages(channel, v1::ListSegmentsRequest { corpus_id: corpus.0, from_ordinal: from, ..Default::default() }).await
 }
 
-/// Returns a `ListSegments` request that asks for no segments. It also omits the lists of deleted or changed files.
+/// Returns a minimal `ListSegments` request, for example to check that the corpus exists. The response lists no
+/// segments and no deleted or changed files.
 pub(super) fn empty_request(corpus: CorpusId) -> v1::ListSegmentsRequest {
     v1::ListSegmentsRequest { corpus_id: corpus.0, from_ordinal: u32::MAX, omit_gone: true, ..Default::default() }
 }

@@ -30,8 +30,8 @@ impl Range {
     }
 }
 
-/// The result of a listing job's search for known files. Holds the files' segments, and records any lost manifests and
-/// catalogs.
+/// The segments in which a listing job found already stored files, and any manifests and catalogs that turned out to be
+/// lost.
 #[derive(Debug)]
 pub(super) struct Stored {
     pub(super) segments: BTreeMap<SegmentOrdinal, SegmentDescriptor>,

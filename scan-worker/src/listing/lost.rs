@@ -50,11 +50,9 @@ impl Lister {
 
     /// Rebuilds a key range's lost manifests from the catalog entries in `known`.
     ///
-    /// If a manifest cannot be rebuilt, its files are removed from `known`. The listing then treats those files as new,
-    /// and stores them in new segments.
-    ///
-    /// Returns the positions of the removed files in their old segments. The caller must afterwards report these
-    /// positions as gone.
+    /// If a manifest cannot be rebuilt, its files are removed from `known`, so that the listing rediscovers them and
+    /// stores them in new segments. Returns the old positions of those files, which the caller must then report as
+    /// gone.
     pub(super) async fn repair_lost(
         &self,
         job: &Job<'_>,

@@ -56,8 +56,7 @@ const LIST_SEGMENTS_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for checking that a corpus exists. The timeout is short so that the check cannot delay the worker's
 /// shutdown. A failed check is retried later.
 const CORPUS_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
-/// Lower bound for the configurable limit on files per key range. A range must have room for several stored versions of
-/// one key.
+/// Minimum for `--range-files`. One key can have several stored versions, which must all fit in the same key range.
 const MIN_RANGE_FILES: usize = 16;
 
 #[derive(Debug, thiserror::Error)]

@@ -33,10 +33,9 @@ pub(super) struct Committed {
 }
 
 impl Lister {
-    /// Commits the changes that a listing found.
+    /// Commits the changes that a listing found: first the new files, then the deleted and changed ones.
     ///
-    /// If a file's ctime has changed, first checks whether its content was rewritten. Then commits the new files.
-    /// Finally, reports the deleted and changed files.
+    /// A file whose only difference is its ctime counts as changed only if its content was rewritten.
     pub(super) async fn commit(
         &self,
         job: &Job<'_>,

@@ -5,7 +5,7 @@
 //!  corpus ──► files in key order ──► reconcile ──┴──► AppendSegments ──► new catalog ──► SettleListing
 //! ```
 //!
-//! Both lists are limited by `--range-files`, so memory does not depend on the size of the corpus.
+//! `--range-files` limits both the stored and the newly listed files, so memory does not depend on the corpus size.
 
 use corpus::{CatalogEntry, KeySpan, ListingSummary, Selection, Smallest, SpanListing};
 use protocol::{ConvertError, v1};
@@ -68,9 +68,10 @@ impl Lister {
         Ok(Outcome::Ranges { ranges: std::iter::once(listed).chain(pending).collect(), mounts })
     }
 
-    /// Lists the known files and the corpus's current files, starting at the beginning of `ranges`.
+    /// Lists the first part of `ranges` twice for comparison: the files already stored in segments, and the files now
+    /// in the corpus.
     ///
-    /// Each list has its own size limit. If one list reaches its limit, the other is cut off at the same key.
+    /// Both lists end at the same key, which is where either one reaches its size limit.
     async fn list_first_span(&self, job: &Job<'_>, origin: &Origin, ranges: &[Range]) -> Result<ListedSpan, Error> {
         let (first, last) = ranges.first().zip(ranges.last()).ok_or_else(ConvertError::missing("ranges"))?;
         let mut span = KeySpan { start: first.span.start.clone(), end: last.span.end.clone() };
@@ -88,11 +89,11 @@ impl Lister {
     }
 }
 
-/// Limits the number of known files that one job handles. Returns the files to handle now, and the keys at which to
-/// split the remaining range (see [`SpanListing::rest`]).
+/// Splits a key range that has too many stored files for one job. Returns the files to handle now, and split points for
+/// the rest (see [`SpanListing::rest`]).
 ///
-/// The range is split if its file count exceeds 75% of `limit`. Each new range gets `limit / 2` files, so that it has
-/// room to grow.
+/// `limit` is a range's capacity in files. A range that is over 75% full is split into half-full ranges, which leaves
+/// them room to grow.
 fn cut_known(selection: Selection<CatalogEntry>, limit: usize) -> (Vec<CatalogEntry>, Vec<Vec<u8>>) {
     let Selection { mut items, samples, stride } = selection;
     if items.len() <= limit * 3 / 4 {
@@ -122,11 +123,11 @@ fn find_unmounted<'s>(known: &[CatalogEntry], stored: &Stored, summary: &'s List
     })
 }
 
-/// Returns the mounts to record: the root, and the mount points in `span`. The result is empty if the root seems to be
+/// Returns the mounts to record: the root, and the mount points in `span`. Returns none if the root seems to be
 /// unmounted.
 ///
-/// `recorded` holds the mounts from earlier listings. Such a mount is kept if it now seems to be unmounted, or if its
-/// files lie beyond the end of `span`. Otherwise a listing of another key range could mistake an unmounted volume for
+/// A previously `recorded` mount is kept if this listing could not see it, because it seems to be unmounted or its
+/// files sort after `span`. If it were forgotten, a listing of another key range could mistake an unmounted volume for
 /// deleted files.
 fn mounts_to_record(span: &KeySpan, recorded: &[Mount], summary: ListingSummary) -> Vec<Mount> {
     let ListingSummary { mut mounts, unmounted, .. } = summary;

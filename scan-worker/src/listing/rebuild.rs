@@ -1,8 +1,8 @@
 //! Rebuilds lost manifests from the files of a listing. Does no I/O.
 //!
-//! A segment's files were adjacent in the original listing. If unchanged, they still form a contiguous run once the
-//! files of other segments are left out. This module searches for runs with the lost segment's file count and total
-//! size. It then confirms a run by comparing the digest of the run's entries with the lost manifest's digest.
+//! A segment holds files that were listed consecutively. If they are unchanged, they are still consecutive in a new
+//! listing, ignoring files of other segments. A sliding window looks for a run of files with the lost segment's file
+//! count and total size, and the lost manifest's digest confirms the match.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,17 +11,15 @@ use types::{Digest, MAX_SEGMENT_FILES, SegmentDescriptor};
 
 /// Maximum number of distinct segment sizes (file counts) to search for. This bounds the work per listed file.
 const MAX_LENGTHS: usize = 256;
-/// Amount by which each listed file increases the hashing budget. The budget counts manifest entries, and starts at
-/// `INITIAL_BUDGET`.
+/// Number of manifest entries that the search may hash per listed file, on top of `INITIAL_BUDGET`.
 ///
-/// The budget matters when all files have the same size. Any sequence with the right file count then also matches the
-/// lost segment's size, and would have to be hashed.
+/// This bounds the worst case, in which all files have the same size. Every run of the right length then looks like the
+/// lost segment and would have to be hashed.
 const BUDGET_PER_FILE: usize = 64;
 const INITIAL_BUDGET: usize = 1 << 20;
 
 pub(super) struct Rebuilder {
-    /// Digests of the lost manifests. The outer key is the segment's file count, and the inner key is its size in
-    /// bytes.
+    /// Digests of the lost manifests, indexed by their segment's file count and then by its total bytes.
     wanted: BTreeMap<usize, BTreeMap<u64, Vec<Digest>>>,
     window: VecDeque<Candidate>,
     bytes: u64,

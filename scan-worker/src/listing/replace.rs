@@ -2,10 +2,10 @@
 
 use protocol::v1::KeyRange;
 
-/// Returns the key ranges that remain to be listed after a job stops. `granted` holds the job's ranges.
+/// Returns the parts of a job's `granted` key ranges that the job did not list.
 ///
-/// The range in which the job stopped is split at the keys in `rest`. `rest[0]` is the first key that was not listed;
-/// see [`corpus::SpanListing::rest`]. The new ranges inherit the split range's catalog. Other ranges are not split.
+/// The job stopped just before the key `rest[0]`; see [`corpus::SpanListing::rest`]. The remainder of that range is
+/// split at the other keys in `rest`, and each piece inherits the range's catalog. Later ranges are returned whole.
 pub(super) fn pending_ranges(granted: Vec<KeyRange>, rest: &[Vec<u8>]) -> Vec<KeyRange> {
     let Some(stop) = rest.first() else { return Vec::new() };
     let mut pending = Vec::new();

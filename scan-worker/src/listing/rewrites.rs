@@ -1,8 +1,7 @@
 //! Finds files whose content changed although their size and modification time did not.
 //!
-//! If a file's change time (ctime) differs from the recorded one, the file is hashed. If the hash equals the SHA-256
-//! that was stored when the file was scanned, the new change time is recorded. Otherwise the file is treated as
-//! changed.
+//! Such a file has a new change time (ctime), but so may a file with unchanged content. To tell them apart, the file is
+//! hashed and compared with the SHA-256 from its scan. If the hashes match, only the recorded ctime is updated.
 //!
 //! Files without a scan result are skipped, because their scan will read the current content anyway.
 
@@ -25,8 +24,8 @@ use crate::{
     origin::{OpenError, Origin},
 };
 
-/// Time budget per listing for reading files that have no recorded change time, for example after an upgrade. Later
-/// listings continue the work. Without the limit, reading a large corpus could delay the discovery of new files for
+/// Time that one listing may spend verifying files that have no recorded change time, as after an upgrade. Later
+/// listings handle the rest, because reading a large corpus all at once could delay the discovery of new files for
 /// hours.
 const BACKFILL_PER_LISTING: Duration = Duration::from_secs(60);
 

@@ -33,8 +33,8 @@ impl Segments {
     }
 }
 
-/// Returns a request that lists segments, starting at ordinal `from`. The response omits a segment if all of its files
-/// are already in catalogs.
+/// Returns a request for the corpus's tail: the segments from ordinal `from` onward whose files are not yet all in
+/// catalogs.
 pub(super) fn tail_request(corpus: CorpusId, from: u32) -> v1::ListSegmentsRequest {
     v1::ListSegmentsRequest { corpus_id: corpus.0, from_ordinal: from, tail_only: true, ..Default::default() }
 }

@@ -18,8 +18,8 @@ use super::{Error, Lister, index, lock, segments::Segments};
 
 /// Number of manifests that are read concurrently. Each takes about 1 MB of memory.
 const CONCURRENT_READS: usize = 8;
-/// Memory limit for the cached summaries of manifest keys. A summary takes 4 bytes per file. Only segments outside the
-/// catalogs need one, so the limit is enough for a corpus of a billion files.
+/// Memory limit for cached summaries of manifest keys, which take 4 bytes per file. It suffices even for a corpus of a
+/// billion files, because only segments that no catalog covers yet need a summary.
 const MAX_CACHED_BYTES: usize = 48 << 20;
 /// Time after which an unused summary is evicted from a full cache.
 const MAX_UNUSED: Duration = Duration::from_secs(600);
@@ -80,8 +80,8 @@ impl Summary {
     }
 }
 
-/// A cache of each manifest's key summary, by manifest digest. If the cache is full of recently used entries, new
-/// summaries are not cached.
+/// Caches a summary of the keys in each manifest, so that lookups can skip irrelevant manifests. When full, the cache
+/// rejects new entries rather than evict recently used ones.
 #[derive(Debug, Default)]
 pub(super) struct SummaryCache {
     summaries: HashMap<Digest, Summary>,

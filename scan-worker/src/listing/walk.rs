@@ -28,8 +28,8 @@ pub(super) struct Walked {
     pub(super) gone: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>,
     pub(super) skipped: Skipped,
     pub(super) touched: BTreeMap<SegmentOrdinal, Vec<TouchedFile>>,
-    /// The mounts found during the walk. This is an error if a directory that had files now seems to be unmounted.
-    /// Those files are not added to `gone`.
+    /// The mounts found during the walk, or an error if a directory that used to have files seems to be unmounted. That
+    /// directory's files are not added to `gone`.
     pub(super) mounts: Result<Vec<Mount>, Unmounted>,
 }
 

@@ -137,10 +137,10 @@ impl Lister {
     }
 }
 
-/// Encodes a manifest, ensuring that its digest is not already in `stored`.
+/// Encodes a manifest, changing its discriminator if necessary so that its digest is not in `stored`.
 ///
-/// If files are deleted and later restored, their new manifest may equal an old one. Without a unique digest, the
-/// leader would ignore the new segment as a duplicate.
+/// Files that are deleted and later restored could otherwise produce the same manifest as before, and the leader would
+/// ignore their new segment as a duplicate.
 fn encode(mut manifest: Manifest, stored: &HashSet<Digest>) -> (SegmentDescriptor, Bytes) {
     let mut descriptor = manifest.descriptor();
     while stored.contains(&descriptor.manifest) {

@@ -1,5 +1,5 @@
-//! Compiles the rules that were fetched from a feed. Unpacking and loading the rule files also happen in the sandboxed
-//! compiler.
+//! Compiles the rules fetched from a feed. All of the work, including unpacking and loading the rule files, runs in the
+//! sandboxed compiler process.
 
 use std::{thread, time::Duration};
 

@@ -39,7 +39,8 @@ impl ChunkSender {
 }
 
 enum Failure {
-    /// The requested file or member is not available. The text completes a sentence that starts with the file's path.
+    /// The requested file or member is not available. Holds the text that follows the path in the error message, such
+    /// as "has changed or was deleted".
     Missing(String),
     Environment(String),
 }

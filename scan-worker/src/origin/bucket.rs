@@ -30,14 +30,14 @@ pub struct Bucket {
     runtime: Handle,
     /// Key prefix of Dragnet's own storage, which listings skip.
     pub(super) storage_prefix: Option<String>,
-    /// The reasons why objects could not be read, by key. Each job opens its own `Bucket`, so the map holds the objects
-    /// of at most one segment.
+    /// The read error for each unreadable object, by key. The map cannot grow beyond one segment's objects, because
+    /// each job opens its own `Bucket`.
     unreadable: Arc<Mutex<BTreeMap<Vec<u8>, String>>>,
 }
 
 impl Bucket {
-    /// Returns whether `url` refers to a bucket. The scheme must be alphanumeric. URL parsers strip whitespace and
-    /// control characters, so a scheme with such characters could be parsed as `file`.
+    /// Returns whether `url` refers to a bucket. A scheme that is not alphanumeric is rejected because it could be a
+    /// disguised `file`: URL parsers strip whitespace and control characters.
     pub(super) fn is_url(url: &str) -> bool {
         let is_bucket = |scheme: &str| {
             scheme.bytes().all(|byte| byte.is_ascii_alphanumeric()) && !scheme.eq_ignore_ascii_case("file")

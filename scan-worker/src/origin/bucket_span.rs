@@ -9,8 +9,8 @@ use types::Skipped;
 
 use super::bucket::{Bucket, classify};
 
-/// Number of keys to read past the end of a range to check that the listing is sorted. In an unsorted listing, later
-/// keys could still belong to the range.
+/// Number of keys to read past the end of a range to check that the server lists keys in order. If it does not,
+/// stopping at the end of the range could miss keys.
 const LOOKAHEAD: usize = 100;
 /// Number of keys that [`Bucket::is_sorted`] checks. Listing this many keys takes 2 requests.
 const ORDER_SAMPLE: usize = 2_000;
@@ -38,8 +38,8 @@ impl Bucket {
         Ok(listing)
     }
 
-    /// Lists up to `limit` objects in `span`. Also returns the value for [`SpanListing::rest`]. Returns `None` if the
-    /// server does not list keys in byte order.
+    /// Lists up to `limit` objects in `span`, and returns them with split points for the remainder (see
+    /// [`SpanListing::rest`]). Returns `None` if the server does not list keys in byte order.
     async fn list_sorted(&self, span: &KeySpan, limit: usize) -> Result<Option<(Vec<Entry>, Vec<Vec<u8>>)>, Error> {
         let mut stream = self.store.entries_from(&span.start);
         let (mut entries, mut after, mut previous) = (Vec::new(), Vec::new(), None::<String>);
@@ -82,14 +82,11 @@ impl Bucket {
         Ok((items.into_iter().map(|(key, bytes, etag)| Entry { key, bytes, etag }).collect(), rest))
     }
 
-    /// Finds split points for the part of `span` after `next`, by probing key prefixes instead of listing every key.
+    /// Finds keys at which to split the unlisted part of `span`, which starts at `next`.
     ///
-    /// Probing starts at the first character position where the `listed` keys differ. Each probe increments that
-    /// character and requests the first key from there. The increment is half the number of distinct characters that
-    /// the listed keys have at that position.
-    ///
-    /// If the key that is found differs at an earlier position, probing continues at that position with an increment of
-    /// 1.
+    /// Samples the keys instead of listing them: each probe skips ahead by about half the spread of the `listed` keys,
+    /// and requests a single key. For example, after listing `a0` to `a3`, it probes from `a4` to `a6`, then `a8`. Once
+    /// the keys that start with `a` run out, it advances the first character instead, by 1 per probe.
     async fn probe_cuts(&self, span: &KeySpan, listed: &[Entry], next: &str) -> Result<Vec<Vec<u8>>, Error> {
         let mut level = listed.first().map_or(0, |first| common_prefix(&first.key, next));
         let covered: BTreeSet<_> = listed.iter().filter_map(|entry| entry.key.get(level..)?.chars().next()).collect();

@@ -25,8 +25,8 @@ pub(super) fn create(bytes: u64) -> io::Result<File> {
     Ok(memfd_create("dragnet-object", MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING)?.into())
 }
 
-/// Seals an in-memory file against further writes. A temporary file on disk cannot be sealed, but has no name in the
-/// file system.
+/// Seals an in-memory file against further writes. Has no effect on a temporary file on disk, which is protected only
+/// by having no path.
 pub(super) fn seal(file: &File) {
     let seals = SealFlags::SHRINK | SealFlags::GROW | SealFlags::WRITE | SealFlags::SEAL;
     let _ = fcntl_add_seals(file, seals); // fails for files on disk

@@ -6,8 +6,9 @@ use types::Mount;
 
 use super::Origin;
 
-/// Error for a directory that appears to be unmounted. The leader truncates error messages to 500 characters. This
-/// error's message fits if the path has at most 180 characters.
+/// Error for a directory that appears to be unmounted.
+///
+/// Keep the message short: the leader truncates it at 500 characters, which currently leaves 180 for the path.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "{path} is empty and does not seem to be the directory that held the listed files; mount its volume on this \

@@ -10,8 +10,8 @@ use super::FileOutcome;
 
 /// Maximum total length of the names in a finding's member path. It is twice the longest path that Linux accepts.
 const MAX_PATH_BYTES: usize = 8 << 10;
-/// Maximum length of each text field of an archive problem: the member path and the detail. In the worst case, each of
-/// a segment's 4,096 files has all 11 kinds of problem. That takes 11 × 2 KiB × 4,096 = 88 MiB.
+/// Maximum length of an archive problem's member path, and also of its detail. This caps a segment's problems at 88
+/// MiB: 4,096 files × 11 kinds of problem × 2 KiB.
 const MAX_PROBLEM_BYTES: usize = 1 << 10;
 /// Maximum number of names in a member path. This is the depth limit plus 1, so that a member that is nested too deeply
 /// can still be reported.
@@ -47,8 +47,8 @@ impl ScannedArchive {
     }
 }
 
-/// Enforces size limits on the names, counts and lists in `outcome`. If the outcome is inconsistent with `request`, it
-/// is treated as a scanner crash.
+/// Sanitizes the archive data that a scanner returned by capping its names, counts and lists. An outcome that is
+/// inconsistent with `request` is recorded as a scanner crash.
 pub(super) fn bound(outcome: &mut FileOutcome, request: Option<&Unpack>) {
     let FileOutcome::Scanned { hits, archive, .. } = outcome else { return };
     let is_valid = match (archive, request) {
@@ -78,7 +78,8 @@ fn bound_archive(archive: &mut ScannedArchive, request: &Unpack) {
     }
 }
 
-/// Shortens the archive member path in `hit`, if there is one. Returns `false` if that path is empty.
+/// Caps the length of the archive member path in `hit`. Returns `false` if the hit is invalid because it has a member
+/// with an empty path.
 fn bound_hit(hit: &mut Hit) -> bool {
     let Some(member) = &mut hit.member else { return true };
     shorten_path(&mut member.path, MAX_PATH_BYTES);

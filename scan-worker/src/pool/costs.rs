@@ -24,8 +24,8 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum compare-and-swap attempts per write. If every attempt conflicts with another worker, the costs are kept for
 /// the next write.
 const MAX_ATTEMPTS: u32 = 5;
-/// Maximum number of units whose costs are buffered. A full buffer takes about 20 MB. Above the limit, units that never
-/// ran are dropped from the buffer.
+/// Soft limit on the number of rule units whose costs stay buffered after a failed write (about 20 MB). Above it, only
+/// the costs of units that actually ran are kept.
 const MAX_UNITS: usize = 200_000;
 
 #[derive(Debug, Default)]
@@ -34,8 +34,8 @@ pub struct Costs(Mutex<PendingCosts>);
 /// Costs that have not been written yet.
 #[derive(Debug, Default)]
 struct PendingCosts {
-    /// Number of files scanned per ruleset. When the costs are written, this number is added to the file count of every
-    /// unit in the ruleset.
+    /// Number of files scanned with each ruleset. The count is the same for all of a ruleset's units, so it is kept
+    /// once here and added to each unit when the costs are written.
     files: HashMap<(Option<Digest>, Digest), (Arc<AnalyzedRules>, u64)>,
     units: BTreeMap<Digest, UnitCost>,
     last_write: Option<Instant>,

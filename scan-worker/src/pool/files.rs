@@ -37,11 +37,11 @@ pub struct SegmentFiles {
     /// Enrichment variables for archive members, keyed by file and then by the member's SHA-256. Members without an
     /// entry get the defaults.
     pub member_enrichment: BTreeMap<FileOrdinal, BTreeMap<Digest, EnrichmentVars>>,
-    /// Files that were removed from the corpus. The scan does not open these files. If such a file has been restored,
-    /// it is also in a newer segment, so scanning it here would count it twice.
+    /// Files that were removed from the corpus. The scan skips them even if they exist again, because a restored file
+    /// belongs to a newer segment and would be counted twice.
     pub gone: BTreeSet<FileOrdinal>,
-    /// The size of the content index, as a percentage of the files' size. If set, the scan also builds an index
-    /// signature for each file.
+    /// If set, the scan also builds the content index. The value is the index's size as a percentage of the files'
+    /// size.
     pub index_percent: Option<u8>,
 }
 

@@ -14,13 +14,13 @@ const MATCH_BYTES: usize = 64 << 20;
 const RULE_BYTES: usize = 128 << 20;
 /// Fixed overhead of a match, tag or metadata entry.
 const ENTRY_BYTES: usize = 64;
-/// Maximum number of findings that one job may produce for a segment. This allows 128 matching rules per file. At the
-/// limit, the findings take about 400 MB, not counting their matches, tags and metadata.
+/// Maximum number of findings that one job may produce for a segment: 128 per file in a full segment. That many
+/// findings take about 400 MB, excluding their matches, tags and metadata.
 const MAX_HITS: usize = 1 << 19;
 /// Memory for one finding without its matches, tags, metadata and member path.
 const HIT_BYTES: usize = 768;
-/// Memory budget for a segment's findings in archive members. It fits about 230,000 findings with short member names,
-/// less than half of [`MAX_HITS`].
+/// Memory budget for a segment's findings in archive members. With short member names it fits about 230,000 findings,
+/// which leaves over half of [`MAX_HITS`] for other findings.
 const MEMBER_BYTES: usize = 192 << 20;
 
 /// The memory budget for one segment's findings.
@@ -50,8 +50,8 @@ impl Default for FindingsBudget {
 }
 
 impl FindingsBudget {
-    /// Creates a budget and deducts the `findings` reused from the previous ruleset version. Otherwise, findings could
-    /// keep accumulating with each new version.
+    /// Creates a budget that is already charged for the `findings` reused from the previous ruleset version. If each
+    /// version got a full budget, a segment's findings could grow without limit.
     pub fn after_reused<'f>(findings: impl Iterator<Item = &'f Finding>) -> Self {
         let mut budget = Self::default();
         for Finding { matches, member, .. } in findings {
@@ -84,10 +84,10 @@ impl FindingsBudget {
         truncated
     }
 
-    /// Counts a hit for the ruleset at index `target`. Returns `None` while the job is within its hit limit.
+    /// Counts a hit for the ruleset at index `target`.
     ///
-    /// Otherwise returns the index of the ruleset with the most hits, and whether that ruleset has more than half of
-    /// all hits.
+    /// If the job is now over its hit limit, returns the ruleset to fail, which is the one with the most hits. The flag
+    /// is `true` if that ruleset is to blame, meaning that it has over half of all hits.
     pub(super) fn count(&mut self, target: usize, member: Option<&Member>) -> Option<(usize, bool)> {
         *self.hits.entry(target).or_default() += 1 + member.map_or(0, path_bytes) / HIT_BYTES;
         let total: usize = self.hits.values().sum();

@@ -34,8 +34,8 @@ impl Meter {
 
     /// Returns the scanner time to charge for a job that took `elapsed`.
     ///
-    /// Time spent outside the scanner pool is charged as if the job occupied one scanner. A worker runs about one job
-    /// per scanner, so a job that waits for storage leaves one scanner idle.
+    /// Time outside the scanner pool, such as waiting for storage, counts as the use of one scanner. A worker runs
+    /// about one job per scanner, so a waiting job keeps one scanner idle.
     pub fn cost(&self, elapsed: Duration) -> Duration {
         let times = self.lock();
         times.scanners.saturating_add(elapsed.saturating_sub(times.in_pool))
@@ -46,8 +46,8 @@ impl Meter {
     }
 }
 
-/// An interval of a scanner thread's time that has not been charged yet. Holds the current job's meter and the start of
-/// the interval.
+/// A stopwatch that charges a scanner thread's time to jobs. Holds the current job's meter and the time at which timing
+/// started.
 #[derive(Debug, Default)]
 pub(super) struct BillingInterval(Option<(Meter, Instant)>);
 

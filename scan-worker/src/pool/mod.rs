@@ -151,8 +151,8 @@ impl Handle {
             .find_map(|task| task.offer_steal(state.last_steal_id, weight))
     }
 
-    /// Records the results for files that another worker stole. Adds `cost` to the job's scan time. Returns the number
-    /// of those files that did not already have a result.
+    /// Records the results for files that another worker stole, and charges that worker's scan time, `cost`, to the
+    /// job. Returns the number of results that were still needed.
     pub fn complete_steal(
         &self,
         lease: LeaseId,
@@ -247,10 +247,10 @@ impl Queue {
 
 /// Takes a batch of files from the oldest task that has files left.
 ///
-/// Other workers may have stolen files from older tasks. This worker reclaims those files before it starts a newer
-/// task. Otherwise, a failure of the other worker would leave them unscanned until this worker became idle.
+/// Before starting on a task, takes back the unfinished files that other workers stole from older tasks. Otherwise,
+/// files stolen by a worker that then failed would have to wait until this worker ran out of work.
 ///
-/// If no task has queued files, stolen files are reclaimed only if the calling thread is idle.
+/// When no files are queued at all, only an idle thread (`is_idle`) takes stolen files back.
 fn next_batch(tasks: &[Arc<Task>], is_idle: bool, weight: u64) -> Option<Batch> {
     let reclaim = |tasks: &[Arc<Task>]| tasks.iter().find_map(|task| task.reclaim_batch(weight));
     for (index, task) in tasks.iter().enumerate().filter(|(_, task)| task.has_queued_files()) {

@@ -41,12 +41,12 @@ impl Pass {
     }
 }
 
-/// Groups a segment's files into passes. All files in a pass are scanned with the same rules.
+/// Groups a segment's files into passes: sets of files that need the same rules.
 ///
-/// Each file is in at most one pass, so the file is read once for all rulesets. A ruleset without new rules needs only
-/// the files that have no previous result (`excepted`). Files that no ruleset needs are omitted.
+/// From each ruleset, a file needs only the new rules if it has a previous result, and all rules otherwise. Files that
+/// need no rules are omitted. Every other file is in exactly one pass, so it is read once for all rulesets.
 ///
-/// Two files share a pass if they lack a previous result for the same rulesets. Runs in O(files × rulesets).
+/// Runs in O(files × rulesets).
 pub fn passes(files: u32, work: &[TargetWork]) -> Vec<Pass> {
     let default_targets: Vec<PassTarget> = pass_targets(work, |_| false);
     let excepted_files: BTreeSet<FileOrdinal> =

@@ -10,9 +10,10 @@ use types::{Digest, RulesetSource};
 
 use super::DraftCosts;
 
-/// The analyzed rules of one ruleset, which form one part of a `Program`.
+/// One ruleset's part of a `Program`.
 ///
-/// Holds the rule units needed to update the results from ruleset version `from` to version `to`.
+/// Holds only the units (groups of rules) that must run to bring results from ruleset version `from` up to version
+/// `to`.
 #[derive(Debug)]
 pub struct AnalyzedRules {
     /// Display name: the ruleset and version.
@@ -103,8 +104,8 @@ impl SharedUnits {
     }
 }
 
-/// Identifies a compiled program. Has one entry per ruleset: the `from` version, the `to` version, and the number of
-/// rule units that bypass the prefilter.
+/// The cache key of a compiled program: each ruleset's `from` and `to` versions and its number of prefilter false
+/// negatives. A new false negative thus changes the key and forces a recompile.
 pub type ProgramKey = Vec<(Option<Digest>, Digest, usize)>;
 
 /// The rules of one or more rulesets, which a scanner compiles together. The rulesets are sorted, so that the same

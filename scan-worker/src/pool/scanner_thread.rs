@@ -56,7 +56,7 @@ pub(super) struct ScannerThread {
     idle: IdleScanners,
     /// A batch that was taken from the queue but cannot be sent yet.
     waiting: Option<Batch>,
-    /// Maximum size of the next batch, in bytes. Each file counts as its bytes to scan plus an overhead.
+    /// Maximum estimated work in the next batch: the bytes to scan, plus an overhead per file.
     batch_weight: u64,
     billing: BillingInterval,
 }
@@ -98,11 +98,11 @@ impl ScannerThread {
         self.idle.stop();
     }
 
-    /// Charges the current task for the time since the previous call. Then starts timing the task whose files are
-    /// scanned next.
+    /// Charges the time since the previous call to the task being timed, and starts timing the task that is scanned
+    /// next.
     ///
-    /// Call this after every wait and before recording results. Recording a result may finish a task, and all of the
-    /// task's time must be charged by then.
+    /// Call this after every wait. Also call it before recording a result, which may finish the task and make its cost
+    /// final.
     fn charge(&mut self) {
         let scanning = self.scanner.driver.in_flight().next().map(|file| &file.task);
         let task = scanning.or(self.waiting.as_ref().map(|batch| &batch.task));
@@ -366,8 +366,8 @@ impl ScannerThread {
         self.queue.task_changed(&task);
     }
 
-    /// Ends `tasks` with a transient failure if scanners keep failing. Call this only if the failure was not caused by
-    /// a file.
+    /// Ends `tasks` with a transient failure if the scanner is in a crash loop. Do not call this for a crash that a
+    /// scanned file caused.
     fn fail_if_crash_looping(&mut self, tasks: &[Arc<Task>], reason: &str) {
         if !self.scanner.driver.is_crash_looping() {
             return;

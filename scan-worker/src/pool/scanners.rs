@@ -17,12 +17,12 @@ use super::{
 
 /// Interval at which a busy scanner thread checks for scanner progress and for a stop request.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Maximum total size of the programs loaded in one scanner, in bytes of rule source. This fits 4 rulesets of the
-/// maximum size. Compiling makes a program about 3 times as large.
+/// Maximum total source size of the rules loaded in one scanner, enough for 4 rulesets of the maximum size. Once
+/// compiled, the rules take about 3 times as much memory.
 const MAX_LOADED_BYTES: usize = 64 << 20;
 const MAX_LOADED: usize = 64;
-/// Maximum number of idle scanner processes per pool thread. Replacing a stopped scanner takes at most 1 s, including
-/// compiling its rules.
+/// Maximum number of idle scanner processes per pool thread. Stopping the excess is cheap: a replacement starts and
+/// compiles its rules within 1 s.
 const MAX_IDLE: usize = 16;
 
 /// One tenant's scanner.
@@ -63,10 +63,10 @@ impl IdleScanners {
         self.0.remove(index)
     }
 
-    /// Adds a scanner to the idle list.
+    /// Keeps an idle scanner for reuse.
     ///
-    /// Then stops idle scanners, oldest first, until at most `MAX_IDLE` remain and `needed` bytes of memory are
-    /// available for the active scanner.
+    /// Stops the oldest idle scanners as necessary to stay within `MAX_IDLE` and to leave `needed` bytes of memory for
+    /// the active scanner.
     pub(super) fn park(&mut self, scanner: Scanner, needed: u64) {
         if scanner.tenant.is_some() {
             self.0.push_back(scanner);

@@ -21,8 +21,8 @@ pub(super) struct Read<'a> {
     is_mget: bool,
     /// Number of keys in the request.
     key_count: usize,
-    /// The selected keys, in request order. Each key is read from the candidate server, compared between the two
-    /// servers, or both.
+    /// The keys that involve the candidate server, in request order. Each is served by the candidate, compared with it,
+    /// or both.
     selected: Vec<Key>,
     _memory: Reservation<'a>,
 }
@@ -83,8 +83,8 @@ impl<'a> Read<'a> {
         self.live_keys().count() == self.key_count
     }
 
-    /// Counts this read's comparisons as dropped in the metrics. Call this only if no key in the read is routed to the
-    /// candidate server.
+    /// Records in the metrics that this read's comparisons were skipped. Every selected key is counted, so call this
+    /// only if the candidate server serves none of them.
     pub(super) fn drop_comparisons(&self, shared: &Shared) {
         shared.dataset.record_dropped(self.selected.len() as u64);
     }

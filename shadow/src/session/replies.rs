@@ -82,9 +82,9 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// Moves live reads to the reply queue. A read is live if only the candidate server answers it.
+    /// Moves live reads, which the candidate server answers alone, to the reply queue.
     ///
-    /// Each read waits until the `--current` server has answered all earlier requests. This keeps the replies in order.
+    /// To keep replies in order, a read moves only after the `--current` server has answered all earlier requests.
     pub(super) fn release_live_reads(&mut self) {
         // Wait for a reply boundary, so that nothing is inserted into a partly forwarded push message.
         while self.reply_scanner.framer.is_between_replies()
@@ -163,8 +163,8 @@ impl<'a> Session<'a> {
         self.reply_scanner.collected = collected;
     }
 
-    /// Removes and returns the next expected reply. Returns `None` if that reply is for a live read, which only the
-    /// candidate server answers.
+    /// Dequeues the next reply expected from the `--current` server. Returns `None` if the read at the front of the
+    /// queue is answered by the candidate server alone.
     fn pop_expected(&mut self) -> Option<Expected<'a>> {
         match self.expected.front_mut()? {
             Expected::Plain(count @ 2..) => {
@@ -206,8 +206,8 @@ impl<'a> Session<'a> {
     }
 }
 
-/// Returns whether `reply` is the server's "unknown command" error for `REFUSED_WRITE`. The proxy sends that command in
-/// place of a refused write.
+/// Returns whether `reply` answers a write that the proxy refused. The proxy replaces such a write with the nonexistent
+/// command `REFUSED_WRITE`, so the reply is an "unknown command" error.
 fn is_refusal(reply: &[u8]) -> bool {
     // The name is in quotes, which differ between Redis versions.
     let quoted = reply.strip_prefix(b"-ERR unknown command ");

@@ -34,8 +34,8 @@ pub(super) struct RequestScanner {
 enum Mode {
     #[default]
     Decoding,
-    /// The session is streaming a request that is too large to buffer. `framer` finds the end of the request. `Framer`
-    /// is designed for replies, but requests use the same encoding as array replies.
+    /// The session is streaming a request that is too large to buffer. A reply parser, `framer`, can find the request's
+    /// end because requests are encoded like array replies.
     Streaming { framer: Framer, is_refused: bool },
     /// A protocol error has occurred. All input is forwarded, so that the `--current` server reports the error.
     Raw,
@@ -178,8 +178,8 @@ impl<'a> Session<'a> {
 
     /// Returns whether to forward a write to the `--current` server.
     ///
-    /// While the candidate server serves live reads, any write that may modify the dataset is refused. The candidate
-    /// never receives writes, so it would otherwise return stale values.
+    /// Writes never reach the candidate server, so they would make its values stale. While the candidate answers any
+    /// client reads, writes that may modify the dataset are therefore refused.
     fn route_write(&mut self, scope: Scope, names_dataset: bool, percentages: Percentages) -> bool {
         self.expect(Expected::Plain(1));
         let modifies_dataset = match scope {

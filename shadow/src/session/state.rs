@@ -15,21 +15,21 @@ use tokio::time::Instant;
 
 use crate::command::Change;
 
-/// Time after which the proxy confirms again that a client is authorized. To do so, the proxy sends a read to the
-/// `--current` server as well as to the candidate server.
+/// Time after which the proxy rechecks a client's authorization, by sending a read to the `--current` server as well as
+/// to the candidate server.
 ///
-/// These checks pick up changes to the current server's ACLs. They also prevent an idle timeout on the current server
-/// while the candidate answers all reads. The shortest idle timeout in Redis is 1 s.
+/// Rechecking picks up ACL changes. It also keeps the connection to the current server alive while the candidate
+/// answers all reads, so this value is below the shortest idle timeout in Redis, 1 s.
 pub(super) const RENEWAL_AGE: Duration = Duration::from_millis(500);
 
 /// Time for which a successful read from the `--current` server proves that the client is authorized. After that, the
 /// current server must accept another read before the candidate server may answer.
 pub(super) const PROOF_LIFETIME: Duration = Duration::from_secs(10);
 
-/// A pending authorization check, in the form of a read sent to the `--current` server.
+/// A pending authorization check: a read sent to the `--current` server, whose success shows that the client may run
+/// that command.
 ///
-/// If the read succeeds, the client is authorized to run that command. The result is ignored if a command such as
-/// `AUTH` or `SELECT` has since started a new epoch.
+/// The check is void if the client sends a command such as `AUTH` or `SELECT` in the meantime.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct AuthCheck {
     is_mget: bool,
@@ -46,8 +46,8 @@ pub(super) struct State {
     outstanding_changes: usize,
     protocol: Protocol,
     is_tracking: bool,
-    /// Whether the connection's state is unknown. Set if a command such as `SELECT` was queued in a transaction. The
-    /// proxy does not track whether queued commands take effect.
+    /// Whether the proxy has lost track of the connection's state. This happens when a command such as `SELECT` is
+    /// queued in a transaction, because the proxy does not follow the transaction's outcome.
     is_unknown: bool,
     /// Whether each request gets exactly one reply. Cleared permanently by commands such as `SUBSCRIBE`.
     is_paired: bool,
@@ -91,9 +91,10 @@ impl State {
         self.is_paired
     }
 
-    /// Returns whether the connection is known to use the dataset's database, with `CLIENT TRACKING` off.
+    /// Returns whether the proxy may compare the incoming reply with the candidate server's values, or replace it with
+    /// them.
     ///
-    /// Only then may the proxy compare or replace the incoming reply with the candidate server's values.
+    /// The connection must be known to use the dataset's Redis database, with `CLIENT TRACKING` off.
     pub(super) fn reads_dataset(&self) -> bool {
         self.database == self.dataset_database && !self.is_tracking && !self.is_unknown
     }

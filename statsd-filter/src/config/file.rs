@@ -135,8 +135,8 @@ impl<'de> Deserialize<'de> for PatternList {
     }
 }
 
-/// Deserializes one regular expression and checks that it compiles, so that an error includes the line number. Line
-/// numbers are no longer available when the whole set is compiled.
+/// Deserializes one regular expression and checks that it compiles. An error found here has a line number, unlike one
+/// found later when the whole set is compiled.
 struct Pattern;
 
 impl<'de> de::DeserializeSeed<'de> for Pattern {

@@ -17,7 +17,7 @@ use memchr::memchr;
 
 /// Maximum prefix length. No line is longer than a datagram, so a longer prefix could never match.
 const MAX_PREFIX_BYTES: usize = u16::MAX as usize;
-/// Maximum total length of all prefixes. Offsets are 32 bits wide, which halves the size of a node.
+/// Maximum total length of all prefixes. The limit allows 32-bit offsets, which halve the size of a trie node.
 const MAX_TOTAL_BYTES: usize = u32::MAX as usize;
 
 /// Marks a node at which no prefix ends.
@@ -136,8 +136,8 @@ impl Prefixes {
 
 struct Builder<'a> {
     list: &'a PrefixList,
-    /// Indices of the prefixes, sorted by their text. A prefix that starts with another prefix is redundant and is left
-    /// out.
+    /// Indices of the prefixes, sorted by their text. Redundant prefixes are left out, such as `app.web` if `app.` is
+    /// present.
     sorted: Vec<u32>,
 }
 
@@ -195,10 +195,10 @@ impl<'a> Builder<'a> {
         self.list.entry(self.sorted[at] as usize).as_bytes()
     }
 
-    /// Returns the leading entries that match the first entry at byte offset `depth`.
+    /// Returns the first run of `entries` that have the same byte at offset `depth`. They form one child in the trie.
     ///
-    /// Every entry is longer than `depth`. If one had exactly that length, it would be a prefix of the other entries,
-    /// and those would have been removed as redundant.
+    /// That byte always exists. An entry that ended at `depth` would be a prefix of the others, which would have been
+    /// removed as redundant.
     fn group(&self, entries: Range<usize>, depth: usize) -> Range<usize> {
         let byte = self.bytes(entries.start)[depth];
         let same = self.sorted[entries.clone()]

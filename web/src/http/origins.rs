@@ -6,8 +6,8 @@ use url::{Host, Url};
 
 use crate::{ApiError, ErrorCode, api};
 
-/// A header that is required on state-changing requests that use a session cookie. A cross-origin page would need a
-/// CORS preflight to set the header, and this server allows no preflights.
+/// A header that protects against CSRF, required on state-changing requests that use a session cookie. Pages of other
+/// origins cannot set it, because that takes a CORS preflight, which this server never allows.
 pub(crate) const CSRF_HEADER: &str = "X-Requested-With";
 
 /// The host names and origins at which the server may be reached.

@@ -24,8 +24,8 @@ use crate::{origin::Origin, pool::Meter};
 
 /// Number of segments whose manifests and indexes are read concurrently, which hides the bucket's latency.
 const CONCURRENT_READS: usize = 8;
-/// Extra time for a batch of files to finish scanning after the search's time limit. The leader waits 100 s for a page
-/// of results.
+/// Extra time for the last batch of files to finish scanning after the search's time limit. The two together must stay
+/// below the 100 s that the leader waits for a page of results.
 const GRACE_PERIOD: Duration = Duration::from_secs(80);
 
 /// The state of a search while it produces one page of results.

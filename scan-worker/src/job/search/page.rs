@@ -13,8 +13,8 @@ use crate::{
     origin::Origin,
 };
 
-/// Number of matches at which a page of search results is full. Each remaining file in the current batch can still add
-/// one match.
+/// Soft limit on the matches in a page of search results. A page can exceed it by one match for each file left in the
+/// current batch.
 const FULL_PAGE_MATCHES: usize = 1000;
 /// Maximum number of matches listed for one archive.
 const MAX_MATCHES_PER_FILE: usize = 100;
@@ -74,9 +74,10 @@ impl Page {
         }
     }
 
-    /// Moves the start of the next page to `next_file`. If `next_file` is `None`, moves it to the next segment.
+    /// Sets where the next page starts: at `next_file` in `segment`, or at the following segment if `None`.
     ///
-    /// Files in `excluded` are added to the page's counts if they precede the new position.
+    /// `excluded` has the position and size of each file that the content index ruled out. This page counts only those
+    /// before the new start.
     pub(super) fn advance(&mut self, segment: &v1::SearchSegment, next_file: Option<u32>, excluded: &[(u32, u64)]) {
         for (_, bytes) in excluded.iter().take_while(|(file, _)| next_file.is_none_or(|next| *file < next)) {
             self.counts.excluded_files += 1;

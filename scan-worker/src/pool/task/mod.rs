@@ -139,8 +139,8 @@ impl Task {
         Self::resume(owner, files, parts, passes, TaskResult::new(budget))
     }
 
-    /// Creates a task that adds to the result of an `earlier` task. The earlier task scanned different files with the
-    /// same rulesets.
+    /// Creates a task that continues an earlier one: it scans more files with the same rulesets, and adds their results
+    /// to `earlier`.
     pub fn resume(
         owner: TaskOwner,
         files: SegmentFiles,
@@ -332,7 +332,7 @@ impl State {
         }
     }
 
-    /// Requeues files to be scanned with one ruleset at a time, instead of with all rulesets of `pass` together.
+    /// Requeues `files` once for each ruleset of `pass`, so that a failing ruleset cannot affect the others.
     fn split(&mut self, pass: usize, files: Vec<FileOrdinal>, parts: &[TargetRules]) {
         let pass_targets = Arc::clone(&self.passes[pass].pass_targets);
         for pass_target in pass_targets.iter().copied() {

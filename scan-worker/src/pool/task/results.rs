@@ -17,13 +17,13 @@ use crate::{
 
 const TOO_MANY_FINDINGS: &str =
     "the ruleset has too many findings in one segment; remove the rules that match nearly every file";
-/// Soft limit on the number of archive member hashes that a task collects. Once it is reached, the task starts no more
-/// scans. Looking up this many hashes in datasets takes about 40 MB.
+/// Number of archive member hashes after which a task starts no more scans. This bounds the memory for looking the
+/// hashes up in datasets, which is about 40 MB at the limit.
 const MEMBER_HASHES_SOFT_LIMIT: usize = 100_000;
 
 /// The result of scanning a segment's files in the scanner pool.
 ///
-/// A task that hashes archive members stops at a limit on the number of hashes, so some files may have no result.
+/// Some files may have no result, because a task stops early if it collects too many archive member hashes.
 #[derive(Debug, Default)]
 pub struct TaskResult {
     pub results: Vec<FileResult>,
@@ -82,8 +82,8 @@ pub enum FileOutcome {
 }
 
 impl FileOutcome {
-    /// Returns whether one bad rule could have made the scan fail or end early. Such a failure also affects all other
-    /// rules.
+    /// Returns whether the scan failed or ended early in a way that one bad rule could explain, such as a timeout. Such
+    /// a failure hits every rule, so the caller retries each ruleset separately.
     pub(super) fn may_be_caused_by_rules(&self) -> bool {
         use ArchiveProblem::{FindingsLimit, ScanFailed, TimeLimit};
         match self {
@@ -150,10 +150,10 @@ impl State {
         }
     }
 
-    /// Counts the hashes of one archive's members against the task's limit. Once the limit is reached, the task starts
-    /// no more scans.
+    /// Adds an archive's `count` member hashes to the task's total, and stops starting scans at the soft limit.
     ///
-    /// Returns `false` if these hashes do not fit. This can happen if the archive's scan was already running.
+    /// Scans that are already running can still add hashes. Returns `false` if these would exceed the hard limit,
+    /// `MAX_MEMBER_HASHES`.
     fn admit_member_hashes(&mut self, count: usize) -> bool {
         let fits = self.member_hashes + count <= MAX_MEMBER_HASHES;
         if fits {

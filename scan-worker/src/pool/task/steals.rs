@@ -23,8 +23,7 @@ pub(super) struct Steal {
     /// The rulesets to run on the files, captured when the files were stolen. A hit's `part` is an index into this
     /// list.
     pass_targets: Arc<[PassTarget]>,
-    /// The stolen files that still have no result, excluding those that this worker has started scanning itself. Never
-    /// empty.
+    /// The stolen files that have no result yet and that this worker has not taken back. Never empty.
     pub(super) files: VecDeque<FileOrdinal>,
     /// Whether the worker that stole these files responded without results for them.
     is_returned: bool,
@@ -63,10 +62,10 @@ impl Task {
         files.flatten().map(|file| self.files.weight(*file)).fold(0, u64::saturating_add)
     }
 
-    /// Removes files from the back of the queue and offers them to another worker. Stops once the offer has at least
-    /// `weight` bytes to scan.
+    /// Takes files from the back of the queue for another worker to steal, stopping once they total `weight` bytes to
+    /// scan.
     ///
-    /// All files come from the last queue entry, so they all need the same rules.
+    /// An offer has a single set of rules, so it takes files from only the last queue entry.
     pub(in crate::pool) fn offer_steal(self: &Arc<Self>, steal_id: u64, weight: u64) -> Option<StealOffer> {
         let mut state = self.lock();
         let Work::Files { pass, files: queued } = state.queue.back_mut()? else { return None };

@@ -26,8 +26,8 @@ use super::common::{non_empty, page_size, parse_cursor};
 use crate::{ApiError, AppState, Json, Page, Query, Scope, Time, UserRole};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Number of Raft log entries that a request searches first, before it tries longer ranges. Most entries hold no audit
-/// record.
+/// Number of Raft log entries in the first range that a request searches. Later ranges are longer. Even the first is
+/// large, because most entries hold no audit record.
 const FIRST_RANGE: u64 = 4096;
 const RANGE_GROWTH: u64 = 4;
 

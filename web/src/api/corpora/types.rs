@@ -149,9 +149,8 @@ pub(crate) struct PutCorpus {
     /// Settings for scanning inside archives. If omitted, a new corpus opens archives and an existing corpus keeps its
     /// setting.
     pub(crate) archives: Option<CorpusArchives>,
-    /// Increase the interval between listings when listings take longer. For a new corpus, the default is true unless
-    /// `listing_interval_ms` is set. An existing corpus keeps its setting by default, unless `listing_interval_ms`
-    /// changes.
+    /// List the corpus less often when listings are slow. If omitted, this is on for a new corpus without
+    /// `listing_interval_ms`, and an existing corpus keeps its setting unless `listing_interval_ms` changes.
     pub(crate) adaptive_listing: Option<bool>,
     /// The source of change events. If omitted, a new corpus uses no events and an existing corpus keeps its setting.
     pub(crate) events: Option<CorpusEvents>,
@@ -167,7 +166,7 @@ pub(crate) struct PutCorpus {
 /// The effect of removing a corpus.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct DeletedCorpus {
-    /// The corpora that were suspended because their locations are no longer approved. Analysts had added them under
-    /// the removed corpus's approval.
+    /// Other corpora that were suspended as a result. Analysts had added them at locations that were approved only
+    /// through the removed corpus.
     pub(crate) suspended: Vec<String>,
 }

@@ -157,8 +157,8 @@ pub(super) struct PutDestination {
     /// Fail with status 409 instead of changing an existing destination.
     #[serde(default)]
     pub(super) create_only: bool,
-    /// Do not approve the destination automatically, even if the user is an admin. Changing the URL's origin, `ca_pem`
-    /// or `include_matches` then withdraws an existing approval.
+    /// Turn off the automatic approval that admins get. As for other users, a change to the URL's origin, `ca_pem` or
+    /// `include_matches` then withdraws the destination's approval.
     #[serde(default)]
     pub(super) request_approval: bool,
 }

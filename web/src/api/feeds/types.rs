@@ -144,8 +144,8 @@ pub(super) struct PutFeed {
     /// Fail with status 409 instead of changing an existing feed.
     #[serde(default)]
     pub(super) create_only: bool,
-    /// Do not approve the feed automatically, even if the user is an admin. Changing the source or `ca_pem` then
-    /// withdraws an existing approval.
+    /// Turn off the automatic approval that admins get. As for other users, a change to the source or `ca_pem` then
+    /// withdraws the feed's approval.
     #[serde(default)]
     pub(super) request_approval: bool,
 }

@@ -24,8 +24,8 @@ enum Source {
     Finding(String),
 }
 
-/// Returns the stored files that may have the requested content, best first. If `query` names a file, returns only that
-/// file. Otherwise, the files come from the findings with the requested hash.
+/// Returns the stored files that may hold the content with hash `sha256`, best first. They are located through that
+/// hash's findings, unless `query` names a specific file.
 pub(super) async fn candidates(
     scope: &Scope,
     sha256: Digest,
@@ -61,11 +61,11 @@ fn named(corpus: Name, path: &str, sha256: Digest) -> Candidate {
     Candidate { location, source: Source::Named(file) }
 }
 
-/// Calls `read` on each candidate file until a call succeeds. Tries the next file only if the current file is gone or
-/// the cluster reports a conflict, such as a suspended corpus. Returns the first error if no candidate is left or
-/// `MAX_ATTEMPTS` calls have failed.
+/// Reads the first available copy of some content. `candidates` are the stored files that hold it. `read` receives a
+/// file, and `true` if the content is an archive member inside that file.
 ///
-/// The second argument of `read` is true if the content is an archive member inside the stored file.
+/// Falls back to the next copy only if a file is gone or the cluster reports a conflict, such as a suspended corpus.
+/// Returns the first error once the copies or `MAX_ATTEMPTS` are exhausted.
 pub(super) async fn read_first<T, Fut: Future<Output = client::Result<T>>>(
     scope: &Scope,
     candidates: Vec<Candidate>,

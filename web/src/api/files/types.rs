@@ -53,8 +53,8 @@ pub(crate) struct FileLocation {
     pub(crate) gone: bool,
 }
 
-/// Selects the stored file to read. By default, the server tries up to 5 paths from the findings with the requested
-/// hash.
+/// Selects the stored file to read. By default, the server looks up the findings for the requested hash and tries up to
+/// 5 of their paths.
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct LocationQuery {

@@ -22,9 +22,8 @@ use crate::{ApiError, Scope};
 
 /// Maximum interval between checks for new hunt results. Between checks, requests assume that nothing has changed.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval between unconditional refreshes of the list of findings objects.
-///
-/// The same interval applies to retrying unreadable objects, and to auditing a user who keeps reading findings.
+/// Interval of three infrequent tasks: refreshing the list of findings objects even if nothing seems to have changed,
+/// retrying unreadable objects, and writing another audit record for a user who keeps reading findings.
 const SLOW_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of open tenant indexes. At this limit, the least recently used idle index is closed. Its files stay
 /// on disk.
@@ -82,13 +81,13 @@ struct Listing {
     check: Timer,
     relist: Timer,
     retry: Timer,
-    /// The users whose reads of findings were audited recently. A user's reads are not audited again until that user's
-    /// timer expires.
+    /// A timer for each user who recently read findings. Until it expires, that user's further reads add no audit
+    /// records.
     readers: HashMap<String, Timer>,
 }
 
-/// A summary of the cluster's state that is used to detect new results. The summary changes whenever the cluster's list
-/// of findings objects changes.
+/// A summary of the cluster's state, compared between polls to detect new results. It changes whenever a findings
+/// object is added or removed.
 #[derive(Default, PartialEq)]
 struct Progress {
     hunts: Arc<[v1::Hunt]>,

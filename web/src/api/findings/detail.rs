@@ -81,8 +81,8 @@ async fn read(scope: &Scope, entry: Entry) -> Result<client::Result<Option<Findi
     Ok(spawn_blocking(decode).await?)
 }
 
-/// Returns the error for an unknown finding ID. `unreadable` is the number of findings that could not be indexed. The
-/// requested finding may be among them.
+/// Returns the error for an unknown finding ID. If some findings could not be indexed (`unreadable > 0`), the message
+/// says that it may be one of those.
 pub(super) fn not_found(id: FindingId, unreadable: u64) -> ApiError {
     let hint = match unreadable {
         0 => "its rule or corpus may have been changed or removed",

@@ -21,8 +21,8 @@ use crate::{ApiError, ErrorCode, Scope, Time};
 
 /// Number of findings in each chunk of the response.
 const CHUNK_FINDINGS: usize = 500;
-/// Maximum number of passes over the index in one export. Each pass loads one page of findings into memory. Fewer
-/// passes would mean larger pages, and therefore more memory.
+/// Maximum number of pages in one export. The value trades time for memory: each page takes a pass over the index, and
+/// is held in memory whole.
 const MAX_PASSES: u64 = 32;
 const MIN_PASS_FINDINGS: u64 = 10_000;
 

@@ -15,11 +15,11 @@ use tracing::warn;
 use super::types::FindingsCoverage;
 use crate::{ApiError, Scope};
 
-/// A request waits for indexing if at most this many findings are pending. Indexing them takes under 1 s. The wait is
-/// limited to `FEW_PENDING_TIMEOUT`.
+/// Largest backlog of unindexed findings that a request waits for, up to `FEW_PENDING_TIMEOUT`. Indexing this many
+/// takes under 1 s.
 ///
-/// Compaction rewrites findings into new objects, which must be indexed again. The limit is high enough that requests
-/// wait for those findings. Otherwise they would briefly disappear from lists.
+/// The value is high enough to cover the reindexing that follows a compaction. Otherwise, compacted findings would
+/// briefly disappear from lists.
 const FEW_PENDING: u64 = 60_000;
 const FEW_PENDING_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum time to wait for indexing when a request needs every finding.

@@ -1,8 +1,8 @@
 //! Streams the list of hunts as server-sent events.
 //!
-//! Each stream polls the cluster instead of using `Scan/WatchHunts`. That call omits retries and worker shares, which
-//! are needed to estimate completion times. Each poll finds the current leader, so a stream survives elections and
-//! tenant moves.
+//! Each stream polls the cluster, because `Scan/WatchHunts` omits data needed to estimate completion times: retries and
+//! the tenant's share of the workers. Every poll finds the current leader, so a stream survives elections and tenant
+//! moves.
 
 use std::{
     collections::HashMap,

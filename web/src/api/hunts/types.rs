@@ -49,8 +49,8 @@ pub(crate) struct Hunt {
     /// The time at which the last pending file got its outcome. Null while files are pending.
     #[schema(required)]
     pub(crate) caught_up_at: Option<Time>,
-    /// Recent throughput, computed from the hunt's progress between requests to this server. Null unless the hunt is
-    /// running and an earlier request read the hunt between 1 s and 5 minutes ago.
+    /// Recent throughput. The server measures it by comparing the hunt's progress with what earlier requests saw. Null
+    /// if the hunt is not running, or was not requested between 1 s and 5 minutes ago.
     #[schema(required)]
     pub(crate) bytes_per_second: Option<f64>,
     /// Recent throughput in files, measured in the same way as `bytes_per_second`.
@@ -113,7 +113,8 @@ pub(crate) struct HuntEvent {
     data: String,
 }
 
-/// A category of files that can be listed for a hunt. `partial` selects the files counted in `partial_files`.
+/// A category of files that can be listed for a hunt. `partial` means partly scanned files, as counted in
+/// `partial_files`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ToSchema)]
 #[serde(try_from = "String", rename_all = "snake_case")]
 pub(crate) enum ReceiptPart {

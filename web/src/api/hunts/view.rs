@@ -17,8 +17,8 @@ use super::{
 };
 use crate::{ApiError, Scope, Time};
 
-/// Cache lifetime of the cluster statistics that are used to estimate completion times. The statistics cost the leader
-/// more to compute than the list of hunts does.
+/// How long to cache the cluster statistics behind completion estimates. They are cached because they cost the leader
+/// more to compute than the list of hunts.
 const ESTIMATOR_LIFETIME: Duration = Duration::from_secs(3);
 
 /// Reads hunts from the cluster on behalf of one user.

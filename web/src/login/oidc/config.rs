@@ -97,8 +97,8 @@ impl Config {
         Ok(config)
     }
 
-    /// Returns a readable user name, based on a claim such as `preferred_username`. Users may be able to choose that
-    /// claim, so the issuer and subject are used to make the name unique.
+    /// Returns a readable, unique user name. The readable part comes from a claim such as `preferred_username`. Users
+    /// may be able to choose that claim, so uniqueness comes from the issuer and `subject`.
     pub(super) fn user_name(&self, subject: &str, claims: &Value) -> Name {
         let candidates = self.user_claim.as_deref().into_iter().chain(["preferred_username", "email"]);
         let label = candidates.filter_map(|name| claim(claims, name)?.as_str()).next().unwrap_or(subject);

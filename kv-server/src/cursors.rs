@@ -1,11 +1,9 @@
 //! A bounded table that maps each `SCAN` cursor to the position at which the scan resumes.
 //!
-//! A cursor is a hash of its position. Repeated scans therefore use no extra memory, and all threads compute the same
-//! cursor.
+//! A cursor is a hash of its position, so repeated scans use no extra memory and all threads compute the same cursor.
 //!
-//! A full table first evicts the positions that every scan has moved past. Only then does it evict positions that a
-//! scan may still need. Within each group, the least recently used position goes first. An unknown cursor is an error,
-//! because an empty reply would look like the end of the scan.
+//! Eviction is LRU, except that cursors that a scan may still need go last. Using an evicted or unknown cursor is an
+//! error, because an empty reply would look like the end of the scan.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -51,8 +49,7 @@ struct Entry {
     rank: Rank,
 }
 
-/// The eviction order of a cursor. The first field is true if a scan may still need the cursor. The second is the time
-/// of its last use.
+/// Sort key for evicting cursors, lowest first: `(a scan may still need the cursor, time of last use)`.
 type Rank = (bool, u64);
 
 impl Cursors {

@@ -13,10 +13,10 @@ use crate::{
     cursors::Cursors, events::Events, metrics::Metrics,
 };
 
-/// The Redis version reported to clients. Some clients use the version to decide which commands to send.
+/// The Redis version reported to clients.
 ///
-/// If the version is 8.0 or later, one client library uses `CLUSTER SHARDS` instead of `CLUSTER SLOTS`. If it is below
-/// 7.0, some clients skip features that this server has.
+/// It is 7.x because clients choose commands by version. Below 7.0, some skip features that this server has. From 8.0,
+/// one library uses `CLUSTER SHARDS` instead of `CLUSTER SLOTS`.
 pub const REDIS_VERSION: &str = "7.4.2";
 
 /// Maximum number of arguments per request; more is a protocol error. Redis allows more, but an MGET of 1 million keys
@@ -55,7 +55,8 @@ impl Settings {
     }
 }
 
-/// The error returned for write commands. Some clients treat READONLY as a failover and retry on another node.
+/// The error returned for write commands. It is configurable because some clients take READONLY for a failover and
+/// retry on another node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum MutationError {
     /// READONLY, as a Redis replica returns

@@ -242,8 +242,8 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Returns the wildcard address on which pods listen. In an IPv4-only cluster, the address is `0.0.0.0`. An image
-    /// without dual-stack support would fail to listen on `[::]` on a node without IPv6.
+    /// Returns the wildcard address on which pods listen. IPv4-only clusters use `0.0.0.0`, because an image without
+    /// dual-stack support cannot bind `[::]` on their nodes.
     pub(crate) fn wildcard_address(&self) -> &'static str {
         if self.ipv4_only { "0.0.0.0" } else { "[::]" }
     }

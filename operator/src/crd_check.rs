@@ -83,8 +83,8 @@ async fn outdated(client: &Client) -> Option<String> {
     })
 }
 
-/// Returns, for each resource kind, the first status field that the API server does not know. `served` is the API
-/// server's OpenAPI document.
+/// Detects outdated CRDs. For each kind, returns the first of the operator's status fields that is missing from
+/// `served`, the API server's OpenAPI document.
 fn unknown_fields(served: &Value) -> Vec<String> {
     let schemas = || served["components"]["schemas"].as_object().into_iter().flatten();
     let unknown = crd::crds().into_iter().filter_map(|definition| {
@@ -100,10 +100,8 @@ fn unknown_fields(served: &Value) -> Vec<String> {
     unknown.collect()
 }
 
-/// Compares the operator's schema (`ours`) with the API server's schema (`served`). Both describe the field at `path`.
-///
-/// Returns the path of the first unknown field. A field is unknown if `served` lacks the field or one of its enum
-/// values.
+/// Returns the path of the first field that is in the operator's schema (`ours`) but not in the API server's
+/// (`served`). A missing enum value counts too. Both schemas describe the field at `path`.
 fn first_unknown_field(path: &str, ours: &Value, served: &Value) -> Option<String> {
     if served["x-kubernetes-preserve-unknown-fields"] == true {
         return None;

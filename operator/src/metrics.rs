@@ -21,9 +21,8 @@ use tokio::time::Instant;
 /// Histogram buckets for reconcile durations, in seconds. The smallest fits a no-op reconcile. The largest fits a
 /// reconcile that waits for an orchestrator member.
 const DURATION_BUCKETS: [f64; 11] = [0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1.0, 3.0, 10.0, 30.0, 60.0];
-/// Time after which a condition's metric series is removed if it is not updated. This is over twice the resync
-/// interval, so the series of existing resources never expire. Expiry cleans up after resources that were deleted
-/// without a watch event.
+/// Time without an update after which a condition's series is removed, to clean up after deletions that the watch
+/// missed. It is over twice the resync interval, so the series of existing resources never expire.
 const CONDITION_TTL: Duration = Duration::from_secs(1300);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]

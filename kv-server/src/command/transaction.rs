@@ -31,9 +31,8 @@ impl Transaction {
 
     /// Returns the kind of thread that can run the whole transaction.
     ///
-    /// The thread must be chosen up front, because moving to another thread reruns the transaction from the start. A
-    /// rerun can give wrong results. For example, after a `SELECT` has run, the requests before the `SELECT` would read
-    /// from the wrong database.
+    /// A transaction must not change threads midway, because it would restart from its first request with altered
+    /// state. For example, requests that precede a `SELECT` would then read from the newly selected database.
     fn lane(&self) -> Lane {
         let by_command = match (self.may_scan, self.has_keyless) {
             (true, _) => Lane::ScanPool,

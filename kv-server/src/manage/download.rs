@@ -1,9 +1,8 @@
-//! Downloads one dataset version from object storage. The version's final directory appears only when the download is
-//! complete and verified.
+//! Downloads one dataset version from object storage, resuming if it was interrupted. The version's final directory
+//! appears only when the download is complete and verified.
 //!
-//! Each chunk is checked against its SHA-256 on arrival, so corruption is reported early, with the file and offset.
-//! Matching hashes do not prove that the rest of the manifest is right, so all records are then compared with the
-//! manifest too. Interrupted downloads are resumed.
+//! Each chunk is checked against its SHA-256 on arrival, so corruption is reported early, with the file and offset. A
+//! second pass reads all records, because even intact files may differ from the manifest's description of them.
 
 use std::sync::{
     Arc,
@@ -41,8 +40,8 @@ pub(crate) struct Download {
     pub(crate) total_bytes: Arc<AtomicU64>,
     /// Total bytes fetched from storage, across all versions.
     pub(crate) fetched_bytes: Arc<AtomicU64>,
-    /// Signals that the transfer is complete and verification has started. Cancelling the token only sends this signal
-    /// and does not stop any work.
+    /// A one-shot signal that the transfer is complete and verification has started. Despite its type, it stops no
+    /// work.
     pub(crate) verifying: CancellationToken,
 }
 

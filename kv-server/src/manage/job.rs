@@ -19,8 +19,7 @@ pub(super) struct Job {
     pub(super) cancel: CancellationToken,
     pub(super) done_bytes: Arc<AtomicU64>,
     pub(super) total_bytes: Arc<AtomicU64>,
-    /// Signals that a download's transfer is complete. Cancelling the token only sends this signal and does not stop
-    /// any work.
+    /// A one-shot signal that a download's transfer is complete. Despite its type, it stops no work.
     pub(super) verifying: CancellationToken,
 }
 
@@ -36,9 +35,9 @@ pub(super) enum TaskResult {
     Job { number: u64, result: Result<(), Error> },
 }
 
-/// Waits until a download has received all its data and begins verifying it.
+/// Completes when a download moves on to verification, so that the caller can report the new state.
 ///
-/// Waits forever if `job` is not a download, or if `reported` is not [`State::Downloading`].
+/// Never completes if `job` is not a download, or if the last `reported` state is not [`State::Downloading`].
 pub(super) async fn transfer_complete(job: &Option<Job>, reported: State) {
     match job {
         Some(job) if job.work == Work::Download && reported == State::Downloading => job.verifying.cancelled().await,

@@ -49,7 +49,8 @@ use crate::catalog::ShardSelection;
 /// Interval between status reports while a job is running.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Time to wait at shutdown for a job to stop. Jobs that read files check for cancellation every 50 ms.
+/// Time to wait at shutdown for a job to stop. Ample for jobs that read files, which check for cancellation every 50
+/// ms.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug)]
@@ -82,8 +83,8 @@ pub(crate) struct DatasetReconciler {
     local: Local,
     /// Dataset versions that this process verified but failed to record in `verified.json`.
     unrecorded: BTreeSet<VersionId>,
-    /// Whether a download has been cancelled in favour of a newer dataset version. Reset when the server switches
-    /// versions.
+    /// Whether a download has been cancelled since the last version switch. If so, the next download is allowed to
+    /// finish even if a newer version is announced.
     abandoned_download: bool,
     report: Report,
     tasks: JoinSet<TaskResult>,

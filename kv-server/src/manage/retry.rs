@@ -14,8 +14,8 @@ use super::decide::Failure;
 pub struct BackoffPolicy {
     /// Backoff for object storage failures, which are usually transient and cheap to retry.
     pub storage: Backoff,
-    /// Backoff for verification failures and local errors. Such failures are likely to recur, and a retry may need a
-    /// full download.
+    /// Backoff for verification failures and local errors. It is longer by default, because such failures tend to recur
+    /// and a retry may need a full download.
     pub other: Backoff,
 }
 

@@ -1,7 +1,7 @@
 //! Runs the version manager.
 //!
-//! If the manager runs as a sidecar, the server need not wait for it at startup. This module lets the server begin with
-//! the dataset versions that are already on disk.
+//! Also lets a server start with the dataset versions on its disk, so that it need not wait for a manager that runs as
+//! a sidecar.
 
 use std::{collections::BTreeMap, io, path::Path, sync::Arc};
 

@@ -123,7 +123,8 @@ impl Stats {
         self.closed[reason as usize].add(1);
     }
 
-    /// Records the metrics of a batch of pipelined requests. `work` is the execution time, and `wait` is the latency.
+    /// Records the metrics of a batch of pipelined requests. `work` is the time spent executing it, and `wait` is the
+    /// total time since it was received.
     pub(crate) fn record(&self, tally: &mut Tally, work: Duration, wait: Duration) {
         let requests: u64 = tally.runs.iter().map(|(_, count)| count).sum();
         let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);

@@ -13,7 +13,8 @@ use super::{
 };
 use crate::command::Session;
 
-/// The state needed to execute requests, without the socket. This state moves to the read pool and back.
+/// The part of a connection that is needed to execute requests. It is lent to the read pool for requests that may
+/// block, while the socket stays with the event loop.
 pub(super) struct ConnectionState {
     pub(super) session: Session,
     pub(super) decoder: Decoder,
@@ -40,8 +41,8 @@ pub(super) struct Connection {
     pub(super) closing: bool,
     /// Whether the connection is in the event loop's ready list.
     pub(super) queued: bool,
-    /// Whether a `CLIENT TRACKING` invalidation message is pending. The message is sent when the connection returns
-    /// from the read pool.
+    /// Whether a `CLIENT TRACKING` invalidation was deferred because the read pool was running this connection's
+    /// requests. It is sent after their replies.
     pub(super) must_invalidate: bool,
     /// Time at which the connection last executed a request, began receiving a request, or became idle. The idle and
     /// request timeouts are measured from this time.

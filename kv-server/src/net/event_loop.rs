@@ -51,13 +51,12 @@ pub struct EventLoop {
     ready: Vec<usize>,
     read_buffer: Box<[u8]>,
     output: Vec<u8>,
-    /// The last catalog generation for which this loop sent `CLIENT TRACKING` invalidations. The generation increases
-    /// whenever a dataset switches versions.
+    /// The last catalog generation that this loop has handled. A newer one means that a dataset switched versions, so
+    /// `CLIENT TRACKING` invalidations are due.
     generation: u64,
     /// Start time of the current iteration. Batch latency counts from here.
     woke_at: Instant,
-    /// The latest clock reading. One reading serves as both the end time of a batch of requests and the start time of
-    /// the next batch.
+    /// The latest clock reading, cached so that one reading can both end a batch of requests and start the next.
     now: Instant,
     next_tick: Instant,
     deadline: Option<Instant>,
@@ -431,10 +430,10 @@ impl EventLoop {
         self.enforce_memory_budget();
     }
 
-    /// Closes the connections that use the most memory, until the rest fit the memory budget.
+    /// Closes connections, largest first, until their memory use fits the budget.
     ///
-    /// The largest remaining connection does not count against the budget, because the per-connection limits already
-    /// bound its memory. Connections in the read pool are skipped, because they were checked on entering the pool.
+    /// One connection may stay open on top of the budget, because the per-connection limits already bound its memory.
+    /// Connections in the read pool are skipped, because they were checked on entering it.
     fn enforce_memory_budget(&mut self) {
         let budget = self.shared.settings.memory_per_event_loop();
         let local_connections = || self.connections.iter().filter(|(_, connection)| connection.state.is_some());

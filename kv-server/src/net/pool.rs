@@ -136,7 +136,8 @@ impl Pool {
         }
     }
 
-    /// Waits for the next job. `previous_lane` says whether this thread's previous job was a read or a scan.
+    /// Waits for the next job. Pass the lane of the job that this thread just finished, so that a finished scan no
+    /// longer counts towards the limit on concurrent scans.
     fn next(&self, previous_lane: Option<Lane>) -> Option<(Job, Lane)> {
         let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
         queue.running_scans -= usize::from(previous_lane == Some(Lane::ScanPool));

@@ -19,11 +19,11 @@ use crate::{
     shared::Shared,
 };
 
-/// Interval between runs of the periodic tasks. If a shard's pages are evicted from the page cache, event loops may
-/// block on the disk until the next run notices.
+/// Interval between runs of the periodic tasks. It determines how soon a shard's eviction from the page cache is
+/// noticed. Until then, event loops that read the shard may block on the disk.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Pause between the steps of checking whether a shard is in the page cache. Each step takes about 50 µs, so the check
-/// uses 1% of a core. An event loop on the same core is delayed by at most one step.
+/// Pause that throttles the check of which shards are in the page cache. The check works for about 50 µs between
+/// pauses, so it uses 1% of a core and delays an event loop by at most 50 µs.
 const RESIDENCY_STEP_DELAY: Duration = Duration::from_millis(5);
 
 /// Periodically checks which memory-mapped shards are in the page cache. Event loops can read those shards without
@@ -54,8 +54,7 @@ pub(super) async fn watch_credentials(shared: Arc<Shared>, stop: CancellationTok
     }
 }
 
-/// Applies the `--desired-file` whenever it changes. If reloading panics, this task exits early, and its exit shuts
-/// down the server.
+/// Applies the `--desired-file` whenever it changes. A panic during a reload shuts down the server.
 pub(super) async fn watch_desired_file(mut file: DesiredFileReader, datasets: Arc<Datasets>, stop: CancellationToken) {
     while !is_stopped_within(&stop, POLL_INTERVAL).await {
         let datasets = datasets.clone();

@@ -42,7 +42,7 @@ use crate::{
 const MIN_DATABASES: usize = 16;
 /// Maximum size of one argument. This is Redis's maximum value size.
 const MAX_BULK: usize = 512 << 20;
-/// Maximum size of one request. An MGET of 100,000 keys takes 4 MB, and large writes are refused anyway.
+/// Maximum size of one request. This is ample for a read-only server: an MGET of 100,000 keys takes 4 MB.
 const QUERY_LIMIT: usize = 64 << 20;
 /// Percentage of the memory budget that connection buffers may use.
 const CLIENT_PERCENT: u64 = 10;

@@ -103,10 +103,11 @@ impl UserSecret {
     }
 }
 
-/// The last request sent for each resource, and the settings that the orchestrator reported afterwards.
+/// Remembers each resource's last request and the settings that it produced in the orchestrator, so that a change to
+/// either can be detected.
 ///
-/// These records are used to detect changes in the spec or in the orchestrator's settings. A request cannot be compared
-/// directly with those settings, because the orchestrator fills in defaults and never returns secrets.
+/// Comparing a request directly with the settings would not work, because the orchestrator fills in defaults and never
+/// returns secrets.
 pub(crate) struct SentRequests<Request, Settings>(Mutex<BTreeMap<Key, (Request, Settings, Instant)>>);
 
 impl<Request: PartialEq, Settings: PartialEq> SentRequests<Request, Settings> {

@@ -26,8 +26,8 @@ use crate::runtime::{Error, apply::FIELD_MANAGER, labels};
 
 /// Time for which the CA is cached. The CA is then read again, because a user may have replaced it.
 const CACHE_TTL: Duration = Duration::from_secs(300);
-/// Delay before a new CA starts signing certificates, so that all peers trust it first. Users cache the trusted CAs for
-/// 8 hours, and Secrets reach pods within minutes.
+/// Delay before a new CA starts signing certificates, so that all peers trust it first. It must exceed the 8 hours for
+/// which users cache the trusted CAs. Pods need only minutes.
 const TRUST_PROPAGATION_DELAY: SignedDuration = SignedDuration::from_hours(9);
 
 /// Annotation that triggers a CA rotation whenever its value changes.
@@ -36,7 +36,8 @@ const REPLACE: &str = "dragnet.dev/replace-authority";
 const REPLACED: &str = "dragnet.dev/replaced-authority";
 /// Annotation that records the time of the last CA rotation step.
 const STEP_AT: &str = "dragnet.dev/authority-step-at";
-/// Annotation that names the source Secret of the current or next CA. Absent if the operator created the CA.
+/// Annotation that names the cert-manager Secret from which the newest CA was copied. Absent if the operator created
+/// that CA.
 const ISSUED: &str = "dragnet.dev/authority-from";
 /// Secret entry with the private key of the next CA, which does not sign certificates yet.
 const NEXT_KEY: &str = "next.key";

@@ -1,8 +1,8 @@
 //! Creates the keyring with which orchestrators encrypt the secrets of alert destinations and rule feeds.
 //!
-//! All Orchestrators of a namespace share one keyring Secret, so a tenant's secrets stay readable after a move between
-//! the cells of a Site. The Secret has no owner reference and outlives the Orchestrators. Retained volumes and backups
-//! still need the keys.
+//! All Orchestrators of a namespace share one keyring, so a tenant's secrets stay readable after a move between the
+//! cells of a Site. The keyring must outlive them to decrypt retained volumes and backups, so its Secret has no owner
+//! reference.
 
 use std::{
     collections::BTreeMap,
@@ -25,7 +25,7 @@ use tracing::info;
 use super::{Pki, random_token, workload_certs};
 use crate::runtime::{Error, apply::FIELD_MANAGER, pods};
 
-/// Name of the keyring Secret, which is the same in every namespace. The operator's Role grants access to the Secret by
+/// Name of the keyring Secret. Every namespace uses the same name, so that the operator's Role can grant access by
 /// name.
 const SECRET: &str = "dragnet-keyring";
 /// Name of the Secret entry with the current encryption key. All other `*.key` entries are used only for decryption.
@@ -39,8 +39,8 @@ pub(super) type LastChecks = Mutex<BTreeMap<String, Instant>>;
 
 /// Mounts the keyring in an orchestrator's container, and returns the volume to add to the pod.
 ///
-/// The mount path is passed in an environment variable, which an older image ignores. The volume is optional, because
-/// scanning works without a keyring.
+/// The path is passed in an environment variable rather than a flag, so that older images still start. The volume is
+/// optional, because scanning works without a keyring.
 pub(crate) fn mount(container: &mut Container) -> Volume {
     container.env.get_or_insert_default().push(pods::variable("DRAGNET_KEYRING", DIR));
     container.volume_mounts.get_or_insert_default().push(pods::mount("keyring", DIR));

@@ -144,8 +144,8 @@ pub(crate) fn trust_domain(namespace: &str, orchestrator: &str) -> Name {
 
 /// Returns the certificate identity of a program in an Orchestrator's cluster.
 ///
-/// The identity is limited to the tenant named after the namespace. Workers are exempt from this limit, because
-/// administrators may add other tenants, such as `default`.
+/// Workers get access to all tenants, because administrators may add more, such as `default`. Other programs get access
+/// only to the namespace's own tenant.
 pub(crate) fn program_identity(namespace: &str, orchestrator: &str, role: Role, name: &str) -> Result<Identity, Error> {
     let tenant = Some(Tenant(parse_name(namespace)?)).filter(|_| role != Role::Worker);
     Ok(Identity { domain: trust_domain(namespace, orchestrator), tenant, role, name: parse_name(name)? })

@@ -8,7 +8,7 @@ use super::{EntryGroup, Identity, Pki, SECRET, SecretEntry, Subject, parse_name,
 use crate::runtime::Error;
 
 impl Pki {
-    /// Ensures that the certificate exists and is not due for renewal. The session key is created once and then kept.
+    /// Issues or renews the web server's certificate as needed. Also creates its session key, which is never rotated.
     pub(crate) async fn ensure_web<K: Resource<DynamicType = ()>>(&self, owner: &K, kind: Kind) -> Result<(), Error> {
         let (namespace, name) = (owner.namespace().unwrap_or_default(), owner.name_any());
         let domain =

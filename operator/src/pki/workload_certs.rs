@@ -32,8 +32,8 @@ use crate::{
     runtime::{Error, apply::FIELD_MANAGER, labels, pods},
 };
 
-/// Name of the Secret that holds a namespace's certificates and tokens. The name is the same in every namespace, and
-/// the operator's Role grants access by this name.
+/// Name of the Secret that holds a namespace's certificates and tokens. Every namespace uses the same name, so that the
+/// operator's Role can grant access by name.
 pub(crate) const SECRET: &str = "dragnet-identities";
 /// Name of the Secret entry that holds the metrics bearer token.
 const METRICS_TOKEN: &str = "metrics.token";
@@ -49,9 +49,8 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(300);
 /// Minimum length of a token that the operator generated.
 const MIN_TOKEN_LEN: usize = 32;
 
-/// A cache of each resource's Secret entries and the time of their last verification.
-///
-/// The key is a pair. Its first element identifies the Secret. Its second identifies the resource and field manager.
+/// A cache of Secret entries and the time at which they were last verified, keyed by
+/// `(Secret, resource and field manager)`.
 pub(super) type VerifiedEntries = Mutex<BTreeMap<(String, String), (Instant, Vec<SecretEntry>)>>;
 
 /// A certificate or token in the Secret.
@@ -73,8 +72,8 @@ pub(crate) enum Subject {
     Token(Vec<u8>),
 }
 
-/// A group of entries that are written together. Each group has its own field manager, so that writing one group does
-/// not remove the entries of another.
+/// A group of Secret entries that are written together. Each group has its own field manager, so that a server-side
+/// apply of one group does not remove another's entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum EntryGroup {
     /// Identity certificates, or a BatchDataset's admin token.
@@ -100,7 +99,7 @@ impl SecretEntry {
 
     /// Returns whether the stored entry is valid and not yet due for renewal.
     ///
-    /// The certificate's issuer is checked even if the stored CA bundle is current. All resources share the bundle, so
+    /// Always checks the certificate's issuer. An up-to-date CA bundle proves nothing, because the bundle is shared and
     /// another resource's reconcile may have updated it without reissuing this certificate.
     fn is_valid(&self, authority: &Authority, data: &BTreeMap<String, ByteString>, now: Timestamp) -> bool {
         if let Subject::Token(token) = &self.subject {
@@ -119,8 +118,8 @@ impl SecretEntry {
     }
 }
 
-/// Returns a volume with each certificate in its own directory, as Dragnet's programs expect. `dirs` maps each
-/// certificate's key prefix in the Secret to a directory.
+/// Returns a volume with each certificate in its own directory, as Dragnet's programs expect. `dirs` pairs the name of
+/// a Secret entry, such as `main.member`, with its directory.
 pub(crate) fn volume(name: &str, dirs: &[(&str, &str)]) -> Volume {
     let items = dirs.iter().flat_map(|(key, dir)| {
         let path = |file: &str| if dir.is_empty() { file.to_owned() } else { format!("{dir}/{file}") };
@@ -275,7 +274,8 @@ impl Pki {
         Ok(token)
     }
 
-    /// Returns the token under `key`, if there is one. Makes no request if the group's entries were verified recently.
+    /// Returns the token stored under `key` in the namespace's Secret, if any. Uses a cached copy if `group` was
+    /// checked recently.
     pub(super) async fn stored_token<K: Resource<DynamicType = ()>>(
         &self,
         group: EntryGroup,

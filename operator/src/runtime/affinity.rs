@@ -17,12 +17,11 @@ const HOST: &str = "kubernetes.io/hostname";
 const ZONE: &str = "topology.kubernetes.io/zone";
 const ARCHITECTURE: &str = "kubernetes.io/arch";
 
-/// Returns the operator's CPU architecture as a node label value. This is the only architecture that the operator's
-/// image is known to support.
+/// Returns the operator's CPU architecture as a node label value.
 ///
-/// The architecture is recorded in the status of each new resource, so that all operator replicas agree on it.
-/// Resources without a recorded architecture are left unrestricted. They may already use a multi-arch image and have
-/// volumes on nodes of any architecture.
+/// By default, the pods of a new resource are restricted to this architecture, the only one that the image is known to
+/// support. It is saved in the resource's status so that all operator replicas agree. Older resources stay
+/// unrestricted, because they may use a multi-arch image and have volumes on nodes of any architecture.
 pub(crate) fn own_architecture() -> String {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -71,12 +70,11 @@ pub(super) fn spread(overrides: &PodOverrides, component: Component, instance: &
     constraints
 }
 
-/// Returns the pods' affinity. The affinity requires a node with one of the given architectures, unless that list is
-/// empty. It also prefers different zones, unless the resource sets its own spread constraints.
+/// Returns an affinity that restricts pods to `architectures`, if any are given. It also prefers different zones,
+/// unless the resource sets its own spread constraints.
 ///
-/// Zone spreading uses affinity rather than a second topology spread constraint. With two constraints, the scheduler
-/// would score only nodes that have both a host label and a zone label. In a cluster without zones, that would disable
-/// spreading across hosts too.
+/// A topology spread constraint for zones would make the scheduler skip nodes without a zone label when scoring the
+/// spread. In a cluster without zones, that would disable spreading across hosts too.
 pub(super) fn affinity(
     overrides: &PodOverrides,
     architectures: &[String],

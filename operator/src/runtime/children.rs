@@ -28,9 +28,9 @@ use tracing::warn;
 
 use super::{apply::ApplyCache, labels};
 
-/// Notification that an owned object changed. Holds the owner's kind, namespace and name.
+/// The kind, namespace and name of a resource that owns an object that has changed.
 ///
-/// `None` means that a watch relisted. A relist does not report deletions, so any resource may be affected.
+/// `None` means that any resource may be affected: a watch relisted, and so may have missed deletions.
 pub type ChangeNotice = Option<(crd::Kind, String, String)>;
 
 /// Capacity of the change notification channel. If a controller lags by more notifications than this, it reconciles all

@@ -11,8 +11,8 @@ use std::{
 use kube::api::ObjectMeta;
 use tokio::time::Instant;
 
-/// Maximum time to wait for a write by the operator to appear in the watch cache. After that, the cache is used even if
-/// it is stale. Reopening a broken watch takes at most half this long.
+/// Maximum time to wait for the operator's own write to reach the watch cache before using the stale cache anyway. At
+/// least twice the time needed to reopen a broken watch.
 const MAX_STALENESS: Duration = Duration::from_secs(60);
 
 /// Resource version and time of the last write, by UID.

@@ -40,7 +40,8 @@ pub struct Peers {
 /// The desired policies that have already been reconciled, by namespace and name.
 pub(super) type PolicyCache = Mutex<BTreeMap<(String, String), NetworkPolicy>>;
 
-/// Applies the NetworkPolicy for the pods of `owner`. Does nothing unless the owner is new or already has a policy.
+/// Creates the NetworkPolicy for the pods of a new `owner`, or updates an existing policy. A missing policy is not
+/// created later, so users can opt out by deleting it.
 pub(crate) async fn ensure<K>(ctx: &Context, owner: &K, component: Component, is_new: bool) -> Result<(), Error>
 where
     K: Resource<DynamicType = ()> + Debug,

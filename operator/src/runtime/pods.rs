@@ -118,8 +118,8 @@ pub fn template(
 /// Annotation that triggers a rolling restart of a resource's pods whenever its value changes.
 pub(crate) const RESTART: &str = "dragnet.dev/restart";
 
-/// Returns the value of the restart annotation. If the annotation was removed, returns `before`, which is the value
-/// recorded in the status.
+/// Returns the value of the restart annotation. Falls back to `before`, the value recorded in the status, so that
+/// removing the annotation does not restart the pods again.
 pub(crate) fn restart_value<K: Resource>(object: &K, before: Option<&String>) -> Option<String> {
     object.annotations().get(RESTART).or(before).cloned()
 }
@@ -203,7 +203,8 @@ const EXEC_FORMAT_ERROR: &str = "exec format error";
 
 /// Suggests which spec field to check when a pod fails to start.
 ///
-/// `secrets` has a (field path, Secret name) pair for each Secret in the spec, except `spec.storage.credentialsSecret`.
+/// `secrets` holds (field path, Secret name) pairs, used to trace a missing Secret to its field. The fallback is
+/// `spec.storage.credentialsSecret`.
 pub fn remedy(problem: &str, storage_class: Option<&str>, secrets: &[(&str, &str)]) -> String {
     let lower = problem.to_lowercase();
     if problem.starts_with(NOT_CREATED) {
@@ -295,8 +296,8 @@ pub fn creation_error(deployment: &Deployment) -> Option<String> {
     failures.next().map(|condition| format!("{NOT_CREATED}{}", condition.message.as_deref().unwrap_or("no details")))
 }
 
-/// The name of a missing pod, and the time at which the operator first noticed its absence. This is used to detect pod
-/// creation failures, which StatefulSets and Jobs report only in Events.
+/// Tracks how long an expected pod has been missing. Used to detect pod creation failures, which StatefulSets and Jobs
+/// report only in Events.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MissingPod(Option<(String, Timestamp)>);
 

@@ -227,10 +227,10 @@ where
     Ok(stub)
 }
 
-/// Yields objects from watch events, but only once they are in `store`.
+/// Yields objects from watch events, but only once they are in `store`, because a reconcile that cannot find its object
+/// there is dropped.
 ///
-/// During a relist, the store is updated only after the last page. A reconcile that was triggered before then would not
-/// find its object and would be dropped.
+/// This matters during a relist, which updates the store only after the last page.
 fn once_cached<K>(
     events: impl Stream<Item = watcher::Result<watcher::Event<K>>>,
     store: Store<K>,
@@ -279,8 +279,8 @@ fn received<T: Clone + Send + 'static>(receiver: tokio::sync::broadcast::Receive
     .boxed()
 }
 
-/// Converts change notifications to a stream of resources to reconcile. A `None` item means that notifications were
-/// lost. It expands to every resource in `store`.
+/// Converts change notifications to resources to reconcile. When a `None` item signals lost notifications, yields every
+/// resource in `store`.
 fn expand_lost<K>(
     named: impl Stream<Item = Option<ObjectRef<K>>> + Send + 'static,
     store: Store<K>,

@@ -1,7 +1,7 @@
 //! Passes object storage settings and credentials to a container, in the form that `crates/store` reads.
 //!
-//! Access keys are passed both as files and as environment variables. The files follow changes to the Secret while the
-//! pod runs. The variables support older images, and make the pod wait with a visible reason until the Secret exists.
+//! Access keys are passed as files, so that a running pod sees changes to the Secret. They are also passed as
+//! environment variables, both for older images and so that a pod whose Secret is missing waits with a visible reason.
 
 use crd::{LocalRef, ObjectCredentials};
 use k8s_openapi::api::core::v1::{

@@ -19,8 +19,8 @@ use tokio::time::Instant;
 
 use super::pods::{self, RESTART};
 
-/// Annotation with a digest of the template inputs that come from the resource itself. It distinguishes user changes
-/// from operator upgrades.
+/// Annotation with a digest of the resource's own settings that affect the pod template. Used to tell whether a user or
+/// an operator upgrade changed the template.
 pub(crate) const REQUESTED: &str = "dragnet.dev/requested";
 /// Annotation on a Deployment or StatefulSet that records the owning resource's generation at the last apply.
 pub(crate) const GENERATION: &str = "dragnet.dev/generation";
@@ -60,8 +60,8 @@ pub(crate) fn restart_annotation(template: &PodTemplateSpec) -> Option<(String, 
     Some((RESTART.to_owned(), value.clone()))
 }
 
-/// Adds annotations that record the pod template's dependencies on other resources. `inputs` holds the values taken
-/// from the dependencies. `generations` holds the generation of each dependency.
+/// Adds annotations that later reveal whether a dependency, such as a dataset, changed the pod template. `inputs` holds
+/// the values that the template takes from the dependencies.
 pub(crate) fn add_dependencies(
     annotations: &mut Annotations,
     inputs: &serde_json::Value,
@@ -88,9 +88,10 @@ impl Default for UpgradeLimiter {
 }
 
 impl UpgradeLimiter {
-    /// Returns whether the workload `key` must wait to upgrade. At most `limit` upgrades may run at once.
+    /// Returns whether the workload `key` must wait to upgrade because `limit` upgrades are already running.
     ///
-    /// `settled` means that all of the workload's pods are ready and use the existing template.
+    /// Set `settled` if all of its pods are ready and use the existing template, so that a finished upgrade stops
+    /// counting.
     pub(crate) fn must_wait(
         &self,
         key: &Key,

@@ -31,8 +31,8 @@ const FIELD: &str = "spec.volume.size";
 
 /// Annotations that stop GitOps tools from pruning an object.
 ///
-/// Argo CD may prune any ownerless object that carries the Argo CD label. Objects are ownerless while their StatefulSet
-/// is being recreated. Flux prunes only the objects that it created, so the Flux annotation is just a precaution.
+/// While a StatefulSet is being recreated, its objects have no owner, so Argo CD may prune those that carry its label.
+/// The Flux annotation is just a precaution, because Flux prunes only what it created.
 const PROTECTION: [(&str, &str); 3] = [
     ("argocd.argoproj.io/sync-options", "Prune=false,Delete=false"),
     ("argocd.argoproj.io/compare-options", "IgnoreExtraneous"),
@@ -126,11 +126,11 @@ pub(crate) fn largest<'c>(claims: impl Iterator<Item = &'c PersistentVolumeClaim
     largest.status.as_ref()?.capacity.as_ref()?.get("storage").cloned()
 }
 
-/// Returns whether a PVC's request should change from `requested` to `wanted` bytes. `template_size` is the size in the
-/// claim template.
+/// Returns whether a PVC's request should change from `requested` to `wanted` bytes.
 ///
-/// Volumes never shrink. However, while an expansion is pending, the request can be lowered as far as `capacity`. A
-/// larger size that a user set directly on the PVC is kept.
+/// A request is lowered only to scale back a pending expansion, and never below `capacity`, because volumes cannot
+/// shrink. It is not lowered if a user set it directly, that is, if it differs from the claim template's
+/// `template_size`.
 pub(crate) fn needs_resize(wanted: u128, requested: u128, capacity: u128, template_size: Option<u128>) -> bool {
     requested < wanted || (requested > wanted && template_size == Some(requested) && 0 < capacity && capacity <= wanted)
 }
@@ -153,8 +153,8 @@ pub(crate) fn is_unbound(claim: &PersistentVolumeClaim) -> bool {
     claim.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Pending") && !has_volume
 }
 
-/// Returns whether an unbound PVC (see [`is_unbound`]) should be recreated. `template_size` is the size in the claim
-/// template, which the new PVC will have.
+/// Returns whether recreating an unbound PVC would correct its size. That requires the claim template's size,
+/// `template_size`, to equal `wanted` already.
 pub(crate) fn needs_recreation(wanted: u128, requested: u128, template_size: Option<u128>) -> bool {
     requested != wanted && template_size == Some(wanted)
 }

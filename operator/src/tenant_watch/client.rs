@@ -26,8 +26,8 @@ use crate::runtime::{
 
 /// Request timeout, longer than a leader election. A reconcile that times out is retried with backoff.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
-/// Request timeout to use after a recent failure. Without it, the requests for 1,000 rulesets would each wait for the
-/// full timeout, one after another.
+/// Request timeout for a cluster that was recently unreachable. Failing fast keeps 1,000 rulesets from each waiting out
+/// the full timeout in turn.
 const SHORT_REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 const RECENT_FAILURE_WINDOW: Duration = Duration::from_secs(10);
 /// Lifetime of the cached ruleset list. With the cache, 1,000 concurrent reconciles make only one request per second.
@@ -156,9 +156,8 @@ pub(crate) struct HuntStatus {
 #[derive(Debug)]
 pub(crate) struct TenantClient {
     key: TenantKey,
-    /// Identity of the orchestrator cluster that calls are meant for. Each call carries this value, and any other
-    /// cluster rejects the call. Otherwise, a tenant could point its DNS names at another tenant's Orchestrator and
-    /// redirect the operator's calls there.
+    /// Identity of the intended orchestrator cluster, sent with each call so that any other cluster rejects it. This
+    /// stops a tenant from using DNS to redirect the operator's calls to another tenant's Orchestrator.
     ///
     /// `None` for a Site, because mTLS always verifies the router's identity.
     addressee: Option<AsciiMetadataValue>,

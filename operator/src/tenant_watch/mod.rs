@@ -89,8 +89,8 @@ impl TenantClients {
         client
     }
 
-    /// Assigns a corpus to the Orchestrator or Site that `client` identifies. Replaces any earlier assignment of the
-    /// corpus in the same namespace.
+    /// Records that a Corpus resource exists for the tenant `client`, so that rulesets wait for it to be scanned.
+    /// Removes any record of it under another Orchestrator or Site.
     pub(crate) fn declare_corpus(&self, client: &TenantKey, name: &str) {
         self.withdraw_corpus(&client.namespace, name);
         let mut declared = self.declared.lock().unwrap_or_else(PoisonError::into_inner);

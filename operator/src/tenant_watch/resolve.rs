@@ -48,11 +48,11 @@ pub(crate) struct Resolved {
 }
 
 impl Resolved {
-    /// Returns whether a resource might be registered with this Orchestrator or Site. Pass the resource's
-    /// `status.orchestrator` as `registered_with`.
+    /// Returns whether a resource whose `status.orchestrator` is `registered_with` might exist in this Orchestrator or
+    /// Site.
     ///
-    /// Returns `true` if `registered_with` is `None` or names this Orchestrator. Always returns `true` if the
-    /// Orchestrator was restored from a backup.
+    /// Returns `false` if the status names another Orchestrator, unless this one was restored from a backup and so may
+    /// hold the other's state.
     pub(crate) fn may_hold(&self, registered_with: Option<&str>) -> bool {
         self.is_restored || registered_with.is_none_or(|name| self.target.orchestrator().as_deref() == Some(name))
     }

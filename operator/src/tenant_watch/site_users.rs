@@ -1,7 +1,7 @@
 //! Triggers a reconcile of the resources whose Site was created, changed or deleted.
 //!
-//! This module polls the same Site cache that reconciles read. With a separate watch, a reconcile could start before
-//! the change has reached that cache.
+//! Changes are detected by polling the Site cache, so the triggered reconcile is sure to see them. A separate watch
+//! could fire before the cache is updated.
 
 use std::{
     collections::BTreeMap,

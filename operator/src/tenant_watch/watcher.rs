@@ -29,9 +29,10 @@ pub(super) const WATCH_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const CORPORA_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval between batches of reconcile triggers.
 const TRIGGER_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of reconciles to trigger for each resource kind per `TRIGGER_INTERVAL`. This limits status writes.
+/// Maximum number of reconciles to trigger per resource kind and `TRIGGER_INTERVAL`, to limit the rate of status
+/// writes.
 ///
-/// Pending triggers are sent oldest first. A trigger is exempt from the limit if a hunt has just started or ended.
+/// The rest are queued in order. The start or end of a hunt bypasses the limit.
 const MAX_TRIGGERS_PER_TICK: usize = 20;
 /// Delay before reconnecting.
 const RECONNECT_DELAY: Duration = Duration::from_secs(2);

@@ -35,8 +35,8 @@ const SMALL_BODY_BYTES: u32 = 64 << 10;
 /// Memory budget shared by all large bodies that are being read. It fits 12 bodies of the maximum size, or 48 bodies of
 /// 1 MiB.
 const BODY_BUDGET_BYTES: usize = 48 << 20;
-/// Tick interval for timing the arrival of a request body. The timeout counts ticks rather than elapsed time. If this
-/// process stalls, the stall counts as only one tick and does not use up the sender's time.
+/// Tick interval of the request body timeout. The timeout counts ticks rather than elapsed time, so that a stall in
+/// this process costs the sender only one tick.
 const STEP: Duration = Duration::from_millis(10);
 /// Time in which a healthy API server delivers a large body.
 const FAST_BODY_TIME: Duration = Duration::from_millis(250);

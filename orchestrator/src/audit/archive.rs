@@ -23,8 +23,8 @@ const BATCH_RECORDS: usize = 1_000;
 const MAX_DELAY: Duration = Duration::from_secs(30);
 /// Interval between checks for new audit records.
 ///
-/// The replicated state holds 20,000 records. At 4 checks per second, archiving can keep up with 80,000 records per
-/// second.
+/// Records must be archived before they drop out of the replicated state, which holds 20,000. Checking 4 times per
+/// second keeps up with 80,000 records per second.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const CONCURRENT_WRITES: usize = 8;

@@ -74,10 +74,11 @@ impl Inputs<'_> {
             .or(target)
     }
 
-    /// Returns a temporary replacement if the served dataset version is marked bad and `target` is not open yet. The
-    /// replacement is the newest good version that is already open.
+    /// Returns the newest good version that is already open, so that the server can leave a version marked bad without
+    /// waiting for `target` to load.
     ///
-    /// Returns `None` in manual switch mode, or if `target` was pinned or chosen manually.
+    /// Returns `None` if no such stopgap is needed, if switching is manual, or if `target` was pinned or chosen
+    /// manually.
     fn replacement_for_bad(&self, target: VersionId) -> Option<VersionId> {
         let Observed { serving, opened, .. } = self.observed;
         let is_ready = opened.contains(&target) || *serving == Some(target);
@@ -86,10 +87,10 @@ impl Inputs<'_> {
         opened.iter().rev().copied().find(|version| !self.is_bad(*version))
     }
 
-    /// Returns the dataset version to load instead of `target`, if `target` is corrupt and waiting for a retry.
+    /// Returns the dataset version to load as a fallback while a corrupt `target` waits for a retry.
     ///
-    /// Once a job is loading this fallback, it is returned even when the retry is due. Otherwise, each retry of
-    /// `target` would cancel that job and lose its progress.
+    /// A fallback that has started loading keeps priority even when the retry is due. Otherwise, each retry would
+    /// cancel the load and lose its progress.
     fn active_fallback(&self, target: VersionId) -> Option<VersionId> {
         let fallback = self.fallback(target)?;
         let is_running = self.local.working == Some(fallback);
@@ -119,13 +120,11 @@ impl Inputs<'_> {
         is_pinned || self.observed.order.is_some_and(|order| order.version == target)
     }
 
-    /// Returns an older dataset version to finish loading and serve before moving on to `target`. Returns `None` if
-    /// `target` was pinned or chosen manually.
+    /// Returns an older dataset version to finish loading and serve before moving on to `target`. Without this, a
+    /// server would never finish a version if new ones were announced faster than it can load them.
     ///
-    /// New versions may be announced faster than the server can load them. If the server always skipped to the newest
-    /// version, it would never finish loading one.
-    ///
-    /// The older version's download must be complete, or protected from cancellation by `Local::protected_download`.
+    /// A version qualifies if it is fully downloaded or is `Local::protected_download`. Returns `None` if `target` was
+    /// pinned or chosen manually.
     fn superseded(&self, target: VersionId) -> Option<VersionId> {
         let Local { verified, partial, working, is_downloaded, protected_download, .. } = self.local;
         let is_next = *working == Some(target) || verified.contains(&target);
@@ -146,11 +145,11 @@ impl Inputs<'_> {
         local_versions.find(|version| is_progress(version) && may_be_served(version)).or_else(stalled)
     }
 
-    /// Chooses a dataset version from the local disk when nothing is being served. This works even if object storage is
+    /// Chooses a dataset version from the local disk, so that a server can start serving even if object storage is
     /// unreachable.
     ///
-    /// Prefers `target`, then the last served version. Falls back to the newest version only if no version is pinned.
-    /// Verified versions come before unverified versions.
+    /// Tries `target`, then the last served version, then the newest one unless there is a pin. Unverified versions are
+    /// tried only if no verified one qualifies.
     fn best_local(&self, target: Option<VersionId>) -> Option<VersionId> {
         let pinned = self.announced.is_some_and(|announced| announced.pin.is_some());
         let overridden = self.observed.order.map(|order| order.version);

@@ -58,8 +58,8 @@ pub struct Local {
     pub is_downloaded: bool,
     /// The dataset version whose download must continue even if a newer version is announced.
     ///
-    /// Once a download has been abandoned, the next one is protected. Otherwise, frequent announcements could cancel
-    /// every download. The protection ends when the server switches versions.
+    /// Frequent announcements could otherwise cancel every download. After one cancellation, the next download is
+    /// therefore protected until the server switches versions.
     pub protected_download: Option<VersionId>,
     /// Whether the last poll of object storage succeeded.
     pub reachable: bool,
@@ -117,8 +117,8 @@ pub enum SwitchMode {
 /// The next action for a dataset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Download and verify the missing data of this dataset version. The version's final directory appears only after
-    /// both steps succeed.
+    /// Download whatever is still missing of this dataset version, verify it, and only then move it to its final
+    /// directory.
     Download(VersionId),
     /// Verify the local files against the manifest.
     Verify(VersionId),

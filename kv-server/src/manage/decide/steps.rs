@@ -50,11 +50,10 @@ impl Inputs<'_> {
         }
     }
 
-    /// Returns whether to load the dataset version `prepare` ahead of `serve`. This is done when `serve` fails to load.
+    /// Returns whether to load the dataset version `prepare` first because `serve` fails to load.
     ///
-    /// To replace a broken version, the server's owner (such as the operator) names a replacement in `prepare`. The
-    /// owner changes `serve` only after that replacement is open. Waiting for `serve` to load first would therefore
-    /// deadlock.
+    /// This avoids a deadlock. The server's owner (such as the operator) replaces a broken version by naming another in
+    /// `prepare`, and changes `serve` only once that replacement is open.
     fn prepares_first(&self, serve: VersionId, prepare: VersionId) -> bool {
         let is_backing_off = matches!(self.step_towards(serve), Step::Idle(IdleReason::BackingOff { .. }));
         // Do not cancel the job for `prepare` to retry a missing or corrupt version, because the retry is likely to

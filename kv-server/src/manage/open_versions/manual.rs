@@ -37,11 +37,12 @@ impl OpenVersions {
         Ok(target)
     }
 
-    /// Sets an override to serve `version`, even if it is marked bad, was rolled back or has failed.
+    /// Forces the server to serve `version`, even if it is marked bad, was rolled back or has failed.
     ///
-    /// If `version` is `None`, selects the first of these that exists: the pinned version, the ready version, the
-    /// announced version. A ready or announced version is skipped if it is bad. Returns the selected version, which is
-    /// served now or as soon as a manager has opened it.
+    /// `None` selects the pinned version, or else one that is prepared but not yet served, or else the announced one.
+    /// The last two are skipped if bad.
+    ///
+    /// Returns the selected version, which is served as soon as it is open.
     pub fn switch_manually(&self, version: Option<VersionId>) -> Result<VersionId, VersionError> {
         let mut state = self.lock_standalone()?;
         let (ready, announced) = (state.report.ready, &state.report.announcement);

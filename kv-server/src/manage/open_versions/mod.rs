@@ -76,11 +76,11 @@ struct ServingState {
 }
 
 impl ServingState {
-    /// Reads the saved state, keeping only the values for the server's current mode.
+    /// Reads the saved state, dropping values that do not apply to the server's current mode so that they cannot
+    /// resurface if the mode changes back.
     ///
-    /// If `owned` is set, an owner such as the operator controls the server, so manual overrides and rollbacks are
-    /// dropped. Otherwise, any former owner's desired state is dropped. This prevents stale values from taking effect
-    /// if the mode changes back.
+    /// A server that is `owned`, for example by the operator, drops manual overrides and rollbacks. A standalone server
+    /// drops any former owner's desired state.
     fn read(dataset_dir: &DatasetDir, owned: bool) -> Self {
         let state: Self = read_json(&dataset_dir.path().join(STATE_FILE));
         match owned {

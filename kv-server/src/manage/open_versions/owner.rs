@@ -15,8 +15,8 @@ impl OpenVersions {
     /// Applies and saves a desired state. If the desired dataset version is already open, the server switches
     /// immediately, even without a version manager.
     ///
-    /// Repeating the current desired state has no effect. A different state must have a higher generation or a
-    /// different owner.
+    /// Resending the current state has no effect. Any other state from the same owner is rejected as stale unless its
+    /// generation is higher.
     pub fn set_desired(&self, desired: Desired) -> Result<(), VersionError> {
         let state = self.lock();
         if !state.owned {
@@ -37,11 +37,8 @@ impl OpenVersions {
 
     /// Applies a desired state from the `--desired-file`, unless a newer state has already arrived over HTTP.
     ///
-    /// The file is ignored if its generation is lower than that of the saved state. It is also ignored if it still
-    /// names the previous owner after a new owner has taken over.
-    ///
-    /// If the generations are equal, the file takes precedence, because the saved state may come from an earlier server
-    /// that used the same disk.
+    /// The file is outdated if it has a lower generation than the saved state, or still names a former owner. It wins a
+    /// tie in generation, because the saved state may come from an earlier server that used the same disk.
     pub(crate) fn set_desired_from_file(&self, desired: Desired) {
         let mut state = self.lock();
         let has_new_owner = state.persisted.file_owner.replace(desired.owner.clone()).as_ref() != Some(&desired.owner);
@@ -78,10 +75,10 @@ impl OpenVersions {
 }
 
 impl Inner {
-    /// Fails if the server has an owner, such as the operator, and that owner has not selected `version`.
+    /// Fails if the server has an owner, such as the operator, that has not selected `version`.
     ///
-    /// The version manager may request an unselected version if it acted on an outdated desired state. It may also do
-    /// so if it is an older sidecar that does not support owners.
+    /// This guards against a version manager that acted on an outdated desired state, and against older sidecars that
+    /// do not support owners.
     pub(super) fn check_desired(&self, version: VersionId) -> Result<(), VersionError> {
         let Selection { serve, fallback, .. } =
             self.persisted.desired.as_ref().map(|it| it.selection).unwrap_or_default();

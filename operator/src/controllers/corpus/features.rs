@@ -23,10 +23,10 @@ fn queue_of(spec: &CorpusSpec) -> Option<&str> {
     spec.events.as_ref()?.queue_url.as_deref()
 }
 
-/// Returns whether the orchestrator's copy of a corpus has the requested settings.
+/// Returns whether the orchestrator's copy of a corpus has the requested features.
 ///
-/// `existing` is `None` if the Orchestrator is too old to support these settings. In that case, change events and the
-/// content index count as disabled. Adaptive listing and compaction are then not compared.
+/// `existing` is `None` if the orchestrator predates these features. The result is then `true` unless `wanted` enables
+/// change events or the content index.
 pub(super) fn is_same(wanted: &v1::PutCorpusRequest, existing: Option<&v1::CorpusFeatures>) -> bool {
     let wanted = v1::CorpusFeatures {
         adaptive_listing: existing.is_some() && wanted.adaptive_listing.unwrap_or_default(),
@@ -39,8 +39,8 @@ pub(super) fn is_same(wanted: &v1::PutCorpusRequest, existing: Option<&v1::Corpu
 
 /// Checks that an administrator has allowed the corpus's SQS queue.
 ///
-/// Workers use their own credentials to read and delete the queue's messages, so users must not be able to choose any
-/// queue. The cluster cannot enforce this, because the operator sends every request as an admin.
+/// Otherwise, a user could make workers read and delete the messages of any queue that their credentials can access.
+/// The orchestrator cannot check this itself, because the operator sends every request as an admin.
 pub(super) fn check_queue(spec: &CorpusSpec, allowed_queues: &[String]) -> Result<(), String> {
     match queue_of(spec).is_none_or(|url| allowed_queues.iter().any(|prefix| is_below(url, prefix))) {
         true => Ok(()),

@@ -56,8 +56,7 @@ fn archive_setting(archives: &Archives) -> Result<v1::ArchiveSetting, String> {
 
 /// Checks that a corpus URL is below one of the tenant's allowed prefixes. `None` allows every URL.
 ///
-/// The tenant's orchestrator cluster performs the same check, but may have an outdated list of prefixes. Changes to the
-/// Site reach the operator before they reach that cluster.
+/// This duplicates a check in the orchestrator, because the operator learns of changes to the Site's prefixes sooner.
 pub(crate) fn check_location(url: &str, allowed_prefixes: Option<&[String]>) -> Result<(), String> {
     let Some(prefixes) = allowed_prefixes else { return Ok(()) };
     let normalized = location::normalize(url);
@@ -93,8 +92,8 @@ pub(crate) fn is_same(wanted: &v1::PutCorpusRequest, existing: &v1::Corpus) -> b
 
 /// Returns whether the request must be sent. `existing` is the cluster's copy of the corpus.
 ///
-/// The request may be needed even if `was_sent` is true. A cluster that was recreated or restored may have an outdated
-/// copy, or none.
+/// A request that `was_sent` is sent again if that copy is outdated or missing, as can happen after the cluster is
+/// recreated or restored.
 pub(crate) fn needs_update(wanted: &v1::PutCorpusRequest, existing: Option<&v1::Corpus>, was_sent: bool) -> bool {
     !was_sent || !existing.is_some_and(|existing| is_same(wanted, existing))
 }

@@ -15,7 +15,8 @@ use super::{
 
 /// Timeout for status requests, which servers handle from memory.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for a request to switch dataset versions. A server responds when it has switched, or after 10 s.
+/// Timeout for a request to switch dataset versions. It exceeds the 10 s that a server may wait for the switch before
+/// responding.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum size of a dataset server's response, in bytes. Normal responses are less than half this size.
 ///

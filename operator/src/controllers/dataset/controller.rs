@@ -306,8 +306,7 @@ async fn apply_objects(dataset: &BatchDataset, ctx: &Context, config_map: &Confi
 /// Pending changes to a dataset's servers. The servers stay available during these changes.
 #[derive(Default)]
 struct ServerChanges {
-    /// Whether a pod template update is waiting for other datasets to update first. This applies only to updates caused
-    /// by an operator upgrade.
+    /// Whether an operator upgrade changed the pod template and this dataset is waiting for its turn to restart.
     staged: bool,
     /// Reason why the volumes cannot be expanded.
     resize_error: Option<String>,
@@ -414,9 +413,8 @@ fn mounts_secret(pod: &Pod, secret: &str) -> bool {
     secrets.any(|name| name == secret)
 }
 
-/// Reads the admin token from the Secret that an older operator created. The Helm chart lets the operator read such
-/// Secrets if they existed at upgrade time. Without this token, the operator cannot reach the old servers until their
-/// pods are replaced.
+/// Reads the admin token that servers started by an older operator require until their pods are replaced. The Helm
+/// chart grants access to its Secret only if that Secret existed at upgrade time.
 async fn legacy_token(ctx: &Context, namespace: &str, secret: &str) -> Option<String> {
     let secrets: Api<Secret> = Api::namespaced(ctx.client.clone(), namespace);
     ctx.metrics.request("get");

@@ -1,7 +1,7 @@
 //! Tells each server which dataset version to serve, through the admin HTTP API.
 //!
-//! Servers also read this information from a mounted ConfigMap, but the kubelet can take a minute to update the mount.
-//! Servers from older Dragnet releases support only HTTP switch requests.
+//! The mounted ConfigMap has the same information, but is not enough: the kubelet can take a minute to update it, and
+//! servers from older releases do not read their version from it.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -48,10 +48,10 @@ pub(super) async fn push_versions(
     join_all(requests).await.into_iter().flatten().collect()
 }
 
-/// Returns the request to send to a server, if any.
+/// Returns the request that brings a server's dataset versions up to date, if one is needed.
 ///
-/// If the server supports version assignments, the request sets its desired state. Servers from older releases get a
-/// switch request instead. Both kinds of server may be running during a rolling update.
+/// Current servers receive their whole desired state, whereas older releases understand only a request to switch
+/// versions. Both kinds may be running during a rolling update.
 fn request_for(server: &Server, decision: &Decision, assignment: Option<&Assignment>) -> Option<Request> {
     let report = server.report.as_ref()?;
     if report.accepts_assignments {

@@ -25,11 +25,10 @@ pub(crate) struct Node {
     pub(crate) replica_of: Option<String>,
 }
 
-/// Returns the topology for `shards` shards with `replicas` servers each. Pod n holds shard n modulo `shards`.
+/// Returns the topology for `shards` shards with `replicas` servers each. Pod `n` holds shard `n % shards`.
 ///
-/// A shard keeps its primary while that server is ready. Otherwise, the shard's first ready server becomes the primary,
-/// because clients read from primaries. The epoch increases if the nodes differ from the nodes of the previous
-/// topology, `before`.
+/// Clients read from primaries, so an unready primary is replaced by its shard's first ready server. Any change from
+/// the previous topology, `before`, increases the epoch.
 pub(crate) fn topology(
     key: (&str, &str),
     shards: u16,

@@ -9,8 +9,8 @@ pub(super) struct Secrets {
     pub(super) secret: Option<v1::Secret>,
 }
 
-/// Builds the request for `spec`. `web_url` is the default base URL for links in alerts. The client adds the
-/// destination's tenant and name.
+/// Builds the request for `spec`, leaving the tenant and name for `TenantClient` to fill in. Links in alerts point to
+/// `web_url` unless the spec overrides it.
 pub(super) fn request(
     spec: &AlertDestinationSpec,
     secrets: Secrets,

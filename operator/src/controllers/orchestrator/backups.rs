@@ -52,7 +52,7 @@ struct BackupState {
     started_at: Option<LogPosition>,
 }
 
-/// A position in a leader's Raft log. It is recorded when a backup starts, or when the operator first sees the leader.
+/// A position in a leader's Raft log, from which log growth is measured to decide when a backup is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct LogPosition {
     node_id: u64,
@@ -60,10 +60,10 @@ struct LogPosition {
 }
 
 impl BackupState {
-    /// Records the end of a backup.
+    /// Records the end of a backup attempt.
     ///
-    /// Only a successful backup resets the baseline for Raft log growth. A backup triggered by log growth therefore
-    /// stays due until it succeeds.
+    /// Raft log growth is measured from the last successful backup, so a backup triggered by growth stays due after a
+    /// failure.
     fn finish(&mut self, is_written: bool, now: Timestamp) {
         self.failed_at = (!is_written).then_some(now);
         let started = self.started_at.take();
@@ -146,8 +146,8 @@ fn failed(spec: &Backup, before: Option<BackupStatus>, error: &Error) -> BackupS
     BackupStatus { error: Some(message), ..before.unwrap_or_default() }
 }
 
-/// Returns the baseline for measuring Raft log growth. Enough growth triggers the next backup. The baseline is reset
-/// when the leader changes or restarts.
+/// Returns the Raft log position from which growth counts towards the next backup. This is `baseline`, or the current
+/// position if the leader has changed or restarted.
 fn growth_baseline(baseline: Option<LogPosition>, leader: &MemberReport) -> LogPosition {
     let now = LogPosition { node_id: leader.node_id, log_bytes: leader.log_bytes };
     baseline.filter(|baseline| baseline.node_id == now.node_id && baseline.log_bytes <= now.log_bytes).unwrap_or(now)
@@ -175,8 +175,8 @@ struct BackupRequest {
     cluster_id: String,
     interval: SignedDuration,
     forced: bool,
-    /// The value of the annotation that triggers backups. If the annotation is absent, this is the value recorded with
-    /// the previous backup.
+    /// The latest value of the annotation that requests a backup, even if it has since been removed. Saved in the
+    /// status so that the same request is not handled twice.
     trigger: Option<String>,
     started_at: Timestamp,
 }
@@ -199,11 +199,11 @@ async fn write(
     Ok(BackupStatus { asked: trigger, ..summary(&leader.list_backups(&spec.url).await?, &cluster_id, started_at) })
 }
 
-/// Looks for a recent backup that the status does not record. This happens if the operator stops before writing the
-/// status.
+/// Finds a backup that is missing from the status because the operator stopped before recording it, so that the backup
+/// is not repeated.
 ///
-/// Returns when the backup was taken, according to the leader's clock. Only the newest backup is considered, and it
-/// must be less than `interval` old.
+/// Returns its time on the leader's clock. Considers only the newest backup, and only if it is less than `interval`
+/// old.
 fn unrecorded_backup(
     before: Option<&BackupStatus>,
     stored: &[StoredBackup],

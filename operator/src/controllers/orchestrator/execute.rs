@@ -94,8 +94,7 @@ async fn report_scaling(ctx: &Context, orchestrator: &Orchestrator, before: Opti
     }
 }
 
-/// Executes a step. Returns the new status and a flag that is true if the step did anything. The status is `None` if it
-/// is unchanged.
+/// Executes a step. Returns the resource's new status, if it changed, and whether any action was taken.
 pub(crate) async fn step(
     ctx: &Context,
     dialer: &Dialer,
@@ -261,10 +260,10 @@ pub(crate) async fn step(
     Ok((None, true))
 }
 
-/// Returns the URL of the backup to restore. `from` is the value of the recovery annotation. Asks the pods in
-/// `ordinals` to list the backups.
+/// Resolves `from`, the value of the recovery annotation, to the URL of one backup. Tries the pods in `ordinals` until
+/// one can list the backups.
 ///
-/// If no pod can list backups or no backup matches, the error includes a remedy.
+/// If none can, or no backup matches, the error tells the user what to correct.
 async fn find_backup(
     ordinals: &[i32],
     member_client: impl Fn(i32) -> Result<MemberClient, Error>,

@@ -30,8 +30,8 @@ pub(crate) struct Load {
     pub(crate) sessions: Vec<Session>,
     /// Number of pending segments that are not leased.
     pub(crate) waiting: u64,
-    /// Number of corpus listings that are due. Like scans, listings need workers. The `waiting` count does not reflect
-    /// them, because files enter the backlog only after they are listed.
+    /// Number of corpus listings that are due. They need workers too, but are not reflected in `waiting`, which covers
+    /// only files that are already listed.
     pub(crate) listings: u64,
     /// Number of leased segments plus the number of running listings.
     pub(crate) working: u64,

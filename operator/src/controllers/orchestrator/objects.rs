@@ -138,10 +138,10 @@ pub(crate) fn certificates(orchestrator: &Orchestrator) -> Result<[SecretEntry; 
     Ok([entry(member), entry(admin)])
 }
 
-/// Mounts the member's certificate. Also mounts an admin certificate for `dragnet` commands that run in the pod.
+/// Mounts the member's certificate, and an admin certificate for `dragnet` commands that run in the pod.
 ///
-/// Authentication is configured with flags, not environment variables. An image without authentication support would
-/// ignore the variables and accept every client. Unknown flags make it fail to start instead.
+/// Authentication is configured with flags, so that an image that does not support it fails to start. With environment
+/// variables, such an image would silently accept every client.
 fn mount_identity(container: &mut Container, orchestrator: &Orchestrator, access: Access) -> Volume {
     const DIR: &str = "/etc/dragnet/identity";
     let arguments = [format!("--access={access}"), format!("--identity={DIR}/{}", Role::Member)];
@@ -229,8 +229,8 @@ pub(super) fn backup_credentials(orchestrator: &Orchestrator) -> Option<&ObjectC
     orchestrator.spec.backup.as_ref()?.credentials.as_ref()
 }
 
-/// Passes separate backup credentials to the container in environment variables. Always sets at least one backup
-/// variable. Otherwise, members would fall back to the main storage credentials.
+/// Passes separate backup credentials to the container in environment variables. Sets at least one variable even if
+/// `credentials` is empty, because members that find none use the main storage credentials.
 fn configure_backup_storage(container: &mut Container, credentials: &ObjectCredentials) -> Option<Volume> {
     let volume = storage::configure(container, credentials, "backup-storage", BACKUP_ENV_PREFIX);
     if credentials.allow_http != Some(true) {
@@ -240,8 +240,8 @@ fn configure_backup_storage(container: &mut Container, credentials: &ObjectCrede
     volume
 }
 
-/// Returns a digest of the template inputs that a user can change. The digest does not depend on the operator's
-/// version.
+/// Returns a digest of the user's settings that affect the pod template. It is stable across operator versions, so it
+/// distinguishes a user's change from an operator upgrade.
 pub(crate) fn requested(orchestrator: &Orchestrator) -> String {
     let spec = &orchestrator.spec;
     let inputs =

@@ -129,8 +129,8 @@ impl Observed {
             .max_by_key(|(_, report)| report.term)
     }
 
-    /// Returns whether the cluster may have a quorum. This is true if any member is in contact with a leader. If the
-    /// operator cannot reach a member, it relies on the pod's readiness instead.
+    /// Returns whether there is any sign of a quorum: a member is in contact with a leader, or a pod that the operator
+    /// cannot reach is still marked ready.
     pub(crate) fn shows_quorum(&self) -> bool {
         let is_alive = |pod: &Pod| match &pod.report {
             Some(report) => report.node_id != 0 && report.ready,

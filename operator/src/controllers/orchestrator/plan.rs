@@ -50,8 +50,8 @@ pub(crate) enum Step {
     ChooseClusterId {
         cluster_id: String,
     },
-    /// Ask one of the pods in `ordinals` to find the backup at `from`. Then record the recovery in the status. Nothing
-    /// is deleted until this step succeeds.
+    /// Begin a recovery by having one of the pods in `ordinals` find the backup at `from`, and record it in the status.
+    /// Nothing is deleted until this step succeeds.
     FindBackup {
         ordinals: Vec<i32>,
         from: String,

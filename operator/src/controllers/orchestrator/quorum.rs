@@ -19,8 +19,8 @@ const ELECTION_GRACE: SignedDuration = SignedDuration::from_secs(60);
 /// Grace period for a starting pod, which may have to read a large Raft log. The period equals the time that the
 /// startup probe allows.
 const STARTUP_GRACE: SignedDuration = SignedDuration::from_secs(300);
-/// Minimum delay between reporting a lost quorum and starting a requested recovery. It exceeds the 40 s that Kubernetes
-/// takes to mark the pods of a lost node as unready.
+/// Minimum delay between reporting a lost quorum and starting a requested recovery. Long enough for Kubernetes to mark
+/// the pods of a lost node as unready, which takes 40 s.
 const RECOVERY_DELAY: SignedDuration = SignedDuration::from_secs(60);
 
 /// State of a cluster without a visible leader.
@@ -69,10 +69,10 @@ pub(crate) fn quorum(observed: &Observed) -> Quorum {
     Quorum::Undecided { reason, message }
 }
 
-/// Returns whether a requested recovery may start. At least `RECOVERY_DELAY` must have passed since the resource's
-/// status reported the loss of quorum.
+/// Returns whether the status has reported a lost quorum for at least `RECOVERY_DELAY`, so that a requested recovery
+/// may start.
 ///
-/// `confirmed` has the same meaning as in [`Quorum::Lost`].
+/// `confirmed` means that a majority of the volumes is known to be gone.
 pub(crate) fn may_recover(observed: &Observed, confirmed: bool) -> bool {
     let conditions = observed.resource.status.iter().flat_map(|status| &status.conditions);
     let mut reported = conditions.filter(|condition| condition.type_ == ConditionType::QuorumHealthy.as_str());
@@ -135,8 +135,8 @@ fn is_loss_reported(observed: &Observed) -> bool {
     condition.is_some_and(|condition| condition.status == "False" && condition.reason == reason::QUORUM_LOST)
 }
 
-/// Returns the grace period for unresponsive voters. The period is longer while one of these voters is starting without
-/// errors.
+/// Returns how long to wait for unresponsive voters before reporting a problem. Allows more time if one of them is
+/// still starting and no pod reports an error.
 fn grace_period(observed: &Observed, unresponsive: &[i32]) -> SignedDuration {
     let is_starting = |ordinal: &i32| {
         let created = observed.pods.get(ordinal).and_then(|pod| pod.created);

@@ -23,8 +23,8 @@ use super::{
 /// Namespace and name of an Orchestrator.
 type Key = (String, String);
 
-/// How long to wait for an unhealthy cluster to recover before updating it anyway. The new pod template may fix the
-/// cluster. Its update starts only while a slot is free, but does not occupy that slot.
+/// How long to wait for an unhealthy cluster to recover before updating it anyway, in case the new pod template fixes
+/// it. Such an update waits for the concurrency limit, but does not count towards it.
 const UNHEALTHY_GRACE: SignedDuration = SignedDuration::from_secs(60);
 
 /// Returns whether a rolling update is complete: every pod is up to date and healthy. Until then, the cluster counts
@@ -33,15 +33,15 @@ pub(crate) fn is_update_complete(plan: &Plan) -> bool {
     plan.roll.is_none() && plan.step == Step::Nothing
 }
 
-/// Returns whether the cluster is healthy except for an annotation left over from recovery. The annotation might never
-/// be removed.
+/// Returns whether the cluster's only problem is a leftover recovery annotation. Such a cluster must not hold up the
+/// updates of others, because the annotation might never be removed.
 fn only_annotation_remains(plan: &Plan, observed: &Observed) -> bool {
     let is_left = matches!(plan.step, Step::Stuck { reason: reason::RECOVERY_FAILED, .. });
     is_left && plan.roll.is_none() && is_fully_healthy(observed)
 }
 
-/// Limits the number of concurrent cluster updates. The limiter's state is not persisted. After the operator restarts,
-/// updates in progress take priority over new ones.
+/// Limits the number of concurrent cluster updates. Its state is kept only in memory, but updates in progress still
+/// take priority over new ones after an operator restart.
 #[derive(Debug, Default)]
 pub(crate) struct UpgradeLimiter(Mutex<State>);
 

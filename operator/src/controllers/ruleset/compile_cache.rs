@@ -57,16 +57,16 @@ impl CompileCache {
         locked(&self.checked).get(name).filter(|checked| checked.spec_version.as_ref() == Some(spec_version)).cloned()
     }
 
-    /// Returns the cached result if it matches `cache_key`, which identifies the sources and options. Ignores the
-    /// spec's generation.
+    /// Returns the cached compiler report if the sources and options, as identified by `cache_key`, are unchanged.
+    /// Other edits to the spec do not cause a cache miss.
     pub(crate) fn report(&self, name: &Name, cache_key: Digest) -> Option<Arc<CompileReport>> {
         let checked = locked(&self.checked);
         let entry = checked.get(name)?.rules.as_ref().ok()?;
         (entry.cache_key == cache_key).then(|| Arc::clone(&entry.report))
     }
 
-    /// Caches a result, unless a referenced ConfigMap changed during compilation. `since` is the change count from
-    /// before the compilation.
+    /// Caches a result, unless a referenced ConfigMap changed during compilation. Obtain `since` from `change_count`
+    /// before compiling.
     pub(crate) fn insert(&self, name: &Name, since: ChangeCount, checked: Checked) {
         let mut entries = locked(&self.checked);
         if self.change_count() == since {

@@ -37,9 +37,10 @@ impl CompileQueue {
         Self { max_wait, locks: Mutex::default() }
     }
 
-    /// Acquires the namespace's compile lock. Returns `None` on timeout, and the caller should then requeue.
+    /// Waits up to `max_wait` for the namespace's compile lock. On timeout, returns `None`, and the caller should
+    /// requeue.
     ///
-    /// The timeout is `max_wait`. It is zero if the lock has already been held for at least `max_wait`.
+    /// Gives up immediately if the current holder has already had the lock for that long.
     pub(super) async fn acquire(&self, namespace: &str) -> Option<NamespaceGuard> {
         let entry = self.entry(namespace);
         let acquired_at = || entry.acquired_at.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,10 +1,10 @@
-//! Compiles rules and splits them into units, in sandboxed child processes.
+//! Compiles rules and splits them into groups (units), in sandboxed child processes.
 //!
-//! libyara is written in C, and any user who can create a YaraRuleset controls libyara's input. A crash, an endless
-//! loop or excessive memory use must end only the child.
+//! Any user who can create a YaraRuleset can feed input to libyara, a C library. Child processes protect the operator
+//! from its crashes, endless loops and excessive memory use.
 //!
-//! Kubernetes kills a whole container that runs out of memory, so each child gets only a share of the container's
-//! memory limit. If a child dies, the task is retried once with the memory of all children combined.
+//! Each child gets only a share of the container's memory, because Kubernetes kills a whole container that exceeds its
+//! limit. If a child dies, its task is retried once with all shares combined.
 //!
 //! A child is sandboxed like a scanner and cannot open files, such as the operator's token. If the sandbox is
 //! unavailable, no rules are compiled.
@@ -130,8 +130,8 @@ fn memory_hint(memory_mib: Option<u64>) -> String {
     memory_mib.map(send).unwrap_or_default()
 }
 
-/// The output of a compiler child process. It holds the process's semaphore permits until it is dropped, so the
-/// concurrency limit also bounds the number of outputs in memory.
+/// The output of a compiler process. The process counts towards the concurrency limit until this value is dropped, so
+/// outputs cannot pile up in memory.
 #[derive(Debug)]
 pub(crate) struct Output<'a> {
     pub(crate) bytes: Vec<u8>,

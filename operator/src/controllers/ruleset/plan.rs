@@ -62,10 +62,10 @@ impl Desired {
     }
 }
 
-/// Returns the next step towards `desired`. `existing` is the orchestrator's copy of the ruleset.
+/// Returns the next step that brings `existing`, the orchestrator's copy of the ruleset, closer to `desired`.
 ///
-/// A push activates a ruleset, so changes to a paused ruleset are pushed only when it resumes. Rules that do not
-/// compile are never pushed. In that case, the previous ruleset version stays active and can still be paused.
+/// Changes to a paused ruleset are held back until it resumes, because pushing them would activate it. If the new rules
+/// do not compile, the previous version stays active and can still be paused.
 pub(crate) fn plan(desired: &Desired, existing: Option<&v1::Ruleset>) -> Plan {
     let Desired { digest, intent, expires_in, .. } = desired;
     let state = existing.map(v1::Ruleset::state);

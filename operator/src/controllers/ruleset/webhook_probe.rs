@@ -71,8 +71,8 @@ impl WebhookProbe {
     }
 }
 
-/// Returns an invalid spec, in which two files have the same YARA namespace. The webhook rejects this spec without
-/// using the compiler, which may be busy.
+/// Returns a spec that the webhook can reject even while the compiler is busy, because the error needs no compilation:
+/// two files have the same YARA namespace.
 pub(crate) fn invalid_spec() -> Value {
     let source = |name: &str| json!({ "name": name, "inline": "rule a { condition: true }" });
     json!({ "feed": null, "skipInvalid": false, "sources": [source("asked.yar"), source("asked.yara")] })

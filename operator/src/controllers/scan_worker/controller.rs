@@ -49,7 +49,8 @@ const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(15);
 /// Poll interval while pods are starting or stopping.
 const ACTIVE_POLL_INTERVAL: Duration = Duration::from_secs(3);
 
-/// The cached name of the field manager that set `spec.replicas`. It is valid until the resource's generation changes.
+/// The client that set `spec.replicas`, identified by its field manager name. Cached until the resource's generation
+/// changes.
 #[derive(Clone)]
 struct Scaler {
     generation: Option<i64>,

@@ -56,11 +56,11 @@ pub(crate) fn name(worker: &ScanWorker) -> String {
     format!("{}-scan-worker", worker.name_any())
 }
 
-/// Returns whether `pod` belongs to the Deployment.
+/// Returns whether `pod` belongs to the Deployment, judging by their names.
 ///
-/// Kubernetes names a pod `DEPLOYMENT-DIGEST-SUFFIX`, and drops the second dash if the name is too long. The text after
-/// `DEPLOYMENT-` therefore has at most one dash. More dashes indicate another Deployment with a longer name, such as
-/// `a-scan-worker-b`.
+/// A prefix match is not enough, because `a-scan-worker` would also match the pods of `a-scan-worker-b`. The rest of
+/// the name must therefore have at most one dash: Kubernetes appends `DIGEST-SUFFIX`, and drops that dash in long
+/// names.
 pub(crate) fn is_pod_of(deployment: &str, pod: &str) -> bool {
     let rest = pod.strip_prefix(deployment).and_then(|rest| rest.strip_prefix('-'));
     rest.is_some_and(|rest| rest.matches('-').count() <= 1)

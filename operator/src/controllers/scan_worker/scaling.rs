@@ -20,8 +20,8 @@ pub(crate) struct History {
     recommended: VecDeque<(Duration, i32)>,
     /// Number of pods that the operator last set. If the current number differs, a user has scaled the pool.
     written: Option<i32>,
-    /// The pod count in the operator's last scaling request, if that request failed. The count is remembered because
-    /// the API server may have applied it despite the error.
+    /// The pod count of the last scaling request, if it failed. The API server may have applied it anyway, which must
+    /// not be mistaken for manual scaling.
     attempted: Option<i32>,
     manual: Option<Duration>,
     started_at: Option<Duration>,
@@ -40,15 +40,15 @@ pub(crate) struct Recommendation {
 }
 
 impl History {
-    /// Restores a manual scaling override after the operator restarts. The pool then keeps its size for another full
-    /// stabilization window. Has no effect after the first size recommendation.
+    /// Carries a manual resize across an operator restart. If `manual` is set, the pool keeps its size for another full
+    /// stabilization window. Has no effect once `recommend` has been called.
     pub(crate) fn restore_manual(&mut self, manual: bool, now: Duration) {
         if manual && self.started_at.is_none() {
             self.manual = Some(now);
         }
     }
 
-    /// Records a failure to scale the pool to the recommended size. `before` is the number of pods before the attempt.
+    /// Records that scaling the pool failed, so that its unchanged size, `before`, is not mistaken for manual scaling.
     pub(crate) fn record_failed_write(&mut self, before: i32) {
         self.attempted = self.written.replace(before);
     }
@@ -57,8 +57,8 @@ impl History {
 /// Annotation that makes Kubernetes remove pods with lower values first.
 pub(crate) const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 
-/// Returns the pods whose deletion cost needs an update, each with its new cost. The cost is the pod's number of
-/// running jobs. A missing annotation counts as 0.
+/// Returns the deletion costs to set, by pod name, so that a scale-in removes the pods with the fewest running jobs
+/// first. Omits pods that already have the right cost, which defaults to 0.
 pub(crate) fn deletion_costs<'p>(
     pods: impl Iterator<Item = &'p Pod>,
     leases: &BTreeMap<String, u32>,
@@ -71,8 +71,8 @@ pub(crate) fn deletion_costs<'p>(
     costs.collect()
 }
 
-/// Returns the maximum number of cores in a pool. A pool without autoscaling also takes a share of the work, so it
-/// counts at its fixed size.
+/// Returns the number of cores in a pool at its maximum size, which determines its share of the work. A pool without
+/// autoscaling counts at its fixed size.
 pub(crate) fn capacity(spec: &ScanWorkerSpec) -> u64 {
     let autoscaled = spec.autoscaling.as_ref().filter(|_| !spec.paused);
     let pods = autoscaled.map_or(spec.replicas, |autoscaling| autoscaling.max_replicas);

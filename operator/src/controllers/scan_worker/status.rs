@@ -25,8 +25,8 @@ pub(crate) struct StatusInputs<'a> {
     pub(crate) sessions: Option<(i32, i64)>,
     pub(crate) backlog: Option<i64>,
     pub(crate) recommendation: Option<Recommendation>,
-    /// The Kubernetes field manager that scaled the pool manually. `None` unless the autoscaler is keeping the pool at
-    /// that size.
+    /// The client that scaled the pool manually, identified by its field manager name. Set only while the autoscaler is
+    /// honouring the manual size.
     pub(crate) scaled_by: Option<&'a str>,
     /// References that could not be resolved.
     pub(crate) unresolved: Vec<Unresolved>,

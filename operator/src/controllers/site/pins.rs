@@ -43,8 +43,8 @@ pub(super) struct Pins {
 }
 
 impl Pins {
-    /// Collects the tenants that the spec pins to a cell. Also includes any tenant that is still marked
-    /// `pinned_by_spec` in the status.
+    /// Collects the tenants whose pins the operator manages: those that the spec pins now, and those that it pinned
+    /// earlier and that still need unpinning.
     pub(super) fn of(site: &Site) -> Self {
         let recorded = site.status.iter().flat_map(|status| &status.tenants).filter(|tenant| tenant.pinned_by_spec);
         let specified = site.spec.tenants.iter().filter(|tenant| tenant.pin.is_some());

@@ -17,7 +17,7 @@ use crate::{
     runtime::{Context, Error},
 };
 
-/// Timeout of a call. It is longer than the time that the router waits for a cell to elect a leader.
+/// Timeout of a call. Long enough to cover the router's wait for a leader election in a cell.
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) struct RouterClient(SiteClient<Channel>);

@@ -17,8 +17,8 @@ use crate::runtime::{
     stateless::Workload,
 };
 
-/// Maximum number of tenants in a Site's status. The tenants in `spec.tenants` are listed first. They always fit,
-/// because `spec.tenants` has a lower limit.
+/// Maximum number of tenants listed in a Site's status. Those in `spec.tenants` are never cut off, because they come
+/// first and the spec cannot hold this many.
 const MAX_TENANTS: usize = 1000;
 
 /// The results of one reconcile.

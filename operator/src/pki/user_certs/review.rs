@@ -43,9 +43,7 @@ async fn in_cluster(
     roles::identity(namespace, name, role, user(spec)).map(Ok)
 }
 
-/// Decides which identity a user gets in a Site. Returns the reason if access is denied.
-///
-/// The Site is called `name` and is in the namespace `home`. The user is in `namespace`.
+/// Returns the identity that a user of `namespace` gets in the Site `home/name`, or the reason for denying access.
 async fn in_site(
     ctx: &Context,
     spec: &CertificateSigningRequestSpec,

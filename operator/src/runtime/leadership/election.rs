@@ -1,8 +1,8 @@
 //! Leader election over a Kubernetes Lease, without I/O.
 //!
-//! Clocks of different machines are never compared. A standby replica measures on its own clock how long the Lease has
-//! been unchanged. After a full lease duration (the term), the standby considers the leader gone. The leader measures
-//! the term from just before sending its last successful renewal, and so stops acting before any standby may take over.
+//! Clocks of different machines are never compared. A standby takes over once it has seen no renewal for a full lease
+//! duration (the term). The leader stops acting before then, because its timer starts earlier: just before it sends a
+//! renewal, rather than when the renewal becomes visible.
 //!
 //! Writes are a compare-and-swap on the resource version, so only one of two concurrent writers wins.
 

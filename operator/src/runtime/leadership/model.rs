@@ -69,8 +69,8 @@ struct PendingWrite {
     /// Identity of the sender, which may have exited since.
     holder: String,
     step: Step,
-    /// The time when the server receives the write, according to the simulation's global clock. The response arrives at
-    /// `responded_at`, unless `lost` is set.
+    /// Global simulation time at which the write reaches the server. The response follows at `responded_at`, unless it
+    /// is `lost`.
     delivered: u64,
     responded_at: u64,
     lost: bool,

@@ -31,7 +31,8 @@ pub(crate) struct Cron {
     days: Values,
     months: Values,
     weekdays: Values,
-    /// Whether both day fields are restricted, in which case a day needs to match only one of them.
+    /// Whether both the day of the month and the day of the week are restricted. Cron then runs on dates that match
+    /// either.
     is_either_day: bool,
 }
 

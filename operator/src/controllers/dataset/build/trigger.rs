@@ -52,10 +52,10 @@ fn is_next_due(dataset: &BatchDataset, build: &BuildStatus, now: Timestamp) -> b
         && !is_rolling_out(dataset, now)
 }
 
-/// Returns whether a rollout is in progress and has not timed out. Scheduled builds are postponed while this is true.
+/// Returns whether scheduled builds must wait for a rollout in progress.
 ///
-/// A new dataset version supersedes the current rollout, so frequent builds could otherwise prevent any rollout from
-/// finishing. A stuck rollout does not postpone builds, because a new version may fix the problem.
+/// Each new dataset version supersedes the current rollout, so frequent builds could keep any rollout from finishing.
+/// Returns `false` for a stopped or timed-out rollout, because a new version may fix the problem.
 fn is_rolling_out(dataset: &BatchDataset, now: Timestamp) -> bool {
     let Some(rollout) = dataset.status.as_ref().and_then(|status| status.rollout.as_ref()) else { return false };
     let rules = &dataset.spec.rollout;

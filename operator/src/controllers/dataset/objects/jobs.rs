@@ -136,9 +136,10 @@ fn build_args(dataset: &BatchDataset, source: &DatasetSource, status: &BuildStat
     args
 }
 
-/// Returns whether the builder reads the source directly from object storage. Direct access is required to select a
-/// partition or to detect changed files. All other builds read a local copy, because older builder images do not accept
-/// a URL.
+/// Returns whether the builder reads the source from object storage rather than from a local copy.
+///
+/// Older builder images do not accept a URL, so direct access is used only where required: to select a partition or to
+/// detect changed files.
 fn reads_storage(dataset: &BatchDataset, source: &DatasetSource, status: &BuildStatus) -> bool {
     let is_scheduled = dataset.spec.build.as_ref().is_some_and(|build| build.schedule.is_some());
     source.partitioned || is_scheduled || status.if_changed
@@ -187,8 +188,8 @@ fn fetcher(
     (fetch, volume)
 }
 
-/// Returns the resource requirements of each build container. In a namespace with a resource quota, Kubernetes rejects
-/// a pod unless all its containers have resource requirements.
+/// Returns the resource requirements for a build container. Set them on every container, or a namespace with a resource
+/// quota will reject the pod.
 fn requirements(build: &Build) -> ResourceRequirements {
     build.resources.with_defaults(&[("cpu", "100m".to_owned()), ("memory", "512Mi".to_owned())]).requirements()
 }

@@ -56,10 +56,9 @@ fn object_meta(dataset: &BatchDataset, name: String, component: Component) -> Ob
 
 /// Returns the StatefulSet of the dataset servers.
 ///
-/// The environment variables named by `DESIRED_FILE_ENV` and `SERVER_NAME_ENV` let the operator choose which dataset
-/// version each server serves. A StatefulSet from an older operator lacks these variables. Adding them would restart
-/// the pods and interrupt shards that have a single replica, and the old image probably does not support them anyway.
-/// The variables are therefore added only when the pod template changes for another reason.
+/// A StatefulSet from an older operator lacks `DESIRED_FILE_ENV` and `SERVER_NAME_ENV`, the variables that let the
+/// operator choose each server's version. They are added only once the pod template changes anyway. Restarting just for
+/// them would interrupt single-replica shards, and the old image probably does not support them.
 pub(crate) fn stateful_set(settings: &Settings, dataset: &BatchDataset, existing: Option<&StatefulSet>) -> StatefulSet {
     let unchanged = existing.and_then(|existing| {
         let unowned = render_stateful_set(settings, dataset, Vec::new());

@@ -13,9 +13,10 @@ use kv_admin::{Assignment, Selection};
 use super::Decision;
 use crate::controllers::dataset::observed::Server;
 
-/// Returns a dataset's first assignment of versions to servers, for example after an upgrade from an older operator.
-/// The caller must store the assignment before replacing pods. The new pods can then resume serving without waiting for
-/// the operator.
+/// Assigns the currently served version to all servers. Used when a dataset has no assignment yet, as after an upgrade
+/// from an older operator.
+///
+/// Store the result before replacing pods, so that new pods can resume serving without waiting for the operator.
 pub(crate) fn initial_assignment(owner: &str, status: &BatchDatasetStatus, now: Timestamp) -> Option<Assignment> {
     let decision = Decision { serving: Some(status.serving_version.clone()?), ..Decision::default() };
     next_assignment(owner, &decision, &[], None, now)
@@ -24,8 +25,8 @@ pub(crate) fn initial_assignment(owner: &str, status: &BatchDatasetStatus, now: 
 /// Assigns dataset versions to servers according to `decision`. If there is no version to assign, returns the previous
 /// assignment, `known`.
 ///
-/// The generation number increases whenever the assignment changes. It also increases if a server holds a different
-/// assignment with the same or a higher generation. That server would otherwise reject the new assignment as stale.
+/// Servers reject a change unless its generation is higher than theirs. The generation therefore increases with every
+/// change, and also skips past that of any conflicting assignment that a server holds.
 pub(crate) fn next_assignment(
     owner: &str,
     decision: &Decision,
@@ -70,10 +71,10 @@ fn selections(decision: &Decision, servers: &[Server]) -> Option<(Selection, BTr
     Some((default, overrides.collect()))
 }
 
-/// Returns the initial version for a dataset that serves nothing yet. This version needs no rollout.
+/// Returns the version that a dataset starts with when it serves nothing yet. No rollout is needed for it.
 ///
-/// Returns `None` while a server is opening a version from its disk. This happens with volumes retained from a deleted
-/// resource. The version on disk is then served first, and a normal rollout replaces it with `decision.target`.
+/// Returns `None` while a server is opening a version left on a retained volume by a deleted resource. That version is
+/// served first, and a normal rollout then replaces it with `decision.target`.
 fn first_version<'a>(decision: &'a Decision, servers: &[Server]) -> Option<&'a str> {
     let is_resuming = servers.iter().any(|server| server.report.as_ref().is_some_and(|report| report.is_opening));
     decision.target.as_deref().filter(|_| !is_resuming)

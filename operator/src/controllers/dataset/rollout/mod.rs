@@ -9,14 +9,12 @@
 //! A rollout fails if a server with the new version is unready for 30 s, restarts, has too few keys or fails too many
 //! reads. It also fails if verification fails or the deadline passes.
 //!
-//! A failed version is retried only when the spec changes and names that version, so a rollout must not fail on weak
-//! evidence. A server that is terminating, was already unready, or does not respond therefore does not fail the
-//! rollout. Such a server delays the rollout until the server returns, and meanwhile a newer version may supersede the
-//! rollout.
+//! A server that is terminating, unresponsive or was already unready only delays the rollout, until the server returns
+//! or a newer version supersedes the rollout. Failing on such weak evidence would be costly, because a failed version
+//! is retried only when the spec changes and names it.
 //!
-//! The `assignment` module converts a decision to the desired state of each server that accepts assignments. Servers
-//! from older releases need switch requests instead. This includes servers that are still starting, which would
-//! otherwise load the announced version.
+//! The `assignment` module converts a decision to each server's desired state. Servers from older releases get switch
+//! requests instead, even while they are starting, because they would otherwise load the announced version.
 
 mod assignment;
 
@@ -34,13 +32,13 @@ use super::observed::{Server, latest_announcement};
 
 pub(crate) use assignment::{initial_assignment, next_assignment};
 
-/// Poll interval while the servers' state is changing. A poll sends one request to each server. It does not call the
+/// Poll interval while the servers' state is changing. Each poll costs one request per server and none to the
 /// Kubernetes API.
 pub(crate) const ACTIVE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Poll interval while nothing changes.
 pub(crate) const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(20);
-/// How long a server may be unready before the rollout fails. This is long enough to tolerate two failed probes or a
-/// briefly overloaded node. It equals 15 times [`ACTIVE_POLL_INTERVAL`].
+/// How long a server may be unready before the rollout fails. It spans 15 polls, enough to tolerate two failed probes
+/// or a briefly overloaded node.
 const UNREADY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of failed versions that are remembered.
 const MAX_BAD_VERSIONS: usize = 20;
@@ -285,9 +283,9 @@ fn roll_back(inputs: &RolloutInputs<'_>, rollout: &RolloutStatus, decision: Deci
 
 /// Selects the canaries, which switch to a new dataset version first.
 ///
-/// The canaries are the last pods of each shard, so every shard is tested while its other pods still serve the old
-/// version. With one server per shard, that rule would select every pod. In that case, the canaries are the last pods
-/// of the whole dataset.
+/// Takes the last `canary_percent` percent of each shard's pods, so every shard is tested while its other pods serve
+/// the old version. If each shard has only one pod, that would select them all, so the percentage applies to the whole
+/// dataset instead.
 fn canaries<'a>(inputs: &RolloutInputs<'a>) -> Vec<&'a Server> {
     let percent = usize::try_from(inputs.rules.canary_percent).unwrap_or(100);
     let last = |servers: &[&'a Server]| {
@@ -315,8 +313,8 @@ fn elapsed_since(inputs: &RolloutInputs<'_>, since: &str) -> Duration {
     Duration::try_from(elapsed).unwrap_or_default()
 }
 
-/// Returns whether a starting server would load `version` by default. Servers from older releases load the announced
-/// version at startup. Returns `false` if the server is already serving a version.
+/// Returns whether a server is still starting and sees `version` as the announced one. A server from an older release
+/// would then load that version unless told otherwise.
 fn would_start_with(server: &Server, version: &str) -> bool {
     let report = server.report.as_ref().filter(|report| report.serving.is_none());
     report.is_some_and(|report| report.announced.as_deref() == Some(version))
@@ -346,12 +344,12 @@ fn valid_baseline<'a>(rollout: &'a RolloutStatus, server: &Server) -> Option<&'a
     rollout.before.get(&server.pod).filter(|before| before.ready && !server.terminating)
 }
 
-/// Records which servers are unresponsive or terminating. Resets the deadline of the current phase if a server has come
-/// back or recovered.
+/// Updates the baselines: the servers' states before the switch, against which the new version is judged.
 ///
-/// Also updates baselines. A baseline is a server's state before it switches versions. A missing or unready server gets
-/// a new baseline once it is ready with the old version. A server also gets a new baseline if it restarts before it is
-/// asked to switch.
+/// A server that was missing or unready, or that restarted before its turn to switch, gets a new baseline once it is
+/// ready with the old version.
+///
+/// Also tracks unresponsive and terminating servers, and resets the phase's deadline when a server returns or recovers.
 fn update_baselines(inputs: &RolloutInputs<'_>, rollout: &mut RolloutStatus) {
     let is_absent = |server: &&&Server| server.report.is_none() || server.terminating;
     let absent: Vec<_> = awaited(inputs, rollout).iter().filter(is_absent).map(|server| server.pod.clone()).collect();

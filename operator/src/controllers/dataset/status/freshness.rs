@@ -63,10 +63,10 @@ pub(super) fn condition(inputs: &StatusInputs<'_>, status: &BatchDatasetStatus) 
     }
 }
 
-/// Returns the condition `Fresh=False` if the last known dataset version has become stale.
+/// Returns `Fresh=False` if the last known dataset version has become stale.
 ///
-/// This is called when a reconcile fails. Otherwise, the dataset would keep looking fresh during a persistent error,
-/// such as a quota that rejects every Job.
+/// Call this when a reconcile fails, so that staleness is still reported during a persistent error, such as a quota
+/// that rejects every Job.
 pub(crate) fn stale_after_error(before: &BatchDatasetStatus, now: Timestamp) -> Option<ConditionUpdate> {
     let stale = before.stale_time.as_ref()?.parse().ok().filter(|stale: &Timestamp| *stale <= now)?;
     let message = format!("the served version has been stale since {stale:.0}; see the Degraded condition");

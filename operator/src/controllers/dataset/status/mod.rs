@@ -109,8 +109,8 @@ fn server_status(server: &Server) -> ServerStatus {
     }
 }
 
-/// Sums `value_of` over all shards. For each shard, uses the report of one server that serves `version`. Returns `None`
-/// if the value is unavailable for any shard.
+/// Returns the total of a per-shard value for `version`, counting one replica of each shard. Returns `None` if any
+/// shard's value is unavailable.
 fn sum(
     servers: &[Server],
     version: Option<&str>,

@@ -230,8 +230,8 @@ fn adoption_note(observed: &Observed) -> &'static str {
     }
 }
 
-/// Returns whether the plan replaces a pod or waits for an unhealthy member. Neither happens while the cluster is still
-/// being created.
+/// Returns whether the plan shows that the cluster is past its initial setup. Only such a cluster replaces pods or
+/// waits for an unhealthy member.
 fn is_established(step: &Step, plan: &Plan) -> bool {
     plan.roll.is_some() || matches!(step, Step::Wait { reason: reason::MEMBER_UNHEALTHY, .. })
 }

@@ -1,8 +1,7 @@
 //! Reconciles `spec.feed` of a YaraRuleset. The orchestrator polls the feed and creates the ruleset versions.
 //!
-//! Analysts write YaraRulesets, but the operator calls the orchestrator as an administrator. This must not let analysts
-//! approve their own feeds. The operator therefore checks `spec.allowedFeeds` of the Orchestrator or Site. It approves
-//! a feed only if the feed's URL equals a listed URL or is a path below one.
+//! The operator approves a feed only if its URL is at or below an entry in `spec.allowedFeeds` of the Orchestrator or
+//! Site. Otherwise, analysts who write YaraRulesets could use the operator's admin rights to approve their own feeds.
 
 mod conditions;
 mod plan;

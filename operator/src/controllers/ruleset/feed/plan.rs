@@ -10,8 +10,8 @@ pub(super) enum Step {
     /// the feed first updates the ruleset.
     Wait,
     Put,
-    /// Deletes and recreates the feed, in order to reactivate a retired ruleset. A feed reactivates its ruleset only on
-    /// the feed's first update.
+    /// Reactivates a retired ruleset by deleting and recreating its feed. Updating the feed would not work, because a
+    /// feed reactivates its ruleset only the first time that it delivers rules.
     Recreate,
 }
 

@@ -1,5 +1,5 @@
-//! Builds the request that applies `spec.feed`. Also checks that the feed's URL has a permitted prefix. The prefixes
-//! come from an allow list, or from the Secret that holds the feed's credentials.
+//! Builds the request that applies `spec.feed`. Also matches the feed's URL against prefixes, to decide whether the
+//! feed is allowed and whether it may use a Secret's credentials.
 
 use crd::{Feed, GitSource, YaraRulesetSpec, reason};
 use protocol::v1::{self, feed_settings::Source};
@@ -7,8 +7,8 @@ use reqwest::Url;
 
 use crate::controllers::outbound::{Problem, UserSecret};
 
-/// Builds the request that creates or updates a feed. The request also approves the feed if `is_allowed` is set. The
-/// client adds the feed's tenant and name.
+/// Builds the request that creates or updates a feed, and approves it if `is_allowed` is set. Leaves the tenant and
+/// name for `TenantClient` to fill in.
 pub(super) fn request(
     spec: &YaraRulesetSpec,
     feed: &Feed,

@@ -42,8 +42,8 @@ pub(crate) struct StatusInputs<'a> {
     pub(crate) hunts: Option<&'a [HuntStatus]>,
     /// Corpora in the cluster, if they have been fetched.
     pub(crate) corpora: Option<&'a BTreeSet<String>>,
-    /// The names of the Corpus resources in the namespace. Some may not be registered with the cluster yet. Their files
-    /// still count as pending.
+    /// Names of the namespace's Corpus resources. Used to count a corpus as pending even before the cluster knows about
+    /// it.
     pub(crate) declared_corpora: &'a BTreeSet<String>,
     /// The reason why the cluster is unreachable, if it is.
     pub(crate) unreachable: Option<&'a Unreachable>,
@@ -244,8 +244,8 @@ fn state(inputs: &StatusInputs<'_>, hunts: &[&HuntStatus]) -> RulesetState {
     }
 }
 
-/// Returns `true` if the spec selects no existing corpus. A corpus counts even if it has no hunt yet, because the
-/// cluster will report one shortly.
+/// Returns whether none of the corpora that the spec selects exists. Having no hunts is not enough to tell, because a
+/// hunt appears shortly after its corpus.
 fn has_no_corpus(inputs: &StatusInputs<'_>) -> bool {
     inputs.hunts.is_some()
         && inputs.corpora.is_some_and(|existing| !existing.iter().any(|name| is_selected(inputs, name)))
@@ -429,10 +429,10 @@ fn completeness_condition(
     }
 }
 
-/// Returns whether there is a hunt in the corpus.
+/// Returns whether any of `hunts` scans `corpus`, which proves that the corpus exists.
 ///
-/// A hunt proves that the corpus exists, even if the corpus is missing from the cached list of corpora. That list is
-/// polled and may be stale, whereas hunts are watched.
+/// A new corpus can appear here before it appears in the cached list of corpora, because hunts are watched and that
+/// list is only polled.
 fn has_hunt(hunts: &[&HuntStatus], corpus: &str) -> bool {
     hunts.iter().any(|it| corpus_of(it) == corpus)
 }

@@ -33,8 +33,7 @@ pub(crate) struct Candidate {
     pub(crate) dataset: String,
     /// Name of the BatchDataset that is tested as a replacement for `dataset`.
     pub(crate) name: String,
-    /// The worker's `--kv` argument for the replacement dataset. The argument uses the replacement's own name (`name`),
-    /// not the original's (`dataset`).
+    /// The `--kv` value with which a worker would connect to the replacement dataset under its own `name`.
     pub(crate) source: String,
     pub(crate) access: Option<DatasetAccess>,
 }
@@ -48,15 +47,15 @@ fn config_map_name(worker: &ScanWorker, candidates: &[Candidate]) -> String {
     format!("{}{}", config_map_prefix(worker), pods::digest_of(&json!(pairs).to_string()))
 }
 
-/// Returns the ConfigMap that sets the percentage of lookups sent to each candidate dataset, or `None` if there are no
-/// candidates.
+/// Returns the ConfigMap that sets the percentage of lookups sent to each replacement dataset under test, or `None` if
+/// `candidates` is empty.
 pub(super) fn config_map(worker: &ScanWorker, candidates: &[Candidate]) -> Option<ConfigMap> {
     let pairs: Vec<_> = candidates.iter().map(|candidate| (&*candidate.dataset, &*candidate.name)).collect();
     (!pairs.is_empty()).then(|| config_map_of(worker, config_map_name(worker, candidates), &pairs))
 }
 
-/// Returns a ConfigMap with the spec's percentages for the given (dataset, candidate) `pairs`. A pair that is not in
-/// the spec is omitted, which workers treat as 0%.
+/// Returns a ConfigMap with the dark read percentages for `pairs`, each of which names a dataset and its replacement.
+/// Pairs missing from the spec are omitted, which workers treat as 0%.
 fn config_map_of(worker: &ScanWorker, name: String, pairs: &[(&str, &str)]) -> ConfigMap {
     let is_listed = |entry: &&DarkRead| pairs.contains(&(entry.dataset.as_str(), entry.candidate.as_str()));
     let percentages =
@@ -69,10 +68,10 @@ fn config_map_of(worker: &ScanWorker, name: String, pairs: &[(&str, &str)]) -> C
     }
 }
 
-/// Returns updated copies of the ConfigMaps for dark reads, with the percentages from `spec.darkReads`. Includes every
-/// such ConfigMap mounted by a running pod or by the pod template in `kept`.
+/// Returns every dark read ConfigMap that is still in use, updated with the percentages in `spec.darkReads`. This lets
+/// users lower a percentage on old pods even while a rollout is stalled.
 ///
-/// This lets users lower a percentage even while a rollout is stalled.
+/// A ConfigMap is in use if a running pod or the pod template `kept` mounts it.
 pub(super) fn mounted_config_maps(worker: &ScanWorker, kept: Option<&PodSpec>, pods: &[&Pod]) -> Vec<ConfigMap> {
     let running = pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none());
     let specs = running.filter_map(|pod| pod.spec.as_ref()).chain(kept);
@@ -94,8 +93,8 @@ fn pairs_of(spec: &PodSpec) -> Vec<(&str, &str)> {
 
 /// Returns whether an entry of `spec.darkReads` refers to a missing BatchDataset.
 ///
-/// The pod template must not change in that case, because new pods would be configured without the entry. Keys that are
-/// already served from the replacement dataset would then switch back to the original dataset.
+/// If so, the caller must keep the existing pod template. A new template would lack the entry, and so undo any
+/// migration of lookups to the replacement dataset.
 pub(super) fn has_unresolved(worker: &ScanWorker, candidates: &[Candidate]) -> bool {
     worker.spec.dark_reads.iter().any(|entry| candidates.iter().all(|candidate| candidate.dataset != entry.dataset))
 }
@@ -128,8 +127,8 @@ pub(super) fn configure(
     arguments
 }
 
-/// Returns `source` with the dataset's credential options added. `source` is a value for the `--kv` flag. Also mounts
-/// the credentials, unless the pod already uses the dataset.
+/// Adds a dataset's credential options to the `--kv` value `source`, and mounts the credentials if the pod does not
+/// have them yet.
 fn with_credentials(
     name: &str,
     source: &str,
@@ -146,8 +145,8 @@ fn with_credentials(
     source
 }
 
-/// Returns the ConfigMaps that dark reads no longer need. An outdated ConfigMap can be deleted if only terminating pods
-/// or the old pod template (`replaced`) still mount it.
+/// Returns the outdated dark read ConfigMaps that can be deleted, because only terminating pods or the old pod template
+/// (`replaced`) still mount them.
 pub(super) fn unused_config_maps(
     worker: &ScanWorker,
     candidates: &[Candidate],

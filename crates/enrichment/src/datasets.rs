@@ -61,7 +61,9 @@ pub enum Error {
     Duplicate { name: Name },
     #[error("dataset {name} has two candidates; specify only one")]
     DuplicateCandidate { name: Name },
-    #[error("candidate source {name} matches no configured dataset; rename it to match the dataset that it replaces")]
+    #[error(
+        "dark-read candidate {name} matches no configured dataset; rename it to match the dataset that it replaces"
+    )]
     CandidateWithoutCurrent { name: Name },
     #[error(transparent)]
     DarkReadsFile(#[from] FileError),

@@ -34,11 +34,11 @@ impl Artifacts {
 
     /// Stores a pushed ruleset and returns it.
     ///
-    /// If the same sources are already stored, returns the stored copy, because a version's units must not change. A
-    /// unit added later, such as a duplicate rule that the first push omitted, would wrongly count as already scanned.
+    /// If the same sources are already stored, returns the stored copy. Two pushes can select different rules from the
+    /// same sources, for example by omitting duplicates. Scans are recorded per version, so a rule added to an existing
+    /// version would wrongly count as already scanned.
     ///
-    /// The exception is a stored copy whose units do not match its sources. It is replaced, and the affected hunts are
-    /// rescanned.
+    /// The stored copy is replaced only if its units do not match its sources. The affected hunts are then rescanned.
     pub(crate) async fn store(&self, mut sent: RulesetArtifact) -> Result<RulesetArtifact, Status> {
         let digest = sent.digest();
         let _guard = self.locks[usize::from(digest.as_bytes()[0]) % self.locks.len()].lock().await;

@@ -117,9 +117,9 @@ impl AuditAction {
         if is_plain { AUDIT_FORMAT } else { AUDIT_ARCHIVE_FORMAT }
     }
 
-    /// Removes the fields that are newer than [`AUDIT_FORMAT`].
+    /// Converts this action to the original audit format, [`AUDIT_FORMAT`], by clearing the fields added since.
     ///
-    /// Returns `None` if the call was denied. Without the newer fields, a denied call would look successful.
+    /// Returns `None` for a denied action, which would look successful in that format.
     pub fn into_plain(self) -> Option<Self> {
         self.denied.is_none().then(|| Self { change: String::new(), coalesced: 0, archived_through: 0, ..self })
     }

@@ -45,8 +45,8 @@ pub struct MergeInput {
     pub findings: Option<FindingsObject>,
     /// Whether the source segment has a stored list of rule failures.
     ///
-    /// Such lists are stored by lease ID. The worker uses the ID in `findings`, or the highest ID in storage if the
-    /// segment has no findings.
+    /// The worker finds the list by the lease ID in `findings`. If the segment has no findings, it reads the list with
+    /// the highest lease ID.
     pub has_rule_failures: bool,
 }
 

@@ -22,10 +22,10 @@ const CONCURRENT_READS: usize = 16;
 /// The number of index rows to fetch in each round of a query. Most queries rule out all files within 2 rounds.
 const ROUNDS: [Fetch; 3] = [Fetch::Few, Fetch::Few, Fetch::All];
 
-/// Returns, for each query, the files that the content index cannot rule out and that must therefore be read.
+/// Returns, for each query, the files that the scan cannot skip.
 ///
-/// They include files whose index entry cannot be trusted, as well as files that are gone or too large, which the scan
-/// must report. `files` must hold the whole segment, with the hashes from earlier scans.
+/// A file is kept if it may match or if its index entry cannot be trusted. Missing and oversized files are also kept,
+/// so that the scan reports them. `files` must hold the whole segment, with the hashes from earlier scans.
 pub(crate) async fn candidates(
     store: &Store,
     manifest: &Digest,

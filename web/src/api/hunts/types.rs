@@ -49,8 +49,8 @@ pub(crate) struct Hunt {
     /// The time at which the last pending file got its outcome. Null while files are pending.
     #[schema(required)]
     pub(crate) caught_up_at: Option<Time>,
-    /// Recent throughput. The server measures it by comparing the hunt's progress with what earlier requests saw. Null
-    /// if the hunt is not running, or was not requested between 1 s and 5 minutes ago.
+    /// Recent throughput, measured between two API requests for this hunt. The requests must be 1 s to 5 minutes apart.
+    /// Null if there is no such measurement or the hunt is not running.
     #[schema(required)]
     pub(crate) bytes_per_second: Option<f64>,
     /// Recent throughput in files, measured in the same way as `bytes_per_second`.

@@ -109,7 +109,7 @@ async fn run_step(
         (Some(id), None) => tokio::select! {
             built = build.finish(id, repository) => match built {
                 Err(error @ Error::PartMissing { .. }) if args.if_changed => bail!(
-                    "{error}; if --if-changed skipped that part, the source has changed since then; build again"
+                    "{error}; the source may have changed after --if-changed skipped this part; build again"
                 ),
                 built => built?,
             },

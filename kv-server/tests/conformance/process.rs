@@ -2,10 +2,8 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, SystemTime};
 
@@ -71,13 +69,9 @@ pub(crate) fn wait_for(mut condition: impl FnMut() -> bool) -> bool {
     true
 }
 
-/// Returns distinct ports that are currently free. They are below the ephemeral range, so the kernel does not assign
-/// them before the servers bind them.
+/// Returns distinct ports that are currently free.
 pub(crate) fn free_ports<const COUNT: usize>() -> [u16; COUNT] {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let next = || 22_000 + NEXT.fetch_add(1, Ordering::Relaxed) % 10_000;
-    let is_free = |port: &u16| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok();
-    [(); COUNT].map(|()| std::iter::repeat_with(next).find(is_free).expect("the sequence is infinite"))
+    std::array::from_fn(|_| testkit::free_port())
 }
 
 /// Finds a program on `PATH` or in Go's default installation directory.

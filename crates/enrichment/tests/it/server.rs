@@ -1,13 +1,13 @@
 //! Real `redis-server` processes.
 
 use std::{
-    net::TcpListener,
     process::{Child, Command, Stdio},
     time::Duration,
 };
 
 use enrichment::{Datasets, Limits, Lookup, Options, Source};
 use redis::{FromRedisValue, aio::MultiplexedConnection};
+pub(crate) use testkit::free_port;
 use tokio::time::{Instant, sleep};
 use types::Name;
 
@@ -18,10 +18,6 @@ pub(crate) struct Server {
     process: Child,
     pub(crate) port: u16,
     _dir: tempfile::TempDir,
-}
-
-pub(crate) fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
 /// Returns a connection config with long timeouts. The default of 500 ms is too short on a busy machine.

@@ -189,7 +189,7 @@ spec:
                       rule: self >= 0 && self <= 20
                   schedule:
                     description: |-
-                      Times at which to build again: a cron expression in UTC such as `30 2 * * *`, `@hourly`, `@daily`, `@weekly`,
+                      Schedule for rebuilds: a cron expression in UTC such as `30 2 * * *`, `@hourly`, `@daily`, `@weekly`,
                       `@monthly`, or an interval such as `@every 6h`. A scheduled build is skipped if the source's files have not
                       changed. Default: build only when `source` changes.
                     maxLength: 256
@@ -239,9 +239,8 @@ spec:
                   rule: self >= 2 && self <= 100
               maxAge:
                 description: |-
-                  Maximum age of the served version, after which the `Fresh` condition is false. Default: with `build.schedule`,
-                  the dataset is stale once 2 scheduled builds in a row have not led to a new served version. Without a schedule,
-                  it is never stale.
+                  Age at which the served version becomes stale, which sets the `Fresh` condition to false. By default, it becomes
+                  stale once 2 scheduled builds in a row have not replaced it, or never if there is no `build.schedule`.
                 maxLength: 16
                 minLength: 2
                 nullable: true
@@ -465,9 +464,9 @@ spec:
                   canaryPercent:
                     default: 25
                     description: |-
-                      Percentage of servers that switch first, rounded up. If `replicas` is 2 or more, the percentage applies to each
-                      shard, so that every shard is tested. If `replicas` is 1, it applies to all servers together, and shards without
-                      a canary switch untested. The value 100 switches all servers at once.
+                      Percentage of servers that switch to a new version first, as canaries, rounded up. With 2 or more `replicas`, it
+                      applies per shard, so every shard is tested. With 1, it applies across all shards, so some may not be tested.
+                      The value 100 switches all servers at once.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
@@ -476,7 +475,7 @@ spec:
                   deadline:
                     default: 30m
                     description: |-
-                      Time limit for the servers to download and open the new version. The rollout stops if the limit is exceeded. The
+                      Time limit for the servers to download and open the new version. The rollout fails if the limit is exceeded. The
                       limit is suspended while a server does not respond or its pod is terminating.
                     maxLength: 16
                     minLength: 2
@@ -506,7 +505,7 @@ spec:
                       rule: self >= 0 && self <= 100
                   wait:
                     default: 1m
-                    description: Time for which the canary servers serve the new version before the other servers switch.
+                    description: How long the canary servers serve the new version before the other servers switch.
                     maxLength: 16
                     minLength: 2
                     type: string
@@ -563,9 +562,9 @@ spec:
                     type: string
                   partitioned:
                     description: |-
-                      Whether the source is a directory with a `_SUCCESS` marker and a `dragnet_shard=I` subdirectory per shard. Each
-                      build pod then reads only its own subdirectory. The source must be partitioned for the same `shards` and
-                      `prefix`.
+                      Whether the source is already split by shard, so that each build pod reads only its own part. The source must be
+                      a directory with a `_SUCCESS` marker and a `dragnet_shard=I` subdirectory for each shard I. It must have been
+                      split with the same `shards` and `prefix` as this dataset.
                     type: boolean
                   prefix:
                     description: Prefix that clients add to a key in lookups.
@@ -763,8 +762,8 @@ spec:
                       whenScaled:
                         default: Delete
                         description: |-
-                          Policy for the volumes of pods that are removed when `replicas` is reduced. The remaining pods hold copies of
-                          the same data.
+                          Whether to retain or delete the volume of a pod that is removed when `replicas` is reduced. Any remaining pods
+                          have their own copies of its data.
                         enum:
                         - Retain
                         - Delete
@@ -808,9 +807,8 @@ spec:
                 type: string
               architecture:
                 description: |-
-                  CPU architecture of the operator when this resource was created. Pods are scheduled on nodes of this
-                  architecture by default. The default does not apply if the chart or the spec selects an architecture, or if the
-                  spec sets an image.
+                  CPU architecture of the nodes that pods run on by default. It is copied from the operator when this resource is
+                  created. Ignored if the Helm chart or the spec selects an architecture, or if the spec sets an image.
                 nullable: true
                 type: string
               badVersions:
@@ -1022,6 +1020,7 @@ spec:
                       properties:
                         errors:
                           default: 0
+                          description: Number of failed reads since the server started.
                           format: int64
                           type: integer
                         keys:
@@ -1034,7 +1033,7 @@ spec:
                           type: boolean
                         requests:
                           default: 0
-                          description: Number of requests since the server started; `errors` counts the failed ones.
+                          description: Number of requests since the server started.
                           format: int64
                           type: integer
                         restarts:
@@ -1088,7 +1087,7 @@ spec:
                 nullable: true
                 type: string
               targetVersion:
-                description: Version that is being rolled out.
+                description: Version that is being rolled out. When no rollout is in progress, this is normally the served version.
                 nullable: true
                 type: string
               topologyEpoch:

@@ -106,7 +106,9 @@ spec:
                       rule: self >= 0 && self <= 10000
                   stabilization:
                     default: 5m
-                    description: Time for which the pool must be too large before it scales down. A manually set size is also kept for this long.
+                    description: |-
+                      How long the pool must have had more pods than it needs before it scales down. A manually set size is also kept
+                      for this long.
                     maxLength: 16
                     minLength: 2
                     type: string
@@ -118,8 +120,9 @@ spec:
                   targetBacklog:
                     default: 4
                     description: |-
-                      Target number of pending segments per core. The pool grows in proportion to the backlog. Pools of one
-                      Orchestrator divide the backlog in proportion to their maximum numbers of cores.
+                      Number of pending segments per core that autoscaling aims for, so the pool grows with the backlog. If an
+                      Orchestrator has several pools, each is sized for a share of the backlog that is proportional to its maximum
+                      number of cores.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
@@ -141,8 +144,8 @@ spec:
                   rule: self >= 1 && self <= 256
               darkReads:
                 description: |-
-                  Dark reads, which test a replacement for an entry of `datasets` by also sending a percentage of its lookups to
-                  another BatchDataset. A changed percentage takes effect in about a minute, without restarting pods.
+                  Dark reads. Each tests a replacement for one of the `datasets` by sending the replacement a percentage of real
+                  lookups. A changed percentage takes effect in about a minute, without restarting pods.
                 items:
                   description: A possible replacement for a dataset, and the percentage of lookups that are sent to the replacement.
                   properties:
@@ -162,8 +165,8 @@ spec:
                       type: number
                     dataset:
                       description: |-
-                        Name of the BatchDataset that is currently in use. It must be listed in `datasets`. Corpora keep using this
-                        name.
+                        Name of the BatchDataset that `candidate` may replace. It must be listed in `datasets`. Corpora refer to this
+                        name even for lookups that go to `candidate`.
                       maxLength: 63
                       minLength: 1
                       type: string
@@ -513,13 +516,12 @@ spec:
             properties:
               architecture:
                 description: |-
-                  CPU architecture of the operator when this resource was created. Pods are scheduled on nodes of this
-                  architecture by default. The default does not apply if the chart or the spec selects an architecture, or if the
-                  spec sets an image.
+                  CPU architecture of the nodes that pods run on by default. It is copied from the operator when this resource is
+                  created. Ignored if the Helm chart or the spec selects an architecture, or if the spec sets an image.
                 nullable: true
                 type: string
               backlogSegments:
-                description: Approximate number of segments that wait for a worker.
+                description: Approximate number of segments waiting for a worker.
                 format: int64
                 nullable: true
                 type: integer
@@ -614,7 +616,7 @@ spec:
           rule: self.metadata.name.size() <= 39
         - message: metadata.name must begin with a letter and have only a-z, 0-9 and dashes
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
-        - message: 'orchestratorRef cannot change to a value other than status.orchestrator, which these pods work for: create another ScanWorker for another Orchestrator'
+        - message: 'orchestratorRef cannot change to a value other than status.orchestrator, which this pool takes jobs from: create another ScanWorker for another Orchestrator'
           rule: has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name
     served: true
     storage: true

@@ -652,7 +652,7 @@ spec:
                 - namespace
                 x-kubernetes-list-type: map
               web:
-                description: 'A server for the web UI and the HTTP API, in front of the router. `{}` enables it with the defaults. Default: none.'
+                description: 'A server for this site''s web UI and HTTP API. `{}` enables it with the defaults. Default: none.'
                 nullable: true
                 properties:
                   ingress:
@@ -732,7 +732,7 @@ spec:
                         - name
                         type: object
                       grants:
-                        description: The roles of the provider's groups. A user in none of these groups cannot log in.
+                        description: Mapping from the provider's groups to Dragnet roles. A user in none of these groups cannot log in.
                         items:
                           description: The role that the members of a group have in a tenant.
                           properties:
@@ -1089,8 +1089,8 @@ spec:
             properties:
               architecture:
                 description: |-
-                  CPU architecture of the operator when this resource was created. Pods are scheduled on nodes of this
-                  architecture, unless the chart or the spec selects another, or the spec sets an image.
+                  CPU architecture of the nodes that pods run on by default. It is copied from the operator when this resource is
+                  created. Ignored if the Helm chart or the spec selects an architecture, or if the spec sets an image.
                 nullable: true
                 type: string
               cells:
@@ -1102,7 +1102,7 @@ spec:
                       nullable: true
                       type: string
                     kind:
-                      description: 'Use of the cell: `shared`, `spare` or `dedicated`. Absent until it has joined the site.'
+                      description: 'Kind of cell: `shared`, `spare` or `dedicated`. Absent until the cell has joined the site.'
                       nullable: true
                       type: string
                     name:

@@ -180,7 +180,7 @@ spec:
                       rule: self.matches('^https?://[^/?#@ ]+(/[^?# ]*)?$')
                 type: object
                 x-kubernetes-validations:
-                - message: a feed has either git or url
+                - message: set exactly one of feed.git and feed.url
                   rule: has(self.git) != has(self.url)
               orchestratorRef:
                 description: 'Orchestrator that manages this ruleset. Default: the only Orchestrator in the namespace.'
@@ -274,7 +274,7 @@ spec:
                   - name
                   type: object
                   x-kubernetes-validations:
-                  - message: a source has either inline or configMap
+                  - message: a source must set exactly one of inline and configMap
                     rule: has(self.inline) != has(self.configMap)
                 maxItems: 256
                 type: array
@@ -322,7 +322,7 @@ spec:
               rule: has(self.sources) || has(self.feed)
             - message: set either sources or feed, not both
               rule: '!has(self.sources) || !has(self.feed)'
-            - message: a ruleset with a feed always has the priorityClass sweep
+            - message: priorityClass must be sweep when feed is set
               rule: '!has(self.feed) || !has(self.priorityClass) || self.priorityClass == ''sweep'''
           status:
             nullable: true
@@ -555,7 +555,9 @@ spec:
                 nullable: true
                 type: string
               problems:
-                description: Errors for which the rules in this spec were rejected, with line and column. The previous version stays active.
+                description: |-
+                  Errors that caused this spec's rules to be rejected, with line and column. The previous ruleset version stays
+                  active.
                 items:
                   type: string
                 maxItems: 100

@@ -341,7 +341,7 @@ spec:
                     format: int64
                     type: integer
                   pending:
-                    description: Number of alerts that wait for delivery.
+                    description: Number of alerts waiting for delivery.
                     format: int64
                     type: integer
                   uncountedResults:

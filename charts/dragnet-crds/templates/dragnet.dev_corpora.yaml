@@ -327,8 +327,8 @@ spec:
               skipped:
                 default: 0
                 description: |-
-                  Number of entries that listings skipped, for example because they are not regular files, are unreadable or are
-                  too recent.
+                  Number of entries that listings skipped: special files, links, unreadable entries, files deleted during the
+                  listing, and files filtered out by `spec.include` and `spec.exclude`.
                 format: int64
                 type: integer
             type: object

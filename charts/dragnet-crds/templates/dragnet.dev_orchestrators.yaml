@@ -207,7 +207,7 @@ spec:
                         nullable: true
                         type: string
                         x-kubernetes-validations:
-                        - message: 'bootstrap.recovery.clusterId must be the name of a cluster: a-z, 0-9 and dashes, as in the names of its backups'
+                        - message: bootstrap.recovery.clusterId must be a cluster ID (a-z, 0-9 and dashes), as shown in status.clusterId and in backup names
                           rule: self.matches('^[a-z0-9-]{1,63}$')
                       url:
                         description: |-
@@ -568,8 +568,8 @@ spec:
                       whenScaled:
                         default: Delete
                         description: |-
-                          Policy for the volumes of pods that are removed when `replicas` is reduced. The remaining pods hold copies of
-                          the same data.
+                          Whether to retain or delete the volume of a pod that is removed when `replicas` is reduced. Any remaining pods
+                          have their own copies of its data.
                         enum:
                         - Retain
                         - Delete
@@ -599,7 +599,7 @@ spec:
                 - message: storageClassName cannot change after volumes are created
                   rule: has(self.storageClassName) == has(oldSelf.storageClassName)
               web:
-                description: 'A server for the web UI and the HTTP API, in front of this cluster. `{}` enables it with the defaults. Default: none.'
+                description: 'A server for this cluster''s web UI and HTTP API. `{}` enables it with the defaults. Default: none.'
                 nullable: true
                 properties:
                   ingress:
@@ -679,7 +679,7 @@ spec:
                         - name
                         type: object
                       grants:
-                        description: The roles of the provider's groups. A user in none of these groups cannot log in.
+                        description: Mapping from the provider's groups to Dragnet roles. A user in none of these groups cannot log in.
                         items:
                           description: The role that the members of a group have in a tenant.
                           properties:
@@ -1027,7 +1027,7 @@ spec:
             - storage
             type: object
             x-kubernetes-validations:
-            - message: bootstrap is only for a new resource; to restore a cluster that lost its quorum, use the annotation dragnet.dev/recover-from
+            - message: bootstrap cannot change after creation; to restore a cluster that lost its quorum, use the annotation dragnet.dev/recover-from
               rule: has(self.bootstrap) == has(oldSelf.bootstrap) && (!has(self.bootstrap) || self.bootstrap == oldSelf.bootstrap)
           status:
             description: Observed state of an Orchestrator.
@@ -1039,8 +1039,8 @@ spec:
                 properties:
                   members:
                     description: |-
-                      Mode with which members are currently started. It is temporarily `both` during a change between `open` and
-                      `strict`.
+                      Client authentication mode that members currently start with. A change between `open` and `strict` passes
+                      through `both`.
                     enum:
                     - open
                     - both
@@ -1073,9 +1073,8 @@ spec:
                 type: boolean
               architecture:
                 description: |-
-                  CPU architecture of the operator when this resource was created. Pods are scheduled on nodes of this
-                  architecture by default. The default does not apply if the chart or the spec selects an architecture, or if the
-                  spec sets an image.
+                  CPU architecture of the nodes that pods run on by default. It is copied from the operator when this resource is
+                  created. Ignored if the Helm chart or the spec selects an architecture, or if the spec sets an image.
                 nullable: true
                 type: string
               backlog:
@@ -1097,7 +1096,7 @@ spec:
                 maxItems: 16
                 type: array
               backlogSegments:
-                description: Number of segments that wait for a worker, in all priority classes.
+                description: Approximate number of segments waiting for a worker, in all priority classes.
                 format: int64
                 nullable: true
                 type: integer
@@ -1243,8 +1242,8 @@ spec:
                 type: string
               recovery:
                 description: |-
-                  Recovery in progress. Once started, it completes even if the `dragnet.dev/recover-from` annotation is changed or
-                  removed.
+                  Recovery in progress. Removing the `dragnet.dev/recover-from` annotation cancels the recovery only if nothing
+                  has been deleted yet. Changing the annotation selects another backup.
                 nullable: true
                 properties:
                   backup:

@@ -158,8 +158,8 @@ export interface paths {
         };
         /**
          * List the audit log
-         * @description Returns the tenant's records, newest first. Requires the role admin. `dragnet audit` also shows the records about
-         *     the whole cluster. Behind a router, the log is that of the tenant's current cell.
+         * @description Returns the tenant's records, newest first. Requires the admin role. Use `dragnet audit` to also see cluster-wide
+         *     records. Behind a router, only the log of the tenant's current cell is listed.
          */
         get: operations["list_audit_records"];
         put?: never;
@@ -229,8 +229,8 @@ export interface paths {
          * Report changed files
          * @description Accepts notifications from S3 and compatible servers, SNS, EventBridge, Pub/Sub and Event Grid, or
          *     `{"keys": ["relative/path"], "relist": false}`, with any `Content-Type`. The limits are 2 MiB and 10,000 keys. The
-         *     response follows once the files have been looked up and the result is committed. The API token may also be the
-         *     password of Basic authentication, or the query parameter `token`.
+         *     server responds after the files have been looked up and the result is committed. The API token may also be sent as
+         *     the Basic authentication password or in the `token` query parameter.
          */
         post: operations["notify_changes"];
         delete?: never;
@@ -839,8 +839,8 @@ export interface paths {
         put?: never;
         /**
          * Test rules
-         * @description Runs the sources on a random sample of each corpus and of a known-good corpus for a few seconds, and estimates the
-         *     full hunt. Stores no findings and starts no hunt. The test is recorded in the audit log.
+         * @description Runs the rules for a few seconds on a random sample of each corpus, including the known-good corpus. Uses the
+         *     results to estimate the full hunt. Stores no findings and starts no hunt. The test is recorded in the audit log.
          */
         post: operations["test_rules"];
         delete?: never;
@@ -940,9 +940,9 @@ export interface paths {
         put?: never;
         /**
          * Search files
-         * @description Searches the next part of the corpora for about 2 s, and returns the files that contain the pattern. Files are read
-         *     unless the content index rules them out. Repeat the request with `next_cursor` until `next_cursor` is null. A file
-         *     that compaction moves between two requests may be reported twice. The audit log records the pattern's SHA-256.
+         * @description Each request searches for about 2 s, and returns the files that contain the pattern. To continue, repeat the request
+         *     with `next_cursor` until it is null. Files are read unless the content index rules them out. A file may be reported
+         *     twice if compaction moves it between requests. The audit log records the pattern's SHA-256.
          */
         post: operations["search_files"];
         delete?: never;
@@ -1008,9 +1008,9 @@ export interface paths {
         put?: never;
         /**
          * Upload a file
-         * @description Scans the request body and stores it in the tenant's corpus `uploads`, where hunts scan it like any other file. The
-         *     first upload adds that corpus, which an analyst may do only in an approved location. The audit log records every
-         *     upload.
+         * @description Scans the request body and stores it in the tenant's `uploads` corpus, where hunts scan it like any other file. The
+         *     first upload creates the corpus. An analyst can make the first upload only if the upload location is approved. The
+         *     audit log records every upload.
          */
         post: operations["upload_file"];
         delete?: never;
@@ -1046,7 +1046,7 @@ export interface components {
         /** @description The reason why a request failed. */
         ApiError: {
             code: components["schemas"]["ErrorCode"];
-            /** @description A description for people. Its wording may change between releases. */
+            /** @description A human-readable description. Its wording may change between releases. */
             message: string;
         };
         /** @description The last revision that a feed applied. */
@@ -1260,8 +1260,8 @@ export interface components {
         /** @description The effect of removing a corpus. */
         DeletedCorpus: {
             /**
-             * @description The corpora that this removal suspended. Analysts had added them in locations that only the removed corpus's
-             *     approval covered.
+             * @description Other corpora that were suspended as a result. Analysts had added them at locations that were approved only
+             *     through the removed corpus.
              */
             suspended: string[];
         };
@@ -1371,7 +1371,7 @@ export interface components {
              * @description The number of reported files that were ignored because they are outside the corpus.
              */
             ignored: number;
-            /** @description The code of an Event Grid subscription validation. */
+            /** @description The validation code from the request, if it was an Event Grid subscription handshake. */
             validationResponse?: string | null;
         };
         /** @description The 100 most frequent values of one field, most frequent first. */
@@ -1611,8 +1611,7 @@ export interface components {
              */
             ruleset?: string[];
             /**
-             * @description Severities as the rules state them, compared case-insensitively. `none` also selects rules that state no
-             *     severity.
+             * @description Severities from the rules' metadata, compared case-insensitively. `none` also selects rules without a severity.
              * @default []
              */
             severity?: string[];
@@ -1728,7 +1727,7 @@ export interface components {
             path: string;
             rule: string;
             ruleset: string;
-            /** @description The severity that the rule states, in lowercase: a word such as `high`, or a score such as `75`. */
+            /** @description The severity from the rule's metadata, in lowercase: a word such as `high`, or a score such as `75`. */
             severity: string | null;
             /** @description The SHA-256 of the stored file. */
             sha256: string;
@@ -1781,8 +1780,8 @@ export interface components {
             bytes: number;
             /**
              * Format: double
-             * @description Recent throughput, computed from the hunt's progress between requests to this server. Null unless the hunt is
-             *     running and an earlier request read the hunt between 1 s and 5 minutes ago.
+             * @description Recent throughput, measured between two API requests for this hunt. The requests must be 1 s to 5 minutes apart.
+             *     Null if there is no such measurement or the hunt is not running.
              */
             bytes_per_second: number | null;
             caught_up_at: components["schemas"]["Time"] | null;
@@ -1971,7 +1970,7 @@ export interface components {
             /** @description The name to show on the login button. */
             name: string;
         };
-        /** @description The state of the cluster, as far as it concerns the tenant. */
+        /** @description The state of the cluster from one tenant's point of view. */
         Overview: {
             backlog: components["schemas"]["OverviewBacklog"];
             /** @description The cells of the site. Null unless the server is behind a router. */
@@ -2211,8 +2210,8 @@ export interface components {
                 bytes: number;
                 /**
                  * Format: double
-                 * @description Recent throughput, computed from the hunt's progress between requests to this server. Null unless the hunt is
-                 *     running and an earlier request read the hunt between 1 s and 5 minutes ago.
+                 * @description Recent throughput, measured between two API requests for this hunt. The requests must be 1 s to 5 minutes apart.
+                 *     Null if there is no such measurement or the hunt is not running.
                  */
                 bytes_per_second: number | null;
                 caught_up_at: components["schemas"]["Time"] | null;
@@ -2324,9 +2323,8 @@ export interface components {
         /** @description The settings of a corpus. Omitted settings get their defaults, unless their description says otherwise. */
         PutCorpus: {
             /**
-             * @description Increase the interval between listings when listings take longer. For a new corpus, the default is true unless
-             *     `listing_interval_ms` is set. An existing corpus keeps its setting by default, unless `listing_interval_ms`
-             *     changes.
+             * @description List the corpus less often when listings are slow. If omitted, this is on for a new corpus without
+             *     `listing_interval_ms`, and an existing corpus keeps its setting unless `listing_interval_ms` changes.
              */
             adaptive_listing?: boolean | null;
             archives?: components["schemas"]["CorpusArchives"] | null;
@@ -2395,8 +2393,8 @@ export interface components {
             /** @description Keep alerts pending instead of sending them. */
             paused?: boolean;
             /**
-             * @description Do not approve the destination, even if the user is an admin. As for an analyst, changing the URL's origin,
-             *     `ca_pem` or `include_matches` then withdraws an existing approval.
+             * @description Turn off the automatic approval that admins get. As for other users, a change to the URL's origin, `ca_pem` or
+             *     `include_matches` then withdraws the destination's approval.
              */
             request_approval?: boolean;
             /**
@@ -2450,8 +2448,8 @@ export interface components {
             /** @description A branch or tag, for git. Default: the repository's default branch. */
             reference?: string | null;
             /**
-             * @description Do not approve the feed, even if the user is an admin. As for an analyst, changing the source or `ca_pem` then
-             *     withdraws an existing approval.
+             * @description Turn off the automatic approval that admins get. As for other users, a change to the source or `ca_pem` then
+             *     withdraws the feed's approval.
              */
             request_approval?: boolean;
             /** @description Skip the rules that do not compile, instead of rejecting the update. */
@@ -2607,7 +2605,7 @@ export interface components {
             defeats_index: boolean;
             /**
              * Format: int64
-             * @description The findings to expect from the full hunt.
+             * @description The estimated number of findings in the full hunt.
              */
             estimated_findings: number;
             /**
@@ -2638,7 +2636,10 @@ export interface components {
              * @description The time that the engine spent on the rule.
              */
             seconds: number;
-            /** @description The files on which the rule nearly always runs, such as "nearly every ELF file". Null for a selective rule. */
+            /**
+             * @description The files that the prefilter cannot exclude for this rule, such as "nearly every ELF file". Null for a selective
+             *     rule.
+             */
             slow: string | null;
         };
         /** @description The part of a corpus that a test scanned. */
@@ -2646,7 +2647,7 @@ export interface components {
             /** Format: int64 */
             bytes: number;
             corpus: string;
-            /** @description The reason why sampling failed or ended early, other than the test's budget. */
+            /** @description The reason why sampling failed or ended early. Reaching the test's limits is not an error. */
             error: string | null;
             /** Format: int64 */
             files: number;
@@ -2654,19 +2655,19 @@ export interface components {
             findings: number;
             /**
              * Format: int64
-             * @description The sampled files with at least one finding.
+             * @description The number of sampled files with at least one finding.
              */
             matched_files: number;
             /** Format: int64 */
             sampled_bytes: number;
             /**
              * Format: int64
-             * @description Equals `files` if the test covered the whole corpus.
+             * @description The number of files in the sample. Equals `files` if the test covered the whole corpus.
              */
             sampled_files: number;
             /**
              * Format: int64
-             * @description The sampled files that have no result, or only a partial one.
+             * @description The number of sampled files that have no result, or only a partial one.
              */
             unscanned_files: number;
         };
@@ -6748,10 +6749,7 @@ export interface operations {
             query?: {
                 /** @description Rule names. `*` matches any characters and `?` matches one. */
                 rule?: string[];
-                /**
-                 * @description Severities as the rules state them, compared case-insensitively. `none` also selects rules that state no
-                 *     severity.
-                 */
+                /** @description Severities from the rules' metadata, compared case-insensitively. `none` also selects rules without a severity. */
                 severity?: string[];
                 /** @description Rule tags. */
                 tag?: string[];
@@ -6874,10 +6872,7 @@ export interface operations {
                 format: "csv" | "json";
                 /** @description Rule names. `*` matches any characters and `?` matches one. */
                 rule?: string[];
-                /**
-                 * @description Severities as the rules state them, compared case-insensitively. `none` also selects rules that state no
-                 *     severity.
-                 */
+                /** @description Severities from the rules' metadata, compared case-insensitively. `none` also selects rules without a severity. */
                 severity?: string[];
                 /** @description Rule tags. */
                 tag?: string[];
@@ -7006,10 +7001,7 @@ export interface operations {
             query?: {
                 /** @description Rule names. `*` matches any characters and `?` matches one. */
                 rule?: string[];
-                /**
-                 * @description Severities as the rules state them, compared case-insensitively. `none` also selects rules that state no
-                 *     severity.
-                 */
+                /** @description Severities from the rules' metadata, compared case-insensitively. `none` also selects rules without a severity. */
                 severity?: string[];
                 /** @description Rule tags. */
                 tag?: string[];
@@ -7128,10 +7120,7 @@ export interface operations {
                 by: "rule" | "file";
                 /** @description Rule names. `*` matches any characters and `?` matches one. */
                 rule?: string[];
-                /**
-                 * @description Severities as the rules state them, compared case-insensitively. `none` also selects rules that state no
-                 *     severity.
-                 */
+                /** @description Severities from the rules' metadata, compared case-insensitively. `none` also selects rules without a severity. */
                 severity?: string[];
                 /** @description Rule tags. */
                 tag?: string[];

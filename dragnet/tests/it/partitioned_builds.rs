@@ -116,7 +116,7 @@ fn every_step_skips_an_unchanged_source() {
         }
 
         fixture.write("rows/dragnet_shard=1/new.csv", "key,value\nc,3\n");
-        fixture.assert_fails(&finish, 1, "the source has changed since");
+        fixture.assert_fails(&finish, 1, "the source may have changed after --if-changed");
         fixture.parts(&options);
         let second = fixture.json(&finish);
         assert_eq!(json!([second["unchanged"], second["keys"]]), json!([false, 4]));

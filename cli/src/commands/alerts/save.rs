@@ -94,7 +94,7 @@ fn new_secret(format: AlertFormat) -> Result<Secret, UsageError> {
 /// Returns whether to approve a destination again as part of an admin's edit.
 ///
 /// This is done only for edits that can withdraw an existing approval: setting the URL, or changing the CAs or
-/// `include_matches`. Otherwise an unrelated edit, such as a new filter, could approve a receiver that nobody reviewed.
+/// `include_matches`. An unrelated edit, such as a new filter, must not approve an unreviewed receiver.
 fn renews_approval(current: &Destination, settings: &DestinationSettings, has_url: bool) -> bool {
     let old = &current.settings;
     current.approval.is_some()

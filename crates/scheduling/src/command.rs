@@ -17,7 +17,10 @@ use crate::{
 pub const MAX_GRANTS_PER_COMMAND: usize = 4096;
 
 /// The newest command format that this release can read. See [`Command::format`].
-pub const NEWEST_FORMAT: u32 = 11;
+pub const NEWEST_FORMAT: u32 = 12;
+
+/// The log format that introduced recovery from wrong clocks, lost events and changing files.
+pub const RECOVERY_FORMAT: u32 = 12;
 
 /// The log format that introduced key ranges, look-ups, compaction and content indexes.
 pub const SCALE_FORMAT: u32 = 11;
@@ -182,6 +185,9 @@ pub enum Command {
     /// Records that every member supports log format 11, and changes nothing else. Required before importing a tenant
     /// that uses features of that format.
     EnableScale,
+    /// Records that every member supports log format 12, and changes nothing else. Required before importing a tenant
+    /// that uses features of that format.
+    EnableRecovery,
 }
 
 /// The scope of a rescan.
@@ -219,6 +225,7 @@ impl Command {
     /// after all members support the command's format.
     pub fn format(&self) -> u32 {
         match self {
+            Self::EnableRecovery => RECOVERY_FORMAT,
             Self::Relist { .. }
             | Self::SettleIndex { .. }
             | Self::Compaction(_)
@@ -317,6 +324,7 @@ impl Command {
             | Self::SettleIndex { .. }
             | Self::Compaction(_)
             | Self::EnableScale
+            | Self::EnableRecovery
             | Self::Rescan { .. }
             | Self::Repair { .. }
             | Self::RescanArchives { .. }
@@ -377,6 +385,7 @@ impl Command {
             Self::SettleIndex { .. }
             | Self::Relist { .. }
             | Self::EnableScale
+            | Self::EnableRecovery
             | Self::SetRulesetState { .. }
             | Self::DeleteCorpus { .. }
             | Self::SetShare { .. }

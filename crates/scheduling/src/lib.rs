@@ -67,8 +67,8 @@ pub use cell::{
     CELLS_FORMAT, CellCommand, DRAIN_TIMEOUT_MS, FREEZE_TIMEOUT_MS, MoveStep, Phase, Redirect, Site, Tenancy,
 };
 pub use command::{
-    ARCHIVES_FORMAT, AttemptResult, Command, Grant, ListingResult, MAX_GRANTS_PER_COMMAND, NEWEST_FORMAT, RescanScope,
-    RulesetResult, SCALE_FORMAT, ScanDone, SegmentGrant, Stamp, Target, Work,
+    ARCHIVES_FORMAT, AttemptResult, Command, Grant, ListingResult, MAX_GRANTS_PER_COMMAND, NEWEST_FORMAT,
+    RECOVERY_FORMAT, RescanScope, RulesetResult, SCALE_FORMAT, ScanDone, SegmentGrant, Stamp, Target, Work,
 };
 pub use compaction::{
     Compaction, CompactionCommand, CompactionJob, CompactionResult, MAX_MERGE_SOURCES, MergeInput, MergePlanner,

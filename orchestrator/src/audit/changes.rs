@@ -91,6 +91,7 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         | Command::EnableTriage
         | Command::EnableAlerts
         | Command::EnableScale
+        | Command::EnableRecovery
         | Command::Relist { .. }
         | Command::SettleIndex { .. }
         | Command::Compaction(CompactionCommand::Settle { .. })

@@ -35,7 +35,7 @@ impl Model {
             Command::Alerts(command) => self.apply_alert(stamp, command),
             Command::Feeds(command) => self.apply_feed(stamp, command),
             Command::EnableAlerts => self.enable_alerts(),
-            Command::EnableScale => Ok(Vec::new()),
+            Command::EnableScale | Command::EnableRecovery => Ok(Vec::new()),
             Command::Relist { corpus } => self.relist(corpus),
             Command::SettleIndex { lease, result } => self.settle_index(lease, result),
             Command::Compaction(CompactionCommand::Settle { lease, result }) => self.settle_merge(lease, result),
@@ -92,7 +92,7 @@ impl Model {
                 Ok(hunts.into_iter().chain(versions.collect::<Vec<_>>()).collect())
             }
         };
-        if events.is_ok() && format == SCALE_FORMAT {
+        if events.is_ok() && format >= SCALE_FORMAT {
             (self.triage.is_enabled, self.alerts.is_enabled, self.is_scale_enabled) = (true, true, true);
         }
         let events = events.map(|events| [events, self.update_suspensions()].concat());

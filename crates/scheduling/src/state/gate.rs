@@ -114,6 +114,7 @@ impl State {
             | Command::EnableTriage
             | Command::EnableAlerts
             | Command::EnableScale
+            | Command::EnableRecovery
             | Command::Cell(
                 CellCommand::JoinSite { .. }
                 | CellCommand::ClaimTenant { .. }

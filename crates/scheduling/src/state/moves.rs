@@ -7,8 +7,8 @@ use types::{Digest, Tenant, Timestamp};
 use super::{State, cell::conflict, malformed};
 use crate::{
     ALERTS_FORMAT, CellCommand, Chunk, Command, DRAIN_TIMEOUT_MS, Event, FREEZE_TIMEOUT_MS, ImportError,
-    MAX_STAGED_BYTES, MoveStep, Outbox, Phase, Rejection, SCALE_FORMAT, Staging, Stamp, StateManifest, TRIAGE_FORMAT,
-    Tenancy, TenantState, Triage, Work, cell::MAX_LEASE_FLOOR,
+    MAX_STAGED_BYTES, MoveStep, Outbox, Phase, RECOVERY_FORMAT, Rejection, SCALE_FORMAT, Staging, Stamp, StateManifest,
+    TRIAGE_FORMAT, Tenancy, TenantState, Triage, Work, cell::MAX_LEASE_FLOOR,
 };
 
 /// Maximum number of tenants that a cell imports at once. Their manifests take at most 8 MiB.
@@ -36,6 +36,7 @@ impl State {
             TRIAGE_FORMAT => Some(Command::EnableTriage),
             ALERTS_FORMAT => Some(Command::EnableAlerts),
             SCALE_FORMAT => Some(Command::EnableScale),
+            RECOVERY_FORMAT => Some(Command::EnableRecovery),
             _ => None,
         }
     }

@@ -81,6 +81,7 @@ impl Slice {
             | Command::Feeds(_)
             | Command::EnableAlerts
             | Command::EnableScale
+            | Command::EnableRecovery
             | Command::Relist { .. }
             | Command::Compaction(_)
             | Command::RecordEnded { .. } => Some(command.clone()),

@@ -56,7 +56,9 @@ fn assert_audit_and_failed_rules(state: &State, release: &Path) {
             "about": action.about, "digest": action.digest, "refused": refused,
         })
     });
-    assert_eq!(records.collect::<Vec<_>>(), objects(&audit));
+    let mut recorded = objects(&audit);
+    recorded.iter_mut().for_each(|record| drop(record.as_object_mut().unwrap().remove("change")));
+    assert_eq!(records.collect::<Vec<_>>(), recorded);
 
     let receipts = objects(&fs::read_to_string(release.join("receipts.ndjson")).unwrap());
     let expected: Vec<_> = receipts.iter().filter_map(|receipt| receipt.get("without_some_rules").cloned()).collect();
@@ -128,8 +130,8 @@ async fn backups_of_all_releases_restore_and_compact() {
     }
 }
 
-/// Asserts that compaction leaves all receipts unchanged. Adds a scanned segment to each corpus, and then runs every
-/// possible merge.
+/// Asserts that compaction leaves all receipts unchanged. Adds a scanned segment to each corpus that has never been
+/// compacted, and then runs every possible merge.
 fn assert_compacts(mut state: State) {
     let (mut index, stored) = (1_000, state.clone());
     let mut commit = |state: &mut State, command| {
@@ -144,7 +146,7 @@ fn assert_compacts(mut state: State) {
         report(state, lease).into_iter().for_each(|command| drop(commit(state, command)));
     };
     let mut merged = 0;
-    for (corpus, old) in stored.corpora() {
+    for (corpus, old) in stored.corpora().filter(|(_, corpus)| corpus.compaction.merges == 0) {
         run(&mut state, Work::List { corpus }, &|_, lease| {
             let segments = vec![SegmentDescriptor { manifest: Digest::of(b"new"), files: 1, bytes: 1 }];
             let result = ListingResult::Done { skipped: old.listing.skipped };

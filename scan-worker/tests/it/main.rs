@@ -16,6 +16,7 @@ mod health;
 mod listings;
 mod processes;
 mod real_bucket;
+mod released;
 mod s3;
 mod scans;
 mod sessions;

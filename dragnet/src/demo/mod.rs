@@ -71,6 +71,7 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
         no_datasets: _,
         archive_passwords: _,
         no_archive_passwords: _,
+        retention: _,
         group,
         no_group,
         demo: _,

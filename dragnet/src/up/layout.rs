@@ -70,6 +70,9 @@ pub(crate) struct Settings {
     /// Absolute path of the file with archive passwords. The passwords themselves are never stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) archive_passwords: Option<PathBuf>,
+    /// The retention period. `None` keeps everything.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) retention_ms: Option<u64>,
     /// The cells of a site. `None` for a standalone cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) cells: Option<CellCounts>,
@@ -96,6 +99,7 @@ impl Settings {
                 dark_reads: DarkReads::default(),
                 group: None,
                 archive_passwords: None,
+                retention_ms: None,
                 cells: None,
             });
         };
@@ -169,6 +173,12 @@ impl Settings {
             scan_worker::passwords::read(path).context(UsageError(problem.to_owned()))?;
         }
         Ok(Self { archive_passwords, ..self })
+    }
+
+    /// Replaces the remembered retention period, if one is `given`. Zero turns retention off.
+    pub(crate) fn with_retention(self, given: Option<std::time::Duration>) -> Self {
+        let given = given.map(|period| u64::try_from(period.as_millis()).unwrap_or(u64::MAX));
+        Self { retention_ms: given.or(self.retention_ms).filter(|ms| *ms > 0), ..self }
     }
 
     /// Returns the `HOST:PORT` of each member, or of a site's router.
@@ -349,6 +359,7 @@ mod tests {
             dark_reads: DarkReads::default(),
             group: None,
             archive_passwords: None,
+            retention_ms: None,
             cells: None,
         })
     }

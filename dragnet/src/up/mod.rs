@@ -63,6 +63,7 @@ Examples:
   dragnet up --orchestrators 1 --scanners 2   a smaller cluster
   dragnet up --cells 2                        two cells behind a router, with tenants that can move
   dragnet up --dir /srv/dragnet --port 7801   a second cluster on the same machine
+  dragnet up --retention 90d                  forget deleted files and old rules after 90 days
   dragnet up --group analysts                 also allow the members of a group
   dragnet up --dataset file:///srv/packages   serve a dataset for lookups by file hash
   dragnet up --kv packages=redis://kv:6379    use a dataset on an external Redis-compatible server")]
@@ -108,6 +109,10 @@ pub(crate) struct Args {
     /// Clear the remembered --archive-passwords file
     #[arg(long, conflicts_with_all = ["archive_passwords", "demo"])]
     pub(crate) no_archive_passwords: bool,
+    /// How long to keep obsolete data: the records and findings of deleted files, superseded ruleset versions, and the
+    /// findings of retired rulesets. 0 keeps everything. Remembered across restarts [default: 0]
+    #[arg(long, value_name = "DURATION", value_parser = parse_retention, conflicts_with = "demo")]
+    pub(crate) retention: Option<Duration>,
     /// Also allow members of this Unix group to use the cluster. Remembered across restarts
     #[arg(long, value_name = "GROUP")]
     pub(crate) group: Option<String>,
@@ -130,6 +135,15 @@ pub(crate) struct Args {
 fn parse_member_count(text: &str) -> Result<u16, String> {
     let members = text.parse().ok().filter(|members| MEMBER_COUNTS.contains(members));
     members.ok_or_else(|| "must be 1 or 3; 2 members have no majority if one fails".to_owned())
+}
+
+/// Parses a retention period. It needs a unit, because `30` read as seconds would delete findings at once.
+fn parse_retention(text: &str) -> Result<Duration, String> {
+    match text.parse::<f64>() {
+        Ok(_) if text == "0" => Ok(Duration::ZERO),
+        Ok(_) => Err(format!("add a unit, as in {text}d")),
+        Err(_) => types::parse::duration(text).map_err(|error| error.to_string()),
+    }
 }
 
 /// Validates a `--kv` value and returns it unchanged.
@@ -156,6 +170,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
         no_datasets,
         archive_passwords,
         no_archive_passwords,
+        retention,
         group,
         no_group,
         demo: _,
@@ -171,6 +186,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
     let settings = Settings::merge(layout.settings()?, port, orchestrators)?.with_cells(cells)?;
     let settings = settings.with_datasets(datasets, kv, kv_servers, no_datasets).with_group(group, no_group);
     let settings = settings.with_archive_passwords(archive_passwords, no_archive_passwords)?;
+    let settings = settings.with_retention(retention);
     let settings = Settings { dark_reads: settings.dark_reads.merge(dark_reads)?, ..settings };
     let kv = KvConfig::from_settings(&settings).await?;
     settings.dark_reads.check(&kv)?;

@@ -47,7 +47,7 @@ pub(super) struct Worker<'a> {
 }
 
 pub(super) fn orchestrator(config: &ClusterConfig, member: Member<'_>, mode: StartMode) -> Result<ProcessSpec> {
-    let ClusterConfig { layout, web_url, .. } = config;
+    let ClusterConfig { layout, web_url, settings, .. } = config;
     let Member { name, home, number, addresses } = member;
     let own = &addresses[usize::from(number) - 1];
     let mut args: Vec<OsString> = Vec::new();
@@ -57,6 +57,9 @@ pub(super) fn orchestrator(config: &ClusterConfig, member: Member<'_>, mode: Sta
     flag("--storage", home.storage_url()?.into());
     flag("--local-auth", layout.objects().into());
     flag("--keyring", layout.keyring().into());
+    if let Some(ms) = settings.retention_ms {
+        flag("--retention", format!("{ms}ms").into());
+    }
     if let Some(url) = web_url {
         flag("--web-url", url.as_str().into());
     }

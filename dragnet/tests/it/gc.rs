@@ -2,7 +2,10 @@
 
 use std::{fs, path::Path};
 
-use crate::{cluster::Cluster, hunting::run_sample_hunt};
+use crate::{
+    cluster::{Cluster, stderr, wait_for},
+    hunting::run_sample_hunt,
+};
 
 fn count_objects(dir: &Path) -> usize {
     let Ok(entries) = fs::read_dir(dir) else { return 0 };
@@ -60,6 +63,19 @@ fn gc_deletes_obsolete_data_and_keeps_live_data() {
 
     push("rule says { strings: $a = \"hay\" condition: $a }");
     assert_eq!(cluster.objects(&["findings", "--ruleset", "words"]).len(), 1);
+}
+
+#[test]
+fn up_remembers_its_retention_period() {
+    let mut cluster = Cluster::start_with(&["--orchestrators", "1", "--retention", "2s"]);
+    cluster.stop();
+    cluster.up(&[]);
+    run_sample_hunt(&cluster);
+    let dir = cluster.write_dir("words", &[("words.yar", "rule later { condition: true }")]);
+    cluster.ok(&["rules", "push", dir.to_str().unwrap()]);
+    let versions = || cluster.objects(&["sql", "select version from versions"]);
+    wait_for("the first version is deleted", || versions() == [serde_json::json!({ "version": 2 })]);
+    assert!(stderr(&cluster.run(&["up", "--retention", "30"])).contains("add a unit, as in 30d"));
 }
 
 #[test]

@@ -185,8 +185,7 @@ pub enum Command {
     /// Records that every member supports log format 11, and changes nothing else. Required before importing a tenant
     /// that uses features of that format.
     EnableScale,
-    /// Records that every member supports log format 12, and changes nothing else. Required before importing a tenant
-    /// that uses features of that format.
+    /// Records that every member supports log format 12. From then on, abandoned segments keep their findings.
     EnableRecovery,
 }
 

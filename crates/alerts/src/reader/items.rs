@@ -62,7 +62,8 @@ pub(super) fn of_findings(
     filter: &AlertFilter,
     from: Cursor,
 ) -> Vec<Item> {
-    let own = findings.into_iter().filter(|it| (it.version, it.segment) == (entry.version.0, entry.segment.0));
+    let version = entry.findings.map_or(entry.version, |object| object.version);
+    let own = findings.into_iter().filter(|it| (it.version, it.segment) == (version.0, entry.segment.0));
     let mut findings: Vec<_> = own.map(|finding| (finding.id(), Box::new(finding))).collect();
     findings.sort_by_key(|(id, _)| *id);
     findings.dedup_by_key(|(id, _)| *id);

@@ -53,7 +53,7 @@ impl Coverage {
             }
             Some(rescan) => rescan.files.clone(),
         };
-        // Skip archives that matched but no longer exist. A rescan would discard their findings.
+        // Skip archives that matched but no longer exist. Workers of earlier releases would discard their findings.
         repeated.retain(|file| excepted.contains(file) || !corpus.is_gone(segment, *file));
         repeated
     }

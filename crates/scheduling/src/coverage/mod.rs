@@ -95,6 +95,7 @@ pub struct Coverage {
 pub struct FindingsObject {
     pub version: RulesetVersion,
     pub lease: LeaseId,
+    /// Number of files that count as matched. Excludes files that have an exception but keep earlier findings.
     pub files: u32,
     pub findings: u32,
 }
@@ -468,6 +469,13 @@ impl Coverage {
 
     pub(crate) fn record_abandoned(&mut self, segment: SegmentOrdinal, reason: String) {
         self.abandoned.insert(segment, reason);
+    }
+
+    /// Adds an earlier findings object to the result of a segment that was just abandoned at `version`. Every file has
+    /// an exception, so none counts as matched.
+    pub(crate) fn keep_findings(&mut self, segment: SegmentOrdinal, object: FindingsObject, version: RulesetVersion) {
+        Arc::make_mut(&mut self.findings).insert(segment, FindingsObject { files: 0, ..object });
+        self.hunts.entry(version).or_default().findings += u64::from(object.findings);
     }
 
     /// Records a segment's result at `version`. The caller must have validated it against the segment.

@@ -94,6 +94,7 @@ impl Model {
         };
         if events.is_ok() && format >= SCALE_FORMAT {
             (self.triage.is_enabled, self.alerts.is_enabled, self.is_scale_enabled) = (true, true, true);
+            self.is_recovery_enabled |= format >= crate::RECOVERY_FORMAT;
         }
         let events = events.map(|events| [events, self.update_suspensions()].concat());
         let ended = std::mem::take(&mut self.ended);
@@ -324,8 +325,10 @@ impl Model {
         self.versions.get(&(ruleset, version))?;
         // A version is needed while it has a valid result or findings that are still visible.
         let is_needed = |key: SegmentKey| {
-            let last = self.last_result(key).filter(|last| last.version == version);
-            last.is_some_and(|last| last.done.findings > 0 || !matches!(last.validity, Validity::Discarded { .. }))
+            let is_valid =
+                |last: &ResultRow| last.version == version && !matches!(last.validity, Validity::Discarded { .. });
+            self.last_result(key).is_some_and(is_valid)
+                || self.findings_object(key).is_some_and(|it| it.version == version)
         };
         let is_leased = self.leases.values().any(|row| {
             let uses = |t: &Target| t.ruleset == ruleset && (t.to == version || t.from == Some(version));
@@ -600,15 +603,19 @@ impl Model {
         if let Some(previous) = previous {
             // Restore the previous result. Nothing was scanned for it.
             let done = ScanDone { scanned_bytes: 0, ..previous.done.clone() };
-            let row =
-                ResultRow { is_abandoned: previous.is_abandoned, ..ResultRow::new(target.to, previous.lease, done) };
+            let (is_abandoned, findings_version) = (previous.is_abandoned, previous.findings_version);
+            let row = ResultRow { is_abandoned, findings_version, ..ResultRow::new(target.to, previous.lease, done) };
             return self.commit_result(corpus, segment, target.ruleset, row);
         }
         let files = self.segments[&(corpus, segment)].files;
         let excepted = (0..files).map(|file| (FileOrdinal(file), Exception::Abandoned)).collect();
         let done = ScanDone { excepted, ..ScanDone::default() };
         self.queue_alerts((corpus, target.ruleset, segment), target.to, lease, &done);
-        let row = ResultRow { is_abandoned: true, ..ResultRow::new(target.to, lease, done) };
+        let mut row = ResultRow { is_abandoned: true, ..ResultRow::new(target.to, lease, done) };
+        if let Some(kept) = self.findings_object((corpus, target.ruleset, segment)).filter(|_| self.is_recovery_enabled)
+        {
+            (row.findings_version, row.lease, row.done.findings) = (kept.version, kept.lease, kept.findings);
+        }
         let mut events = self.commit_result(corpus, segment, target.ruleset, row);
         events.push(Event::SegmentAbandoned { corpus, segment, ruleset: target.ruleset, version: target.to });
         events

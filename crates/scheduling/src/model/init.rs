@@ -83,6 +83,7 @@ impl Model {
             state.tenants().into_iter().filter_map(|it| Some((it.clone(), state.allowed_prefixes(it)?.to_vec())));
         model.prefixes = restricted.collect();
         model.is_scale_enabled = state.format() >= SCALE_FORMAT;
+        model.is_recovery_enabled = state.format() >= crate::RECOVERY_FORMAT;
         model.cell = CellRows::from_state(state);
         model.triage = TriageTables::from_state(state);
         model.alerts = AlertTables::from_state(state);
@@ -133,6 +134,7 @@ fn result_row(coverage: &Coverage, segment: SegmentOrdinal, current: RulesetVers
     };
     let lease = found.map_or(LeaseId { index: 0, slot: 0 }, |found| found.lease);
     Some(ResultRow {
+        findings_version: found.map_or(version, |found| found.version),
         validity,
         archive_rescan: coverage.archive_rescan_of(segment).cloned(),
         is_abandoned: coverage.abandon_reason(segment).is_some(),

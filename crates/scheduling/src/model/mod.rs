@@ -97,6 +97,8 @@ struct Totals {
 
 struct ResultRow {
     version: RulesetVersion,
+    /// The version in the key of the findings object. Older than `version` if an abandoned segment kept its findings.
+    findings_version: RulesetVersion,
     lease: LeaseId,
     done: ScanDone,
     validity: Validity,
@@ -109,7 +111,16 @@ struct ResultRow {
 impl ResultRow {
     fn new(version: RulesetVersion, lease: LeaseId, done: ScanDone) -> Self {
         let validity = Validity::Valid;
-        Self { version, lease, done, validity, archive_rescan: None, is_abandoned: false, is_in_totals: false }
+        Self {
+            version,
+            findings_version: version,
+            lease,
+            done,
+            validity,
+            archive_rescan: None,
+            is_abandoned: false,
+            is_in_totals: false,
+        }
     }
 }
 
@@ -196,6 +207,8 @@ pub struct Model {
     prefixes: BTreeMap<Tenant, Vec<String>>,
     /// Whether the model has applied any command that requires Raft log format 11.
     is_scale_enabled: bool,
+    /// Whether the model has applied any command that requires Raft log format 12.
+    is_recovery_enabled: bool,
     cell: cells::CellRows,
     triage: triage::TriageTables,
     alerts: alerts::AlertTables,

@@ -102,7 +102,7 @@ impl Model {
 
     /// Returns a segment's visible findings.
     pub(super) fn findings_object(&self, key: SegmentKey) -> Option<FindingsObject> {
-        self.last_result(key).and_then(|row| object_of(row.version, row.lease, &row.done))
+        self.last_result(key).and_then(|row| object_of(row.findings_version, row.lease, &row.done))
     }
 
     fn empty_entry(&self, (corpus, ruleset, segment): SegmentKey, version: RulesetVersion) -> OutboxEntry {

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use types::{CorpusId, Exception, FileOrdinal, LeaseId, SegmentDescriptor, SegmentOrdinal};
 
 use super::{FAILED_ATTEMPTS_LIMIT, State, archives, truncate_error};
-use crate::{AttemptResult, Attempts, Coverage, Event, Rejection, RulesetResult, ScanDone, Target, Work};
+use crate::{
+    AttemptResult, Attempts, Coverage, Event, RECOVERY_FORMAT, Rejection, RulesetResult, ScanDone, Target, Work,
+};
 
 /// Initial backoff after a failed attempt. It doubles with each non-transient failure, until the segment is abandoned.
 const BACKOFF_MS: u64 = 1_000;
@@ -138,6 +140,8 @@ impl State {
     /// Gives up scanning a segment with one ruleset version. Records every file as an exception, so that no file counts
     /// as clean. If the segment already has a result for this version, cancels the rescan and keeps that result
     /// instead.
+    ///
+    /// From log format 12, the segment keeps its earlier findings. No scan could find those of deleted files again.
     pub(super) fn abandon(
         &mut self,
         lease: LeaseId,
@@ -156,11 +160,25 @@ impl State {
         let excepted = (0..descriptor.files).map(|file| (FileOrdinal(file), Exception::Abandoned)).collect();
         let done = ScanDone { excepted, ..ScanDone::default() };
         let attempts = self.coverage(corpus, target.ruleset).map(|coverage| coverage.attempts_of(segment));
+        let earlier = self.coverage(corpus, target.ruleset).and_then(|coverage| coverage.findings_of(segment).copied());
+        let earlier = earlier.filter(|_| self.format() >= RECOVERY_FORMAT);
         self.finish(lease, corpus, segment, target, &done, events);
         if let (Some(coverage), Some(attempts)) = (self.coverage_mut(corpus, target.ruleset), attempts) {
             coverage.record_abandoned(segment, abandon_reason(&attempts));
+            if let Some(object) = earlier {
+                coverage.keep_findings(segment, object, target.to);
+            }
         }
         events.push(Event::SegmentAbandoned { corpus, segment, ruleset: target.ruleset, version: target.to });
+    }
+
+    /// Returns whether a segment with findings has had a failed attempt, and would lose the findings if it were
+    /// abandoned. The leader must then commit [`Command::EnableRecovery`](crate::Command::EnableRecovery).
+    pub fn may_abandon_findings(&self) -> bool {
+        let is_at_risk = |coverage: &Coverage| {
+            coverage.attempts().any(|(segment, it)| it.failed + it.lost > 0 && coverage.findings_of(segment).is_some())
+        };
+        self.format() < RECOVERY_FORMAT && self.coverage.values().any(|coverage| is_at_risk(coverage))
     }
 }
 

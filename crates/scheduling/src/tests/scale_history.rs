@@ -142,6 +142,7 @@ fn merged_result(state: &State, corpus: CorpusId, target: &MergeTarget, omitted:
 pub(super) fn expire(state: &State, now: Timestamp, rng: &mut Rng) -> Option<Command> {
     let corpus = CorpusId(1 + rng.below_u32(4));
     match rng.below_u32(16) {
+        0 if corpus.0.is_multiple_of(2) => Some(Command::EnableRecovery),
         0 | 1 => Some(Command::Relist { corpus }),
         2 => {
             Some(Command::Compaction(CompactionCommand::Expire { corpora: vec![corpus], before: Timestamp(u64::MAX) }))

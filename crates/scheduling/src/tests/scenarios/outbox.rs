@@ -88,6 +88,31 @@ fn findings_are_remembered_while_their_segment_is_abandoned() {
 }
 
 #[test]
+fn abandoned_segment_keeps_its_findings_from_format_12() {
+    let (mut scenario, hunt @ (corpus, rules)) = alerted();
+    scenario.scan_next(&found(1, 1, &[]));
+    let first = last(&scenario).findings.unwrap();
+    scenario.push("rules", &["a", "b"]);
+    assert!(!scenario.state.may_abandon_findings());
+    for _ in 0..3 {
+        scenario.wait_ms(10_000);
+        scenario.scan_next(&failed());
+        if scenario.state.may_abandon_findings() {
+            scenario.accept(Command::EnableRecovery);
+        }
+    }
+    let kept: Vec<_> = scenario.coverage(corpus, rules).findings().map(|(_, object)| *object).collect();
+    assert_eq!(kept, [crate::FindingsObject { files: 0, ..first }]);
+    let receipt = scenario.receipt(corpus, rules, 2);
+    assert_eq!((receipt.matched, receipt.abandoned), (0, 10));
+
+    scenario.accept(Command::Rescan { hunts: vec![hunt], scope: RescanScope::Incomplete });
+    scenario.scan_next(&found(1, 1, &[]));
+    assert!(last(&scenario).previous.contains(&first));
+    assert_eq!(scenario.receipt(corpus, rules, 2).matched, 1);
+}
+
+#[test]
 fn findings_are_remembered_until_a_timed_out_file_has_a_result() {
     let (mut scenario, _) = alerted();
     let timed_out = [(3, Exception::TimedOut)];

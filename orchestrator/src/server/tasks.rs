@@ -78,7 +78,7 @@ impl Tasks {
         if let Some(period) = config.retention {
             self.spawn_job(node, move |node| async move { node.retention.gc_loop(period).await });
         }
-        self.spawn_job(node, |node| async move { Box::pin(node.retention.catalog_loop()).await });
+        self.spawn_job(node, |node| async move { Box::pin(node.retention.replaced_loop()).await });
         if let Some(schedule) = config.backup.clone() {
             // Do not cancel this task on shutdown, so that a running backup can finish.
             let node = Arc::clone(node);

@@ -13,6 +13,8 @@
 //! proofs/wrong.json                              rules that bypass the prefilter; updated by workers
 //! proofs/noticed.json                            when a leader first saw each of those; updated by leaders
 //! litter/<time>.txt                              objects that were unreferenced at that time
+//! replaced/<manifest digest>.txt                 objects that the merge into that segment replaced
+//! backup-marks/<name>-<log index>                empty; its modification time tells when a backup was taken
 //! audit/<archive>/<tenant>/<first index>-<last index>.jsonl    audit records; never deleted
 //! clusters/<name>                                heartbeat of a cluster that uses this storage
 //! markers/<name>                                 marker object; the cluster writes only while it exists
@@ -44,6 +46,23 @@ pub const GC_CANDIDATES: &str = "litter";
 /// Returns the key of the list of objects that were unreferenced at time `at`.
 pub fn gc_candidates(at: Timestamp) -> String {
     format!("{GC_CANDIDATES}/{at}.txt")
+}
+
+/// Prefix of the lists of objects that compaction replaced.
+pub const REPLACED: &str = "replaced";
+
+/// Returns the key of the list of objects that the merge into the segment with this `manifest` replaces. Each line has
+/// the keys of one source segment, separated by spaces.
+pub fn replaced(manifest: &Digest) -> String {
+    format!("{REPLACED}/{manifest}.txt")
+}
+
+/// Prefix of the empty objects whose modification times tell when backups were taken.
+pub const BACKUP_MARKS: &str = "backup-marks";
+
+/// Returns the key of the mark for a backup of a cluster's state at this log `index`.
+pub fn backup_mark(cluster: &str, index: u64) -> String {
+    format!("{BACKUP_MARKS}/{cluster}-{index}")
 }
 
 /// Prefix of the heartbeat objects. Each cluster that uses the storage periodically rewrites its own heartbeat object.

@@ -119,6 +119,11 @@ impl BackupRunner {
                 return Err(Error::Behind { url: newest.url.clone(), cluster_id: newest.cluster_id.clone() });
             }
             _ => {
+                // Garbage collection keeps the segments that existed at the time of this mark.
+                let mark = store::keys::backup_mark(&self.replica.identity.cluster_id, index);
+                if let Err(error) = self.storage.store.put(&mark, Vec::new().into()).await {
+                    tracing::warn!(%error, "failed to record the backup in the object storage");
+                }
                 let taken_at = Timestamp::now();
                 let header = Header {
                     format: Header::format(),

@@ -24,6 +24,7 @@ use store::{ObjectInfo, Store, keys};
 use tonic::Status;
 use types::{Digest, LeaseId, Name, Tenant, Timestamp};
 
+use super::merges::{self, DueMerges};
 use crate::cell::Deletions;
 
 /// Maximum number of concurrent storage requests.
@@ -170,7 +171,7 @@ impl GarbageCollector<'_> {
 
     /// Finds the catalogs that are due for deletion, without deleting them. The configured retention period does not
     /// apply to catalogs.
-    pub(crate) async fn plan_catalogs(&self, store: &Store) -> Result<Plan, store::Error> {
+    async fn plan_catalogs(&self, store: &Store) -> Result<Plan, store::Error> {
         let live: BTreeSet<_> = self.state.corpora().flat_map(|(_, corpus)| corpus.discovery.catalogs()).collect();
         let written_before = self.first_listing().0.saturating_sub(MIN_RETENTION_MS);
         let is_paused = Deletions::are_paused(self.state);
@@ -186,6 +187,35 @@ impl GarbageCollector<'_> {
             }
         }
         Ok(Plan { stats, overdue, waiting: Marks::new(), mark_files: Vec::new() })
+    }
+
+    /// Finds the objects that are due for deletion without a retention period: obsolete catalogs, and the objects that
+    /// compaction replaced. `storage_now` is the current time on the storage's clock.
+    pub(crate) async fn plan_replaced(&self, store: &Store, storage_now: Timestamp) -> Result<Plan, store::Error> {
+        let mut plan = self.plan_catalogs(store).await?;
+        if Deletions::are_paused(self.state) {
+            return Ok(plan);
+        }
+        let is_object = |key: &str| {
+            keys::Attempt::parse(key).is_some()
+                || keys::parse_index(key).is_some()
+                || keys::parse_manifest(key).is_some()
+        };
+        let DueMerges { lists, obsolete_marks } = merges::find_due(store, storage_now.0, is_object).await?;
+        let (live, first_listing) = (LiveSet::new(self.state), self.first_listing());
+        let is_awaited =
+            |it: &ObjectInfo| keys::Attempt::parse(&it.key).is_some_and(|it| live.is_needed_for_alerts(&it));
+        let mut finished = obsolete_marks;
+        for (list, mut objects) in lists {
+            finished.extend((!objects.iter().any(is_awaited)).then_some(list));
+            objects.retain(|object| self.is_garbage(object, &live, first_listing));
+            plan.overdue.append(&mut objects);
+        }
+        // The lists go last, so that an interrupted run can be repeated.
+        plan.overdue.append(&mut finished);
+        let bytes = plan.overdue.iter().map(|object| object.bytes).sum();
+        plan.stats.removed = Usage { objects: plan.overdue.len() as u64, bytes };
+        Ok(plan)
     }
 
     /// Returns the start time of the oldest running job that writes manifests, or the current time if there is none.

@@ -3,8 +3,9 @@
 //! Expired data is removed from the state, and its stored objects are then garbage-collected. A dry run works on a copy
 //! of the state and only counts the objects.
 
-mod catalogs;
 pub(crate) mod gc;
+mod merges;
+mod replaced;
 mod storage_heartbeat;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};

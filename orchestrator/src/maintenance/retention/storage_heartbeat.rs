@@ -25,7 +25,7 @@ const TOLERANCE_MS: u64 = 300_000;
 
 pub(super) struct StorageUsers {
     /// Time of this cluster's heartbeat.
-    at: Timestamp,
+    pub(super) at: Timestamp,
     /// Other clusters with a recent heartbeat.
     pub(super) others: Vec<String>,
 }

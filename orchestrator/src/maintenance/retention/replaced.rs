@@ -1,0 +1,69 @@
+//! Deletes obsolete catalogs and the objects that compaction replaced, even if no retention period is set.
+//!
+//! A catalog lists the files in one key range of a corpus, and is replaced whenever a listing finds that the range has
+//! changed. Neither history nor backups need old catalogs. [`merges`] decides which merged segments backups need.
+
+use std::time::Duration;
+
+use scheduling::{AuditAction, Corpus};
+use tokio::time::{Instant, sleep};
+use types::Timestamp;
+
+use super::{
+    Retention,
+    gc::{GarbageCollector, SweepError},
+    merges, storage_heartbeat,
+};
+
+const INTERVAL: Duration = Duration::from_secs(3600);
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
+
+impl Retention {
+    /// Deletes replaced objects every hour, while this node is the leader and any corpus has had a merge or a catalog.
+    pub(crate) async fn replaced_loop(&self) {
+        let (mut is_marked, mut due) = (false, Instant::now() + INTERVAL);
+        loop {
+            sleep(POLL_INTERVAL).await;
+            let replaces =
+                |corpus: &Corpus| corpus.compaction.merges > 0 || corpus.discovery.catalogs().next().is_some();
+            let is_needed = self.replica.view.read(|state| state.corpora().any(|(_, corpus)| replaces(corpus)));
+            if !is_needed || !self.replica.raft.is_leader() {
+                continue;
+            }
+            // After a restart, do not wait for an hour. A cluster that never runs that long would never collect.
+            if !is_marked {
+                is_marked =
+                    merges::ensure_first_mark(&self.storage.store, &self.replica.identity.cluster_id).await.is_ok();
+                due = if is_marked { Instant::now() } else { due };
+            }
+            if Instant::now() >= due {
+                due = Instant::now() + INTERVAL;
+                if let Err(error) = Box::pin(self.collect_replaced()).await {
+                    tracing::warn!(%error, "failed to delete replaced objects; will retry");
+                }
+            }
+        }
+    }
+
+    async fn collect_replaced(&self) -> Result<(), SweepError> {
+        let Ok(_permit) = self.permit.acquire().await else { return Ok(()) };
+        self.replica.ensure_leader().await?;
+        self.storage.await_adoption().await?;
+        let store = &self.storage.store;
+        let users = storage_heartbeat::write_heartbeat(store, &self.replica.identity.cluster_id).await?;
+        if !users.others.is_empty() {
+            return Ok(());
+        }
+        let (time, (index, state)) = (self.replica.view.time(), self.replica.view.clone_state());
+        let skew_ms = users.skew_ms(time);
+        let now = Timestamp(time.0.saturating_sub(skew_ms));
+        let collector = GarbageCollector { index, state: &state, now, skew_ms, retention_ms: 0 };
+        let plan = collector.plan_replaced(store, users.at).await?;
+        if plan.stats.removed.objects > 0 {
+            let action = AuditAction::automatic("Retention/Forget").about_cluster("replaced objects".to_owned());
+            self.audit.record(action.with_change(plan.describe())).await?;
+            collector.sweep(store, plan, &self.cell.deletions).await?;
+        }
+        Ok(())
+    }
+}

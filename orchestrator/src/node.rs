@@ -104,7 +104,8 @@ impl Node {
         let rescans = Arc::new(Rescans::new(replica.clone(), proposer.clone(), log_versions.clone()));
         let (has_certificates, backup_url) = (authenticator.accepts_certificates(), config.backup_default_url.clone());
         let (keyring, web_url) = (Keyring::new(config.keyring.clone()), config.web_url.clone());
-        let alerts = Alerts::new(replica.clone(), proposer.clone(), &storage, keyring.clone(), web_url);
+        let replacements = handle.replacements.clone();
+        let alerts = Alerts::new(replica.clone(), proposer.clone(), replacements, &storage, keyring.clone(), web_url);
 
         let node = Self {
             membership: Membership::new(replica.clone(), log_versions.clone(), tasks.clone(), stop.clone()),

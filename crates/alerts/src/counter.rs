@@ -83,7 +83,8 @@ async fn count_more(context: &Context, shared: &Shared) -> Result<bool, ReadErro
         let (destination, outbox) = shared.find(state)?;
         let is_ahead = |count: &Count| count.is_valid_for(destination) && count.next > destination.cursor;
         let count = known.filter(is_ahead).unwrap_or_else(|| Count::at_cursor(destination));
-        Some((ReadPlan::new(&shared.key, &destination.spec, outbox, count.next)?, count))
+        let plan = ReadPlan::new(&shared.key, &destination.spec, outbox, count.next)?;
+        Some((plan.with_predecessors(state, context.host.replacements()), count))
     });
     let Some((plan, mut count)) = next else { return Ok(false) };
     count.next = plan.end;

@@ -5,6 +5,8 @@ use scheduling::{Progress, State};
 use tokio::sync::watch;
 use types::Timestamp;
 
+use crate::Replacements;
+
 /// The interface through which the alert [`Engine`](crate::Engine) accesses the cluster member that it runs on.
 pub trait Host: Send + Sync {
     /// Calls `read` once with this member's copy of the replicated state. No Raft log entry can be applied during the
@@ -13,6 +15,9 @@ pub trait Host: Send + Sync {
 
     /// Returns a receiver that is notified when the state changes.
     fn watch_state(&self) -> watch::Receiver<u64>;
+
+    /// Returns the earlier versions of the changed files that this member saw as the leader.
+    fn replacements(&self) -> &Replacements;
 
     /// Returns the cluster's time.
     fn now(&self) -> Timestamp;

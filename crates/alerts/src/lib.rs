@@ -18,6 +18,7 @@ mod notices;
 mod policy;
 mod queue;
 mod reader;
+mod replacements;
 mod round;
 mod sender;
 mod shared;
@@ -25,6 +26,7 @@ mod status;
 
 pub use engine::{Engine, TestError, TestOutcome};
 pub use host::Host;
+pub use replacements::Replacements;
 pub use status::{Failure, Status};
 
 /// Runs CPU-bound or blocking work off the async threads, which also serve Raft.

@@ -207,6 +207,24 @@ impl Diff<'_> {
         Change::Unchanged
     }
 
+    /// Returns the position of the newest stored version of `key`.
+    pub fn newest(&self, key: &[u8]) -> Option<(SegmentOrdinal, FileOrdinal)> {
+        let row = self.index.row(self.by_key[self.newest_position(key)?]);
+        Some((row.segment, row.file))
+    }
+
+    /// Keeps the newest stored version of a [changed](Change::Changed) file, so that it does not count as gone.
+    pub fn keep(&mut self, key: &[u8]) {
+        if let Some(position) = self.newest_position(key) {
+            self.statuses[position] = RowStatus::Seen;
+        }
+    }
+
+    fn newest_position(&self, key: &[u8]) -> Option<usize> {
+        let last = self.by_key.partition_point(|&row| self.index.key(row) <= key).checked_sub(1)?;
+        (self.index.key(self.by_key[last]) == key).then_some(last)
+    }
+
     /// Returns the files listed so far that have an unchanged etag but a new change time. Their content may have
     /// changed.
     pub fn take_touched(&mut self) -> BTreeMap<SegmentOrdinal, Vec<TouchedFile>> {

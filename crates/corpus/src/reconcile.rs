@@ -11,9 +11,11 @@ use crate::{CatalogEntry, ListedFile, ListingSummary, TouchedFile, index::ancest
 pub struct Differences {
     /// Stored files that are unchanged, or whose status is unknown. Sorted by key.
     pub kept: Vec<CatalogEntry>,
-    /// Files that are new or changed. Sorted by key.
+    /// Files that are new. Sorted by key.
     pub new: Vec<ListedFile>,
-    /// Stored files that were deleted or changed.
+    /// Files that have changed, each with its newest stored version. Sorted by key.
+    pub changed: Vec<(ListedFile, CatalogEntry)>,
+    /// Stored files that were deleted, or that have a newer stored version.
     pub gone: BTreeMap<SegmentOrdinal, Vec<FileOrdinal>>,
     /// The files in `kept` whose ctime has changed since their content was last verified.
     pub touched: BTreeMap<SegmentOrdinal, Vec<TouchedFile>>,
@@ -51,7 +53,10 @@ impl Differences {
                 }
                 self.kept.push(current);
             }
-            None => self.new.push(file),
+            None => match versions.pop() {
+                Some(newest) => self.changed.push((file, newest)),
+                None => self.new.push(file),
+            },
         }
         for replaced in versions.drain(..) {
             self.gone.entry(replaced.segment).or_default().push(replaced.file);
@@ -99,8 +104,9 @@ mod tests {
         let touched = TouchedFile { file: FileOrdinal(0), ctime: Ctime { ns: 9, is_mtime: false } };
         let expected = Differences {
             kept: [2, 3, 4, 6].map(|at| stored[at].clone()).into(),
-            new: files[..2].to_vec(),
-            gone: [(SegmentOrdinal(0), [0, 3, 4].map(FileOrdinal).into()), (SegmentOrdinal(1), vec![FileOrdinal(1)])]
+            new: files[1..2].to_vec(),
+            changed: vec![(files[0].clone(), stored[0].clone())],
+            gone: [(SegmentOrdinal(0), [0, 3].map(FileOrdinal).into()), (SegmentOrdinal(1), vec![FileOrdinal(1)])]
                 .into(),
             touched: [(SegmentOrdinal(1), vec![touched])].into(),
         };

@@ -140,8 +140,16 @@ impl Source {
         Opener { source: self, root: None }
     }
 
+    /// Opens the regular file that now has the entry's key, whatever its content. Also returns whether it is the
+    /// listed file, modified in place, rather than a replacement. Returns `None` if no such file can be opened.
+    pub fn open_current(&self, entry: &FileEntry) -> Option<(File, bool)> {
+        match &self.kind {
+            Kind::Local(dir) => dir.root().ok()?.open_current(entry),
+        }
+    }
+
     /// Returns whether a file from [`Source::open_file`] still has the listed content. Call it after a scan, because
-    /// findings in a file that changed meanwhile are invalid.
+    /// the hash and the matches of a file that changed meanwhile may describe different content.
     pub fn is_unchanged(&self, entry: &FileEntry, file: &File) -> bool {
         match &self.kind {
             Kind::Local(_) => local::is_unchanged(entry, file),

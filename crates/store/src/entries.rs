@@ -71,6 +71,18 @@ impl Store {
         }
     }
 
+    /// Reads the current version of a listed object, and returns its size and content.
+    pub async fn read_current(
+        &self,
+        key: &str,
+    ) -> Result<(u64, BoxStream<'static, Result<bytes::Bytes, Error>>), Error> {
+        let to_error = |source| Error::Get { key: key.to_owned(), source: Box::new(source) };
+        let name = if self.is_local() { key.to_owned() } else { key_escaping::escape(key) };
+        let path = Path::parse(name).map_err(|error| to_error(error.into()))?;
+        let found = self.inner.objects.get_opts(&path, GetOptions::default()).await.map_err(to_error)?;
+        Ok((found.meta.size, self.resumable_stream(key, path, found)))
+    }
+
     /// Returns whether a failed read indicates a problem with the storage rather than with one object.
     ///
     /// A server returns the same internal error for a corrupt object as for an outage. To tell the two cases apart,

@@ -64,6 +64,25 @@ fn segments_without_change_times_are_compared_by_content() {
 }
 
 #[test]
+fn rewrite_is_noticed_even_if_another_ruleset_scans_the_file_first() {
+    for are_hashes_lost in [false, true] {
+        let fixture = with_three_files();
+        let _worker = fixture.worker("worker-a");
+        fixture.list_every("1h");
+        fixture.hunt("first");
+        if are_hashes_lost {
+            fs::remove_dir_all(fixture.path("objects/hashes")).unwrap();
+        }
+        rewrite(&fixture, "files/rewritten", "needle");
+        fixture.hunt("second");
+        fixture.list_every("100ms");
+        wait_for("the first ruleset finds it", || fixture.counts("first") == [4, 2, 0]);
+        let sha256 = types::Digest::of(b"needle").to_string();
+        assert!(fixture.objects(&["findings", "--gone"]).iter().all(|file| file["sha256"] == *sha256));
+    }
+}
+
+#[test]
 fn file_touched_before_its_first_scan_is_stored_once() {
     let fixture = with_three_files();
     let _worker = fixture.worker("worker-a");

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ::alerts::{Engine, Host, Status, TestError, TestOutcome};
+use ::alerts::{Engine, Host, Replacements, Status, TestError, TestOutcome};
 use futures::future::BoxFuture;
 use outbound::Keyring;
 use scheduling::{AlertCommand, Command, Progress, State};
@@ -20,11 +20,13 @@ impl Alerts {
     pub(crate) fn new(
         replica: Arc<Replica>,
         proposer: Arc<Proposer>,
+        replacements: Arc<Replacements>,
         storage: &Storage,
         keyring: Keyring,
         web_url: Option<String>,
     ) -> Self {
-        Self { engine: Engine::new(Arc::new(RaftHost { replica, proposer }), storage.store.clone(), keyring, web_url) }
+        let host = Arc::new(RaftHost { replica, proposer, replacements });
+        Self { engine: Engine::new(host, storage.store.clone(), keyring, web_url) }
     }
 
     /// Runs alert delivery until the returned future is dropped.
@@ -52,6 +54,7 @@ impl Alerts {
 struct RaftHost {
     replica: Arc<Replica>,
     proposer: Arc<Proposer>,
+    replacements: Arc<Replacements>,
 }
 
 impl Host for RaftHost {
@@ -61,6 +64,10 @@ impl Host for RaftHost {
 
     fn watch_state(&self) -> watch::Receiver<u64> {
         self.replica.view.watch_applied()
+    }
+
+    fn replacements(&self) -> &Replacements {
+        &self.replacements
     }
 
     fn now(&self) -> Timestamp {

@@ -2,7 +2,7 @@
 
 use protocol::{ConvertError, v1};
 use scheduling::{CompactionResult, MergeSource, MergeTarget, MergedResult, State};
-use types::{LeaseId, RulesetId};
+use types::{CorpusId, LeaseId, RulesetId};
 
 use super::job::version_ref;
 
@@ -18,12 +18,12 @@ pub(super) fn job(state: &State, lease: LeaseId) -> Option<v1::CompactJob> {
         ordinal: job.ordinal.0,
         index_format: job.index_format.unwrap_or(0),
         sources: job.sources.iter().map(source).collect(),
-        targets: job.targets.iter().map(|it| target(state, it)).collect::<Option<_>>()?,
+        targets: job.targets.iter().map(|it| target(state, job.corpus, it)).collect::<Option<_>>()?,
     })
 }
 
-fn target(state: &State, target: &MergeTarget) -> Option<v1::CompactTarget> {
-    let ruleset = state.ruleset(target.ruleset)?;
+fn target(state: &State, corpus: CorpusId, target: &MergeTarget) -> Option<v1::CompactTarget> {
+    let (ruleset, coverage) = (state.ruleset(target.ruleset)?, state.coverage(corpus, target.ruleset)?);
     let inputs = target.inputs.iter().map(|input| v1::CompactInput {
         segment: input.segment.0,
         object: Some(v1::FindingsRef {
@@ -32,6 +32,7 @@ fn target(state: &State, target: &MergeTarget) -> Option<v1::CompactTarget> {
         }),
         findings: input.findings.map_or(0, |object| object.findings),
         has_gaps: input.has_rule_failures,
+        excepted: coverage.excepted_of(input.segment).map(|(file, _)| file.0).collect(),
     });
     Some(v1::CompactTarget {
         ruleset_id: target.ruleset.0,

@@ -136,5 +136,6 @@ pub(crate) fn corpus_ref(state: &State, id: CorpusId) -> Option<v1::CorpusRef> {
         mounts: corpus.listing.mounts.iter().take(1).cloned().map(Into::into).collect(),
         archives: corpus.spec.archives.map(Into::into),
         index_percent: corpus.spec.index.map_or(0, |index| index.percent.into()),
+        backoff: None,
     })
 }

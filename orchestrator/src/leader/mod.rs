@@ -11,6 +11,7 @@
 //! state from the replicated state, and restarts every session's TTL.
 
 mod archives;
+mod changes;
 mod compaction;
 pub(crate) mod dataset_warnings;
 mod events;
@@ -21,6 +22,7 @@ pub(crate) mod on_demand;
 mod planning;
 mod proposal;
 mod proposer;
+mod rescan_backoff;
 mod sessions;
 mod state;
 #[cfg(test)]
@@ -31,6 +33,7 @@ mod work_stealing;
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
+use ::alerts::Replacements;
 use futures::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use openraft::{
     Instant as _,
@@ -121,6 +124,8 @@ pub(crate) enum Input {
 #[derive(Clone, Debug)]
 pub struct Handle {
     inputs: mpsc::Sender<Input>,
+    /// The earlier versions of changed files, which the driver records for alert delivery.
+    pub(crate) replacements: Arc<Replacements>,
 }
 
 impl Handle {
@@ -187,6 +192,7 @@ pub struct Driver {
     startup_term: Option<Term>,
     format: Arc<NegotiatedVersion>,
     metrics: Arc<Metrics>,
+    replacements: Arc<Replacements>,
 }
 
 impl Driver {
@@ -200,6 +206,7 @@ impl Driver {
         metrics: Arc<Metrics>,
     ) -> (Self, Handle) {
         let (sender, inputs) = mpsc::channel(INPUT_QUEUE);
+        let replacements = Arc::<Replacements>::default();
         let driver = Self {
             raft,
             view,
@@ -212,8 +219,9 @@ impl Driver {
             startup_term,
             format,
             metrics,
+            replacements: Arc::clone(&replacements),
         };
-        (driver, Handle { inputs: sender })
+        (driver, Handle { inputs: sender, replacements })
     }
 
     /// Runs until `stop` is cancelled. On exit, dropping the leader state closes all worker streams.
@@ -239,6 +247,7 @@ impl Driver {
                         leader_state.tick(&self.config, quorum_is_fresh(&self.raft, crate::raft::HEARTBEAT * 4));
                         leader_state.split_jobs(&self.view);
                         leader_state.recheck(&self.view);
+                        leader_state.look_up_postponed(&self.view);
                         leader_state.update_watches(&self.view);
                         leader_state.abort_stalled_moves(&self.view);
                     }
@@ -288,8 +297,15 @@ impl Driver {
             self.rejected_in = None;
         }
         self.metrics.sessions.clear();
-        let leader_state =
-            |term| LeaderState::new(term, &self.view, Arc::clone(&self.format), Arc::clone(&self.metrics));
+        let leader_state = |term| {
+            LeaderState::new(
+                term,
+                &self.view,
+                Arc::clone(&self.format),
+                Arc::clone(&self.metrics),
+                Arc::clone(&self.replacements),
+            )
+        };
         self.leader_state = term.map(leader_state);
     }
 

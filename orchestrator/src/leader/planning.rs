@@ -67,6 +67,13 @@ impl Planning {
         self.archive_rescans.take_due(state)
     }
 
+    /// Returns the command that makes abandoned segments keep their findings, if it is needed and every member can read
+    /// it. It is not proposed earlier, because it rules out a rollback.
+    pub(super) fn protect_findings(&self, state: &State) -> Option<Command> {
+        let command = Command::EnableRecovery;
+        (self.format.supports(state, command.format()) && state.may_abandon_findings()).then_some(command)
+    }
+
     /// Tells the planner which corpora have changed files waiting for a look-up job.
     pub(super) fn want_look_ups(&mut self, corpora: &BTreeSet<CorpusId>) {
         self.planner.want_look_ups(corpora.clone());

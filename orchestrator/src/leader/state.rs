@@ -14,6 +14,7 @@ use types::{CorpusId, LeaseId, SessionId};
 
 use super::{
     Attached, Config, Error, Registration, ToWorker,
+    changes::ChangedFiles,
     events::{Events, Sender},
     hints::{Changes, HintError},
     job,
@@ -44,6 +45,7 @@ pub(crate) struct LeaderState {
     sessions: Sessions,
     planning: Planning,
     events: Events,
+    changed: ChangedFiles,
     work_stealing: StealCoordinator,
     stalled_moves: StalledMoves,
     queue: VecDeque<(Command, Origin)>,
@@ -52,11 +54,18 @@ pub(crate) struct LeaderState {
 
 impl LeaderState {
     /// Creates the state for a new term. `view` must include all entries of previous leaders.
-    pub(crate) fn new(term: Term, view: &StateView, format: Arc<NegotiatedVersion>, metrics: Arc<Metrics>) -> Self {
+    pub(crate) fn new(
+        term: Term,
+        view: &StateView,
+        format: Arc<NegotiatedVersion>,
+        metrics: Arc<Metrics>,
+        replacements: Arc<::alerts::Replacements>,
+    ) -> Self {
         let (sessions, planning) =
             view.read(|state| (Sessions::new(state, Instant::now()), Planning::new(state, format)));
         let (work_stealing, stalled_moves, queue) = Default::default();
-        Self { term, sessions, planning, events: Events::new(), work_stealing, stalled_moves, queue, metrics }
+        let changed = ChangedFiles::new(replacements);
+        Self { term, sessions, planning, events: Events::new(), changed, work_stealing, stalled_moves, queue, metrics }
     }
 
     pub(crate) fn enqueue_caller(
@@ -197,7 +206,11 @@ impl LeaderState {
             worker_message::Message::WatchStatus(v1::WatchStatus { corpus_id, error }) => {
                 self.events.watches.report(from.session, CorpusId(corpus_id), wire::truncate(error), view.time());
             }
-            message => {
+            mut message => {
+                if let worker_message::Message::AppendSegments(append) = &mut message {
+                    let now = view.time();
+                    view.read(|state| self.changed.record(state, from.session, append, now));
+                }
                 if let Some(request) = wire::request(message) {
                     self.add_credits(from.session, request.credits);
                     self.enqueue_request(view, from, request);
@@ -292,6 +305,17 @@ impl LeaderState {
         }
         let rescans = view.read(|state| self.planning.archive_rescans(state));
         self.queue.extend(rescans.into_iter().map(|command| (command, Origin::Driver)));
+    }
+
+    /// Queues look-ups for the changed files whose backoff has ended. Corpora without events wait for their next
+    /// listing instead.
+    pub(crate) fn look_up_postponed(&mut self, view: &StateView) {
+        for (corpus, keys) in self.changed.backoff.take_due(view.time()) {
+            if view.read(|state| state.corpus(corpus).is_some_and(|corpus| corpus.spec.events.is_some())) {
+                let (reply, _) = oneshot::channel();
+                self.enqueue_changes(view, corpus, Changes { keys, relist: false }, Sender::Caller(reply));
+            }
+        }
     }
 
     /// Assigns workers to watch corpora for file changes, and updates the status of each corpus that has an event
@@ -426,13 +450,21 @@ impl LeaderState {
     /// lease has just ended.
     fn grant_message(&mut self, state: &State, corpus: CorpusId, lease: LeaseId) -> Option<v1::Grant> {
         let mut message = job::grant(state, lease)?;
+        let backoff = |is_listing| self.changed.backoff.for_job(state, corpus, is_listing, state.now());
         match message.job.as_mut()? {
             v1::grant::Job::List(job) => {
+                job.corpus.as_mut()?.backoff = backoff(true);
                 job.confirm_only = self.planning.is_confirm_only(corpus);
                 job.may_split = self.planning.supports_scale(state);
             }
-            v1::grant::Job::ListRange(job) => job.confirm_only = self.planning.is_confirm_only(corpus),
-            v1::grant::Job::LookUp(job) => self.events.start_look_up(state, corpus, lease, job),
+            v1::grant::Job::ListRange(job) => {
+                job.corpus.as_mut()?.backoff = backoff(true);
+                job.confirm_only = self.planning.is_confirm_only(corpus);
+            }
+            v1::grant::Job::LookUp(job) => {
+                job.corpus.as_mut()?.backoff = backoff(false);
+                self.events.start_look_up(state, corpus, lease, job);
+            }
             v1::grant::Job::Scan(_) | v1::grant::Job::Compact(_) | v1::grant::Job::Index(_) => {}
         }
         Some(message)
@@ -458,6 +490,10 @@ impl LeaderState {
     /// Logs an event, updates metrics, and cleans up after an ended session.
     fn on_event(&mut self, view: &StateView, event: &Event) {
         self.metrics.record_event(event);
+        if matches!(event, Event::AttemptFailed { .. } | Event::SessionEnded { .. }) {
+            let protect = view.read(|state| self.planning.protect_findings(state));
+            self.queue.extend(protect.map(|command| (command, Origin::Driver)));
+        }
         match event {
             Event::SessionEnded { session } => {
                 self.sessions.remove(*session);

@@ -6,6 +6,7 @@
 mod files;
 mod index;
 mod layout;
+mod replaced;
 mod results;
 
 use protocol::{ConvertError, v1};
@@ -14,6 +15,7 @@ use tracing::warn;
 use types::{CorpusKey, LeaseId, SegmentOrdinal};
 
 use layout::Layout;
+use replaced::Replaced;
 
 /// Maximum number of source segments that are read concurrently.
 const CONCURRENT_READS: usize = 32;
@@ -50,9 +52,9 @@ pub(crate) async fn run(store: &Store, lease: LeaseId, job: &v1::CompactJob) -> 
     let corpus: CorpusKey = job.corpus.clone().ok_or_else(ConvertError::missing("corpus"))?.try_into()?;
     let layout = Layout::of(job)?;
     let (descriptor, manifests) = files::merge(store, &layout).await?;
-    let mut results = Vec::new();
+    let (mut results, mut replaced) = (Vec::new(), Replaced::new(&layout));
     for target in &job.targets {
-        results.push(results::merge(store, &corpus, lease, &layout, target).await?);
+        results.push(results::merge(store, &corpus, lease, &layout, target, &mut replaced).await?);
     }
     let mut index_format = 0;
     if job.index_format == content_index::FORMAT {
@@ -61,6 +63,7 @@ pub(crate) async fn run(store: &Store, lease: LeaseId, job: &v1::CompactJob) -> 
             Err(error) => warn!(%corpus, reason = telemetry::chain(&error), "failed to merge content indexes"),
         }
     }
+    replaced.write(store, &descriptor.manifest).await;
     Ok(v1::CompactionDone { segment: Some(v1::Segment::new(layout.ordinal, &descriptor)), results, index_format })
 }
 

@@ -14,6 +14,7 @@ use types::{CorpusKey, LeaseId, RuleFailures, RulesetKey, RulesetVersion, Segmen
 use super::{
     CONCURRENT_READS, Error,
     layout::{Layout, Source},
+    replaced::Replaced,
 };
 
 /// Access to the stored findings and rule failures of one ruleset on one corpus.
@@ -30,14 +31,18 @@ struct Input<'a> {
     lease: LeaseId,
     findings: u32,
     has_rule_failures: bool,
+    /// The files that have an exception, ascending.
+    excepted: Vec<u32>,
 }
 
+/// Writes the merged findings and rule failures, and adds the keys of those that they replace to `replaced`.
 pub(super) async fn merge(
     store: &Store,
     corpus: &CorpusKey,
     lease: LeaseId,
     layout: &Layout,
     target: &v1::CompactTarget,
+    replaced: &mut Replaced,
 ) -> Result<v1::CompactedResult, Error> {
     let ruleset = target.ruleset.clone().ok_or_else(ConvertError::missing("ruleset"))?.try_into()?;
     let version = RulesetVersion(target.version.as_ref().ok_or_else(ConvertError::missing("version"))?.number);
@@ -47,7 +52,15 @@ pub(super) async fn merge(
     for row in &mut rows {
         (row.version, row.segment) = (version.0, layout.ordinal.0);
     }
-    let result = summarize(target.ruleset_id, &rows, &counted(&failures, &inputs));
+    for &Input { source, version, lease, findings, has_rule_failures, .. } in &inputs {
+        if findings > 0 {
+            replaced.add(source, &keys::findings(&objects.ruleset, version, corpus, source.ordinal, lease));
+        }
+        if has_rule_failures {
+            replaced.add(source, &keys::rule_failures(&objects.ruleset, version, corpus, source.ordinal, lease));
+        }
+    }
+    let result = summarize(target.ruleset_id, &rows, &excepted(&inputs), &counted(&failures, &inputs));
     if !failures.is_empty() {
         let key = keys::rule_failures(&objects.ruleset, version, corpus, layout.ordinal, lease);
         store.put(&key, RuleFailureRecord::encode(&failures).into()).await?;
@@ -67,9 +80,22 @@ fn counted<'f>(failures: &'f [RuleFailureRecord], inputs: &[Input<'_>]) -> Vec<&
     failures.iter().filter(|failure| files.contains(&failure.file)).collect()
 }
 
-fn summarize(ruleset_id: u32, rows: &[Finding], failures: &[&RuleFailureRecord]) -> v1::CompactedResult {
+/// Returns the new ordinals of the files that have an exception. They do not count as matched.
+fn excepted(inputs: &[Input<'_>]) -> BTreeSet<u32> {
+    let moves = inputs
+        .iter()
+        .flat_map(|input| input.source.moves().filter(|(old, _)| input.excepted.binary_search(&old.0).is_ok()));
+    moves.map(|(_, new)| new.0).collect()
+}
+
+fn summarize(
+    ruleset_id: u32,
+    rows: &[Finding],
+    excepted: &BTreeSet<u32>,
+    failures: &[&RuleFailureRecord],
+) -> v1::CompactedResult {
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-    let matched: BTreeSet<_> = rows.iter().map(|row| row.file).collect();
+    let matched: BTreeSet<_> = rows.iter().map(|row| row.file).filter(|file| !excepted.contains(file)).collect();
     let failed: BTreeSet<_> = failures.iter().map(|failure| failure.file).collect();
     let mut summary = RuleFailures { files: failed.len() as u64, ..RuleFailures::default() };
     summary.add_rules(failures.iter().map(|failure| (failure.rule.as_str(), failure.reason.as_str())));
@@ -101,7 +127,8 @@ impl Objects<'_> {
             let (version, lease) =
                 name.ok_or_else(|| Error::RuleFailuresMissing { prefix: prefix.clone(), segment })?;
             let source = layout.source(segment)?;
-            Ok(Input { source, version, lease, findings: input.findings, has_rule_failures: input.has_gaps })
+            let (findings, excepted) = (input.findings, input.excepted.clone());
+            Ok(Input { source, version, lease, findings, has_rule_failures: input.has_gaps, excepted })
         };
         inputs.iter().map(locate).collect()
     }

@@ -87,8 +87,8 @@ impl Fixture {
             ruleset: Some((&ruleset).into()),
             version: Some(v1::VersionRef { number: VERSION.0, ..Default::default() }),
             inputs: vec![
-                v1::CompactInput { segment: 3, object: object(Some(lease(1))), findings: 3, has_gaps: false },
-                v1::CompactInput { segment: 5, object: object(None), findings: 0, has_gaps: true },
+                v1::CompactInput { segment: 3, object: object(Some(lease(1))), findings: 3, ..Default::default() },
+                v1::CompactInput { segment: 5, object: object(None), has_gaps: true, ..Default::default() },
             ],
         };
         let job = v1::CompactJob {
@@ -130,6 +130,18 @@ async fn records_follow_their_files_and_omitted_files_leave_none() {
     assert_eq!(rows[1].id(), finding(3, 2, "c").id());
     let key = keys::rule_failures(ruleset, VERSION, corpus, SegmentOrdinal(8), lease(20));
     assert_eq!(RuleFailureRecord::decode(&store.get(&key).await.unwrap()).unwrap(), [failure(3, "latest")]);
+}
+
+#[tokio::test]
+async fn excepted_file_keeps_its_findings_and_replaced_objects_are_listed() {
+    let mut fixture = Fixture::new(&[0]).await;
+    fixture.job.targets[0].inputs[0].excepted = vec![2];
+    let done = run(&fixture.store, lease(20), &fixture.job).await.unwrap();
+    assert_eq!((done.results[0].matched, done.results[0].findings), (1, 2));
+    let list = fixture.store.get(&keys::replaced(&done.segment.unwrap().manifest().unwrap())).await.unwrap();
+    let lines: Vec<Vec<_>> = str::from_utf8(&list).unwrap().lines().map(|line| line.split(' ').collect()).collect();
+    let manifest = fixture.job.sources[0].segment.as_ref().unwrap().manifest().unwrap();
+    assert_eq!((lines.len(), lines[0][0], lines[0][4]), (2, &*keys::manifest(&manifest), &*fixture.findings_key(3, 1)));
 }
 
 #[tokio::test]

@@ -1,13 +1,13 @@
 //! Loads a scan's inputs from object storage and caches those that jobs share.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
-use corpus::{Hashes, Manifest};
-use findings::RuleFailureRecord;
+use corpus::{Ctimes, Hashes, Manifest};
+use findings::{Finding, RuleFailureRecord};
 use store::{Store, keys};
 use tokio::task::spawn_blocking;
 use tracing::warn;
-use types::{Digest, RulesetArtifact};
+use types::{Digest, FileOrdinal, RulesetArtifact, RulesetVersion};
 
 use super::{
     cache::Cache,
@@ -15,7 +15,10 @@ use super::{
     merge::Prior,
     request::{ScanJob, Target},
 };
-use crate::pool::{AnalyzedRules, TargetRules};
+use crate::{
+    origin::Origin,
+    pool::{AnalyzedRules, TargetRules},
+};
 
 /// A failure to load an input.
 #[derive(Debug, thiserror::Error)]
@@ -83,6 +86,9 @@ const ARTIFACTS_BYTES: usize = 64 << 20;
 /// Capacity in bytes of the cache that holds analyzed rules, ready for compilation. Each entry is about as large as its
 /// ruleset.
 const PARTS_BYTES: usize = 64 << 20;
+
+/// Number of ruleset versions that are searched for a copy of lost findings. Each costs a listing.
+const SALVAGED_VERSIONS: usize = 3;
 
 /// Loader and cache for job inputs.
 #[derive(Debug)]
@@ -153,6 +159,13 @@ impl Inputs {
         }
     }
 
+    /// Loads the change times of a directory's files. Returns `None` if they are missing or corrupt.
+    pub async fn ctimes(&self, job: &ScanJob, source: &Origin) -> Result<Option<Arc<Ctimes>>, Error> {
+        let Origin::Directory(_) = source else { return Ok(None) };
+        let stored = self.store.get_optional(&keys::ctimes(&job.segment.manifest)).await?;
+        Ok(stored.and_then(|bytes| Ctimes::decode(&bytes).ok()).map(Arc::new))
+    }
+
     /// Loads and analyzes the rules of one ruleset in a job.
     ///
     /// An incremental scan analyzes only the new rules unless some file needs all of them, because a full analysis can
@@ -168,47 +181,60 @@ impl Inputs {
         Ok(TargetRules { delta, full })
     }
 
-    /// Loads the segment's findings from the previous ruleset version. Returns `None` if the findings are unusable. The
-    /// job must then run a full scan.
-    pub async fn prior(&self, job: &ScanJob, target: &Target) -> Result<Option<Prior>, Error> {
-        let Some((version, lease)) = target.prior else { return Ok(Some(Prior::default())) };
+    /// Loads as much of the segment's previous result as is intact, and returns whether that is all of it.
+    pub async fn prior(&self, job: &ScanJob, target: &Target) -> Result<(Prior, bool), Error> {
+        let Some((version, lease)) = target.prior else { return Ok((Prior::default(), true)) };
         let key = keys::findings(&target.key, version, &job.corpus.key, job.ordinal, lease);
-        let Some(bytes) = self.store.get_optional(&key).await? else {
-            warn!(key, "previous findings are missing; running a full scan");
-            return Ok(None);
+        let Some(rows) = self.findings(&key).await? else {
+            warn!(key, "previous findings are missing or corrupt; running a full scan");
+            let rows = Box::pin(self.salvage(job, target, version)).await?;
+            return Ok((Prior { rows, rule_failures: Vec::new() }, false));
         };
         let failures_key = keys::rule_failures(&target.key, version, &job.corpus.key, job.ordinal, lease);
-        let rule_failures = self.store.get_optional(&failures_key).await?.unwrap_or_default();
-        if target.prior_has_rule_failures && rule_failures.is_empty() {
-            warn!(key, "previous rule failures are missing; running a full scan");
-            return Ok(None);
+        let stored = self.store.get_optional(&failures_key).await?.unwrap_or_default();
+        let is_missing = target.prior_has_rule_failures && stored.is_empty();
+        let decoded = spawn_blocking(move || RuleFailureRecord::decode(&stored).ok()).await?.filter(|_| !is_missing);
+        let is_intact = decoded.is_some();
+        if !is_intact {
+            warn!(key, "previous rule failures are missing or corrupt; running a full scan");
         }
-        let decode = move || {
-            let rule_failures = RuleFailureRecord::decode(&rule_failures).map_err(|error| error.to_string())?;
-            Ok::<_, String>(Prior { rows: findings::decode(bytes).map_err(|error| error.to_string())?, rule_failures })
-        };
-        match spawn_blocking(decode).await? {
-            Ok(prior) if self.has_all_units(target, &prior).await? => Ok(Some(prior)),
-            Ok(_) => {
-                warn!(key, "previous findings refer to unknown units; running a full scan");
-                Ok(None)
-            }
-            Err(error) => {
-                warn!(key, %error, "previous findings are corrupt; running a full scan");
-                Ok(None)
+        Ok((Prior { rows, rule_failures: decoded.unwrap_or_default() }, is_intact))
+    }
+
+    /// Reads a findings object. Returns `None` if it is missing or corrupt.
+    async fn findings(&self, key: &str) -> Result<Option<Vec<Finding>>, Error> {
+        let Some(bytes) = self.store.get_optional(key).await? else { return Ok(None) };
+        Ok(spawn_blocking(move || findings::decode(bytes).ok()).await?)
+    }
+
+    /// Returns the segment's newest intact findings, from version `lost` or shortly before. They are the only remaining
+    /// record of the findings in deleted files.
+    async fn salvage(&self, job: &ScanJob, target: &Target, lost: RulesetVersion) -> Result<Vec<Finding>, Error> {
+        for version in (1..=lost.0).rev().take(SALVAGED_VERSIONS).map(RulesetVersion) {
+            let objects = self.store.list(&keys::attempts(&target.key, version, &job.corpus.key)).await?;
+            let attempts = objects.iter().filter_map(|object| Some((keys::Attempt::parse(&object.key)?, &object.key)));
+            let own = attempts.filter(|(attempt, _)| attempt.is_findings && attempt.segment == job.ordinal);
+            let by_lease: BTreeMap<_, _> = own.map(|(attempt, key)| (attempt.lease, key)).collect();
+            for key in by_lease.into_values().rev() {
+                if let Some(rows) = self.findings(key).await? {
+                    return Ok(rows);
+                }
             }
         }
+        Ok(Vec::new())
     }
 
     /// Returns whether every rule unit named in the earlier results, `prior`, belongs to the previous ruleset version.
     ///
     /// Results from an older release can name unknown units, because that release may have split the rules differently
-    /// or accepted units that did not match the rule sources.
-    async fn has_all_units(&self, target: &Target, prior: &Prior) -> Result<bool, Error> {
-        let Some(from) = target.from else { return Ok(true) };
+    /// or accepted units that did not match the rule sources. Files without a previous result are not checked, because
+    /// their findings can come from any earlier version.
+    pub async fn has_all_units(&self, target: &Target, prior: &Prior) -> Result<bool, Error> {
+        let Some(from) = target.from.filter(|_| target.prior.is_some()) else { return Ok(true) };
+        let lacks_result = |file| target.excepted.contains(&file) || target.kept.contains_key(&file);
         let artifact = self.artifact(from.digest).await?;
         let has_unit = |unit: Digest| artifact.units.binary_search_by_key(&unit, |unit| unit.digest).is_ok();
-        Ok(prior.rows.iter().all(|row| has_unit(row.unit))
+        Ok(prior.rows.iter().all(|row| has_unit(row.unit) || lacks_result(FileOrdinal(row.file)))
             && prior.rule_failures.iter().all(|failure| has_unit(failure.unit)))
     }
 
@@ -271,7 +297,7 @@ fn read_artifact(digest: Digest, bytes: &[u8]) -> Result<RulesetArtifact, Error>
 
 #[cfg(test)]
 mod tests {
-    use types::{FileOrdinal, RulesetId, RulesetKey, RulesetSource, RulesetVersion, Tenant};
+    use types::{RulesetId, RulesetKey, RulesetSource, Tenant};
 
     use super::*;
     use crate::job::request::Version;

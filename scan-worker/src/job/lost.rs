@@ -10,8 +10,8 @@ use types::{Exception, FileOrdinal};
 
 use super::{
     InputError, Runner, ScanJob, Target,
-    merge::Prior,
-    verdict::{input_failure, transient_failure},
+    merge::{Merged, Prior},
+    verdict::{input_failure, ruleset_result, transient_failure},
 };
 use crate::pool::TargetRules;
 
@@ -41,6 +41,26 @@ impl Runner {
             debug!(%error, "failed to report a lost manifest");
         }
         transient_failure(job, "the segment's manifest is lost; the next listing will replace it", error)
+    }
+
+    /// Returns the results for a segment whose files are `all_gone` and whose manifest is lost. Each ruleset keeps its
+    /// earlier findings.
+    pub(super) async fn keep_all_findings(&self, job: &ScanJob, all_gone: v1::ScanDone) -> Vec<v1::RulesetResult> {
+        let mut results = Vec::new();
+        for target in &job.targets {
+            let verdict = match self.inputs.prior(job, target).await {
+                Ok((Prior { mut rows, .. }, _)) => {
+                    rows.retain(|row| row.file < job.segment.files);
+                    rows.iter_mut().for_each(|row| row.version = target.to.number.0);
+                    let done =
+                        v1::ScanDone { findings: u32::try_from(rows.len()).unwrap_or(u32::MAX), ..all_gone.clone() };
+                    self.write_output(job, target, Merged { rows, rule_failures: Vec::new(), done }).await
+                }
+                Err(error) => input_failure(job, "failed to load the previous findings", &error),
+            };
+            results.push(ruleset_result(target, verdict));
+        }
+        results
     }
 
     /// Loads one ruleset's rules and earlier findings. An incremental scan needs data from the previous ruleset
@@ -73,24 +93,25 @@ impl Runner {
     }
 
     async fn try_load_target(&self, job: &ScanJob, target: &mut Target) -> Result<(TargetRules, Prior), InputError> {
-        let prior = self.inputs.prior(job, target).await?;
-        match &prior {
+        let (prior, is_intact) = self.inputs.prior(job, target).await?;
+        if !is_intact {
+            scan_in_full(target);
+        } else if !self.inputs.has_all_units(target, &prior).await? {
+            warn!(ruleset = %target.key, "previous findings refer to unknown units; running a full scan");
+            scan_in_full(target);
+        } else if target.from == Some(target.to) {
             // This is a rescan with the same version. The leader lists only the files with no result, so add the files
             // on which some rules failed.
-            Some(prior) if target.from == Some(target.to) => {
-                target.excepted.extend(prior.rule_failures.iter().map(|failure| FileOrdinal(failure.file)));
-            }
-            Some(_) => {}
-            None => scan_in_full(target),
+            target.excepted.extend(prior.rule_failures.iter().map(|failure| FileOrdinal(failure.file)));
         }
-        Ok((self.inputs.parts(target).await?, prior.unwrap_or_default()))
+        Ok((self.inputs.parts(target).await?, prior))
     }
 }
 
 /// Changes `target` from an incremental scan to a full scan.
 ///
-/// Some earlier findings may still be intact. `target.prior` is kept so that the scan can copy their `first_found`
-/// timestamps.
+/// Some earlier findings may still be intact. `target.prior` is kept for their `first_found` timestamps, and for the
+/// findings of files that cannot be scanned again.
 fn scan_in_full(target: &mut Target) {
     target.from = None;
     target.excepted.clear();

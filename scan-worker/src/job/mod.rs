@@ -11,6 +11,7 @@
 //! Output is written to storage before the verdict is reported, and takes effect when the verdict is committed.
 
 mod cache;
+mod changes;
 mod disk_cache;
 mod enrich;
 pub mod false_negatives;
@@ -76,6 +77,7 @@ impl Runner {
     pub async fn run(&self, job: &ScanJob, meter: &Meter, cancel: &CancellationToken) -> Vec<v1::RulesetResult> {
         let files = match self.load_segment(job).await {
             Ok(files) => files,
+            Err(Verdict::Done(all_gone)) => return Box::pin(self.keep_all_findings(job, all_gone)).await,
             Err(verdict) => return job.targets.iter().map(|target| ruleset_result(target, verdict.clone())).collect(),
         };
         let (prepared, mut results) = self.prepare_targets(job, files.hashes.is_some()).await;
@@ -116,6 +118,7 @@ impl Runner {
         let mut index = Box::pin(self.plan_index(job, &files, prepared)).await;
         let unread = index.restrict(&mut passes, job.lease);
         files.index_percent = index.percent_to_build();
+        files.copies_changed = true;
 
         // Omit the lease to disable work stealing while building an index, because other workers do not return
         // signatures.
@@ -127,6 +130,8 @@ impl Runner {
             Err(ScanError::Transient(reason)) => return Err(Verdict::Hindered(reason)),
         };
 
+        scanned.superseded = changes::superseded(stored_hashes.as_ref(), &scanned.result);
+        scanned.result.signatures.retain(|file, _| !scanned.superseded.contains(file));
         let checked = Box::pin(self.check_index(job, &index, prepared, &scanned)).await;
         if false_negative_count(prepared) > false_negatives_before {
             self.sync_false_negatives(prepared).await.map_err(sync_failed)?;
@@ -134,7 +139,8 @@ impl Runner {
         checked?;
         self.record_metrics(&scanned);
         self.metrics.record_index_excluded(unread as u64);
-        self.write_hashes(job, stored_hashes.as_ref(), &scanned.hashes).await?;
+        let hashes = Box::pin(self.hashes_to_store(job, stored_hashes.as_ref(), &scanned)).await?;
+        self.write_hashes(job, stored_hashes.as_ref(), &hashes).await?;
         self.enrich_findings(&mut scanned, &job.corpus.datasets).await;
         Box::pin(self.write_scanned_index(job, &mut index, &mut scanned)).await;
         Ok(Some((scanned, index)))

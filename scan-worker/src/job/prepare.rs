@@ -50,11 +50,11 @@ impl Runner {
     /// of the job.
     pub(super) async fn load_segment(&self, job: &ScanJob) -> Result<SegmentFiles, Verdict> {
         let (manifest, source) = self.open_segment(job).await?;
-        let hashes = self.inputs.hashes(job).await;
-        let hashes = hashes.map_err(|error| input_failure(job, "failed to load the segment", &error))?;
+        let loaded = tokio::try_join!(self.inputs.hashes(job), self.inputs.ctimes(job, &source));
+        let (hashes, ctimes) = loaded.map_err(|error| input_failure(job, "failed to load the segment", &error))?;
         let mut files = SegmentFiles::new(source, manifest, hashes, job.corpus.max_file_bytes);
         self.enable_archives(&mut files, job.corpus.archives).await;
-        Ok(SegmentFiles { gone: job.gone.clone(), ..files })
+        Ok(SegmentFiles { gone: job.gone.clone(), ctimes, ..files })
     }
 
     /// Enables archive unpacking for `files`, using the worker's current passwords. Does nothing if `limits` is `None`.

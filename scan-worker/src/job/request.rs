@@ -102,6 +102,7 @@ impl Corpus {
             second_approved_url,
             archives,
             index_percent,
+            backoff: _,
         } = corpus;
         let index_percent = u8::try_from(index_percent).ok().filter(|percent| *percent > 0);
         let archives = archives.map(TryInto::try_into).transpose()?;

@@ -41,6 +41,8 @@ pub(super) struct ScannedSegment {
     lookups: LookupResults,
     /// The stored hashes, plus those that this scan computed.
     pub(super) hashes: Hashes,
+    /// See [`super::changes::superseded`].
+    pub(super) superseded: BTreeSet<FileOrdinal>,
 }
 
 impl Runner {
@@ -91,7 +93,7 @@ impl Runner {
         }
         let mut hashes = files.hashes.clone().unwrap_or_else(|| Hashes::unknown(files.manifest.files.len()));
         collect_hashes(&mut hashes, &result);
-        Ok(ScannedSegment { files, passes, result, lookups, hashes })
+        Ok(ScannedSegment { files, passes, result, lookups, hashes, superseded: BTreeSet::new() })
     }
 
     /// Runs dataset lookups for the files and archive members that have findings. Skips any that were looked up before
@@ -157,11 +159,15 @@ impl ScannedSegment {
         ordinal: SegmentOrdinal,
         prepared: Vec<PreparedTarget>,
     ) -> Vec<(Target, Result<Merged, Verdict>)> {
+        let copies = std::mem::take(&mut self.result.copies);
         let segment = SegmentContext {
             corpus,
             ordinal,
             manifest: &self.files.manifest,
             hashes: &self.hashes,
+            gone: &self.files.gone,
+            superseded: &self.superseded,
+            copies: &copies,
             source: &self.files.source,
             lookups: &self.lookups,
             unpack: self.files.unpack_settings(),

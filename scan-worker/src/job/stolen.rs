@@ -56,6 +56,7 @@ impl Runner {
         let hashes = (!hash_all).then(Hashes::default);
         let mut files = SegmentFiles::new(source, manifest, hashes, job.corpus.max_file_bytes);
         files.gone.clone_from(&job.gone);
+        files.ctimes = self.inputs.ctimes(job, &files.source).await.map_err(|error| chain(&error))?;
         self.enable_archives(&mut files, job.corpus.archives).await;
         let same_passwords = archives.as_ref().is_some_and(|archives| archives.password_id == files.password_id);
         if let Some(StolenArchives { member_enrichment, .. }) = archives {
@@ -79,7 +80,9 @@ impl Runner {
             return Err(reason);
         }
         let complete = |result| complete_result(result, parts.len(), same_passwords);
-        let files = scanned.results.into_iter().filter_map(complete).collect();
+        // Only the job's owner can tell whether a touched file was rewritten.
+        let untouched = scanned.results.into_iter().filter(|result| !scanned.touched.contains(&result.file));
+        let files = untouched.filter_map(complete).collect();
         Ok(StealResults { steal_id, cost: meter.cost(started.elapsed()), files })
     }
 

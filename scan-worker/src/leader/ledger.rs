@@ -26,7 +26,7 @@ pub(super) struct Ledger {
 #[derive(Clone, Debug)]
 pub(super) enum Request {
     Settle { lease: LeaseId, results: Vec<v1::RulesetResult>, cost: Duration },
-    Append { lease: LeaseId, segments: Vec<v1::Segment>, gone: Vec<v1::SegmentFiles> },
+    Append { lease: LeaseId, segments: Vec<v1::Segment>, gone: Vec<v1::SegmentFiles>, changes: Option<v1::FileChanges> },
     SettleListing { lease: LeaseId, result: v1::settle_listing::Result, mounts: Vec<v1::Mount> },
     SettleJob { lease: LeaseId, result: v1::settle_job::Result },
     Hints { corpus_id: u32, changes: v1::Changes },
@@ -106,11 +106,12 @@ impl Ledger {
                 let cost_ms = Some(u64::try_from(cost.as_micros().div_ceil(1_000)).unwrap_or(u64::MAX));
                 Message::Settle(v1::Settle { request: number, lease: Some(lease.into()), results, ask, cost_ms })
             }
-            Request::Append { lease, segments, gone } => Message::AppendSegments(v1::AppendSegments {
+            Request::Append { lease, segments, gone, changes } => Message::AppendSegments(v1::AppendSegments {
                 request: number,
                 lease: Some(lease.into()),
                 segments,
                 gone,
+                changes,
             }),
             Request::SettleListing { lease, result, mounts } => Message::SettleListing(v1::SettleListing {
                 request: number,

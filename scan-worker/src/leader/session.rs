@@ -136,8 +136,9 @@ impl Handle {
         lease: LeaseId,
         segments: Vec<v1::Segment>,
         gone: Vec<v1::SegmentFiles>,
+        changes: Option<v1::FileChanges>,
     ) -> RequestOutcome {
-        self.request(Request::Append { lease, segments, gone }).await
+        self.request(Request::Append { lease, segments, gone, changes }).await
     }
 
     pub async fn settle_listing(&self, lease: LeaseId, result: v1::settle_listing::Result) -> RequestOutcome {

@@ -175,11 +175,11 @@ pub(crate) async fn list_segments(
 
 /// Returns a minimal `ListSegments` request, for example to check that the corpus exists. The response lists no
 /// segments and no deleted or changed files.
-pub(super) fn empty_request(corpus: CorpusId) -> v1::ListSegmentsRequest {
+pub(crate) fn empty_request(corpus: CorpusId) -> v1::ListSegmentsRequest {
     v1::ListSegmentsRequest { corpus_id: corpus.0, from_ordinal: u32::MAX, omit_gone: true, ..Default::default() }
 }
 
-pub(super) async fn pages(
+pub(crate) async fn pages(
     channel: protocol::Channel,
     request: v1::ListSegmentsRequest,
 ) -> Result<Vec<v1::ListSegmentsResponse>, tonic::Status> {

@@ -10,6 +10,7 @@
 
 pub(crate) mod cache;
 mod catalogs;
+mod changes;
 pub(crate) mod index;
 mod known;
 mod look_up;
@@ -50,6 +51,7 @@ use crate::{
     origin::{self, Buckets, Origin, unmounted},
 };
 use cache::IndexCache;
+use changes::Changes;
 
 /// Timeout for `ListSegments`, which the leader serves from memory.
 const LIST_SEGMENTS_TIMEOUT: Duration = Duration::from_secs(60);
@@ -112,6 +114,7 @@ struct Job<'a> {
     /// If true, the job only reports the stored files that were deleted or changed. New content is left for the next
     /// listing.
     confirm_only: bool,
+    changes: Arc<Changes>,
     session: &'a leader::Handle,
     cancel: &'a CancellationToken,
 }
@@ -151,11 +154,11 @@ impl Lister {
         cancel: &CancellationToken,
     ) -> JobEnd {
         let v1::ListJob { corpus, confirm_only, may_split } = job;
-        let corpus = match parse_corpus(corpus) {
-            Ok(corpus) => corpus,
+        let (corpus, changes) = match parse_corpus(corpus, confirm_only) {
+            Ok(parsed) => parsed,
             Err(error) => return settle(lease, "", session, Err(error.into())).await,
         };
-        let job = Job { lease, corpus: &corpus, confirm_only, session, cancel };
+        let job = Job { lease, corpus: &corpus, confirm_only, changes, session, cancel };
         settle(lease, &corpus.key.to_string(), session, Box::pin(self.list_whole(&job, may_split)).await).await
     }
 
@@ -167,13 +170,13 @@ impl Lister {
         cancel: &CancellationToken,
     ) -> JobEnd {
         let v1::ListRangeJob { corpus, ranges, confirm_only } = job;
-        let corpus = match parse_corpus(corpus) {
-            Ok(corpus) => corpus,
+        let (corpus, changes) = match parse_corpus(corpus, confirm_only) {
+            Ok(parsed) => parsed,
             Err(error) => return settle(lease, "", session, Err(error.into())).await,
         };
         // Clear the cached index of the whole corpus, because range jobs do not use it.
         self.indexes().put(corpus.id, corpus.url.clone(), Default::default(), Duration::ZERO, Instant::now());
-        let job = Job { lease, corpus: &corpus, confirm_only, session, cancel };
+        let job = Job { lease, corpus: &corpus, confirm_only, changes, session, cancel };
         let outcome = Box::pin(self.list_ranges(&job, ranges)).await;
         let _ = tokio::task::spawn_blocking(cache::trim_heap).await;
         settle(lease, &corpus.key.to_string(), session, outcome).await
@@ -187,11 +190,11 @@ impl Lister {
         cancel: &CancellationToken,
     ) -> JobEnd {
         let v1::LookUpJob { corpus, keys, ranges } = job;
-        let corpus = match parse_corpus(corpus) {
-            Ok(corpus) => corpus,
+        let (corpus, changes) = match parse_corpus(corpus, false) {
+            Ok(parsed) => parsed,
             Err(error) => return settle(lease, "", session, Err(error.into())).await,
         };
-        let job = Job { lease, corpus: &corpus, confirm_only: false, session, cancel };
+        let job = Job { lease, corpus: &corpus, confirm_only: false, changes, session, cancel };
         settle(lease, &corpus.key.to_string(), session, Box::pin(self.look_up_keys(&job, keys, ranges)).await).await
     }
 
@@ -242,8 +245,10 @@ impl Job<'_> {
     }
 }
 
-fn parse_corpus(corpus: Option<v1::CorpusRef>) -> Result<Corpus, ConvertError> {
-    Corpus::from_wire(corpus.ok_or_else(ConvertError::missing("corpus"))?)
+fn parse_corpus(corpus: Option<v1::CorpusRef>, confirm_only: bool) -> Result<(Corpus, Arc<Changes>), ConvertError> {
+    let mut corpus = corpus.ok_or_else(ConvertError::missing("corpus"))?;
+    let changes = Changes::new(corpus.backoff.take(), confirm_only);
+    Ok((Corpus::from_wire(corpus)?, Arc::new(changes)))
 }
 
 async fn settle(lease: LeaseId, corpus: &str, session: &leader::Handle, outcome: Result<Outcome, Error>) -> JobEnd {

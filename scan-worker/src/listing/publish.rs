@@ -12,6 +12,7 @@ use types::{Digest, FileOrdinal, SegmentDescriptor, SegmentOrdinal};
 
 use super::{
     Error, Job, Lister,
+    changes::Decision,
     known::Stored,
     packer::{NewSegment, SegmentPacker},
     segments,
@@ -43,10 +44,19 @@ impl Lister {
         stored: &Stored,
         differences: Differences,
     ) -> Result<Committed, Error> {
-        let Differences { mut kept, mut new, mut gone, mut touched } = differences;
+        let Differences { mut kept, mut new, changed, mut gone, mut touched } = differences;
         if job.confirm_only {
             (new, touched) = (Vec::new(), BTreeMap::new());
         }
+        for (file, old) in changed {
+            let decision = job.changes.decide(&file.entry.key, &file.entry.etag, (old.segment, old.file));
+            match decision {
+                Decision::Keep => kept.push(old),
+                Decision::Replace | Decision::Remove => gone.entry(old.segment).or_default().push(old.file),
+            }
+            new.extend((decision == Decision::Replace).then_some(file));
+        }
+        new.sort_by(|a, b| a.entry.key.cmp(&b.entry.key));
         let rewritten = self.find_rewrites(job, origin, &stored.segments, touched).await?;
         let verified: HashMap<_, _> =
             rewritten.verified.iter().map(|(segment, touched)| ((*segment, touched.file), touched.ctime.ns)).collect();
@@ -109,7 +119,9 @@ impl Lister {
             // The ordinal is a placeholder. The leader assigns the real one when it commits the segment.
             let appended =
                 batch.iter().map(|(descriptor, _)| v1::Segment::new(SegmentOrdinal(0), descriptor)).collect();
-            job.append(appended, Vec::new()).await?;
+            let replacements =
+                batch.iter().filter_map(|(it, new)| job.changes.replacements(&it.manifest, &new.manifest));
+            job.append_new(appended, replacements.collect()).await?;
             written.extend(batch);
         }
         let request = v1::ListSegmentsRequest { omit_gone: true, ..segments::tail_request(job.corpus.id, next) };
@@ -151,18 +163,39 @@ impl Lister {
 
 impl Job<'_> {
     pub(super) async fn append(&self, segments: Vec<v1::Segment>, gone: Vec<v1::SegmentFiles>) -> Result<(), Error> {
-        match self.session.append(self.lease, segments, gone).await {
+        self.send(segments, gone, None).await
+    }
+
+    /// Appends new segments, and names the files that they replace.
+    pub(super) async fn append_new(
+        &self,
+        segments: Vec<v1::Segment>,
+        replacements: Vec<v1::Replacements>,
+    ) -> Result<(), Error> {
+        self.send(segments, Vec::new(), self.changes.take_report(replacements)).await
+    }
+
+    async fn send(
+        &self,
+        segments: Vec<v1::Segment>,
+        gone: Vec<v1::SegmentFiles>,
+        changes: Option<v1::FileChanges>,
+    ) -> Result<(), Error> {
+        match self.session.append(self.lease, segments, gone, changes).await {
             RequestOutcome::Accepted => Ok(()),
             RequestOutcome::Rejected(reason) => Err(Error::Rejected(reason)),
             RequestOutcome::SessionEnded => Err(Error::Dropped),
         }
     }
 
-    /// Reports files as gone, and returns their number.
+    /// Reports files as gone, and returns their number. Also reports the changes that the job postponed.
     pub(super) async fn report_gone(&self, gone: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>) -> Result<usize, Error> {
         let count = gone.iter().map(|(_, files)| files.len()).sum();
         for gone in chunks(gone) {
             self.append(Vec::new(), gone).await?;
+        }
+        if let Some(changes) = self.changes.take_report(Vec::new()) {
+            self.send(Vec::new(), Vec::new(), Some(changes)).await?;
         }
         Ok(count)
     }

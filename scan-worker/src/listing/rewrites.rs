@@ -3,7 +3,7 @@
 //! Such a file has a new change time (ctime), but so may a file with unchanged content. To tell them apart, the file is
 //! hashed and compared with the SHA-256 from its scan. If the hashes match, only the recorded ctime is updated.
 //!
-//! Files without a scan result are skipped, because their scan will read the current content anyway.
+//! Files with neither a scan result nor a hash are skipped, because their scan will read the current content anyway.
 
 use std::{
     collections::BTreeMap,
@@ -18,7 +18,11 @@ use tokio::{task::spawn_blocking, time::Instant};
 use tokio_util::sync::CancellationToken;
 use types::{Digest, Exception, FileOrdinal, SegmentDescriptor, SegmentOrdinal};
 
-use super::{Error, Job, LIST_SEGMENTS_TIMEOUT, Lister, index};
+use super::{
+    Error, Job, LIST_SEGMENTS_TIMEOUT, Lister,
+    changes::{Changes, Decision},
+    index,
+};
 use crate::{
     job::Corpus,
     origin::{OpenError, Origin},
@@ -52,7 +56,14 @@ impl Lister {
         segments: &BTreeMap<SegmentOrdinal, SegmentDescriptor>,
         touched: BTreeMap<SegmentOrdinal, Vec<TouchedFile>>,
     ) -> Result<Rewritten, Error> {
-        let check = Check { store: &self.store, leader: &self.leader, corpus: job.corpus, origin, cancel: job.cancel };
+        let check = Check {
+            store: &self.store,
+            leader: &self.leader,
+            corpus: job.corpus,
+            changes: &job.changes,
+            origin,
+            cancel: job.cancel,
+        };
         Box::pin(check.run(segments, touched)).await
     }
 }
@@ -61,6 +72,7 @@ struct Check<'a> {
     store: &'a Store,
     leader: &'a LeaderClient,
     corpus: &'a Corpus,
+    changes: &'a Changes,
     origin: &'a Origin,
     cancel: &'a CancellationToken,
 }
@@ -89,8 +101,14 @@ impl Check<'_> {
         for v1::SegmentFiles { ordinal, files: without_result } in scanned {
             let segment = SegmentOrdinal(ordinal);
             let mut files = touched.remove(&segment).unwrap_or_default();
-            files.retain(|touched| without_result.binary_search(&touched.file.0).is_err());
-            if let Some(descriptor) = segments.get(&segment).filter(|_| !files.is_empty()) {
+            let Some(descriptor) = segments.get(&segment) else { continue };
+            let has_result = |touched: &TouchedFile| without_result.binary_search(&touched.file.0).is_err();
+            if !files.iter().all(has_result) {
+                // A scan counts a file as gone if it differs from its hash. Only this check can confirm that.
+                let hashes = self.hashes(descriptor.manifest).await?;
+                files.retain(|touched| has_result(touched) || hashes.get(touched.file).is_some());
+            }
+            if !files.is_empty() {
                 self.segment(segment, descriptor, files, backfill_until, &mut rewritten).await?;
             }
         }
@@ -101,6 +119,11 @@ impl Check<'_> {
         let request = v1::ListSegmentsRequest { scanned_of: segments, ..index::empty_request(self.corpus.id) };
         let pages = self.leader.call(LIST_SEGMENTS_TIMEOUT, |channel| index::pages(channel, request.clone())).await?;
         Ok(pages.into_iter().flat_map(|page| page.scanned).collect())
+    }
+
+    async fn hashes(&self, manifest: Digest) -> Result<Hashes, Error> {
+        let stored = self.store.get_optional(&keys::hashes(&manifest)).await?;
+        Ok(stored.and_then(|bytes| Hashes::decode(&bytes).ok()).unwrap_or_default())
     }
 
     async fn segment(
@@ -129,8 +152,11 @@ impl Check<'_> {
             match content {
                 Content::Same => same.push(touched),
                 Content::Different => {
-                    gone.push(touched.file);
-                    rewritten.files.push(ListedFile { entry, ctime: Some(touched.ctime) });
+                    let version = format!("{}@{}", entry.etag, touched.ctime.ns);
+                    if self.changes.decide(&entry.key, &version, (segment, touched.file)) == Decision::Replace {
+                        gone.push(touched.file);
+                        rewritten.files.push(ListedFile { entry, ctime: Some(touched.ctime) });
+                    }
                 }
                 Content::Unreadable => rewritten.unreadable += 1,
                 Content::Gone => {}
@@ -160,7 +186,7 @@ impl Check<'_> {
             return Ok(Vec::new());
         }
         let manifest = self.store.get_optional(&keys::manifest(&digest)).await?;
-        let hashes = self.store.get_optional(&keys::hashes(&digest)).await?;
+        let hashes = self.hashes(digest).await?;
         let (origin, cancel, ctimes) = (self.origin.clone(), self.cancel.clone(), ctimes.clone());
         let max_bytes = self.corpus.max_file_bytes;
         let compare = move || {
@@ -168,7 +194,6 @@ impl Check<'_> {
             let Some(manifest) = manifest.and_then(|bytes| Manifest::decode(&digest, &bytes).ok()) else {
                 return Ok(Vec::new());
             };
-            let hashes = hashes.and_then(|bytes| Hashes::decode(&bytes).ok()).unwrap_or_default();
             let mut compared = Vec::with_capacity(suspects.len());
             for touched in suspects {
                 if cancel.is_cancelled() {

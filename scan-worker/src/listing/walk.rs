@@ -1,6 +1,6 @@
 //! Walks a corpus and compares its files with the stored segments.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use corpus::{Change, GlobFilter, TouchedFile};
 use tokio::sync::mpsc;
@@ -8,6 +8,7 @@ use tokio_util::sync::CancellationToken;
 use types::{FileOrdinal, Mount, SegmentOrdinal, Skipped};
 
 use super::{
+    changes::{Changes, Decision},
     index::CorpusIndex,
     packer::{NewSegment, SegmentPacker},
 };
@@ -42,6 +43,7 @@ pub(super) struct Scope {
     /// If set, the walk reports only which known files were deleted or changed. New content is left for the next
     /// listing.
     pub(super) confirm_only: bool,
+    pub(super) changes: Arc<Changes>,
     /// Number of files after which the walk gives up.
     pub(super) max_files: usize,
 }
@@ -55,7 +57,7 @@ pub(super) fn walk(
     segments: &mpsc::Sender<NewSegment>,
     stop: &CancellationToken,
 ) -> Result<WalkEnd, origin::Error> {
-    let Scope { patterns, mounts, confirm_only, max_files } = scope;
+    let Scope { patterns, mounts, confirm_only, changes, max_files } = scope;
     let mut listing = origin.list();
     listing.track_mounts(mounts);
     listing.limit_directories(max_files);
@@ -75,10 +77,18 @@ pub(super) fn walk(
             continue;
         }
         let ctime = listing.last_ctime().filter(|_| !confirm_only);
-        let full = match diff.classify_with_ctime(&entry, ctime) {
-            Change::New | Change::Changed if !confirm_only => packer.push(entry, ctime),
-            Change::Unchanged | Change::New | Change::Changed => None,
+        let is_stored = match diff.classify_with_ctime(&entry, ctime) {
+            Change::Unchanged => false,
+            Change::New => !confirm_only,
+            Change::Changed => {
+                let decision = diff.newest(&entry.key).map(|old| changes.decide(&entry.key, &entry.etag, old));
+                if decision == Some(Decision::Keep) {
+                    diff.keep(&entry.key);
+                }
+                decision == Some(Decision::Replace)
+            }
         };
+        let full = if is_stored { packer.push(entry, ctime) } else { None };
         if full.is_some_and(|full| segments.blocking_send(full).is_err()) {
             return Ok(WalkEnd::Stopped);
         }

@@ -70,7 +70,8 @@ impl Lister {
         let stored = Arc::clone(&index.manifests);
         let (segments, found) = mpsc::channel(SEGMENT_QUEUE_CAPACITY);
         let mounts = if corpus.mounts.is_empty() { index.mounts.clone() } else { corpus.mounts.clone() };
-        let scope = Scope { patterns: corpus.patterns.clone(), mounts, confirm_only, max_files };
+        let changes = Arc::clone(&job.changes);
+        let scope = Scope { patterns: corpus.patterns.clone(), mounts, confirm_only, changes, max_files };
         let (owned_index, source, stop) = (std::mem::take(index), origin.clone(), cancel.child_token());
         // Stop the walk on every exit path.
         let _stop = stop.clone().drop_guard();
@@ -117,21 +118,22 @@ impl Lister {
         stored: &Arc<HashSet<Digest>>,
         summary: &mut Summary,
     ) -> Result<(), Error> {
-        let mut pending = Vec::new();
+        let (mut pending, mut replacements) = (Vec::new(), Vec::new());
         while let Some(NewSegment { manifest, ctimes }) = found.recv().await {
             let stored = Arc::clone(stored);
-            let (descriptor, bytes) = tokio::task::spawn_blocking(move || encode(manifest, &stored)).await?;
+            let (manifest, descriptor, bytes) = tokio::task::spawn_blocking(move || encode(manifest, &stored)).await?;
+            replacements.extend(job.changes.replacements(&descriptor.manifest, &manifest));
             self.put_segment(&descriptor.manifest, bytes, ctimes.as_ref()).await?;
             summary.segments += 1;
             summary.files += u64::from(descriptor.files);
             // The ordinal is a placeholder. The leader assigns the real one when it commits the segment.
             pending.push(v1::Segment::new(SegmentOrdinal(0), &descriptor));
             if found.is_empty() || pending.len() >= SEGMENTS_PER_APPEND {
-                job.append(std::mem::take(&mut pending), Vec::new()).await?;
+                job.append_new(std::mem::take(&mut pending), std::mem::take(&mut replacements)).await?;
             }
         }
         if !pending.is_empty() {
-            job.append(pending, Vec::new()).await?;
+            job.append_new(pending, replacements).await?;
         }
         Ok(())
     }
@@ -141,13 +143,14 @@ impl Lister {
 ///
 /// Files that are deleted and later restored could otherwise produce the same manifest as before, and the leader would
 /// ignore their new segment as a duplicate.
-fn encode(mut manifest: Manifest, stored: &HashSet<Digest>) -> (SegmentDescriptor, Bytes) {
+fn encode(mut manifest: Manifest, stored: &HashSet<Digest>) -> (Manifest, SegmentDescriptor, Bytes) {
     let mut descriptor = manifest.descriptor();
     while stored.contains(&descriptor.manifest) {
         manifest.discriminator = manifest.discriminator.wrapping_add(1);
         descriptor = manifest.descriptor();
     }
-    (descriptor, manifest.encode().1)
+    let bytes = manifest.encode().1;
+    (manifest, descriptor, bytes)
 }
 
 /// Packs rewritten files into segments for [`Lister::publish_segments`]. `stored` is the corpus's current number of

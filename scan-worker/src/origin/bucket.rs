@@ -21,13 +21,13 @@ use super::{OpenError, memfd};
 
 /// Number of concurrent object downloads per scanner. At a few milliseconds per round trip, this is enough to download
 /// the next batch of files during the scan of the current batch.
-const CONCURRENT_FETCHES: usize = 16;
+pub(super) const CONCURRENT_FETCHES: usize = 16;
 
 /// A corpus in object storage.
 #[derive(Clone, Debug)]
 pub struct Bucket {
     pub(super) store: Store,
-    runtime: Handle,
+    pub(super) runtime: Handle,
     /// Key prefix of Dragnet's own storage, which listings skip.
     pub(super) storage_prefix: Option<String>,
     /// The read error for each unreadable object, by key. The map cannot grow beyond one segment's objects, because

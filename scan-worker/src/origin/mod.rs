@@ -8,9 +8,11 @@
 //!
 //! In both cases the scanner receives an open descriptor, and the content is the one that was listed. A file's etag is
 //! checked before and after the scan, and an object is fetched with a conditional request on its etag.
+//! [`Origin::copy_current`] reads files that fail these checks.
 
 mod bucket;
 mod bucket_span;
+mod copy;
 mod memfd;
 pub(crate) mod unmounted;
 mod upload;
@@ -23,6 +25,7 @@ use tokio::task::spawn_blocking;
 use types::Mount;
 
 pub use bucket::Bucket;
+pub use copy::Copied;
 pub use corpus::OpenError;
 pub use upload::{Upload, UploadedFile};
 

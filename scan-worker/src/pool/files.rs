@@ -3,15 +3,16 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::File,
+    os::unix::fs::MetadataExt as _,
     sync::Arc,
 };
 
-use corpus::{Hashes, Manifest};
+use corpus::{Ctimes, Hashes, Manifest};
 use scanner::wire::{EnrichmentVars, HashPolicy, Unpack};
 use types::{Digest, Exception, FileOrdinal, UnpackSettings};
 
 use crate::{
-    origin::{OpenError, Origin},
+    origin::{Copied, OpenError, Origin},
     passwords,
 };
 
@@ -43,6 +44,10 @@ pub struct SegmentFiles {
     /// If set, the scan also builds the content index. The value is the index's size as a percentage of the files'
     /// size.
     pub index_percent: Option<u8>,
+    /// The change times (ctime) at which listings last verified the files. `None` if they are unknown.
+    pub ctimes: Option<Arc<Ctimes>>,
+    /// Whether to scan a private copy of each file that has changed since it was listed. If not, such a file is `gone`.
+    pub copies_changed: bool,
 }
 
 impl SegmentFiles {
@@ -58,6 +63,8 @@ impl SegmentFiles {
             member_enrichment: BTreeMap::new(),
             gone: BTreeSet::new(),
             index_percent: None,
+            ctimes: None,
+            copies_changed: false,
         }
     }
 
@@ -97,6 +104,26 @@ impl SegmentFiles {
         let wanted = batch.iter().copied().filter(|file| !is_skipped(*file));
         let mut open = self.source.opener(wanted.map(entry).collect(), self.max_file_bytes);
         move |file| if is_skipped(file) { Err(OpenError::Outcome(Exception::Gone)) } else { open(entry(file)) }
+    }
+
+    /// Returns whether a file that cannot be read as it was listed should be copied.
+    pub(super) fn may_copy(&self, file: FileOrdinal) -> bool {
+        self.copies_changed && !self.gone.contains(&file)
+    }
+
+    /// Copies the current content of `files`. See [`Origin::copy_current`].
+    pub(super) fn copy_current(&self, files: &[FileOrdinal]) -> Vec<Option<(File, Copied)>> {
+        let entries: Vec<_> = files.iter().map(|file| &self.manifest.files[file.0 as usize]).collect();
+        self.source.copy_current(&entries, self.max_file_bytes)
+    }
+
+    /// Returns whether the file's change time has moved since a listing verified it. The file may then have been
+    /// rewritten, even though its etag is unchanged.
+    pub(super) fn is_touched(&self, file: FileOrdinal, open: &File) -> bool {
+        let Some(verified) = self.ctimes.as_ref().and_then(|ctimes| ctimes.get(file)) else { return false };
+        !open
+            .metadata()
+            .is_ok_and(|it| it.ctime().wrapping_mul(1_000_000_000).wrapping_add(it.ctime_nsec()) == verified)
     }
 
     /// Returns whether the scanned content is still the content that was listed.

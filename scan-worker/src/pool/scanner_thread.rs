@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, fs::File, mem, sync::Arc, time::Duration};
 use scanner::{
     Launcher,
     driver::{Event, Exit, ExitCause, Limits, RetryDecision, ScanInput, ScannedFile},
-    wire::{self, LoadPart, ProgramId, ScanOutcome},
+    wire::{self, HashPolicy, LoadPart, ProgramId, ScanOutcome},
 };
 use telemetry::chain;
 use tokio::time::Instant;
@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     metrics::{Metrics, RestartReason},
-    origin::OpenError,
+    origin::{Copied, OpenError},
 };
 
 /// Maximum number of batches in flight. Pipelining keeps the scanner from waiting for its next batch.
@@ -186,10 +186,12 @@ impl ScannerThread {
         let mut inputs = Vec::with_capacity(files.len());
         let mut results = Vec::new();
         let mut transient_failure = None;
-        let mut open = task.files.opener(files);
+        let (mut changed, files) = task.split_unstable(files);
+        let mut open = task.files.opener(&files);
         for (index, file) in files.iter().copied().enumerate() {
             match open(file) {
-                Ok(open) => inputs.push(scan_input(&batch, file, open)),
+                Ok(open) => inputs.push(scan_input(&batch, file, open, None)),
+                Err(OpenError::Outcome(Exception::Gone)) if task.files.may_copy(file) => changed.push(file),
                 Err(OpenError::Outcome(exception)) => results.push(excepted(file, pass_targets, exception)),
                 Err(OpenError::Transient(reason)) => {
                     transient_failure = Some((reason, files[index..].to_vec()));
@@ -198,6 +200,12 @@ impl ScannerThread {
             }
         }
         drop(open);
+        for (file, copy) in changed.iter().copied().zip(task.files.copy_current(&changed)) {
+            match copy {
+                Some((copy, copied)) => inputs.push(scan_input(&batch, file, copy, Some(copied))),
+                None => results.push(excepted(file, pass_targets, Exception::Gone)),
+            }
+        }
         log_send_error(self.scanner.driver.scan(program, inputs, *isolated));
         self.charge();
         if let Some((reason, unopened)) = transient_failure {
@@ -288,8 +296,12 @@ impl ScannerThread {
         let mut grouped: Vec<(Arc<Task>, usize, Vec<FileResult>)> = Vec::new();
         for ScannedFile { context, outcome, false_negatives } in files {
             false_negatives.iter().for_each(|false_negative| self.on_false_negative(&context, false_negative));
-            let InFlight { task, pass, pass_targets, file, open, program: _ } = context;
-            let result = FileResult { file, pass_targets, outcome: file_outcome(&task, file, &open, outcome) };
+            if has_changed(&context) {
+                self.on_changed(context);
+                continue;
+            }
+            let InFlight { task, pass, pass_targets, file, copied, open: _, program: _ } = context;
+            let result = FileResult { file, pass_targets, outcome: file_outcome(&task, file, copied, outcome) };
             match grouped.last_mut() {
                 Some((last_task, last_pass, results)) if *last_pass == pass && Arc::ptr_eq(last_task, &task) => {
                     results.push(result);
@@ -301,6 +313,16 @@ impl ScannerThread {
             task.record_results(pass, results);
             self.queue.task_changed(&task);
         }
+    }
+
+    /// Handles a file that changed while it was scanned in place. The result of that scan is unusable.
+    fn on_changed(&self, InFlight { task, pass, pass_targets, file, .. }: InFlight) {
+        if task.files.may_copy(file) {
+            task.retry_with_copy(pass, file);
+        } else {
+            task.record_results(pass, vec![excepted(file, &pass_targets, Exception::Gone)]);
+        }
+        self.queue.task_changed(&task);
     }
 
     /// Handles a prefilter false negative by disabling the prefilter for the affected rule unit on this worker.
@@ -346,14 +368,14 @@ impl ScannerThread {
     }
 
     fn retry_or_fail(&self, scanner: u32, status: &str, file: InFlight, decision: RetryDecision) {
-        let InFlight { task, pass, pass_targets, file, open, program: _ } = file;
+        // Truncating a mapped file crashes the scanner. Such a file counts as changed, not as crashed.
+        if !matches!(decision, RetryDecision::Resend) && has_changed(&file) {
+            return self.on_changed(file);
+        }
+        let InFlight { task, pass, pass_targets, file, .. } = file;
         let path = || String::from_utf8_lossy(&task.files.path(file)).into_owned();
         match decision {
             RetryDecision::Resend => task.requeue(pass, vec![file]),
-            // Truncating a mapped file crashes the scanner. Such a file counts as gone, not as crashed.
-            RetryDecision::RetryIsolated | RetryDecision::Excepted(_) if !task.files.is_unchanged(file, &open) => {
-                task.record_results(pass, vec![excepted(file, &pass_targets, Exception::Gone)]);
-            }
             RetryDecision::RetryIsolated => {
                 info!(scanner, status, path = path(), "scanner crashed on a file; retrying it in isolation");
                 task.retry_isolated(pass, file);
@@ -384,8 +406,13 @@ impl ScannerThread {
     }
 }
 
-fn scan_input(batch: &Batch, file: FileOrdinal, open: File) -> ScanInput<InFlight> {
+fn scan_input(batch: &Batch, file: FileOrdinal, open: File, copied: Option<Copied>) -> ScanInput<InFlight> {
     let (files, open) = (&batch.task.files, Arc::new(open));
+    // The stored hash may not describe a file that has changed or was touched.
+    let is_touched = copied.is_some() || files.is_touched(file, &open);
+    if is_touched {
+        batch.task.record_touched(file);
+    }
     let context = InFlight {
         task: Arc::clone(&batch.task),
         pass: batch.pass,
@@ -393,13 +420,14 @@ fn scan_input(batch: &Batch, file: FileOrdinal, open: File) -> ScanInput<InFligh
         program: Arc::clone(&batch.program),
         file,
         open: Arc::clone(&open),
+        copied,
     };
     ScanInput {
         context,
         file: open,
-        size: files.size(file),
+        size: copied.map_or(files.size(file), |copied| copied.size),
         path: files.path(file),
-        hash: files.hash_policy(file),
+        hash: if is_touched { HashPolicy::Always } else { files.hash_policy(file) },
         enrichment: files.enrichment(file),
         unpack: files.unpack(file),
         index_percent: files.index_percent,
@@ -418,17 +446,22 @@ fn log_send_error(result: Result<(), wire::Error>) {
     }
 }
 
-/// Converts a scanner's result to a file outcome, and records the file's content index signature. The outcome is `gone`
-/// if the file has changed since it was listed.
-fn file_outcome(task: &Task, file: FileOrdinal, open: &File, outcome: ScanOutcome) -> FileOutcome {
-    if !task.files.is_unchanged(file, open) {
-        return FileOutcome::Excepted(Exception::Gone);
-    }
+/// Returns whether a file that was scanned in place has changed since it was listed.
+fn has_changed(InFlight { task, file, open, copied, .. }: &InFlight) -> bool {
+    copied.is_none() && !task.files.is_unchanged(*file, open)
+}
+
+/// Converts a scanner's result to a file outcome. Also records the file's content index signature or, if the scanner
+/// read a private copy, that copy.
+fn file_outcome(task: &Task, file: FileOrdinal, copied: Option<Copied>, outcome: ScanOutcome) -> FileOutcome {
     match outcome {
         // Use the listed size instead of the scanned size, because receipts add up listed sizes.
         ScanOutcome::Scanned { size: _, sha256, hits, rule_failures, unpacked, output: _, signature } => {
-            task.record_signature(file, &signature);
             let (bytes, sha256) = (task.files.size(file), sha256.map(Digest::from_bytes));
+            match copied.zip(sha256) {
+                Some((copied, sha256)) => task.record_copy(file, sha256, copied),
+                None => task.record_signature(file, &signature),
+            }
             let archive = unpacked.map(|unpacked| Box::new((*unpacked).into()));
             FileOutcome::Scanned { bytes, sha256, hits, rule_failures, archive }
         }

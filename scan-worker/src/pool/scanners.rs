@@ -51,6 +51,8 @@ pub(super) struct InFlight {
     pub(super) file: FileOrdinal,
     /// The file handle. It stays open so that the file can be checked for changes after the scan.
     pub(super) open: Arc<File>,
+    /// Set if `open` is a private copy of a file that has changed.
+    pub(super) copied: Option<crate::origin::Copied>,
 }
 
 /// A thread's idle scanners, least recently used first.

@@ -4,12 +4,12 @@ use std::{fs, os::unix::fs::PermissionsExt, process::Command};
 
 use protocol::v1::{FileException, ruleset_result::Verdict};
 
-use crate::fixture::{Fixture, NOBODY, target};
+use crate::fixture::{Fixture, NOBODY, digest_of, target};
 
 #[tokio::test]
-async fn files_changed_since_listing_are_gone() {
+async fn files_changed_since_listing_are_scanned_as_they_are_now() {
     let fixture = Fixture::new(&[]).await;
-    for name in ["kept", "vanished", "grown", "shrunk", "rewritten", "fifo", "link", "folder"] {
+    for name in ["kept", "vanished", "grown", "shrunk", "rewritten", "replaced", "swapped", "fifo", "link", "folder"] {
         fixture.write(name, "one two three");
     }
     let segment = fixture.segment(0).await;
@@ -19,6 +19,10 @@ async fn files_changed_since_listing_are_gone() {
     fixture.write("grown", "one two three four");
     fixture.write("shrunk", "one");
     fixture.write("rewritten", "eno two three");
+    for (name, content) in [("replaced", "only one"), ("swapped", "clean")] {
+        fixture.write("new", content);
+        fs::rename(fixture.path("new"), fixture.path(name)).unwrap();
+    }
     assert!(Command::new("mkfifo").arg(fixture.path("fifo")).status().unwrap().success());
     std::os::unix::fs::symlink(fixture.path("kept"), fixture.path("link")).unwrap();
     fs::create_dir(fixture.path("folder")).unwrap();
@@ -27,11 +31,15 @@ async fn files_changed_since_listing_are_gone() {
     let (lease, results) = fixture.scan(&segment, vec![target(1, &rules)]).await;
 
     let excepted = results.excepted(1, &segment);
-    let gone = ["fifo", "folder", "grown", "link", "rewritten", "shrunk", "vanished"];
+    // The listed file could return, so a clean replacement does not make it clean.
+    let gone = ["fifo", "folder", "link", "swapped", "vanished"];
     assert_eq!(excepted.keys().map(String::as_str).collect::<Vec<_>>(), gone);
     assert!(excepted.values().all(|exception| *exception == FileException::Gone));
-    assert_eq!(results.done(1).matched, 1);
-    assert_eq!(fixture.found(1, 1, lease).await.len(), 1);
+    assert_eq!(results.done(1).matched, 4);
+    for row in fixture.rows(1, 1, lease).await {
+        let content = fs::read(fixture.path(str::from_utf8(&row.key).unwrap())).unwrap();
+        assert_eq!((row.size, row.sha256), (content.len() as u64, digest_of(&content)));
+    }
 }
 
 #[tokio::test]

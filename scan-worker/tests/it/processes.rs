@@ -131,7 +131,7 @@ async fn a_file_may_be_as_large_as_the_memory_of_its_scanner() {
 }
 
 #[tokio::test]
-async fn a_file_that_changes_while_it_is_scanned_is_gone() {
+async fn a_file_that_changes_while_it_is_scanned_is_scanned_again() {
     let fixture = Fixture::new(&[]).await;
     let segment = slow_segment(&fixture).await;
     let rules = fixture.rules(1, &slow_rule(SECONDS)).await;
@@ -139,8 +139,10 @@ async fn a_file_that_changes_while_it_is_scanned_is_gone() {
     fixture.busy_scanner(None).await;
     std::fs::File::options().append(true).open(fixture.path("slow")).unwrap().write_all(b"more").unwrap();
     let results = crate::fixture::Results(fixture.leader.settled(lease).await.results);
-    assert_eq!(results.excepted(1, &segment), [("slow".to_owned(), FileException::Gone)].into());
-    assert_eq!((results.done(1).matched, results.done(1).findings), (200, 200));
+    assert_eq!(results.excepted(1, &segment), [].into());
+    let stored = fixture.store.get(&store::keys::hashes(&segment.wire.manifest().unwrap())).await.unwrap();
+    let hash = corpus::Hashes::decode(&stored).unwrap().get(types::FileOrdinal(segment.ordinal_of("slow")));
+    assert_eq!(hash, Some(crate::fixture::digest_of(&std::fs::read(fixture.path("slow")).unwrap())));
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 mod decoder;
 mod items;
 mod plan;
+mod repeats;
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -13,7 +14,7 @@ use futures::{StreamExt as _, future::BoxFuture, stream};
 use scheduling::{Cursor, FindingsObject, OutboxEntry};
 use store::{Store, keys};
 use tokio::{sync::Semaphore, time::timeout};
-use types::{CorpusKey, RulesetKey};
+use types::{CorpusKey, RulesetKey, SegmentOrdinal};
 
 use decoder::Decoder;
 pub(crate) use items::{Candidate, Content, Item};
@@ -71,6 +72,9 @@ impl Reader {
         let mut items = Vec::new();
         if let Some(object) = entry.findings.filter(|object| from.offset < object.findings) {
             items = self.read_findings(plan, entry, object, from).await?;
+            if let Some(predecessors) = plan.predecessors.get(&entry.sequence) {
+                self.drop_repeats(plan, entry, predecessors, &mut items).await?;
+            }
         }
         if plan.unscanned && !entry.unscanned.is_empty() {
             let (key, digest) = (keys::manifest(&entry.manifest), entry.manifest);
@@ -91,9 +95,11 @@ impl Reader {
         for previous in &entry.previous {
             let ids = |bytes| Ok(decode_findings(bytes)?.iter().map(Finding::id).collect::<Vec<_>>());
             // If a previous result is lost, treat its findings as new. Duplicate alerts are better than missed ones.
-            known.extend(self.fetch(&findings_key(plan, entry, previous), ids).await?.unwrap_or_default());
+            known.extend(
+                self.fetch(&findings_key(plan, entry, entry.segment, previous), ids).await?.unwrap_or_default(),
+            );
         }
-        let key = findings_key(plan, entry, &object);
+        let key = findings_key(plan, entry, entry.segment, &object);
         let (shared, filter, known) = (Arc::clone(entry), Arc::clone(&plan.filter), Arc::new(known));
         let select = move |bytes| Ok(items::of_findings(&shared, decode_findings(bytes)?, &known, &filter, from));
         let items = self.fetch(&key, select).await?;
@@ -131,10 +137,10 @@ impl Reader {
     }
 }
 
-fn findings_key(plan: &ReadPlan, entry: &OutboxEntry, object: &FindingsObject) -> String {
+fn findings_key(plan: &ReadPlan, entry: &OutboxEntry, segment: SegmentOrdinal, object: &FindingsObject) -> String {
     let ruleset = RulesetKey { tenant: plan.tenant.clone(), name: entry.ruleset.clone() };
     let corpus = CorpusKey { tenant: plan.tenant.clone(), name: entry.corpus.clone() };
-    keys::findings(&ruleset, object.version, &corpus, entry.segment, object.lease)
+    keys::findings(&ruleset, object.version, &corpus, segment, object.lease)
 }
 
 fn decode_findings(bytes: Bytes) -> Result<Vec<Finding>, DecodeError> {

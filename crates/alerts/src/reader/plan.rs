@@ -1,9 +1,11 @@
 //! Chooses the outbox entries to read next.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
-use scheduling::{Cursor, Outbox, OutboxEntry};
-use types::{AlertFilter, DestinationKey, DestinationSpec, Tenant};
+use scheduling::{Cursor, Outbox, OutboxEntry, State};
+use types::{AlertFilter, CorpusKey, DestinationKey, DestinationSpec, RulesetKey, Tenant};
+
+use crate::replacements::{Predecessors, Replacements};
 
 /// Maximum number of outbox entries in one read plan. A plan also stops growing once its entries could produce
 /// `MAX_ALERTS` alerts.
@@ -21,6 +23,8 @@ pub(crate) struct ReadPlan {
     pub(super) from: Cursor,
     pub(crate) end: Cursor,
     pub(super) entries: Vec<Arc<OutboxEntry>>,
+    /// The earlier versions of the changed files in each entry, by sequence number.
+    pub(super) predecessors: BTreeMap<u64, Predecessors>,
 }
 
 impl ReadPlan {
@@ -39,6 +43,25 @@ impl ReadPlan {
             }
         }
         let (end, filter) = (end?, Arc::new(spec.filter.clone()));
-        Some(Self { tenant: key.tenant.clone(), filter, unscanned: spec.unscanned, from, end, entries })
+        Some(Self {
+            tenant: key.tenant.clone(),
+            filter,
+            unscanned: spec.unscanned,
+            from,
+            end,
+            entries,
+            predecessors: BTreeMap::new(),
+        })
+    }
+
+    /// Looks up the earlier versions of changed files. Replays are exempt, because they resend every finding.
+    pub(crate) fn with_predecessors(mut self, state: &State, replacements: &Replacements) -> Self {
+        let find = |entry: &Arc<OutboxEntry>| {
+            let corpus = state.corpus_id(&CorpusKey { tenant: self.tenant.clone(), name: entry.corpus.clone() })?;
+            let ruleset = state.ruleset_id(&RulesetKey { tenant: self.tenant.clone(), name: entry.ruleset.clone() })?;
+            Some((entry.sequence, replacements.find(state, (corpus, ruleset), entry.manifest)?))
+        };
+        self.predecessors = self.entries.iter().filter(|entry| entry.replay_for.is_none()).filter_map(find).collect();
+        self
     }
 }

@@ -123,7 +123,8 @@ impl<'a> Sender<'a> {
     async fn fill(&mut self, spec: &DestinationSpec) -> Result<(), ReadError> {
         let plan = self.context.host.read(|state| {
             let (_, outbox) = self.shared.find(state).filter(|_| !self.queue.is_full())?;
-            ReadPlan::new(&self.shared.key, spec, outbox, self.queue.end())
+            let plan = ReadPlan::new(&self.shared.key, spec, outbox, self.queue.end())?;
+            Some(plan.with_predecessors(state, self.context.host.replacements()))
         });
         let Some(plan) = plan else { return Ok(()) };
         let (end, mut items) = (plan.end, Vec::new());

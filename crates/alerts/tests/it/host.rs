@@ -18,6 +18,7 @@ pub(crate) struct Member {
     pub(crate) is_follower: AtomicBool,
     /// Makes every commit of progress fail.
     pub(crate) lacks_quorum: AtomicBool,
+    pub(crate) replacements: alerts::Replacements,
 }
 
 impl Member {
@@ -41,6 +42,10 @@ impl Member {
 impl Host for Member {
     fn with_state(&self, read: &mut dyn FnMut(&State)) {
         read(&self.state.lock().unwrap());
+    }
+
+    fn replacements(&self) -> &alerts::Replacements {
+        &self.replacements
     }
 
     fn watch_state(&self) -> watch::Receiver<u64> {

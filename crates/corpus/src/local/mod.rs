@@ -116,6 +116,14 @@ impl Root {
         if matches_entry(entry, &stat) { Ok(file.into()) } else { Err(OpenError::Outcome(Exception::Gone)) }
     }
 
+    /// Opens the regular file that now has the entry's key. Also returns whether it has the listed inode.
+    pub(crate) fn open_current(&mut self, entry: &FileEntry) -> Option<(File, bool)> {
+        let file = self.open_key(&entry.key).ok()?;
+        crate::atime::preserve(&file);
+        let stat = fstat(&file).ok().filter(|stat| file_type(stat) == FileType::RegularFile)?;
+        Some((file.into(), Etag::parse(&entry.etag).is_some_and(|listed| listed.inode == stat.st_ino)))
+    }
+
     fn open_key(&mut self, key: &[u8]) -> Result<OwnedFd, Errno> {
         // Without NONBLOCK, a FIFO that replaced the file would block forever.
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;

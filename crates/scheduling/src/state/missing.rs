@@ -3,7 +3,10 @@
 //! The counts are derived from the scan results rather than stored, so they are also available for state written by
 //! earlier releases.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -57,6 +60,21 @@ impl State {
             let (ruleset, corpus) = (self.ruleset(ruleset_id)?, self.corpus(id)?);
             self.hunts_in(ruleset, corpus).then(|| (ruleset_id, ruleset.current().number, coverage))
         })
+    }
+
+    /// Returns the files that are missing in any active hunt of a corpus, or `None` if there are more than `limit`.
+    pub fn missing_files(&self, id: CorpusId, limit: usize) -> Option<BTreeMap<SegmentOrdinal, BTreeSet<FileOrdinal>>> {
+        let (corpus, mut missing, mut count) = (self.corpus(id)?, BTreeMap::new(), 0);
+        for segment in self.segments_with_missing(id).into_iter().map(SegmentOrdinal) {
+            let files: BTreeSet<_> =
+                self.active_hunts(id).flat_map(|(.., it)| it.missing_of(segment, corpus)).collect();
+            count += files.len();
+            if count > limit {
+                return None;
+            }
+            missing.insert(segment, files);
+        }
+        Some(missing)
     }
 
     /// Returns the segments in which an active hunt has missing files.

@@ -1,5 +1,6 @@
 //! Tests alerts from the command line to a real HTTP receiver.
 
+mod changes;
 mod commands;
 mod compaction;
 mod delivery;

@@ -74,8 +74,13 @@ impl Shared {
         let (segments, lease) = (segments.collect(), Some(context.lease.into()));
         let gone = self.mounts().list(context.worker, types::CorpusId(corpus));
         let is_mounted = gone.is_some();
-        let append =
-            v1::AppendSegments { request: context.next_request(), lease, segments, gone: gone.unwrap_or_default() };
+        let append = v1::AppendSegments {
+            request: context.next_request(),
+            lease,
+            segments,
+            gone: gone.unwrap_or_default(),
+            changes: None,
+        };
         let result = match context.rng.below(15) {
             _ if !is_mounted => v1::settle_listing::Result::Failed("the volume is not mounted".to_owned()),
             0 => v1::settle_listing::Result::Failed("no bucket".to_owned()),

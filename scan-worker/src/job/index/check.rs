@@ -47,6 +47,7 @@ impl Runner {
                 let Some(pass_target) = pass_targets.get(hit.part) else { continue };
                 let part = prepared[pass_target.target].parts.part(pass_target);
                 if plan.excludes(pass_target.target, *file)
+                    && !scanned.superseded.contains(file)
                     && let Some(unit) = part.owners.get(&hit.namespace, &hit.rule)
                     && missed.insert((pass_target.target, unit))
                 {

@@ -1,6 +1,8 @@
 //! Builds one ruleset's findings and counts for a segment. Merges new scanner results with the findings of the previous
 //! ruleset version. Does no I/O.
 
+mod prior;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use corpus::{Hashes, Manifest};
@@ -8,15 +10,16 @@ use findings::{Finding, Match, RuleFailureRecord};
 use protocol::v1;
 use scanner::wire::{Hit, PatternMatch, RuleFailure, metadata_as_json};
 use types::{
-    ArchiveReport, Digest, Exception, FileOrdinal, Member, RuleFailures, SegmentArchives, SegmentOrdinal, Timestamp,
+    ArchiveReport, Digest, Exception, FileOrdinal, RuleFailures, SegmentArchives, SegmentOrdinal, Timestamp,
     UnpackSettings,
 };
 
 use super::{lookups::LookupResults, request::Target};
 use crate::{
-    origin::Origin,
+    origin::{Copied, Origin},
     pool::{AnalyzedRules, FileOutcome, FileResult, TargetRules},
 };
+use prior::{Rescan, is_reusable};
 
 /// Context shared by all findings of a segment.
 pub struct SegmentContext<'a> {
@@ -24,6 +27,12 @@ pub struct SegmentContext<'a> {
     pub ordinal: SegmentOrdinal,
     pub manifest: &'a Manifest,
     pub hashes: &'a Hashes,
+    /// The files that a listing found deleted or changed.
+    pub gone: &'a BTreeSet<FileOrdinal>,
+    /// The files for which the scan read other content than their entry stands for.
+    pub superseded: &'a BTreeSet<FileOrdinal>,
+    /// The private copies that were scanned in place of changed files, by file and SHA-256.
+    pub copies: &'a BTreeMap<(FileOrdinal, Digest), Copied>,
     pub source: &'a Origin,
     pub lookups: &'a LookupResults,
     /// The settings that archives were opened with, or `None` if they were not opened.
@@ -58,9 +67,8 @@ pub struct MissingResults {
 /// Builds the result of the job's `index`th ruleset from the new scan `results` and the previous version's findings,
 /// `prior`. Every file in `planned` must have a result.
 ///
-/// A prior finding is kept if its rule unit is in both versions, unless its file was rescanned with all rules. A file
-/// that now counts as unscanned (an exception) loses its findings, so that findings and counts agree. A file without
-/// findings is clean only if every rule completed and, for an archive, all of it was scanned.
+/// A file that could not be scanned keeps its earlier findings, but counts as an exception and not as matched. A file
+/// without findings is clean only if every rule completed and, for an archive, all of it was scanned.
 ///
 /// Moves the ruleset's hits out of `results`, because there can be many and no other ruleset needs them.
 pub fn merge(
@@ -89,6 +97,15 @@ pub fn merge(
         match outcome {
             FileOutcome::Excepted(exception) => {
                 excepted.insert(*file, *exception);
+            }
+            // A file can change faster than it is listed and scanned, so a ruleset's first scan keeps the matches in
+            // whatever it read. For later versions, the file's next entry is scanned with all rules anyway.
+            FileOutcome::Scanned { sha256, hits, .. } if segment.superseded.contains(file) => {
+                excepted.insert(*file, Exception::Gone);
+                let Some(sha256) = sha256.filter(|_| target.from.is_none()) else { continue };
+                let hits = hits.extract_if(.., |hit| hit.part == part);
+                let hits = hits.filter_map(|hit| with_owning_unit(parts.part(pass_target), hit));
+                rows.extend(hits.map(|hit| row(segment, target, *file, sha256, hit)));
             }
             FileOutcome::Scanned { bytes, sha256, hits, rule_failures, archive } => {
                 scanned_bytes += *bytes;
@@ -122,21 +139,29 @@ pub fn merge(
     }
     excepted.extend(target.kept.iter().filter(|(file, _)| !completed.contains_key(file)));
     let Prior { rows: prior, rule_failures: prior_failures } = prior;
-    preserve_first_found(&mut rows, &prior);
-    rows.extend(reused_rows(segment, target, &parts.delta, prior));
+    // A gone file that keeps findings of other rules than the current ones has no result for this version.
+    for row in prior.iter().filter(|row| !is_reusable(target, &parts.delta, row.unit, row.file)) {
+        if let Some(file) = segment.gone.get(&FileOrdinal(row.file)).filter(|file| !excepted.contains_key(file)) {
+            excepted.insert(*file, Exception::Gone);
+            completed.insert(*file, None);
+        }
+    }
     for failure in
         prior_failures.into_iter().filter(|failure| is_reusable(target, &parts.delta, failure.unit, failure.file))
     {
         incomplete.entry(FileOrdinal(failure.file)).or_insert(Exception::TimedOut);
         failures.push(failure);
     }
-    rows.retain(|row| !excepted.contains_key(&FileOrdinal(row.file)));
-    let matched: BTreeSet<_> = rows.iter().map(|row| row.file).collect();
     let failed_files: BTreeSet<_> = failures.iter().map(|failure| FileOrdinal(failure.file)).collect();
     let archives = segment.unpack.map(|settings| archives(target, &parts.delta, &completed, &failed_files, settings));
     for (file, archive) in archives.iter().flat_map(SegmentArchives::incomplete) {
         incomplete.extend(archive.problems.first().map(|problem| (file, problem.exception())));
     }
+    let rescan = Rescan { segment, target, parts, excepted: &excepted, incomplete: &incomplete };
+    let carried = rescan.carry_over(prior, &mut rows);
+    rows.extend(carried);
+    let matched: BTreeSet<_> =
+        rows.iter().map(|row| row.file).filter(|file| !excepted.contains_key(&FileOrdinal(*file))).collect();
     // An incompletely scanned file is still `matched` if it has a finding. Otherwise it cannot be called clean.
     incomplete.retain(|file, _| !matched.contains(&file.0) && !excepted.contains_key(file));
     excepted.append(&mut incomplete);
@@ -173,47 +198,10 @@ fn archives(
     archives
 }
 
-/// Copies each finding's `first_found` timestamp from the earlier finding for the same file, archive member and rule.
-/// An unknown timestamp is copied too.
-///
-/// Rules are identified by namespace and name. Members are identified by path and content, because an archive can have
-/// several members with the same name.
-fn preserve_first_found(rows: &mut [Finding], prior: &[Finding]) {
-    if rows.is_empty() {
-        return;
-    }
-    fn identity(row: &Finding) -> (u32, Digest, Option<&Member>, &str, &str) {
-        (row.file, row.sha256, row.member.as_ref(), &row.namespace, &row.rule)
-    }
-    let times: BTreeMap<_, _> = prior.iter().map(|row| (identity(row), row.first_found)).collect();
-    for row in rows {
-        row.first_found = times.get(&identity(row)).copied().unwrap_or(row.first_found);
-    }
-}
-
 fn rule_failure(segment: &SegmentContext<'_>, file: FileOrdinal, failure: RuleFailure) -> RuleFailureRecord {
     let RuleFailure { part: _, unit, rule, reason, exception: _ } = failure;
     let path = String::from_utf8_lossy(&segment.source.path_of(&segment.manifest.files[file.0 as usize])).into_owned();
     RuleFailureRecord { file: file.0, path, rule, unit, reason }
-}
-
-/// Returns whether the previous version's result for this unit and file can be reused.
-fn is_reusable(target: &Target, delta: &AnalyzedRules, unit: Digest, file: u32) -> bool {
-    delta.reused_units.binary_search(&unit).is_ok() && !target.excepted.contains(&FileOrdinal(file))
-}
-
-fn reused_rows(
-    segment: &SegmentContext<'_>,
-    target: &Target,
-    delta: &AnalyzedRules,
-    prior: Vec<Finding>,
-) -> impl Iterator<Item = Finding> {
-    let version = target.to.number.0;
-    let files = segment.manifest.files.len();
-    prior
-        .into_iter()
-        .filter(move |row| is_reusable(target, delta, row.unit, row.file) && (row.file as usize) < files)
-        .map(move |row| Finding { version, ..row })
 }
 
 /// Pairs a hit with the unit that owns its rule. Returns `None` for rules included only as dependencies.
@@ -244,7 +232,7 @@ fn row(
         file: file.0,
         key: entry.key.clone(),
         path: segment.source.path_of(entry),
-        size: entry.size,
+        size: segment.copies.get(&(file, sha256)).map_or(entry.size, |copied| copied.size),
         sha256,
         member: member.map(|member| *member),
         namespace,

@@ -12,6 +12,7 @@ use types::{ArchiveProblem, Digest, Exception, FileOrdinal};
 use super::{PassTarget, State, Task};
 use crate::{
     metrics::Outcome,
+    origin::Copied,
     pool::{FindingsBudget, ScannedArchive, archives},
 };
 
@@ -37,6 +38,12 @@ pub struct TaskResult {
     pub transient_failure: Option<String>,
     /// The signatures of the scanned files, if the task builds a content index.
     pub signatures: BTreeMap<FileOrdinal, Signature>,
+    /// The files whose change time (ctime) has moved since a listing verified them.
+    pub touched: BTreeSet<FileOrdinal>,
+    /// The private copies that were scanned in place of changed files, by file and SHA-256.
+    pub copies: BTreeMap<(FileOrdinal, Digest), Copied>,
+    /// The files that changed while they were scanned in place, and must be copied.
+    unstable: BTreeSet<FileOrdinal>,
     /// The budget that remains for further findings.
     budget: FindingsBudget,
 }
@@ -117,6 +124,26 @@ impl Task {
         if let Some(signature) = self.files.index_percent.and_then(decode) {
             self.lock().result.signatures.insert(file, signature);
         }
+    }
+
+    pub(in crate::pool) fn record_touched(&self, file: FileOrdinal) {
+        self.lock().result.touched.insert(file);
+    }
+
+    pub(in crate::pool) fn record_copy(&self, file: FileOrdinal, sha256: Digest, copied: Copied) {
+        self.lock().result.copies.insert((file, sha256), copied);
+    }
+
+    /// Requeues a file that changed while it was scanned. The next attempt scans a private copy.
+    pub(in crate::pool) fn retry_with_copy(&self, pass: usize, file: FileOrdinal) {
+        self.lock().result.unstable.insert(file);
+        self.requeue(pass, vec![file]);
+    }
+
+    /// Splits `files` into those that must be copied and those that can be opened in place.
+    pub(in crate::pool) fn split_unstable(&self, files: &[FileOrdinal]) -> (Vec<FileOrdinal>, Vec<FileOrdinal>) {
+        let state = self.lock();
+        files.iter().partition(|file| state.result.unstable.contains(file))
     }
 }
 

@@ -12,6 +12,7 @@ const MERGED: &str = "segments were merged";
 const OMITTED: &str = "a merge omitted expired files";
 const DROPPED: &str = "an expired segment was dropped";
 const RESCANNED: &str = "a merged segment was scanned again";
+const KEPT: &str = "a rescan kept the finding of a deleted file";
 const PARALLEL: &str = "ranges were listed in parallel";
 const BESIDE: &str = "a look-up ran beside a range listing";
 const MISSED: &str = "a listing found a file whose event was lost";
@@ -19,8 +20,20 @@ const LOST_RANGES: &str = "a range listing was lost with its worker";
 const LOST_LOOK_UP: &str = "a look-up was lost with its worker";
 const LOST_MERGE: &str = "a merge was lost with its worker";
 const LOST_INDEX: &str = "an index job was lost with its worker";
-pub(super) const EVENTS: &[&str] =
-    &[MERGED, OMITTED, DROPPED, RESCANNED, PARALLEL, BESIDE, MISSED, LOST_RANGES, LOST_LOOK_UP, LOST_MERGE, LOST_INDEX];
+pub(super) const EVENTS: &[&str] = &[
+    MERGED,
+    OMITTED,
+    DROPPED,
+    RESCANNED,
+    KEPT,
+    PARALLEL,
+    BESIDE,
+    MISSED,
+    LOST_RANGES,
+    LOST_LOOK_UP,
+    LOST_MERGE,
+    LOST_INDEX,
+];
 
 impl Bucket {
     /// Checks the next committed command.
@@ -41,6 +54,7 @@ impl Bucket {
             rare_cases(step, id, corpus, event).into_iter().for_each(tally::count);
         }
         contents.check_alerts(step, corpus);
+        contents.check_findings(step, id, corpus);
     }
 
     /// Returns whether the corpus has converged. The state must list exactly the files that exist, and no compaction or
@@ -75,6 +89,25 @@ impl Contents {
         let found = self.findings[&(segment, object.lease)].clone();
         assert_eq!(found.len(), object.findings as usize, "the findings of segment {segment} are miscounted");
         found
+    }
+
+    /// Returns the file versions that have a readable finding, or `None` if the corpus has no hunt.
+    fn readable(&self, state: &State, id: CorpusId) -> Option<BTreeSet<u64>> {
+        let (_, coverage) = state.coverage_of(id).next()?;
+        Some(coverage.findings().flat_map(|(segment, object)| self.found(segment, object)).collect())
+    }
+
+    fn check_findings(&self, step: &Step<'_>, id: CorpusId, corpus: &Corpus) {
+        let (Some(before), Some(after)) = (self.readable(step.before, id), self.readable(step.after, id)) else {
+            return;
+        };
+        for version in before.difference(&after) {
+            let mut stored = corpus.segments().flat_map(|(_, segment)| self.files_of(segment.manifest));
+            assert!(
+                stored.all(|it| it.file.version != *version),
+                "invariant 5: the finding of version {version} is lost"
+            );
+        }
     }
 
     fn check_stored(&self, corpus: &Corpus) {
@@ -124,7 +157,11 @@ fn rare_cases(step: &Step<'_>, id: CorpusId, corpus: &Corpus, event: &Event) -> 
         Event::SegmentsMerged { omitted, .. } => vec![(MERGED, true), (OMITTED, omitted > 0)],
         Event::SegmentsDropped { .. } => vec![(DROPPED, true)],
         Event::SegmentDone { corpus: of, segment, .. } if of == id => {
-            vec![(RESCANNED, corpus.segment(segment).unwrap().files as usize > super::listing::FILES_PER_SEGMENT)]
+            let mut objects = step.after.coverage_of(id).filter_map(|(_, coverage)| coverage.findings_of(segment));
+            vec![
+                (RESCANNED, corpus.segment(segment).unwrap().files as usize > super::listing::FILES_PER_SEGMENT),
+                (KEPT, objects.any(|object| object.findings > object.files)),
+            ]
         }
         Event::LeaseGranted { .. } => {
             vec![(PARALLEL, range_jobs > 1), (BESIDE, range_jobs > 0 && discovery.look_up.is_some())]

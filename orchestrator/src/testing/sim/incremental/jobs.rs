@@ -70,16 +70,21 @@ impl Contents {
         let found: Vec<_> = present.iter().map(|stored| stored.file.version).filter(|it| is_match(*it)).collect();
         let has_index = job.index_format > 0 && context.capabilities.index_format > 0;
         let index_lost = has_index && context.rng.one_in(10);
+        // Deleted files keep their findings.
+        let prior = job.targets.iter().filter_map(|target| target.prior?.lease);
+        let prior = prior.flat_map(|lease| &self.findings[&(SegmentOrdinal(segment.ordinal), LeaseId::from(lease))]);
+        let kept = prior.filter(|version| absent.iter().any(|stored| stored.file.version == **version));
+        let rows: Vec<_> = found.iter().chain(kept).copied().collect();
         let done = v1::ScanDone {
             matched: count(&found),
-            findings: count(&found),
+            findings: count(&rows),
             excepted: absent.iter().map(|stored| (FileOrdinal(stored.index), Exception::Gone).into()).collect(),
             index_excluded: if has_index && !index_lost { count(&present) - count(&found) } else { 0 },
             index_written: if has_index || context.rng.one_in(4) { 0 } else { context.capabilities.index_format },
             index_lost,
             ..Default::default()
         };
-        self.findings.insert((SegmentOrdinal(segment.ordinal), context.lease), found);
+        self.findings.insert((SegmentOrdinal(segment.ordinal), context.lease), rows);
         let results = job.targets.iter().map(|target| {
             let (ruleset_id, to) = (target.ruleset_id, target.to.as_ref().unwrap().number);
             v1::RulesetResult { ruleset_id, to, verdict: Some(Verdict::Done(done.clone())) }
@@ -102,8 +107,16 @@ impl Contents {
             };
             let mut found: Vec<_> = target.inputs.iter().flat_map(|input| self.findings[&key(input)].clone()).collect();
             found.retain(|version| files.iter().any(|file| file.version == *version));
-            let (ruleset_id, matched) = (target.ruleset_id, count(&found));
-            results.push(v1::CompactedResult { ruleset_id, matched, findings: matched, gaps: None });
+            let excepted = |input: &v1::CompactInput| {
+                let mut sources = job.sources.iter().filter_map(|source| source.segment.as_ref());
+                let source = sources.find(|source| source.ordinal == input.segment).unwrap();
+                let files = &self.manifests[&source.manifest().unwrap()];
+                input.excepted.iter().map(|file| files[*file as usize].version).collect::<Vec<_>>()
+            };
+            let excepted: Vec<_> = target.inputs.iter().flat_map(excepted).collect();
+            let matched: Vec<_> = found.iter().filter(|version| !excepted.contains(version)).collect();
+            let (ruleset_id, matched) = (target.ruleset_id, count(&matched));
+            results.push(v1::CompactedResult { ruleset_id, matched, findings: count(&found), gaps: None });
             self.findings.insert((SegmentOrdinal(job.ordinal), lease), found);
         }
         let segment = v1::Segment { ordinal: job.ordinal, ..self.write_manifest(lease, files) };

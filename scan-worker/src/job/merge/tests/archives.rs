@@ -105,10 +105,10 @@ fn partial_rescan_replaces_only_the_rescanned_archive() {
 }
 
 #[test]
-fn rescanned_archive_that_is_gone_loses_its_findings_and_counts() {
+fn rescanned_archive_that_is_gone_keeps_its_findings_and_loses_its_counts() {
     let gone = file_result(1, true, FileOutcome::Excepted(Exception::Gone));
     let merged = next_scan(mixed_segment(), &update(&["kept"], &["kept"]), &[1], vec![gone]);
-    assert_eq!(found(&merged), [(0, "a", "kept"), (0, "b", "kept")]);
+    assert_eq!((found(&merged), merged.done.matched), (found(&mixed_segment()), 1));
     assert_eq!((exceptions(&merged)[0], totals(&merged)), ((1, Exception::Gone), (3, 7, 2)));
 }
 

@@ -1,7 +1,7 @@
 use std::sync::{Arc, OnceLock};
 
 use corpus::{FileEntry, Hashes, Manifest, Source};
-use types::{LeaseId, RulesetId, RulesetKey, RulesetVersion, Tenant};
+use types::{LeaseId, Member, RulesetId, RulesetKey, RulesetVersion, Tenant};
 
 use super::*;
 use crate::{job::request::Version, pool::plan::PassTarget};
@@ -11,6 +11,10 @@ mod archives;
 const OLD: Digest = Digest::from_bytes([1; 32]);
 const NEW: Digest = Digest::from_bytes([2; 32]);
 const NOW: Timestamp = Timestamp(9000);
+/// A file that a listing found deleted.
+const GONE: u32 = 4;
+/// A file in which the scan read other content than before.
+const SUPERSEDED: u32 = 5;
 
 fn artifact(rules: &[&str]) -> types::RulesetArtifact {
     let text = rules.iter().map(|rule| format!("rule {rule} {{ condition: true }}\n")).collect();
@@ -83,12 +87,15 @@ fn merged_with(
     results: &mut [FileResult],
 ) -> Result<Merged, MissingResults> {
     let entry = |number: u8| FileEntry { key: vec![b'a' + number], size: 10, etag: String::new() };
-    let manifest = Manifest { files: (0..4).map(entry).collect(), discriminator: 0 };
+    let manifest = Manifest { files: (0..6).map(entry).collect(), discriminator: 0 };
     let segment = SegmentContext {
         corpus: "c",
         ordinal: SegmentOrdinal(5),
         manifest: &manifest,
-        hashes: &Hashes::unknown(4),
+        hashes: &Hashes::unknown(6),
+        gone: &BTreeSet::from([FileOrdinal(GONE)]),
+        superseded: &BTreeSet::from([FileOrdinal(SUPERSEDED)]),
+        copies: &BTreeMap::new(),
         source: &crate::origin::Origin::Directory(Source::open("file:///").unwrap()),
         lookups: &LookupResults::default(),
         unpack,
@@ -143,12 +150,34 @@ fn fully_rescanned_file_reuses_no_rows() {
 }
 
 #[test]
-fn excepted_file_loses_its_rows() {
+fn missing_file_keeps_all_its_rows_and_an_unreadable_one_those_of_current_rules() {
     let (_, kept, _) = parts();
-    let mut results = [file_result(0, false, FileOutcome::Excepted(Exception::Gone)), file_result(1, false, hits(&[]))];
-    let merged = merged(&target(&[]), &[0, 1], prior(&[0, 1], kept), &mut results).unwrap();
-    assert_eq!(summary(&merged), [(1, "kept", 1)]);
-    assert_eq!((merged.done.matched, merged.done.findings, merged.done.excepted.len()), (1, 1, 1));
+    let mut before = prior(&[0, 1], kept);
+    let removed = before.iter().map(|row| Finding { rule: "removed".to_owned(), unit: OLD, ..row.clone() });
+    before.extend(removed.collect::<Vec<_>>());
+    let excepted = |file, exception| file_result(file, false, FileOutcome::Excepted(exception));
+    let mut results = [excepted(0, Exception::Gone), excepted(1, Exception::Unreadable)];
+    let merged = merged(&target(&[]), &[0, 1], before, &mut results).unwrap();
+    assert_eq!(summary(&merged), [(0, "kept", 1), (1, "kept", 1), (0, "removed", 1)]);
+    assert_eq!((merged.done.matched, merged.done.findings, merged.done.excepted.len()), (0, 3, 2));
+}
+
+#[test]
+fn gone_file_keeps_the_row_of_a_removed_rule_without_a_scan() {
+    let merged = merged(&target(&[]), &[], prior(&[0, GONE], OLD), &mut []).unwrap();
+    assert_eq!(summary(&merged), [(GONE, "kept", 1)]);
+    assert_eq!((merged.done.matched, merged.done.excepted), (0, vec![(FileOrdinal(GONE), Exception::Gone).into()]));
+}
+
+#[test]
+fn matches_in_other_content_are_kept_by_a_first_scan_and_the_file_counts_as_gone() {
+    let scan = |target: &Target| {
+        let mut results = [file_result(SUPERSEDED, true, hits(&["added"]))];
+        let merged = merged(target, &[SUPERSEDED], Vec::new(), &mut results).unwrap();
+        (merged.rows.len(), merged.done.matched, merged.done.excepted.len())
+    };
+    assert_eq!(scan(&Target { from: None, ..target(&[]) }), (1, 0, 1));
+    assert_eq!(scan(&target(&[])), (0, 0, 1));
 }
 
 #[test]

@@ -1,0 +1,65 @@
+//! Drops the alerts of a changed file whose matches are the same as in its previous version.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use findings::Finding;
+use formats::Subject;
+use scheduling::OutboxEntry;
+use types::{Digest, FileOrdinal, SegmentOrdinal};
+
+use super::{Content, Item, ReadError, ReadPlan, Reader, decode_findings, findings_key};
+use crate::replacements::Predecessors;
+
+impl Reader {
+    pub(super) async fn drop_repeats(
+        &self,
+        plan: &ReadPlan,
+        entry: &OutboxEntry,
+        predecessors: &Predecessors,
+        items: &mut Vec<Item>,
+    ) -> Result<(), ReadError> {
+        let mut wanted: BTreeMap<SegmentOrdinal, BTreeSet<u32>> = BTreeMap::new();
+        for (segment, file) in items.iter().filter_map(|item| predecessors.of(FileOrdinal(finding(item)?.file))) {
+            wanted.entry(segment).or_default().insert(file.0);
+        }
+        let mut reported = HashSet::new();
+        for (segment, files) in wanted {
+            let Some(object) = predecessors.object(segment) else { continue };
+            let fingerprints = move |bytes| {
+                let rows = decode_findings(bytes)?;
+                Ok(rows.iter().filter(|row| files.contains(&row.file)).map(fingerprint).collect::<Vec<_>>())
+            };
+            // If the old findings are lost, the alerts are sent again.
+            reported.extend(
+                self.fetch(&findings_key(plan, entry, segment, object), fingerprints).await?.unwrap_or_default(),
+            );
+        }
+        if !reported.is_empty() {
+            items.retain(|item| finding(item).is_none_or(|finding| !reported.contains(&fingerprint(finding))));
+        }
+        Ok(())
+    }
+}
+
+fn finding(item: &Item) -> Option<&Finding> {
+    let Content::Alert(candidate) = &item.content else { return None };
+    let Subject::Finding { finding, .. } = &candidate.alert.subject else { return None };
+    Some(finding)
+}
+
+/// Returns a digest of a finding's path, rule and matches.
+///
+/// A rule that matched without any pattern says nothing about which bytes matter, so the digest then covers the whole
+/// content.
+fn fingerprint(finding: &Finding) -> Digest {
+    let mut parts =
+        vec![finding.full_path().into_owned(), finding.namespace.clone().into(), finding.rule.clone().into()];
+    if finding.matches.is_empty() {
+        parts.push(finding.member.as_ref().map_or(finding.sha256, |member| member.sha256).as_bytes().to_vec());
+    }
+    for found in &finding.matches {
+        let position = [found.offset.to_le_bytes(), found.length.to_le_bytes()].concat();
+        parts.extend([found.pattern.clone().into(), position, found.data.clone()]);
+    }
+    Digest::of_parts(parts.iter().map(Vec::as_slice))
+}

@@ -1,0 +1,80 @@
+//! Tests the findings and alerts of files that are deleted or keep changing.
+
+use std::{fs, io::Write as _};
+
+use super::{Fixture, NEEDLE, THREAD, receiver::Receiver};
+use crate::cluster::wait_for;
+
+fn append(fixture: &Fixture, text: &str) {
+    let path = fixture.cluster.dir.path().join("files/log");
+    fs::File::options().create(true).append(true).open(path).unwrap().write_all(text.as_bytes()).unwrap();
+}
+
+/// Waits until the log's current content has this many findings.
+fn wait_current(fixture: &Fixture, findings: usize) {
+    let content = fs::read(fixture.cluster.dir.path().join("files/log")).unwrap();
+    let sha256 = types::Digest::of(&content).to_string();
+    wait_for("the current content is scanned", || {
+        let files = fixture.objects("findings");
+        files.len() == 1 && files[0]["sha256"] == *sha256 && files[0]["rules"].as_array().unwrap().len() == findings
+    });
+}
+
+#[test]
+fn growing_file_alerts_only_for_new_matches() {
+    let (fixture, receiver) = (Fixture::start(), Receiver::start());
+    fixture.ok(&format!("alerts add hook --url {}/hook", receiver.origin()));
+    fixture.push("words", &[NEEDLE, THREAD]);
+    fixture.write("staged", "needle\n");
+    fs::rename(fixture.cluster.dir.path().join("staged"), fixture.cluster.dir.path().join("files/log")).unwrap();
+    for _ in 0..6 {
+        wait_current(&fixture, 1);
+        append(&fixture, "hay\n");
+    }
+    append(&fixture, "thread\n");
+    wait_current(&fixture, 2);
+    fixture.wait_receipt("hook", [2, 0, 0, 0]);
+
+    // A file that returns after a deletion is a new event.
+    fs::remove_file(fixture.cluster.dir.path().join("files/log")).unwrap();
+    wait_for("the log is gone", || fixture.objects("findings").is_empty());
+    append(&fixture, "needle\n");
+    wait_current(&fixture, 1);
+    fixture.wait_receipt("hook", [3, 0, 0, 0]);
+}
+
+#[test]
+fn finding_of_a_deleted_file_survives_updates_rescans_repairs_and_merges() {
+    let fixture = Fixture::start();
+    let corpus = || fixture.objects("corpus show files").remove(0);
+    fixture.ok("corpus set files --no-compaction");
+    fixture.push("words", &[NEEDLE]);
+    for number in 0..16 {
+        fixture.add_files(&format!("{number:02}"), 1, if number == 0 { "needle" } else { "hay" });
+        fixture.wait_scanned(number + 1);
+    }
+    let ids = fixture.finding_ids("");
+    assert_eq!(ids.len(), 1);
+    fs::remove_dir_all(fixture.cluster.dir.path().join("files/00")).unwrap();
+    wait_for("the deleted file is gone", || corpus()["gone_files"] == 1);
+    let assert_kept = |step: &str| {
+        fixture.wait_scanned(16);
+        assert_eq!((fixture.finding_ids("--gone"), fixture.finding_ids("").len()), (ids.clone(), 0), "{step}");
+    };
+
+    fixture.push("words", &[NEEDLE, THREAD]);
+    assert_kept("a rule was added");
+    fixture.push("words", &[THREAD]);
+    assert_kept("its rule was removed");
+    fixture.ok("hunt rescan words");
+    assert_kept("a full rescan");
+    fs::remove_dir_all(fixture.cluster.data().join("objects/hashes")).unwrap();
+    fixture.push("words", &[&NEEDLE.replace("\"needle\"", "\"pin\"")]);
+    assert_kept("hashes were lost and its rule was changed");
+    fs::remove_dir_all(fixture.cluster.data().join("objects/findings/default/words/v4")).unwrap();
+    fixture.push("words", &[THREAD]);
+    assert_kept("its object was lost");
+    fixture.ok("corpus set files --compaction");
+    wait_for("the segments are merged", || corpus()["segments"] == 1);
+    assert_kept("a merge");
+}

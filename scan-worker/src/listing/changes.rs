@@ -1,0 +1,138 @@
+//! Decides whether a listing stores the new version of a changed file, and reports those decisions to the leader.
+//!
+//! The leader uses the reports to back off files that keep changing, and to avoid repeating their alerts.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Mutex,
+};
+
+use corpus::Manifest;
+use protocol::v1;
+use types::{Digest, FileOrdinal, SegmentOrdinal};
+
+use super::lock;
+
+/// Maximum total length of the stored keys that one job reports. Files beyond it are not backed off.
+const MAX_REPORTED_BYTES: usize = 1 << 20;
+
+/// The position of a stored file.
+type Position = (SegmentOrdinal, FileOrdinal);
+
+/// The fate of a changed file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Decision {
+    /// The new version is stored, and the old one is gone.
+    Replace,
+    /// The old version is gone. The new one is left to the next listing.
+    Remove,
+    /// The old version stays for now.
+    Keep,
+}
+
+/// The changed files of one listing or look-up.
+#[derive(Debug, Default)]
+pub(super) struct Changes {
+    confirm_only: bool,
+    /// The files that are backed off, each with the only version that may be stored.
+    backed_off: HashMap<Vec<u8>, String>,
+    /// The files that a scan did not find. `None` if the leader did not name them.
+    missing: Option<HashSet<Position>>,
+    unreported: Mutex<Unreported>,
+}
+
+#[derive(Debug, Default)]
+struct Unreported {
+    /// The old version of each replaced file, by key.
+    replaced: HashMap<Vec<u8>, Position>,
+    stored: Vec<Vec<u8>>,
+    stored_bytes: usize,
+    postponed: Vec<v1::FileVersion>,
+}
+
+impl Changes {
+    pub(super) fn new(backoff: Option<v1::RescanBackoff>, confirm_only: bool) -> Self {
+        let Some(v1::RescanBackoff { files, missing }) = backoff else {
+            return Self { confirm_only, ..Self::default() };
+        };
+        let missing = missing.into_iter().flat_map(|v1::SegmentFiles { ordinal, files }| {
+            files.into_iter().map(move |file| (SegmentOrdinal(ordinal), FileOrdinal(file)))
+        });
+        let backed_off = files.into_iter().map(|file| (file.key, file.version)).collect();
+        Self { confirm_only, backed_off, missing: Some(missing.collect()), unreported: Mutex::default() }
+    }
+
+    /// Decides the fate of a file that was stored at `old` and now has another `version`.
+    pub(super) fn decide(&self, key: &[u8], version: &str, old: Position) -> Decision {
+        let is_awaited = self.missing.as_ref().is_none_or(|missing| missing.contains(&old));
+        if self.confirm_only {
+            return if is_awaited { Decision::Remove } else { Decision::Keep };
+        }
+        let mut unreported = lock(&self.unreported);
+        if !is_awaited && self.backed_off.get(key).is_some_and(|allowed| allowed != version) {
+            unreported.postponed.push(v1::FileVersion { key: key.to_vec(), version: version.to_owned() });
+            return Decision::Keep;
+        }
+        unreported.replaced.insert(key.to_vec(), old);
+        unreported.stored_bytes += key.len();
+        if unreported.stored_bytes <= MAX_REPORTED_BYTES {
+            unreported.stored.push(key.to_vec());
+        }
+        Decision::Replace
+    }
+
+    /// Returns the old versions of the files in a new segment, or `None` if all its files are new.
+    pub(super) fn replacements(&self, digest: &Digest, manifest: &Manifest) -> Option<v1::Replacements> {
+        let unreported = lock(&self.unreported);
+        let mut found = v1::Replacements { manifest: digest.as_bytes().to_vec(), ..v1::Replacements::default() };
+        for (file, entry) in (0..).zip(&manifest.files) {
+            let Some((segment, old)) = unreported.replaced.get(&entry.key) else { continue };
+            found.files.push(file);
+            found.old_segments.push(segment.0);
+            found.old_files.push(old.0);
+        }
+        (!found.files.is_empty()).then_some(found)
+    }
+
+    /// Returns the decisions since the last call, together with `replacements`. Returns `None` if there are neither.
+    pub(super) fn take_report(&self, replacements: Vec<v1::Replacements>) -> Option<v1::FileChanges> {
+        let Unreported { stored, postponed, .. } = &mut *lock(&self.unreported);
+        let report =
+            v1::FileChanges { replacements, stored: std::mem::take(stored), postponed: std::mem::take(postponed) };
+        (report != v1::FileChanges::default()).then_some(report)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MISSING: Position = (SegmentOrdinal(3), FileOrdinal(1));
+    const SCANNED: Position = (SegmentOrdinal(3), FileOrdinal(2));
+
+    fn changes(confirm_only: bool) -> Changes {
+        let files = vec![v1::FileVersion { key: b"log".to_vec(), version: "settled".to_owned() }];
+        let missing = vec![v1::SegmentFiles { ordinal: 3, files: vec![1] }];
+        Changes::new(Some(v1::RescanBackoff { files, missing }), confirm_only)
+    }
+
+    #[test]
+    fn backed_off_file_is_stored_only_once_it_has_settled_or_a_hunt_waits_for_it() {
+        let changes = changes(false);
+        assert_eq!(changes.decide(b"log", "newer", SCANNED), Decision::Keep);
+        assert_eq!(changes.decide(b"log", "settled", SCANNED), Decision::Replace);
+        assert_eq!(changes.decide(b"log", "newer", MISSING), Decision::Replace);
+        assert_eq!(changes.decide(b"other", "newer", SCANNED), Decision::Replace);
+        let report = changes.take_report(Vec::new()).unwrap();
+        assert_eq!(report.postponed, [v1::FileVersion { key: b"log".to_vec(), version: "newer".to_owned() }]);
+        assert_eq!(report.stored, [&b"log"[..], b"log", b"other"]);
+        assert_eq!(changes.take_report(Vec::new()), None);
+    }
+
+    #[test]
+    fn confirm_only_listing_removes_only_missing_files() {
+        assert_eq!(changes(true).decide(b"other", "newer", MISSING), Decision::Remove);
+        assert_eq!(changes(true).decide(b"other", "newer", SCANNED), Decision::Keep);
+        assert_eq!(Changes::new(None, true).decide(b"other", "newer", SCANNED), Decision::Remove, "an older leader");
+    }
+}

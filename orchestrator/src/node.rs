@@ -117,7 +117,7 @@ impl Node {
             auth_mode: authenticator.mode_name(),
             approvals: Approvals::new(replica.clone(), proposer.clone(), log_versions.clone(), has_certificates),
             read_audit: ReadAudit::new(audit.clone()),
-            artifacts: Artifacts::new(replica.clone(), storage.clone(), rescans.clone()),
+            artifacts: Artifacts::new(replica.clone(), storage.clone(), rescans.clone(), log_versions.clone()),
             ruleset_saves: tokio::sync::RwLock::default(),
             backups: BackupRunner::new(replica.clone(), storage.clone(), audit.clone(), metrics.clone(), backup_url),
             consistency_check: ConsistencyCheck::new(replica.clone(), metrics.clone()),

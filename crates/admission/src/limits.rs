@@ -24,11 +24,11 @@ const UNMETERED_BYTES: usize = 64 << 10;
 const MAX_LARGE_REQUESTS: usize = 256;
 /// Maximum size of a ruleset push, including gRPC's 5-byte message header.
 const MAX_PUSH_BYTES: usize = MAX_MESSAGE_BYTES + 5;
-/// Maximum number of concurrent ruleset pushes. This limits their memory use to 4 x 64 MiB.
+/// Maximum number of concurrent ruleset pushes. This limits their memory use to 4 x 160 MiB.
 const MAX_PUSHES: usize = 4;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout for receiving a ruleset push. Allows 64 MiB at 10 Mbit/s.
-const PUSH_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for receiving a ruleset push. Allows 160 MiB at 10 Mbit/s.
+const PUSH_TIMEOUT: Duration = Duration::from_secs(140);
 
 /// Path prefixes of the calls whose requests are not buffered: streaming calls and transfers of a tenant's state. These
 /// calls have their own per-message size limits.

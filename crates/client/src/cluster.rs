@@ -24,9 +24,11 @@ use crate::{
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time that a call waits for a leader, even if the call's own timeout is longer.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(30);
-/// Timeout for pushing a ruleset. Before responding, the leader splits the ruleset into units. With thousands of rules
-/// and a slow CPU, splitting takes seconds.
+/// Timeout for pushing a ruleset, in addition to [`protocol::ruleset_allowance`]. Before responding, the leader splits
+/// the ruleset into units. With thousands of rules and a slow CPU, splitting takes seconds.
 pub(crate) const PUSH_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for a call in which the leader reads a ruleset of up to 64 MiB from object storage.
+const READ_RULESET_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A cluster client for one tenant.
 #[derive(Debug)]
@@ -122,7 +124,8 @@ impl Cluster {
     /// Pushes a ruleset, which creates a new version if its sources changed.
     pub async fn put_ruleset(&self, request: v1::PutRulesetRequest) -> Result<v1::PutRulesetResponse> {
         let call = async |mut client: ScanClient<Channel>, request| client.put_ruleset(request).await;
-        self.call_leader_with_timeout(PUSH_TIMEOUT, "push the ruleset", request, call).await
+        let time_limit = PUSH_TIMEOUT + protocol::ruleset_allowance(request.artifact.len());
+        self.call_leader_with_timeout(time_limit, "push the ruleset", request, call).await
     }
 
     /// Lists the tenant's rulesets.
@@ -138,11 +141,12 @@ impl Cluster {
     }
 
     async fn list_rulesets(&self, with_left_out: String) -> Result<Vec<v1::Ruleset>> {
+        // To list the skipped rules, the leader reads the whole ruleset from object storage.
+        let time_limit =
+            if with_left_out.is_empty() { self.dialer.timeout(REQUEST_TIMEOUT) } else { READ_RULESET_TIMEOUT };
         let request = v1::ListRulesetsRequest { tenant: self.tenant.to_string(), with_left_out };
-        let response = self
-            .call_leader("list rulesets", request, async |mut client, request| client.list_rulesets(request).await)
-            .await?;
-        Ok(response.rulesets)
+        let call = async |mut client: ScanClient<Channel>, request| client.list_rulesets(request).await;
+        Ok(self.call_leader_with_timeout(time_limit, "list rulesets", request, call).await?.rulesets)
     }
 
     /// Pauses, resumes or retires a ruleset.

@@ -50,6 +50,8 @@ impl Cluster {
     /// Runs draft rules on a sample of the tenant's corpora.
     pub async fn test_rules(&self, request: v1::TestRulesRequest) -> Result<v1::TestRulesResponse> {
         let time_limit = Duration::from_secs(request.time_limit_seconds.into()) + TEST_SETUP_TIMEOUT;
+        // The rules go to the leader, and from there to a worker.
+        let time_limit = time_limit + 2 * protocol::ruleset_allowance(request.artifact.len());
         let response = self.call(time_limit, |channel| {
             let mut client = RulesClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
             let request = request.clone();
@@ -60,7 +62,7 @@ impl Cluster {
 
     /// Pushes an edited ruleset. Fails if the ruleset has changed since `request.base_version`.
     pub async fn save_ruleset(&self, request: v1::SaveRulesetRequest) -> Result<v1::PutRulesetResponse> {
-        let response = self.call(PUSH_TIMEOUT, |channel| {
+        let response = self.call(PUSH_TIMEOUT + protocol::ruleset_allowance(request.artifact.len()), |channel| {
             let (mut client, request) = (RulesClient::new(channel), request.clone());
             async move { client.save(request).await }
         });

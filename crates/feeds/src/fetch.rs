@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use outbound::FeedCredentials;
 use tokio::time::timeout;
-use types::FeedSource;
+use types::{FeedSource, MAX_RULESET_BYTES};
 
 use crate::{FetchError, download, git};
 
@@ -20,7 +20,8 @@ pub struct Limits {
 }
 
 impl Limits {
-    pub const DEFAULT: Self = Self { time: Duration::from_secs(120), download_bytes: 32 << 20, pack_bytes: 128 << 20 };
+    pub const DEFAULT: Self =
+        Self { time: Duration::from_secs(120), download_bytes: MAX_RULESET_BYTES, pack_bytes: 128 << 20 };
 }
 
 /// The parameters of [`fetch`].

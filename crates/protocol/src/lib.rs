@@ -63,8 +63,15 @@ pub const CALLER_METADATA: &str = "dragnet-caller";
 /// names.
 pub const MISSING_CELLS_METADATA: &str = "dragnet-missing-cells";
 
-/// Maximum message size in bytes. This is enough for the sources and units of the largest allowed ruleset.
-pub const MAX_MESSAGE_BYTES: usize = 64 << 20;
+/// Maximum message size in bytes. This is enough for the largest allowed ruleset, even if JSON escaping doubles the
+/// size of its sources, and for 32 MiB of units.
+pub const MAX_MESSAGE_BYTES: usize = 2 * types::MAX_RULESET_BYTES + (32 << 20);
+
+/// Returns the time to add to the timeout of a call that carries a ruleset artifact of `bytes` bytes. Each MiB gets 1 s
+/// to be sent and 1 s to be analyzed.
+pub fn ruleset_allowance(bytes: usize) -> std::time::Duration {
+    std::time::Duration::from_secs(2 * (bytes as u64 >> 20))
+}
 
 /// Maximum size of a work-stealing message, which carries either part of a scan job or the results for that part. The
 /// leader buffers one such message for each worker that steals work.

@@ -270,9 +270,9 @@ fn rejects_empty_and_oversized_rulesets() {
     };
     assert!(push_error("empty.yar", "").contains("contains no rules"));
     assert!(push_error("typo.yar", "Rule typo { condition: true }").contains("typo.yar:1:1"));
-    let padding = "/* */".repeat((16 << 20) / 5 + 1);
+    let padding = "/* */".repeat((64 << 20) / 5 + 1);
     let text = push_error("large.yar", &format!("rule a {{ condition: true }} {padding}"));
-    assert!(text.contains("16 MiB"), "{text}");
+    assert!(text.contains("64 MiB"), "{text}");
 }
 
 #[test]

@@ -256,9 +256,13 @@ impl TenantClient {
             crd::PriorityClass::Background => v1::RulesetPriority::Background,
             crd::PriorityClass::Urgent => v1::RulesetPriority::Urgent,
         };
+        let timeout = self.timeout() + protocol::ruleset_allowance(artifact.len());
         let request =
             v1::PutRulesetRequest { key: Some(self.wire_key(name)), artifact, corpora, priority: priority.into() };
-        let response = self.call(request, async |mut client, request| client.put_ruleset(request).await).await;
+        let put = async |channel: Channel, request: tonic::Request<v1::PutRulesetRequest>| {
+            ScanClient::new(channel).put_ruleset(request).await
+        };
+        let response = self.send(timeout, request, put).await;
         *self.cached_rulesets() = None;
         response
     }

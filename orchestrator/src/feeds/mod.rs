@@ -31,7 +31,7 @@ const TICK: Duration = Duration::from_millis(500);
 /// Timeout for one poll of a feed, including the time spent queued behind other polls.
 const POLL_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 /// Maximum number of concurrent polls. The limit applies separately to scheduled and user-requested polls. Each poll
-/// uses up to about 100 MiB of memory.
+/// uses about 5 times the size of its rules in memory.
 const MAX_POLLS: usize = 4;
 /// Maximum number of concurrent scheduled polls per tenant. Keeps one tenant's slow feeds from delaying the feeds of
 /// all other tenants.

@@ -8,28 +8,41 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol::{client, v1};
-use scheduling::{RescanScope, State};
+use scheduling::{RECOVERY_FORMAT, RescanScope, State};
 use store::{Store, keys};
 use tokio::sync::Mutex;
 use tonic::Status;
 use types::{CorpusId, Digest, FileTypeConstraint, RulesetArtifact, RulesetId, SkippedSource, Timestamp, UnitSource};
 
 use super::Storage;
-use crate::{cluster::Replica, maintenance::Rescans};
+use crate::{
+    cluster::{LogVersions, Replica},
+    maintenance::Rescans,
+};
+
+/// Size limit of a ruleset's sources in the releases before [`RECOVERY_FORMAT`]. They treat a larger stored ruleset as
+/// corrupt.
+const EARLIER_MAX_BYTES: usize = 16 << 20;
 
 /// Stores pushed rulesets.
 pub(crate) struct Artifacts {
     replica: Arc<Replica>,
     storage: Arc<Storage>,
     rescans: Arc<Rescans>,
+    log_versions: Arc<LogVersions>,
     /// Striped locks that serialize pushes of identical rule sources, so that a later push reuses the units stored by
     /// the first. Indexed by the digest of the sources.
     locks: [Mutex<()>; 16],
 }
 
 impl Artifacts {
-    pub(crate) fn new(replica: Arc<Replica>, storage: Arc<Storage>, rescans: Arc<Rescans>) -> Self {
-        Self { replica, storage, rescans, locks: Default::default() }
+    pub(crate) fn new(
+        replica: Arc<Replica>,
+        storage: Arc<Storage>,
+        rescans: Arc<Rescans>,
+        log_versions: Arc<LogVersions>,
+    ) -> Self {
+        Self { replica, storage, rescans, log_versions, locks: Default::default() }
     }
 
     /// Stores a pushed ruleset and returns it.
@@ -40,6 +53,9 @@ impl Artifacts {
     ///
     /// The stored copy is replaced only if its units do not match its sources. The affected hunts are then rescanned.
     pub(crate) async fn store(&self, mut sent: RulesetArtifact) -> Result<RulesetArtifact, Status> {
+        if sent.source_bytes() > EARLIER_MAX_BYTES {
+            self.log_versions.require_format(RECOVERY_FORMAT).await?;
+        }
         let digest = sent.digest();
         let _guard = self.locks[usize::from(digest.as_bytes()[0]) % self.locks.len()].lock().await;
         let object = keys::ruleset(&digest);

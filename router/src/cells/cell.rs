@@ -39,7 +39,8 @@ const MAX_CALLS: usize = 4096;
 /// Maximum number of uploads in progress per cell. Each buffers up to 4 MiB for retries, which is 256 MiB in total.
 const MAX_UPLOADS: usize = 64;
 const RETRY_INTERVAL: Duration = Duration::from_millis(25);
-/// Timeout for a cell to start responding. This is twice the client's timeout for pushing rules.
+/// Timeout for a cell to start responding. This is twice the client's timeout for pushing rules, and grows with
+/// the size of the request as that does.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Response timeout for polling a feed. It exceeds the cell's own limit of 10 minutes.
 const POLL_TIMEOUT: Duration = Duration::from_secs(11 * 60);
@@ -94,7 +95,9 @@ impl Cell {
     ) -> Result<Reply, Error> {
         let (permits, time_limit) = match source {
             Source::Message(_) if path == "/dragnet.v1.Feeds/PollFeed" => (&self.calls, POLL_TIMEOUT),
-            Source::Message(_) => (&self.calls, RESPONSE_TIMEOUT),
+            Source::Message(message) => {
+                (&self.calls, RESPONSE_TIMEOUT + 2 * protocol::ruleset_allowance(message.len()))
+            }
             Source::Upload(_) => (&self.uploads, UPLOAD_TIMEOUT),
         };
         let busy = |_| Status::resource_exhausted(format!("too many calls to cell {}; try again", self.name));

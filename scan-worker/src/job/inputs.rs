@@ -81,11 +81,11 @@ impl Error {
     }
 }
 
-/// Cache capacity for ruleset sources. One ruleset is at most 16 MiB.
-const ARTIFACTS_BYTES: usize = 64 << 20;
+/// Cache capacity for ruleset sources. It holds the old and the new version of the largest ruleset.
+const ARTIFACTS_BYTES: usize = 5 * types::MAX_RULESET_BYTES / 2;
 /// Capacity in bytes of the cache that holds analyzed rules, ready for compilation. Each entry is about as large as its
 /// ruleset.
-const PARTS_BYTES: usize = 64 << 20;
+const PARTS_BYTES: usize = ARTIFACTS_BYTES;
 
 /// Number of ruleset versions that are searched for a copy of lost findings. Each costs a listing.
 const SALVAGED_VERSIONS: usize = 3;

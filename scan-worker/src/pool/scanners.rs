@@ -17,9 +17,9 @@ use super::{
 
 /// Interval at which a busy scanner thread checks for scanner progress and for a stop request.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Maximum total source size of the rules loaded in one scanner, enough for 4 rulesets of the maximum size. Once
+/// Maximum total source size of the rules loaded in one scanner, enough for 2 rulesets of the maximum size. Once
 /// compiled, the rules take about 3 times as much memory.
-const MAX_LOADED_BYTES: usize = 64 << 20;
+const MAX_LOADED_BYTES: usize = 2 * types::MAX_RULESET_BYTES;
 const MAX_LOADED: usize = 64;
 /// Maximum number of idle scanner processes per pool thread. Stopping the excess is cheap: a replacement starts and
 /// compiles its rules within 1 s.

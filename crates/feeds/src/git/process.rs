@@ -21,9 +21,9 @@ use crate::FetchError;
 
 /// Limit on the private memory of each git process.
 const MEMORY_LIMIT_BYTES: u64 = 512 << 20;
-/// Maximum size of a git command's output. This is enough for the largest ruleset, or for the names of about 200,000
-/// files.
-pub(super) const MAX_OUTPUT_BYTES: usize = 32 << 20;
+/// Maximum size of a git command's output. This is enough for the largest ruleset with a header for each file, or for
+/// the names of about 400,000 files.
+pub(super) const MAX_OUTPUT_BYTES: usize = types::MAX_RULESET_BYTES + (4 << 20);
 const MAX_STDERR_BYTES: u64 = 64 << 10;
 const REPOSITORY: &str = "repository";
 

@@ -116,7 +116,7 @@ mod tests {
         let mut selection = select("yara", 1).unwrap();
         assert_eq!(paths(&selection.take_includes(&names).unwrap()), ["lib/base.inc"]);
         assert_eq!(selection.take_includes(&names), Ok(Vec::new()));
-        assert!(select("yara", MAX_RULESET_BYTES).unwrap().take_includes(&names).unwrap_err().contains("16 MiB"));
+        assert!(select("yara", MAX_RULESET_BYTES).unwrap().take_includes(&names).unwrap_err().contains("64 MiB"));
         assert!(select("", usize::MAX).is_err());
     }
 }

@@ -14,7 +14,7 @@ use super::{
 /// Maximum number of analysis steps per rule. A step examines one byte, token or name. Once the steps are spent, the
 /// analysis adds nothing more to the rule's precondition.
 const MAX_STEPS_PER_RULE: usize = 4_000_000;
-/// Maximum number of analysis steps for a whole ruleset. This many steps take about 1 s. Ordinary rulesets use about 1%
+/// Maximum number of analysis steps for a whole ruleset. This many steps take about 1 s. Ordinary rulesets use about 4%
 /// of the limit, even at the maximum ruleset size.
 const MAX_STEPS: usize = 500_000_000;
 /// Number of analysis steps charged for each node of a precondition tree. Charging for nodes also limits the memory use

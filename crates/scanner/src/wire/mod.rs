@@ -36,8 +36,7 @@ pub const MAX_FILES_PER_BATCH: usize = 64;
 /// files in the same batch.
 pub const MAX_BYTES_PER_BATCH: u64 = 2 << 20;
 
-/// Maximum frame size. Only a bug can produce a larger frame, because each ruleset is at most 16 MiB and a job fits in
-/// a gRPC message.
+/// Maximum frame size. The largest frames hold the rules of one job, and each ruleset is at most 64 MiB.
 const MAX_FRAME_BYTES: usize = 1 << 30;
 
 /// Maximum size of a scanner's reply. The limit keeps a compromised scanner from exhausting the worker's memory. One

@@ -77,6 +77,18 @@ fn saving_creates_versions_and_never_overwrites_a_newer_one() {
 }
 
 #[test]
+fn ruleset_of_48_mib_is_saved_and_hunts() {
+    let web = Web::start();
+    let dir = web.cluster.write_dir("files", &[("a.txt", "a needle in a file")]);
+    web.cluster.ok(&["corpus", "add", "files", dir.to_str().unwrap()]);
+    let text = format!("{}// {}", rule("needle"), "x".repeat(48 << 20));
+    let saved =
+        web.admin().put(&format!("{T}/rulesets/words"), &json!({ "sources": sources(&text), "base_version": 0 }));
+    assert_eq!(saved.ok()["ruleset"]["versions"][0]["source_bytes"], text.len());
+    wait_for("the rule matches", || web.cluster.objects(&["findings"]).len() == 1);
+}
+
+#[test]
 fn editing_keeps_the_variables_and_shared_includes_of_a_push() {
     let web = Web::start();
     let including =

@@ -85,6 +85,7 @@ async fn run_test(
     seed: u32,
 ) -> Result<v1::TestRulesResponse, Status> {
     let store = &node.storage.store;
+    let timeout = Duration::from_secs(seconds.into()) + SETUP_TIMEOUT + protocol::ruleset_allowance(artifact.len());
     let order = scan_order::Part::TestRules(v1::TestRulesOrder {
         storage_url: store.url().to_owned(),
         storage_marker: store.marker().unwrap_or_default().to_owned(),
@@ -95,7 +96,6 @@ async fn run_test(
         max_bytes: u64::from(seconds) * BYTES_PER_SECOND,
         seed,
     });
-    let timeout = Duration::from_secs(seconds.into()) + SETUP_TIMEOUT;
     let (worker, result) = orders::run(node, tenant, v1::OrderKind::TestRules, order, timeout).await?;
     let scan_done_report::Result::Tested(response) = result else {
         return Err(orders::unexpected_result(&worker));

@@ -45,7 +45,7 @@ fn main() -> ExitCode {
     if let Some(name) = args.first() {
         set_process_name(name);
     }
-    if let Some(code) = scanner::run_if_child() {
+    if let Some(code) = authoring::submission::run_if_child().or_else(scanner::run_if_child) {
         return code;
     }
     // A child of `up` sets its parent-death signal here and then executes its real program.

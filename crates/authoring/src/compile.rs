@@ -1,7 +1,5 @@
 //! Checks rules with the sandboxed compiler, and turns them into a ruleset artifact.
 
-use std::time::Duration;
-
 use local_scan::check;
 use rules::{Analyzer, Definition, LoadError, LoadedSource, Problem, Program, RuleLoader, Severity};
 use scanner::compiler;
@@ -12,8 +10,8 @@ use types::{RulesetArtifact, RulesetSource, SkippedSource, VersionError};
 pub enum Mode {
     /// Every rule must compile.
     Strict,
-    /// Like `Strict`, but limits the compiler's memory and time. Used by servers.
-    Limited(Duration),
+    /// Like `Strict`, but runs libyara in this process, which must already be sandboxed.
+    InSandbox,
     /// Skips files that cannot be loaded and rules that do not compile. Also skips the rules that depend on a skipped
     /// rule.
     SkipInvalid,
@@ -53,18 +51,6 @@ pub struct CompileErrors {
     pub valid_sources: Option<usize>,
 }
 
-impl Error {
-    /// Returns whether the rules caused this error. The result is `false` if the compiler could not be run at all.
-    pub fn is_caused_by_rules(&self) -> bool {
-        match self {
-            Self::Compiler(error) => {
-                matches!(error, compiler::Error::Crashed { .. } | compiler::Error::TimedOut { .. })
-            }
-            Self::Rules(_) | Self::Load(_) | Self::Invalid(_) => true,
-        }
-    }
-}
-
 impl CompileErrors {
     /// Returns the problems that are not warnings.
     pub fn errors(&self) -> impl Iterator<Item = &Problem> {
@@ -97,7 +83,7 @@ pub fn compile(
 ) -> Result<Compiled, Error> {
     let Checked { sources, warnings } = match mode {
         Mode::Strict => check_all(loader, |sources| check::check_each(analyzer, sources, definitions))?,
-        Mode::Limited(time) => check_all(loader, |sources| compiler::check_each_within(sources, definitions, time))?,
+        Mode::InSandbox => check_all(loader, |sources| Ok(engine::check_each(sources, definitions)))?,
         Mode::SkipInvalid => check_skipping_invalid(analyzer, loader, definitions)?,
     };
     let (artifact, unused) = analyzer.split_loaded(&sources, definitions);

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use rules::RuleLoader;
+use serde::{Deserialize, Serialize};
 use types::MAX_RULESET_BYTES;
 
 pub const MAX_FILES: usize = 2000;
@@ -24,8 +25,24 @@ pub enum Error {
     Duplicate(String),
 }
 
-/// Returns a loader for the given `(path, text)` pairs. An `include` statement can refer only to these files.
-pub fn load(files: impl ExactSizeIterator<Item = (String, String)>) -> Result<RuleLoader, Error> {
+/// Rule files with valid paths, within the limits on their number and size.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Files(BTreeMap<PathBuf, String>);
+
+impl Files {
+    /// Returns the total size of the files' text.
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.values().map(String::len).sum()
+    }
+
+    /// Returns a loader in which an `include` statement can refer only to these files.
+    pub(crate) fn into_loader(self) -> RuleLoader {
+        RuleLoader::from_memory(self.0.into_iter().map(|(path, text)| (path, text.into_bytes())).collect())
+    }
+}
+
+/// Validates the given `(path, text)` pairs, without looking at their text.
+pub fn load(files: impl ExactSizeIterator<Item = (String, String)>) -> Result<Files, Error> {
     match files.len() {
         0 => return Err(Error::NoFiles),
         1..=MAX_FILES => {}
@@ -38,11 +55,11 @@ pub fn load(files: impl ExactSizeIterator<Item = (String, String)>) -> Result<Ru
         if bytes > MAX_RULESET_BYTES {
             return Err(Error::TooLarge);
         }
-        if contents.insert(PathBuf::from(&path), text.into_bytes()).is_some() {
+        if contents.insert(PathBuf::from(&path), text).is_some() {
             return Err(Error::Duplicate(path));
         }
     }
-    Ok(RuleLoader::from_memory(contents))
+    Ok(Files(contents))
 }
 
 /// Returns the path that [`load`] maps to this namespace.
@@ -70,7 +87,7 @@ mod tests {
     use super::*;
 
     fn loader(files: &[(&str, &str)]) -> Result<RuleLoader, Error> {
-        load(files.iter().map(|(path, text)| ((*path).to_owned(), (*text).to_owned())))
+        load(files.iter().map(|(path, text)| ((*path).to_owned(), (*text).to_owned()))).map(Files::into_loader)
     }
 
     fn sources(files: &[(&str, &str)]) -> Result<Vec<LoadedSource>, LoadError> {
@@ -99,7 +116,7 @@ mod tests {
     fn includes_that_multiply_are_refused() {
         let level = |level: usize| (format!("{level}.yar"), format!("include\"{}.yar\"", level + 1).repeat(10));
         let files: Vec<_> = (0..12).map(level).chain([("12.yar".to_owned(), " ".repeat(100_000))]).collect();
-        let error = load(files.into_iter()).unwrap().sources().unwrap_err();
+        let error = load(files.into_iter()).unwrap().into_loader().sources().unwrap_err();
         assert!(matches!(error, LoadError::TooLarge { .. }), "{error}");
     }
 

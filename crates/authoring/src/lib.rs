@@ -7,6 +7,7 @@
 //! ```
 //!
 //! Compiling starts this executable as a sandboxed process, so its `main` must call `scanner::run_if_child`.
+//! A program that uses [`submission`] calls [`submission::run_if_child`] first.
 
 mod compile;
 pub mod draft;
@@ -14,6 +15,7 @@ pub mod examples;
 pub mod push;
 pub mod search;
 pub mod selective;
+pub mod submission;
 pub mod test_report;
 pub mod weak;
 

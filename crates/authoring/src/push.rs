@@ -7,7 +7,11 @@ use types::{Name, RulesetArtifact, UnitSource};
 
 /// Encodes an artifact for a request.
 pub fn encode(artifact: &RulesetArtifact) -> Vec<u8> {
-    serde_json::to_vec(artifact).expect("an artifact has no map and serializes to JSON")
+    to_json(artifact).into_bytes()
+}
+
+pub(crate) fn to_json(artifact: &RulesetArtifact) -> String {
+    serde_json::to_string(artifact).expect("strings and numbers always serialize to JSON")
 }
 
 /// Returns the names in `corpora` for which no corpus exists yet.
@@ -25,7 +29,7 @@ pub async fn missing_corpora<'a>(cluster: &Cluster, corpora: &'a [Name]) -> clie
 /// Includes are stored expanded, so a file that is included twice yields two copies of its rules, of which only one
 /// should report findings. Copies that were inactive in `base`, the version before the edit, stay inactive in `edited`
 /// as long as they are still exact duplicates.
-pub fn keep_shared_rules_merged(mut edited: RulesetArtifact, base: &RulesetArtifact) -> RulesetArtifact {
+pub(crate) fn keep_shared_rules_merged(mut edited: RulesetArtifact, base: &RulesetArtifact) -> RulesetArtifact {
     let namespace = |artifact: &RulesetArtifact, unit: &UnitSource| {
         artifact.sources.get(unit.source as usize).map(|source| source.namespace.clone()).unwrap_or_default()
     };

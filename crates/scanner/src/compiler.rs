@@ -24,23 +24,23 @@ use rustix::fs::{MemfdFlags, memfd_create};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
+    analysis,
     bundle::Bundle,
     process::MALLOC_TUNABLES,
     sandbox::{self, Mode, Sandbox},
 };
 
 /// The first command-line argument of a compiler process, chosen not to look like the name of a rule file. The second
-/// argument names the operation.
+/// argument names the operation, and the third is the memory limit in bytes, if there is one.
 pub(crate) const SUBCOMMAND: &str = "--compile-rules";
 const CHECK: &str = "check";
-const CHECK_LIMITED: &str = "check-limited";
 const BUNDLE: &str = "bundle";
 const SKIP: &str = "skip";
 const MESSAGES: &str = "messages";
 const STATISTICS: &str = "statistics";
 /// Exit code of a compiler process whose setup failed. The process writes the reason to standard output.
 const EXIT_SETUP_FAILED: u8 = 3;
-/// Memory limit of [`check_each_within`] and [`compile_bundle`].
+/// Default memory limit of a compiler process that a server starts.
 const MEMORY_LIMIT_BYTES: u64 = 2 << 30;
 /// Maximum size of a compiler process's response. This is enough for millions of errors, and limits the output of a
 /// compromised compiler.
@@ -64,6 +64,29 @@ pub enum Error {
     TimedOut { limit: Duration },
 }
 
+impl Error {
+    /// Returns whether the compiler crashed by itself, for example at its memory limit. A compiler that was killed does
+    /// not count, because the machine may have been overloaded or shutting down.
+    pub fn is_crash(&self) -> bool {
+        matches!(self, Self::Crashed { status } if !status.contains("SIGKILL") && !status.contains("SIGTERM"))
+    }
+}
+
+/// Limits on a compiler process that a server starts.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// The time after which the process is killed.
+    pub time: Duration,
+    pub memory_bytes: u64,
+}
+
+impl Limits {
+    /// Returns the limits for `bytes` bytes of rules: 30 s plus 1 s per MiB, and 2 GiB of memory.
+    pub fn for_rules(bytes: usize) -> Self {
+        Self { time: Duration::from_secs(30 + (bytes as u64 >> 20)), memory_bytes: MEMORY_LIMIT_BYTES }
+    }
+}
+
 /// Sandboxes this process for compiling rules. The process must still be single-threaded.
 ///
 /// Pass [`u64::MAX`] as `memory_limit_bytes` to keep the inherited limit.
@@ -76,20 +99,11 @@ pub fn check_each(sources: &[LoadedSource], definitions: &[Definition]) -> Resul
     call_per_source(CHECK, sources, definitions, |_, problem| vec![problem])
 }
 
-/// Like [`check_each`], but for servers: starts a single compiler, limits its memory, and kills it after `time_limit`.
-pub fn check_each_within(
-    sources: &[LoadedSource],
-    definitions: &[Definition],
-    time_limit: Duration,
-) -> Result<Vec<Vec<Problem>>, Error> {
-    call_within(CHECK_LIMITED, &(sources, definitions), Some(time_limit))
-}
-
-/// Unpacks, loads and compiles a bundle in a sandboxed process, with the limits of [`check_each_within`].
+/// Unpacks, loads and compiles a bundle in a sandboxed process, with 2 GiB of memory.
 ///
 /// Returns the ruleset artifact as JSON, or the reason why the rules cannot be used.
 pub fn compile_bundle(bundle: &Bundle, time_limit: Duration) -> Result<Result<String, String>, Error> {
-    call_within(BUNDLE, bundle, Some(time_limit))
+    call_limited(BUNDLE, bundle, Limits { time: time_limit, memory_bytes: MEMORY_LIMIT_BYTES })
 }
 
 /// Runs [`engine::skip_invalid`] in a sandboxed process. A source that crashes the compiler is skipped entirely.
@@ -200,12 +214,22 @@ fn call<Q: Serialize, A: DeserializeOwned>(operation: &str, request: &Q) -> Resu
     call_within(operation, request, None)
 }
 
+/// Runs `operation` in a sandboxed process, within `limits`. For an operation of another crate, the executable's `main`
+/// must call [`serve_if_child`].
+pub fn call_limited<Q: Serialize, A: DeserializeOwned>(
+    operation: &str,
+    request: &Q,
+    limits: Limits,
+) -> Result<A, Error> {
+    call_within(operation, request, Some(limits))
+}
+
 /// Starts a compiler process, sends it `request`, and blocks until it responds. Blocking keeps the calling thread
 /// alive, which matters because the kernel kills the compiler when that thread exits.
 fn call_within<Q: Serialize, A: DeserializeOwned>(
     operation: &str,
     request: &Q,
-    time_limit: Option<Duration>,
+    limits: Option<Limits>,
 ) -> Result<A, Error> {
     // With a file instead of a pipe, there is no need to write the request while reading the response.
     let file = memfd_create("rules", MemfdFlags::CLOEXEC).map_err(|error| Error::Io(error.into()))?;
@@ -214,6 +238,7 @@ fn call_within<Q: Serialize, A: DeserializeOwned>(
     let mut child = Command::new("/proc/self/exe")
         .arg0("dragnet")
         .args([SUBCOMMAND, operation])
+        .args(limits.map(|limits| limits.memory_bytes.to_string()))
         .env_clear()
         .env("GLIBC_TUNABLES", MALLOC_TUNABLES)
         .stdin(Stdio::from(file))
@@ -221,7 +246,7 @@ fn call_within<Q: Serialize, A: DeserializeOwned>(
         .stderr(Stdio::null())
         .spawn()
         .map_err(Error::Start)?;
-    let response = read_response(&mut child, time_limit);
+    let response = read_response(&mut child, limits.map(|limits| limits.time));
     let status = child.wait().map_err(Error::Io)?;
     let response = response?;
     match status.code() {
@@ -255,36 +280,66 @@ fn read_response(child: &mut Child, time_limit: Option<Duration>) -> Result<Vec<
 
 /// Runs this process as a compiler and returns its exit code.
 pub(crate) fn serve(operation: &str) -> ExitCode {
-    let memory_limit_bytes = if matches!(operation, CHECK_LIMITED | BUNDLE) { MEMORY_LIMIT_BYTES } else { u64::MAX };
+    type Sources = (Vec<LoadedSource>, Vec<Definition>);
+    match operation {
+        CHECK => respond(|(sources, definitions): Sources| engine::check_each(&sources, &definitions)),
+        SKIP => respond(|(sources, definitions): Sources| engine::skip_invalid(&sources, &definitions)),
+        BUNDLE => respond(Bundle::compile),
+        MESSAGES => respond(compile_messages),
+        STATISTICS => respond(|input: Input| input.compile(engine::statistics)),
+        analysis::SPLIT => respond(analysis::serve_split),
+        analysis::PROGRAM => respond(analysis::serve_program),
+        _ => ExitCode::FAILURE,
+    }
+}
+
+/// Runs `handler` in the sandbox if [`call_limited`] started this process for `operation`. Otherwise returns `None`.
+///
+/// Call this before [`run_if_child`](crate::run_if_child).
+pub fn serve_if_child<Q: DeserializeOwned, A: Serialize>(
+    operation: &str,
+    handler: impl FnOnce(Q) -> A,
+) -> Option<ExitCode> {
+    let mut args = std::env::args_os().skip(1);
+    (args.next()? == SUBCOMMAND && args.next()? == operation).then(|| respond(handler))
+}
+
+/// Enters the sandbox, reads the request, and writes the result of `handler`.
+fn respond<Q: DeserializeOwned, A: Serialize>(handler: impl FnOnce(Q) -> A) -> ExitCode {
+    let memory_limit_bytes = std::env::args().nth(3).and_then(|bytes| bytes.parse().ok()).unwrap_or(u64::MAX);
     if let Err(error) = sandbox::die_with_parent().and_then(|()| enter_sandbox(memory_limit_bytes)) {
         let _ = stdout().write_all(error.to_string().as_bytes());
         return ExitCode::from(EXIT_SETUP_FAILED);
     }
-    let mut request = Vec::new();
-    let response = stdin().read_to_end(&mut request).ok().and_then(|_| match operation {
-        CHECK | CHECK_LIMITED => {
-            let (sources, definitions): (Vec<LoadedSource>, Vec<Definition>) = rmp_serde::from_slice(&request).ok()?;
-            rmp_serde::to_vec(&engine::check_each(&sources, &definitions)).ok()
-        }
-        SKIP => {
-            let (sources, definitions): (Vec<LoadedSource>, Vec<Definition>) = rmp_serde::from_slice(&request).ok()?;
-            rmp_serde::to_vec(&engine::skip_invalid(&sources, &definitions)).ok()
-        }
-        BUNDLE => rmp_serde::to_vec(&rmp_serde::from_slice::<Bundle>(&request).ok()?.compile()).ok(),
-        MESSAGES => rmp_serde::to_vec(&compile_messages(rmp_serde::from_slice(&request).ok()?)).ok(),
-        STATISTICS => {
-            rmp_serde::to_vec(&rmp_serde::from_slice::<Input>(&request).ok()?.compile(engine::statistics)).ok()
-        }
-        _ => None,
-    });
+    let response = read_request().and_then(|request| rmp_serde::to_vec(&handler(request)).ok());
     match response.map(|response| stdout().write_all(&response).and_then(|()| stdout().flush())) {
         Some(Ok(())) => ExitCode::SUCCESS,
         Some(Err(_)) | None => ExitCode::FAILURE,
     }
 }
 
+fn read_request<Q: DeserializeOwned>() -> Option<Q> {
+    let mut request = Vec::new();
+    stdin().read_to_end(&mut request).ok()?;
+    rmp_serde::from_slice(&request).ok()
+}
+
 fn compile_messages((input, strict_escape): (Input, bool)) -> Result<Vec<Vec<WireMessage>>, String> {
     let wire = |Message { is_error, line, rule, text }| (is_error, line, rule, text);
     let each = input.compile(|texts, variables| engine::messages_of_each(texts, variables, strict_escape))?;
     Ok(each.into_iter().map(|messages| messages.into_iter().map(wire).collect()).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::ExitStatus;
+
+    use super::*;
+
+    #[test]
+    fn timeouts_and_kills_are_not_crashes() {
+        let crashed = |signal| Error::Crashed { status: ExitStatus::from_raw(signal).to_string() };
+        let errors = [crashed(11), crashed(9), crashed(15), Error::TimedOut { limit: Duration::ZERO }];
+        assert_eq!(errors.each_ref().map(Error::is_crash), [true, false, false, false]);
+    }
 }

@@ -3,11 +3,13 @@
 //! ```text
 //!  caller with files to scan ── Driver ──► Process ──fds──────► serve, sandboxed ──► libyara
 //!  caller with rules to check ── compiler ────────────────────► serve, sandboxed ──► libyara
+//!  caller with rules to split ── analysis ────────────────────► serve, sandboxed
 //!  caller with a file to view ── inspector ───────────────────► serve, sandboxed
 //! ```
 //!
 //! [`driver`] enforces timeouts, restarts scanners and attributes crashes. The caller chooses and opens the files.
 
+pub mod analysis;
 pub mod bundle;
 pub mod compiler;
 pub mod content;

@@ -51,8 +51,33 @@ fn main() -> ExitCode {
     assert_all_denied("scanner");
     assert_all_denied("compiler");
     assert_sandboxed_compile_matches_in_process();
+    assert_sandboxed_analysis_matches_in_process_within_limits();
     println!("test sandbox_denies_access_and_rules_compile ... ok");
     ExitCode::SUCCESS
+}
+
+fn assert_sandboxed_analysis_matches_in_process_within_limits() {
+    use scanner::{
+        analysis,
+        compiler::{Error, Limits},
+    };
+    let artifact = |text: String| rules::split(vec![RulesetSource { namespace: "n".to_owned(), text }]);
+    let first = "import \"pe\" rule a { strings: $a = \"needle\" condition: $a and pe.is_pe }";
+    let (old, new) = (artifact(first.to_owned()), artifact(format!("{first} rule b {{ condition: not a }}")));
+    let limits = Limits::for_rules(0);
+    let mut forged = new.clone();
+    forged.units.pop();
+    let json = serde_json::to_vec(&forged).unwrap();
+    assert_eq!(analysis::split(&json, limits).unwrap(), Ok(new.clone()));
+    assert_eq!(analysis::program(&new, Some(&old), limits).unwrap(), rules::program(&new, Some(&old)));
+    assert!(analysis::split(b"{", limits).unwrap().unwrap_err().contains("failed to parse"));
+
+    forged.sources[0].text += &" rule c { condition: true }".repeat(300_000);
+    let json = serde_json::to_vec(&forged).unwrap();
+    let timed_out = analysis::split(&json, Limits { time: std::time::Duration::ZERO, ..limits });
+    assert!(matches!(timed_out, Err(Error::TimedOut { .. })));
+    let out_of_memory = analysis::split(&json, Limits { memory_bytes: 4 << 20, ..limits });
+    assert!(out_of_memory.is_err_and(|error| error.is_crash()));
 }
 
 /// Compiles on several threads, with errors and variables.

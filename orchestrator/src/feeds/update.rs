@@ -17,7 +17,7 @@ use tracing::{info, warn};
 use types::{Digest, RulesetArtifact, RulesetKey, Timestamp};
 
 use super::worker;
-use crate::{node::Node, storage::artifacts};
+use crate::node::Node;
 
 /// The cause of a poll.
 pub(super) enum Trigger {
@@ -90,7 +90,7 @@ impl<'a> Poll<'a> {
             compiled_feed::Result::Artifact(json) => Bytes::from(json),
             compiled_feed::Result::Error(reason) => return self.block(revision, BlockKind::Rejected, &reason).await,
         };
-        let artifact = artifacts::parse_and_recompute(json.clone()).await?;
+        let artifact = self.node.artifacts.parse_and_recompute(&self.key.tenant, json.clone()).await?;
         if self.accepted != Some(revision.as_str())
             && let Some(reason) = self.reason_to_hold(&artifact, json).boxed().await?
         {
@@ -170,7 +170,7 @@ impl<'a> Poll<'a> {
 
     async fn apply(&self, revision: String, artifact: RulesetArtifact) -> Result<PollOutcome, Status> {
         // Store the sources before the log references them.
-        let artifact = self.node.artifacts.store(artifact).await?;
+        let artifact = self.node.artifacts.store(&self.key.tenant, artifact).await?;
         let update = FeedUpdate {
             key: self.key.clone(),
             generation: self.feed.generation,

@@ -374,10 +374,10 @@ impl Service {
         let corpora = selection(corpora)?;
         self.0.replica.ensure_leader().await?;
         self.0.replica.view.read(|state| gate::check_write(state, &key.tenant))?;
-        let sent = artifacts::parse_and_recompute(Bytes::from(artifact)).await?;
+        let sent = self.0.artifacts.parse_and_recompute(&key.tenant, Bytes::from(artifact)).await?;
         let digest = sent.digest();
         // Store the sources before the log references them.
-        let artifact = self.0.artifacts.store(sent).await?;
+        let artifact = self.0.artifacts.store(&key.tenant, sent).await?;
         let source_bytes = artifact.source_bytes() as u64;
         let units = artifact.unit_digests();
         let call = if base_version.is_some() { "Rules/Save" } else { "Scan/PutRuleset" };

@@ -1,8 +1,8 @@
 //! Validates pushed rulesets and stores them in object storage.
 //!
 //! A push contains rule sources and the units derived from them. Only the sources are trusted, and their digest
-//! identifies the ruleset. The leader and each worker recompute the units. Otherwise a client could push public rules
-//! with forged units, and so control the findings of other users who run the same rules.
+//! identifies the ruleset. The leader and each worker recompute the units, in the sandbox. Otherwise a client could
+//! push public rules with forged units, and so control the findings of other users who run the same rules.
 
 use std::sync::Arc;
 
@@ -12,9 +12,11 @@ use scheduling::{RECOVERY_FORMAT, RescanScope, State};
 use store::{Store, keys};
 use tokio::sync::Mutex;
 use tonic::Status;
-use types::{CorpusId, Digest, FileTypeConstraint, RulesetArtifact, RulesetId, SkippedSource, Timestamp, UnitSource};
+use types::{
+    CorpusId, Digest, FileTypeConstraint, RulesetArtifact, RulesetId, SkippedSource, Tenant, Timestamp, UnitSource,
+};
 
-use super::Storage;
+use super::{Storage, splitter::Splitter};
 use crate::{
     cluster::{LogVersions, Replica},
     maintenance::Rescans,
@@ -30,6 +32,7 @@ pub(crate) struct Artifacts {
     storage: Arc<Storage>,
     rescans: Arc<Rescans>,
     log_versions: Arc<LogVersions>,
+    splitter: Splitter,
     /// Striped locks that serialize pushes of identical rule sources, so that a later push reuses the units stored by
     /// the first. Indexed by the digest of the sources.
     locks: [Mutex<()>; 16],
@@ -42,7 +45,12 @@ impl Artifacts {
         rescans: Arc<Rescans>,
         log_versions: Arc<LogVersions>,
     ) -> Self {
-        Self { replica, storage, rescans, log_versions, locks: Default::default() }
+        Self { replica, storage, rescans, log_versions, splitter: Splitter::default(), locks: Default::default() }
+    }
+
+    /// Parses an artifact that `tenant` sent, and recomputes its units from the sources.
+    pub(crate) async fn parse_and_recompute(&self, tenant: &Tenant, json: Bytes) -> Result<RulesetArtifact, Status> {
+        self.splitter.split(tenant, json).await
     }
 
     /// Stores a pushed ruleset and returns it.
@@ -52,7 +60,7 @@ impl Artifacts {
     /// version would wrongly count as already scanned.
     ///
     /// The stored copy is replaced only if its units do not match its sources. The affected hunts are then rescanned.
-    pub(crate) async fn store(&self, mut sent: RulesetArtifact) -> Result<RulesetArtifact, Status> {
+    pub(crate) async fn store(&self, tenant: &Tenant, mut sent: RulesetArtifact) -> Result<RulesetArtifact, Status> {
         if sent.source_bytes() > EARLIER_MAX_BYTES {
             self.log_versions.require_format(RECOVERY_FORMAT).await?;
         }
@@ -70,8 +78,11 @@ impl Artifacts {
         };
         self.storage.await_adoption().await.map_err(failed)?;
         if let Some(stored) = self.storage.store.get_optional(&object).await.map_err(failed)? {
-            match ParsedArtifact::read(stored).await {
-                Ok(ParsedArtifact { received, recomputed }) if recomputed.digest() == digest => {
+            let json = stored.clone();
+            match blocking(move || read(&json).map(|received| (received.digest(), received))).await {
+                Ok((stored_digest, received)) if stored_digest == digest => {
+                    let recomputed =
+                        if received == sent { sent.clone() } else { self.splitter.split(tenant, stored).await? };
                     // An unreferenced object is rewritten, because garbage collection may be about to delete it.
                     if received == recomputed && self.replica.view.read(|state| is_referenced(state, digest)) {
                         return Ok(recomputed);
@@ -150,29 +161,6 @@ pub(crate) async fn skipped_sources(store: &Store, ruleset: &v1::Ruleset) -> Res
     })?;
     let artifact = blocking(move || read(&stored)).await?;
     Ok(SkippedSource::from_sources(&artifact.sources).into_iter().map(v1::LeftOutFile::from).collect())
-}
-
-/// An artifact as received (`received`) and with its units recomputed from the sources (`recomputed`).
-struct ParsedArtifact {
-    received: RulesetArtifact,
-    recomputed: RulesetArtifact,
-}
-
-impl ParsedArtifact {
-    async fn read(bytes: Bytes) -> Result<Self, Status> {
-        blocking(move || {
-            let received = read(&bytes)?;
-            let recomputed = rules::recompute_units(received.clone());
-            recomputed.validate().map_err(|error| Status::invalid_argument(error.to_string()))?;
-            Ok(Self { received, recomputed })
-        })
-        .await
-    }
-}
-
-/// Parses a pushed artifact and recomputes its units from the sources.
-pub(crate) async fn parse_and_recompute(bytes: Bytes) -> Result<RulesetArtifact, Status> {
-    Ok(ParsedArtifact::read(bytes).await?.recomputed)
 }
 
 fn read(bytes: &[u8]) -> Result<RulesetArtifact, Status> {

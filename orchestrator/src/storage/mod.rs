@@ -15,6 +15,7 @@ mod health;
 pub(crate) mod object;
 pub(crate) mod repair;
 mod scrub;
+mod splitter;
 
 use std::{path::Path, sync::Arc, time::Duration};
 

@@ -71,3 +71,21 @@ async fn concurrent_pushes_of_the_same_sources_get_the_same_units() {
         assert_eq!(red, blue);
     }
 }
+
+/// A client need not compile or split its rules, so the leader can receive any text.
+#[tokio::test]
+async fn leader_survives_rules_that_nest_without_end() {
+    let cluster = Cluster::start(1).await;
+    let mut client = ScanClient::new(protocol::client::channel(cluster.address(0)).unwrap());
+    for start in ["(", "not ", "-", "a.", "1 + ", "true and "] {
+        let mut pushed: RulesetArtifact = serde_json::from_slice(&artifact(TEXT)).unwrap();
+        pushed.sources[0].text = format!("{TEXT} rule deep {{ condition: {} 1 }}", start.repeat(50_000));
+        let key = Some(v1::Key { tenant: "red".to_owned(), name: "deep".to_owned() });
+        let request =
+            v1::PutRulesetRequest { key, artifact: serde_json::to_vec(&pushed).unwrap(), ..Default::default() };
+        if let Err(status) = client.put_ruleset(request).await {
+            assert_eq!(status.code(), tonic::Code::InvalidArgument, "{start}: {status}");
+        }
+    }
+    cluster.put_ruleset("rules", TEXT).await;
+}

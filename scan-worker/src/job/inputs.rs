@@ -10,6 +10,7 @@ use tracing::warn;
 use types::{Digest, FileOrdinal, RulesetArtifact, RulesetVersion};
 
 use super::{
+    analysis,
     cache::Cache,
     disk_cache::RulesetDiskCache,
     merge::Prior,
@@ -39,6 +40,8 @@ pub enum Error {
     RulesetInvalid { digest: Digest, source: types::VersionError },
     #[error("the content of ruleset {digest} does not match its digest")]
     RulesetDigest { digest: Digest },
+    #[error("failed to prepare ruleset {digest}")]
+    Analysis { digest: Digest, source: analysis::Error },
     #[error("a blocking task panicked or was cancelled")]
     Task(#[from] tokio::task::JoinError),
 }
@@ -49,6 +52,7 @@ impl Error {
         match self {
             Self::Store(error) => !matches!(error, store::Error::NotFound { .. }),
             Self::Task(_) | Self::StorageEmpty { .. } => true,
+            Self::Analysis { source, .. } => source.is_transient(),
             // Written by a newer release, so upgraded workers can read it.
             Self::Manifest { source: corpus::Error::Format { .. }, .. } => true,
             Self::Manifest { .. }
@@ -76,6 +80,7 @@ impl Error {
             | Self::Manifest { .. }
             | Self::ManifestLength { .. }
             | Self::RulesetInvalid { .. }
+            | Self::Analysis { .. }
             | Self::Task(_) => None,
         }
     }
@@ -99,13 +104,15 @@ pub struct Inputs {
     /// A lock that is held while a ruleset is analyzed, which uses all cores for seconds. After a push, all jobs need
     /// the same ruleset. The lock keeps the jobs from running the same analysis concurrently.
     build_lock: tokio::sync::Mutex<()>,
+    /// Like `build_lock`, for reading a ruleset and splitting it into units.
+    read_lock: tokio::sync::Mutex<()>,
     disk_cache: RulesetDiskCache,
 }
 
 impl Inputs {
     pub fn new(store: Store, disk_cache: RulesetDiskCache) -> Self {
         let (artifacts, parts) = (Cache::new(ARTIFACTS_BYTES), Cache::new(PARTS_BYTES));
-        Self { store, artifacts, parts, build_lock: tokio::sync::Mutex::default(), disk_cache }
+        Self { store, artifacts, parts, build_lock: Default::default(), read_lock: Default::default(), disk_cache }
     }
 
     pub fn store(&self) -> &Store {
@@ -260,11 +267,10 @@ impl Inputs {
                 };
                 let disk_cache = self.disk_cache.clone();
                 let build = move || {
-                    let program = rules::program(&new, old.as_deref());
-                    disk_cache.insert(from, to, &program);
-                    program
+                    let program = analysis::program(&new, old.as_deref());
+                    program.inspect(|program| disk_cache.insert(from, to, program))
                 };
-                spawn_blocking(build).await?
+                spawn_blocking(build).await?.map_err(|source| Error::Analysis { digest: to, source })?
             }
         };
         let part = spawn_blocking(move || AnalyzedRules::new(name, from, to, program)).await?;
@@ -272,6 +278,10 @@ impl Inputs {
     }
 
     async fn artifact(&self, digest: Digest) -> Result<Arc<RulesetArtifact>, Error> {
+        if let Some(artifact) = self.artifacts.get(&digest) {
+            return Ok(artifact);
+        }
+        let _guard = self.read_lock.lock().await;
         if let Some(artifact) = self.artifacts.get(&digest) {
             return Ok(artifact);
         }
@@ -290,9 +300,8 @@ fn read_artifact(digest: Digest, bytes: &[u8]) -> Result<RulesetArtifact, Error>
         return Err(Error::RulesetDigest { digest });
     }
     // The digest covers only the sources, so the units supplied by the client cannot be trusted.
-    let artifact = rules::recompute_units(artifact);
-    artifact.validate().map_err(|source| Error::RulesetInvalid { digest, source })?;
-    Ok(artifact)
+    drop(artifact);
+    analysis::split(bytes).map_err(|source| Error::Analysis { digest, source })
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@
 //!
 //! Output is written to storage before the verdict is reported, and takes effect when the verdict is committed.
 
+mod analysis;
 mod cache;
 mod changes;
 mod disk_cache;

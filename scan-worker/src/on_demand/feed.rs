@@ -6,7 +6,7 @@ use std::{thread, time::Duration};
 use protocol::v1::{self, compiled_feed, scan_done_report::Result as Outcome};
 use scanner::{
     bundle::{Bundle, Files},
-    compiler::{self, Error},
+    compiler,
 };
 use telemetry::chain;
 use tokio::{
@@ -43,29 +43,10 @@ pub(super) async fn compile(order: v1::CompileFeedOrder) -> Result<Outcome, Stri
     let result = match compiled.await.map_err(|error| chain(&error))? {
         Ok(Ok(artifact)) => compiled_feed::Result::Artifact(artifact.into_bytes()),
         Ok(Err(reason)) => compiled_feed::Result::Error(reason),
-        Err(error) if is_caused_by_rules(&error) => compiled_feed::Result::Error(chain(&error)),
+        // A timeout is retried, because the worker may have been overloaded.
+        Err(error) if error.is_crash() => compiled_feed::Result::Error(chain(&error)),
         Err(error) => return Err(chain(&error)),
     };
     info!(elapsed = ?started.elapsed(), "feed compilation finished");
     Ok(Outcome::Compiled(v1::CompiledFeed { result: Some(result) }))
-}
-
-/// Returns whether the rules caused `error`, so that a retry would fail too. A timeout or a killed compiler does not
-/// count, because the worker may have been overloaded or shutting down.
-fn is_caused_by_rules(error: &Error) -> bool {
-    matches!(error, Error::Crashed { status } if !status.contains("SIGKILL") && !status.contains("SIGTERM"))
-}
-
-#[cfg(test)]
-mod tests {
-    use std::{os::unix::process::ExitStatusExt as _, process::ExitStatus};
-
-    use super::*;
-
-    #[test]
-    fn timeouts_and_kills_are_retried() {
-        let crashed = |signal| Error::Crashed { status: ExitStatus::from_raw(signal).to_string() };
-        let errors = [crashed(11), crashed(9), crashed(15), Error::TimedOut { limit: Duration::ZERO }];
-        assert_eq!(errors.each_ref().map(is_caused_by_rules), [true, false, false, false]);
-    }
 }

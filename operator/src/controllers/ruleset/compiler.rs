@@ -318,7 +318,7 @@ fn compile(mut sources: Vec<RulesetSource>, definitions: &[Definition], skip_inv
             remove_dropped(&mut sources, &dropped);
             let unused =
                 rules::substitute_variables(&mut sources, definitions).into_iter().map(str::to_owned).collect();
-            let artifact = RulesetArtifact { format: RulesetArtifact::FORMAT, sources, units: Vec::new() };
+            let artifact = RulesetArtifact::new(sources, Vec::new());
             let skipped_problems = dropped.values().flatten().map(with_rule_name).collect();
             CompileReport {
                 warnings,

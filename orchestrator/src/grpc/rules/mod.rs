@@ -13,7 +13,7 @@ use types::{CorpusId, Name, Tenant};
 
 use self::sample::SampleSize;
 use super::{gate, orders, scan};
-use crate::{auth::admit, leader::job, node::Node, storage::artifacts};
+use crate::{auth::admit, leader::job, node::Node};
 
 const DEFAULT_SECONDS: u32 = 5;
 const MAX_SECONDS: u32 = 60;
@@ -40,7 +40,7 @@ impl rules_server::Rules for Service {
         let (samples, suspended) = selection.sample(&state, seconds, seed);
         drop(state); // the test may take a minute
 
-        let digest = artifacts::parse_and_recompute(Bytes::copy_from_slice(&artifact)).await?.digest();
+        let digest = self.0.artifacts.parse_and_recompute(&tenant, Bytes::copy_from_slice(&artifact)).await?.digest();
         let action = caller.audit_action("Rules/Test").about_cluster(selection.describe()).with_digest(digest);
         self.0.audit.record(AuditAction { tenant: Some(tenant.clone()), ..action }).await?;
 

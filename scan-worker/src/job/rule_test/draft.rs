@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use protocol::v1;
-use types::{Digest, RulesetArtifact, RulesetId, RulesetKey, RulesetVersion, SegmentArchives, Tenant};
+use types::{Digest, RulesetId, RulesetKey, RulesetVersion, SegmentArchives, Tenant};
 
 use crate::{
-    job::{Target, merge::Prior, prepare::PreparedTarget, request::Version},
+    job::{Target, analysis, merge::Prior, prepare::PreparedTarget, request::Version},
     pool::{AnalyzedRules, DraftCosts, TargetRules},
 };
 
@@ -19,17 +19,17 @@ pub(in crate::job) struct Draft {
 }
 
 impl Draft {
-    /// Analyzes an untrusted, encoded ruleset. The analysis can take seconds. The scanner process compiles the rules
-    /// later.
-    pub(in crate::job) fn new(tenant: Tenant, artifact: &[u8]) -> Result<Self, String> {
-        let invalid = |error: &dyn std::error::Error| format!("the rules are invalid: {error}");
-        // Scanners cache programs by this digest. A pushed version with the same sources has a different digest.
-        let digest = Digest::of(artifact);
-        let artifact: RulesetArtifact = serde_json::from_slice(artifact).map_err(|error| invalid(&error))?;
-        artifact.validate().map_err(|error| invalid(&error))?;
-        let artifact = rules::recompute_units(artifact);
-        artifact.validate().map_err(|error| invalid(&error))?;
-        let part = AnalyzedRules::new(NAME.to_owned(), None, digest, rules::program(&artifact, None));
+    /// Analyzes an untrusted, encoded ruleset in the sandbox. The analysis can take seconds. The scanner process
+    /// compiles the rules later.
+    pub(super) fn analyze(tenant: Tenant, artifact: &[u8]) -> Result<Self, analysis::Error> {
+        let program = analysis::program(&analysis::split(artifact)?, None)?;
+        Ok(Self::new(tenant, Digest::of(artifact), program))
+    }
+
+    /// Wraps analyzed rules. Scanners cache programs by `digest`, so it must differ from that of a pushed version with
+    /// the same sources.
+    pub(in crate::job) fn new(tenant: Tenant, digest: Digest, program: rules::Program) -> Self {
+        let part = AnalyzedRules::new(NAME.to_owned(), None, digest, program);
         let target = Target {
             id: RulesetId(0),
             key: RulesetKey { tenant, name: NAME.parse().expect("the name is valid") },
@@ -41,7 +41,7 @@ impl Draft {
             kept: [].into(),
             archives: SegmentArchives::default(),
         };
-        Ok(Self { target, part: Arc::new(AnalyzedRules { draft_costs: Some(DraftCosts::default()), ..part }) })
+        Self { target, part: Arc::new(AnalyzedRules { draft_costs: Some(DraftCosts::default()), ..part }) }
     }
 
     pub(super) fn tenant(&self) -> &Tenant {

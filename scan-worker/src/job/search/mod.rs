@@ -73,10 +73,12 @@ impl Runner {
     }
 }
 
+/// Builds the rule for a search. The rule is generated and holds the pattern only as bytes, so it needs no sandbox.
 fn draft(tenant: Tenant, pattern: &v1::SearchPattern) -> Result<Draft, String> {
     let text = pattern.to_rule().map_err(|error| chain(&error))?;
+    let digest = types::Digest::of(text.as_bytes());
     let artifact = rules::split(vec![RulesetSource { namespace: "search".to_owned(), text }]);
-    Draft::new(tenant, &serde_json::to_vec(&artifact).map_err(|error| chain(&error))?)
+    Ok(Draft::new(tenant, digest, rules::program(&artifact, None)))
 }
 
 impl Search<'_> {

@@ -2,8 +2,11 @@
 
 use std::{num::NonZeroUsize, sync::Arc, thread, time::Duration};
 
-use authoring::{CompileErrors, Compiled, Error, Mode, draft};
-use rules::{Analyzer, LoadError, Problem, Severity};
+use authoring::{
+    CompileErrors, draft,
+    submission::{self, Accepted, Purpose, Rejected},
+};
+use rules::{Problem, Severity};
 use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
 
 use super::types::RuleSource;
@@ -11,7 +14,6 @@ use crate::ApiError;
 
 /// Maximum time that a request waits for the rule compiler to become free.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
-const COMPILE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Compiler {
     permits: Arc<Semaphore>,
@@ -25,16 +27,16 @@ impl Default for Compiler {
 }
 
 impl Compiler {
-    /// Compiles the sources, and passes the result to `then` on the same blocking thread. Compile errors are passed to
-    /// `then` too, and do not fail the request.
-    pub(super) async fn check<T: Send + 'static>(
+    /// Compiles the sources. Errors in the rules do not fail the request. An error without a location is attributed to
+    /// the first source.
+    pub(super) async fn check(
         &self,
         sources: Vec<RuleSource>,
-        then: impl FnOnce(Result<Compiled, CompileErrors>) -> Result<T, ApiError> + Send + 'static,
-    ) -> Result<T, ApiError> {
+        purpose: Purpose,
+    ) -> Result<Result<Accepted, CompileErrors>, ApiError> {
         let first_path = sources.first().map(|source| source.path.clone()).unwrap_or_default();
         let files = sources.into_iter().map(|RuleSource { path, text }| (path, text));
-        let mut loader = draft::load(files).map_err(|error| match error {
+        let files = draft::load(files).map_err(|error| match error {
             draft::Error::TooLarge => ApiError::too_large(error),
             error => ApiError::invalid(error),
         })?;
@@ -43,35 +45,22 @@ impl Compiler {
         };
         let compile = move || {
             let _permit = permit; // the thread continues even if the client disconnects
-            match authoring::compile(&Analyzer::default(), &mut loader, &[], Mode::Limited(COMPILE_TIMEOUT)) {
-                Ok(compiled) => then(Ok(compiled)),
-                Err(error) => then(Err(into_compile_errors(error, &first_path)?)),
-            }
+            submission::submit(files, purpose)
         };
-        spawn_blocking(compile).await?
+        let compiled = spawn_blocking(compile).await?.map_err(|error| ApiError::internal(&error))?;
+        Ok(compiled.map_err(|rejected| {
+            let problems = match rejected {
+                Rejected::Problems(problems) => problems,
+                Rejected::Message(message) => vec![Problem::for_file(&first_path, Severity::Error, message)],
+            };
+            CompileErrors { problems, valid_sources: None }
+        }))
     }
 
     /// Like [`Compiler::check`], but an error in the rules fails the request.
-    pub(super) async fn compile<T: Send + 'static>(
-        &self,
-        sources: Vec<RuleSource>,
-        then: impl FnOnce(Compiled) -> T + Send + 'static,
-    ) -> Result<T, ApiError> {
-        self.check(sources, |result| result.map(then).map_err(|errors| invalid_rules(&errors))).await
+    pub(super) async fn compile(&self, sources: Vec<RuleSource>, purpose: Purpose) -> Result<Accepted, ApiError> {
+        self.check(sources, purpose).await?.map_err(|errors| invalid_rules(&errors))
     }
-}
-
-/// Converts a failed compilation to a list of compile errors. An error without a location is attributed to the file
-/// `path`. Returns an internal error if the rules did not cause the failure.
-fn into_compile_errors(error: Error, path: &str) -> Result<CompileErrors, ApiError> {
-    let message = match error {
-        Error::Rules(errors) => return Ok(errors),
-        Error::Load(LoadError::Empty { .. }) => "a ruleset needs at least one rule".to_owned(),
-        Error::Load(LoadError::TooLarge { .. }) => "the sources are too large with their includes expanded".to_owned(),
-        error if !error.is_caused_by_rules() => return Err(ApiError::internal(&error)),
-        error @ (Error::Load(_) | Error::Compiler(_) | Error::Invalid(_)) => error.to_string(),
-    };
-    Ok(CompileErrors { problems: vec![Problem::for_file(path, Severity::Error, message)], valid_sources: None })
 }
 
 fn invalid_rules(errors: &CompileErrors) -> ApiError {

@@ -1,6 +1,9 @@
 //! Routes for unsaved rules: checking them, testing them, and listing examples to start from.
 
-use authoring::{push, test_report::RuleTest, weak};
+use authoring::{
+    submission::{Accepted, Purpose},
+    test_report::RuleTest,
+};
 use protocol::v1;
 use rules::{Problem, Severity};
 use tokio::task::spawn_blocking;
@@ -20,24 +23,14 @@ const MAX_TEST_SECONDS: u32 = 20;
     responses((status = 200, description = "The problems, if any", body = RuleCheck)))]
 pub(super) async fn check(scope: Scope, Json(request): Json<CheckRules>) -> Result<Json<RuleCheck>, ApiError> {
     scope.require("Rules/Save")?;
-    let checked = scope.state().features.rule_compiler.check(request.sources, |result| {
-        Ok(match result {
-            Ok(compiled) => {
-                let slow = weak::warnings(&compiled).into_iter().map(problem);
-                let slow = slow.map(|problem| RuleProblem { kind: RuleProblemKind::SlowRule, ..problem });
-                let rules = compiled.rule_count();
-                RuleCheck {
-                    ok: true,
-                    rules,
-                    problems: compiled.warnings.into_iter().map(problem).chain(slow).collect(),
-                }
-            }
-            Err(errors) => {
-                RuleCheck { ok: false, rules: 0, problems: errors.problems.into_iter().map(problem).collect() }
-            }
-        })
-    });
-    checked.await.map(Json)
+    Ok(Json(match scope.state().features.rule_compiler.check(request.sources, Purpose::Check).await? {
+        Ok(Accepted { rule_count, warnings, weak_rules, .. }) => {
+            let slow = weak_rules.into_iter().map(problem);
+            let slow = slow.map(|problem| RuleProblem { kind: RuleProblemKind::SlowRule, ..problem });
+            RuleCheck { ok: true, rules: rule_count, problems: warnings.into_iter().map(problem).chain(slow).collect() }
+        }
+        Err(errors) => RuleCheck { ok: false, rules: 0, problems: errors.problems.into_iter().map(problem).collect() },
+    }))
 }
 
 fn problem(problem: Problem) -> RuleProblem {
@@ -68,8 +61,8 @@ pub(super) async fn test(scope: Scope, Json(request): Json<TestRules>) -> Result
     }
     let known_good = known_good.map(Name::new).transpose()?.map(|name| name.to_string()).unwrap_or_default();
     let compiler = &scope.state().features.rule_compiler;
-    let compiled = compiler.compile(sources, |compiled| (push::encode(&compiled.artifact), compiled.program.units));
-    let (artifact, units) = compiled.await?;
+    let Accepted { artifact, units, .. } = compiler.compile(sources, Purpose::Test).await?;
+    let artifact = artifact.into_bytes();
     let (tenant, time_limit_seconds) = (scope.tenant().to_string(), time_limit_seconds.unwrap_or_default());
     let request = v1::TestRulesRequest { tenant, artifact, corpora, known_good, time_limit_seconds, seed };
     let response = scope.cluster().test_rules(request).await?;

@@ -1,6 +1,6 @@
 //! Reads, saves, pauses and retires rulesets.
 
-use authoring::{draft, push};
+use authoring::{draft, push, submission::Purpose};
 use client::{Cluster, names};
 use protocol::v1;
 use serde::Deserialize;
@@ -103,11 +103,9 @@ pub(super) async fn save(
         Some(_) => read_version(cluster, &name, base_version).await.ok().map(|(_, artifact)| artifact),
         None => None,
     };
-    let artifact = scope.state().features.rule_compiler.compile(sources, |compiled| match base {
-        Some(base) => push::encode(&push::keep_shared_rules_merged(compiled.artifact, &base)),
-        None => push::encode(&compiled.artifact),
-    });
-    let (key, artifact, priority) = (Some(cluster.key(&name)), artifact.await?, wire_priority(priority).into());
+    let compiled = scope.state().features.rule_compiler.compile(sources, Purpose::Save { base }).await?;
+    let (key, artifact, priority) =
+        (Some(cluster.key(&name)), compiled.artifact.into_bytes(), wire_priority(priority).into());
     let saved = cluster.save_ruleset(v1::SaveRulesetRequest { key, artifact, corpora, priority, base_version }).await?;
     let missing_corpora = push::missing_corpora(cluster, &names).await?.into_iter().map(Name::to_string).collect();
     Ok(Json(SavedRuleset { ruleset: fetch(cluster, &name).await?, created: saved.created, missing_corpora }))

@@ -1,0 +1,53 @@
+//! Splits and analyzes untrusted rules in a sandboxed process, so that no rule can crash or stall a server.
+//!
+//! The calls block, and start this executable as a [`compiler`] process. Its `main` must call
+//! [`run_if_child`](crate::run_if_child).
+
+use rules::Program;
+use types::RulesetArtifact;
+
+use crate::compiler::{self, Error, Limits};
+
+pub(crate) const SPLIT: &str = "split";
+pub(crate) const PROGRAM: &str = "program";
+
+/// Maximum number of units in a ruleset. Their digests must fit into one Raft log entry, and take 20 MB at this limit.
+/// Splitting yields at most 500,000 units of single rules, so only a huge number of sources can exceed it.
+const MAX_UNITS: usize = 600_000;
+
+/// Decodes an artifact from JSON, and recomputes its units with [`rules::recompute_units`].
+///
+/// Returns the valid artifact, or the reason why it cannot be used.
+pub fn split(json: &[u8], limits: Limits) -> Result<Result<RulesetArtifact, String>, Error> {
+    match str::from_utf8(json) {
+        Ok(json) => compiler::call_limited(SPLIT, &json, limits),
+        Err(error) => Ok(Err(unparsable(&error))),
+    }
+}
+
+/// Runs [`rules::program`] on valid artifacts.
+pub fn program(to: &RulesetArtifact, from: Option<&RulesetArtifact>, limits: Limits) -> Result<Program, Error> {
+    // Only the units of the old version are needed.
+    let from = from.map(|from| &from.units);
+    compiler::call_limited(PROGRAM, &(to, from), limits)
+}
+
+pub(crate) fn serve_split(json: String) -> Result<RulesetArtifact, String> {
+    let artifact: RulesetArtifact = serde_json::from_str(&json).map_err(|error| unparsable(&error))?;
+    drop(json);
+    artifact.validate().map_err(|error| error.to_string())?;
+    let artifact = rules::recompute_units(artifact);
+    artifact.validate().map_err(|error| error.to_string())?;
+    if artifact.units.len() > MAX_UNITS {
+        return Err(format!("the ruleset has more than {MAX_UNITS} units; divide it into several rulesets"));
+    }
+    Ok(artifact)
+}
+
+pub(crate) fn serve_program((to, from): (RulesetArtifact, Option<Vec<types::UnitSource>>)) -> Program {
+    rules::program(&to, from.map(|units| RulesetArtifact::new(Vec::new(), units)).as_ref())
+}
+
+fn unparsable(error: &dyn std::error::Error) -> String {
+    format!("failed to parse the ruleset artifact: {error}")
+}

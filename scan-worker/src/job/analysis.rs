@@ -1,0 +1,52 @@
+//! Splits and analyzes rules in the sandbox, with the worker's limits. The calls block.
+//!
+//! Unit tests do the work in their own process, because a test executable cannot serve as the sandboxed process.
+
+use rules::Program;
+use scanner::{
+    analysis,
+    compiler::{self, Limits},
+};
+use types::RulesetArtifact;
+
+/// Factor by which a worker's time limit exceeds the leader's, because scanners keep a worker's cores busy.
+const TIME_FACTOR: u32 = 4;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("the rules are invalid: {0}")]
+    Invalid(String),
+    #[error("failed to analyze the rules")]
+    Sandbox(#[from] compiler::Error),
+}
+
+impl Error {
+    /// Returns whether the environment caused the failure, and not the rules.
+    pub(super) fn is_transient(&self) -> bool {
+        match self {
+            Self::Invalid(_) | Self::Sandbox(compiler::Error::TimedOut { .. } | compiler::Error::Decode(_)) => false,
+            Self::Sandbox(error) => !error.is_crash(),
+        }
+    }
+}
+
+/// Decodes an artifact and recomputes its units.
+pub(super) fn split(json: &[u8]) -> Result<RulesetArtifact, Error> {
+    if cfg!(test) {
+        return serde_json::from_slice(json).map(rules::recompute_units).map_err(|it| Error::Invalid(it.to_string()));
+    }
+    analysis::split(json, limits(json.len()))?.map_err(Error::Invalid)
+}
+
+/// Plans the scan from version `from` to version `to`; see [`rules::program`].
+pub(super) fn program(to: &RulesetArtifact, from: Option<&RulesetArtifact>) -> Result<Program, Error> {
+    if cfg!(test) {
+        return Ok(rules::program(to, from));
+    }
+    Ok(analysis::program(to, from, limits(to.source_bytes()))?)
+}
+
+fn limits(bytes: usize) -> Limits {
+    let limits = Limits::for_rules(bytes);
+    Limits { time: limits.time * TIME_FACTOR, ..limits }
+}

@@ -62,11 +62,6 @@ pub fn load(files: impl ExactSizeIterator<Item = (String, String)>) -> Result<Fi
     Ok(Files(contents))
 }
 
-/// Returns the path that [`load`] maps to this namespace.
-pub fn path_of(namespace: &str) -> String {
-    format!("{namespace}.yar")
-}
-
 fn check_path(path: &str) -> Result<(), Error> {
     if path.len() > MAX_PATH_BYTES {
         return Err(Error::LongPath);
@@ -99,7 +94,7 @@ mod tests {
         let main = "\u{feff}include \"../common/base.yar\"\r\nrule b { condition: a }";
         let loaded = sources(&[("linux/v1.2.yar", main), ("common/base.yar", "rule a { condition: true }\n")]).unwrap();
         let [source] = &loaded[..] else { panic!("{loaded:?}") };
-        assert_eq!(path_of(&source.namespace), "linux/v1.2.yar");
+        assert_eq!(source.namespace, "linux/v1.2");
         assert_eq!(source.rules().collect::<Vec<_>>(), [("a", "common/base.yar"), ("b", "linux/v1.2.yar")]);
     }
 

@@ -41,6 +41,9 @@ impl Analyzer<'_> {
         let mut texts: Vec<_> = sources.iter().cloned().map(LoadedSource::into_source).collect();
         let unused = substitute_variables(&mut texts, definitions);
         let mut artifact = self.split(texts);
+        for source in sources {
+            artifact.set_extension(&source.namespace, source.files().next().unwrap_or_default());
+        }
         let mut by_source: Vec<&UnitSource> = artifact.units.iter().collect();
         by_source.sort_by_key(|unit| unit.source);
         let mut seen = BTreeSet::new();
@@ -66,7 +69,7 @@ impl Analyzer<'_> {
 #[must_use]
 pub fn recompute_units(artifact: RulesetArtifact) -> RulesetArtifact {
     let claimed: BTreeSet<Digest> = artifact.units.iter().map(|unit| unit.digest).collect();
-    let mut artifact = split(artifact.sources);
+    let mut artifact = RulesetArtifact { extensions: artifact.extensions, ..split(artifact.sources) };
     if artifact.units.iter().all(|unit| claimed.contains(&unit.digest)) {
         return artifact;
     }

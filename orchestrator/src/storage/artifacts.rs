@@ -60,6 +60,7 @@ impl Artifacts {
     /// version would wrongly count as already scanned.
     ///
     /// The stored copy is replaced only if its units do not match its sources. The affected hunts are then rescanned.
+    /// Its file extensions are always those of the latest push.
     pub(crate) async fn store(&self, tenant: &Tenant, mut sent: RulesetArtifact) -> Result<RulesetArtifact, Status> {
         if sent.source_bytes() > EARLIER_MAX_BYTES {
             self.log_versions.require_format(RECOVERY_FORMAT).await?;
@@ -83,6 +84,7 @@ impl Artifacts {
                 Ok((stored_digest, received)) if stored_digest == digest => {
                     let recomputed =
                         if received == sent { sent.clone() } else { self.splitter.split(tenant, stored).await? };
+                    let recomputed = RulesetArtifact { extensions: sent.extensions.clone(), ..recomputed };
                     // An unreferenced object is rewritten, because garbage collection may be about to delete it.
                     if received == recomputed && self.replica.view.read(|state| is_referenced(state, digest)) {
                         return Ok(recomputed);

@@ -107,6 +107,21 @@ fn editing_keeps_the_variables_and_shared_includes_of_a_push() {
 }
 
 #[test]
+fn files_keep_their_extensions() {
+    let web = Web::start();
+    let dir = web.cluster.write_dir("words", &[("a.yara", &rule("a")), ("b.yar", &rule("b")), ("c.YAR", &rule("c"))]);
+    web.cluster.ok(&["rules", "push", dir.to_str().unwrap()]);
+    let (admin, path) = (web.admin(), format!("{T}/rulesets/words"));
+    let read = || admin.get(&format!("{path}/versions/1")).ok()["sources"].clone();
+    let mut sources = read();
+    assert_eq!([0, 1, 2].map(|index| sources[index]["path"].as_str().unwrap()), ["a.yara", "b.yar", "c.YAR"]);
+
+    (sources[0]["path"], sources[1]["path"]) = (json!("a.yar"), json!("b.yara"));
+    assert_eq!(admin.put(&path, &json!({ "sources": sources, "base_version": 1 })).ok()["created"], false);
+    assert_eq!(read(), sources);
+}
+
+#[test]
 fn drafts_are_checked_and_tested() {
     let web = Web::start();
     let analyst = web.login("analyst", Some("default"));

@@ -1,6 +1,6 @@
 //! Reads, saves, pauses and retires rulesets.
 
-use authoring::{draft, push, submission::Purpose};
+use authoring::{push, submission::Purpose};
 use client::{Cluster, names};
 use protocol::v1;
 use serde::Deserialize;
@@ -66,11 +66,12 @@ pub(super) async fn get(
     ))]
 pub(super) async fn get_version(scope: Scope, Path(path): Path<VersionPath>) -> Result<Json<RulesetSources>, ApiError> {
     let VersionPath { name, version } = path;
-    let (digest, artifact) = read_version(scope.cluster(), &name, version).await?;
+    let (digest, mut artifact) = read_version(scope.cluster(), &name, version).await?;
     let skipped = SkippedSource::from_sources(&artifact.sources).into_iter();
     let skipped = skipped.map(|it| SkippedRule { path: it.file, line: it.line, rule: it.rule, message: it.message });
-    let source = |types::RulesetSource { namespace, text }| RuleSource { path: draft::path_of(&namespace), text };
-    let mut sources: Vec<_> = artifact.sources.into_iter().map(source).collect();
+    let sources = std::mem::take(&mut artifact.sources);
+    let source = |types::RulesetSource { namespace, text }| RuleSource { path: artifact.path_of(&namespace), text };
+    let mut sources: Vec<_> = sources.into_iter().map(source).collect();
     sources.sort_by(|a, b| a.path.cmp(&b.path));
     Ok(Json(RulesetSources { name: name.to_string(), version, digest, sources, skipped: skipped.collect() }))
 }

@@ -22,4 +22,5 @@ pub mod program;
 pub mod render;
 pub mod report;
 pub mod signals;
+mod text_input;
 pub mod yara;

@@ -230,13 +230,13 @@ impl Users {
                     if name.len() > 100 || !name.bytes().all(is_plain) {
                         return Err(Error::UserName { path });
                     }
-                    add(&name, Some(read_passwords(&path)?));
+                    add(&name, Some(with_trimmed(read_passwords(&path)?)));
                 }
             }
         }
         if let Some(path) = password {
             let first = read_passwords(path)?.into_iter().take(1).collect();
-            add(DEFAULT_USER, Some(first));
+            add(DEFAULT_USER, Some(with_trimmed(first)));
         }
         match dir {
             Some(path) if users.is_empty() => Err(Error::NoUsers { path: path.clone() }),
@@ -268,12 +268,21 @@ impl Users {
 /// Reads one password per line. The first line must not be empty, because `--password-file` uses only that line.
 fn read_passwords(path: &Path) -> Result<Vec<Password>, Error> {
     let text = fs::read(path).map_err(|source| Error::Password { path: path.to_owned(), source })?;
+    let text = types::text::to_utf8(&text);
     let lines = text.split(|byte| *byte == b'\n').map(|line| line.strip_suffix(b"\r").unwrap_or(line));
     let mut lines = lines.peekable();
     if lines.peek().is_none_or(|first| first.is_empty()) {
         return Err(Error::EmptyPassword { path: path.to_owned() });
     }
     Ok(lines.filter(|line| !line.is_empty()).map(|line| Password(line.to_vec())).collect())
+}
+
+/// Adds each password without the white space around it, which is invisible in an editor and rarely meant.
+fn with_trimmed(mut passwords: Vec<Password>) -> Vec<Password> {
+    let trimmed = passwords.iter().map(|password| Password(password.0.trim_ascii().to_vec()));
+    let trimmed: Vec<_> = trimmed.filter(|it| !it.0.is_empty() && !passwords.contains(it)).collect();
+    passwords.extend(trimmed);
+    passwords
 }
 
 #[cfg(test)]
@@ -291,6 +300,19 @@ mod tests {
 
     fn name(login: Option<Arc<Login>>) -> Option<String> {
         login.map(|login| login.name.clone())
+    }
+
+    #[test]
+    fn passwords_may_be_saved_on_windows() {
+        let text = "\u{feff}sécret \r\n";
+        for saved in [text.into(), text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>()] {
+            let dir = tempfile::tempdir().unwrap();
+            let path = dir.path().join("password");
+            fs::write(&path, saved).unwrap();
+            let config = AuthConfig::new(Files { password: Some(path), users: None, tls: None }).unwrap();
+            let accepted = ["sécret", "sécret ", " sécret"].map(|it| config.log_in(None, it.as_bytes()).is_some());
+            assert_eq!(accepted, [true, true, false]);
+        }
     }
 
     #[test]

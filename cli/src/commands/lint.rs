@@ -112,13 +112,16 @@ fn read_inputs(files: &[PathBuf]) -> Result<Vec<(String, String)>> {
     let mut texts = Vec::new();
     for file in files {
         if file.as_os_str() == "-" {
-            let mut text = String::new();
-            stdin().read_to_string(&mut text).context("failed to read standard input")?;
+            let mut bytes = Vec::new();
+            let text = stdin().read_to_end(&mut bytes).and_then(|_| types::text::decode(bytes));
+            let text = text.context("failed to read standard input")?;
             texts.push(("-".to_owned(), text));
             continue;
         }
         for file in if file.is_dir() { manifests_in(file)? } else { vec![file.clone()] } {
-            let text = fs::read_to_string(&file).with_context(|| format!("failed to read {}", file.display()))?;
+            let text = fs::read(&file)
+                .and_then(types::text::decode)
+                .with_context(|| format!("failed to read {}", file.display()))?;
             texts.push((file.display().to_string(), text));
         }
     }

@@ -83,7 +83,8 @@ async fn set(state: TriageState, ids: &[String], note: Option<&str>, ctx: &mut C
 }
 
 /// Reads one ID per line. Ignores a byte order mark, blank lines, and comments that start with `#`.
-fn read_ids(mut input: impl BufRead) -> Result<Vec<FindingId>> {
+fn read_ids(input: impl BufRead) -> Result<Vec<FindingId>> {
+    let mut input = crate::text_input::utf8(input).context("failed to read standard input")?;
     let (mut ids, mut line) = (Vec::new(), Vec::new());
     for number in 1_u64.. {
         line.clear();

@@ -165,7 +165,7 @@ fn scan_target(
     }
     let list = match args.scan_list.then(|| fs::read(target)) {
         None => None,
-        Some(Ok(list)) => Some(list),
+        Some(Ok(list)) => Some(types::text::from_utf16(&list).map_or(list, String::into_bytes)),
         Some(Err(_)) => {
             wait_for_check()?;
             return Err(print_error(

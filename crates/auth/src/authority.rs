@@ -133,7 +133,7 @@ impl Authority {
     pub fn open(dir: &Path) -> Result<Self, Error> {
         let read = |name| {
             let path = dir.join(name);
-            fs::read_to_string(&path).map_err(|source| Error::Read { path, source })
+            fs::read(&path).and_then(types::text::decode).map_err(|source| Error::Read { path, source })
         };
         Self::from_pem(&dir.join(CA_FILE), read(CA_FILE)?, &read(CA_KEY_FILE)?)
     }

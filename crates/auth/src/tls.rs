@@ -40,7 +40,7 @@ impl ServerCertFiles {
     /// Like `read`, but also reads `ca.crt` if that file exists. With a `ca.crt`, the server requests client
     /// certificates. The server decides how to treat clients that present no certificate.
     pub fn read_with_client_ca(dir: &Path) -> Result<Self, Error> {
-        let ca_bundle = match fs::read(dir.join(CA_FILE)) {
+        let ca_bundle = match read_pem(&dir.join(CA_FILE)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             read => Some(read.map_err(|source| Error::Read { path: dir.join(CA_FILE), source })?),
         };
@@ -80,7 +80,7 @@ impl ServerCertFiles {
 
 /// Builds a client configuration that trusts the CAs in a PEM file and presents no certificate.
 pub fn client_config(ca_bundle: &Path) -> Result<Arc<ClientConfig>, Error> {
-    let pem = fs::read(ca_bundle).map_err(|source| Error::Read { path: ca_bundle.to_owned(), source })?;
+    let pem = read_pem(ca_bundle).map_err(|source| Error::Read { path: ca_bundle.to_owned(), source })?;
     let unusable = |source| Error::Unusable { dir: ca_bundle.to_owned(), source };
     let config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
@@ -102,7 +102,12 @@ pub async fn connect(address: &str, ca_bundle: &Path) -> io::Result<TlsStream<Tc
 
 pub(crate) fn read(dir: &Path, name: &str) -> Result<Vec<u8>, Error> {
     let path = dir.join(name);
-    fs::read(&path).map_err(|source| Error::Read { path, source })
+    read_pem(&path).map_err(|source| Error::Read { path, source })
+}
+
+/// Reads a PEM file as UTF-8. The PEM parser would silently skip a section that starts with a byte order mark.
+fn read_pem(path: &Path) -> io::Result<Vec<u8>> {
+    fs::read(path).map(|bytes| types::text::to_utf8(&bytes))
 }
 
 /// Parses one or more PEM certificates. `path` is used in error messages.

@@ -87,7 +87,7 @@ struct KeyBatch<'k> {
 
 /// Reads the password from the file's first line, as `kv-server` does, so that both can share the file.
 fn read_password(name: &Name, path: PathBuf) -> Result<String, Error> {
-    let text = fs::read_to_string(&path);
+    let text = fs::read(&path).and_then(types::text::decode);
     let text = text.map_err(|source| Error::Password { name: name.clone(), path: path.clone(), source })?;
     let line = text.split('\n').next().unwrap_or_default();
     match line.strip_suffix('\r').unwrap_or(line) {

@@ -192,6 +192,7 @@ fn inspect(path: &Path) -> Option<SkippedFile> {
     use std::io::Read as _;
     let mut start = Vec::new();
     fs::File::open(path).ok()?.take(INSPECTED_BYTES).read_to_end(&mut start).ok()?;
+    let start = types::text::to_utf8(&start);
     if let Some(format) = encoding::detect_non_text(&start) {
         return Some(SkippedFile { path: path.to_owned(), reason: format.description.to_owned(), hint: format.hint });
     }

@@ -44,11 +44,7 @@ pub(crate) fn detect_non_text(bytes: &[u8]) -> Option<NotRuleText> {
         let hint = "pass the source files that they were compiled from";
         return Some(NotRuleText { description: "it contains compiled rules", hint });
     }
-    let is_utf16 = matches!(
-        bytes,
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..=127, 0, 1..=127, 0, ..] | [0, 1..=127, 0, 1..=127, ..]
-    );
-    is_utf16.then_some(NotRuleText { description: "it is UTF-16", hint: UTF8_HINT })
+    types::text::is_utf16(bytes).then_some(NotRuleText { description: "it is UTF-16", hint: UTF8_HINT })
 }
 
 /// Decodes a rule file as text. On failure, returns the offset of the first byte that cannot be decoded.

@@ -57,14 +57,7 @@ impl Passwords {
     }
 
     fn parse(bytes: &[u8]) -> Self {
-        let from_utf16 = |text: &[u8], unit: fn([u8; 2]) -> u16| {
-            String::from_utf16_lossy(&text.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>()).into_bytes()
-        };
-        let text = match bytes {
-            [0xff, 0xfe, text @ ..] => from_utf16(text, u16::from_le_bytes),
-            [0xfe, 0xff, text @ ..] => from_utf16(text, u16::from_be_bytes),
-            [0xef, 0xbb, 0xbf, text @ ..] | text => text.to_vec(),
-        };
+        let text = types::text::to_utf8(bytes);
         Self::distinct([DEFAULT_PASSWORD].into_iter().chain(text.split(|byte| matches!(byte, b'\r' | b'\n'))))
     }
 

@@ -215,7 +215,9 @@ impl<T> fmt::Debug for Reloading<T> {
 }
 
 fn read_token(path: &Path, _previous: Option<&Arc<str>>) -> Result<Arc<str>, Error> {
-    let text = fs::read_to_string(path).map_err(|source| Error::Token { path: path.to_owned(), source })?;
+    let text = fs::read(path)
+        .and_then(types::text::decode)
+        .map_err(|source| Error::Token { path: path.to_owned(), source })?;
     let token = text.lines().next().unwrap_or_default().trim();
     match token.len() < MIN_TOKEN_LEN {
         true => Err(Error::ShortToken { path: path.to_owned() }),

@@ -74,7 +74,7 @@ impl WatchedFile {
 }
 
 fn read(path: &Path) -> Result<SiteFile, String> {
-    let text = fs::read_to_string(path).map_err(|error| error.to_string())?;
+    let text = fs::read(path).and_then(types::text::decode).map_err(|error| error.to_string())?;
     SiteFile::parse(&text, path.parent().unwrap_or(path))
 }
 

@@ -78,7 +78,7 @@ fn add_root_certificates(
     options: ClientOptions,
     file: &Path,
 ) -> Result<ClientOptions, Box<dyn std::error::Error + Send + Sync>> {
-    let certificates = Certificate::from_pem_bundle(&fs::read(file)?)?;
+    let certificates = Certificate::from_pem_bundle(&types::text::to_utf8(&fs::read(file)?))?;
     if certificates.is_empty() {
         return Err("no PEM certificate found".into());
     }
@@ -128,7 +128,7 @@ impl KeyFiles {
         // set.
         let key = fs::canonicalize(self.dir.join(KEY_ID_VAR))?;
         let dir = key.parent().unwrap_or(&self.dir);
-        let text = |name: &str| Ok::<_, io::Error>(fs::read_to_string(dir.join(name))?.trim().to_owned());
+        let text = |name: &str| Ok::<_, io::Error>(types::text::decode(fs::read(dir.join(name))?)?.trim().to_owned());
         let token = match text(TOKEN_VAR) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             token => token.ok().filter(|token| !token.is_empty()),

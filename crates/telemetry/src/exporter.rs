@@ -43,7 +43,9 @@ fn read_otlp_file(name: &str) -> Result<Option<Vec<u8>>> {
     let read = |path: String| {
         fs::read(&path).map_err(|error| io::Error::new(error.kind(), format!("failed to read {path}: {error}")))
     };
-    Ok(otlp_var(name).map(read).transpose()?)
+    // The PEM parser would skip a section that starts with a byte order mark.
+    let unmarked = |pem: Vec<u8>| String::from_utf8_lossy(&pem).replace('\u{feff}', "").into_bytes();
+    Ok(otlp_var(name).map(read).transpose()?.map(unmarked))
 }
 
 fn grpc_tls() -> Result<ClientTlsConfig> {

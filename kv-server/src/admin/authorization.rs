@@ -97,7 +97,9 @@ impl Token {
 }
 
 fn read(path: &Path) -> Result<Arc<str>, Error> {
-    let text = fs::read_to_string(path).map_err(|source| Error::ReadToken { path: path.to_owned(), source })?;
+    let text = fs::read(path)
+        .and_then(types::text::decode)
+        .map_err(|source| Error::ReadToken { path: path.to_owned(), source })?;
     let token = text.lines().next().unwrap_or_default().trim();
     match token.len() < MIN_TOKEN_LENGTH {
         true => Err(Error::ShortToken { path: path.to_owned() }),

@@ -236,7 +236,7 @@ impl Cluster {
     /// Applies the topology in a file and returns its epoch.
     pub fn read(&self, path: &Path) -> Result<u64, Error> {
         let json = std::fs::read(path).map_err(|source| Error::Read { path: path.to_owned(), source })?;
-        self.apply(&json)
+        self.apply(&types::text::to_utf8(&json))
     }
 
     /// Applies a JSON topology and returns its epoch. Applying the current topology again is not an error.

@@ -66,11 +66,11 @@ impl DesiredFileReader {
     }
 
     fn read(&self) -> Result<DesiredFile, Error> {
-        let mut text = String::new();
-        if File::open(&self.config.file)?.take(MAX_BYTES + 1).read_to_string(&mut text)? as u64 > MAX_BYTES {
+        let mut bytes = Vec::new();
+        if File::open(&self.config.file)?.take(MAX_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_BYTES {
             return Err(Error::TooLarge);
         }
-        Ok(serde_json::from_str(text.trim_start_matches('\u{feff}'))?)
+        Ok(serde_json::from_str(&types::text::decode(bytes)?)?)
     }
 
     fn apply(&self, assignments: &DesiredFile, datasets: &Datasets) {

@@ -242,7 +242,7 @@ impl Pki {
                 |error| Error::Other(format!("failed to read the metrics token from {}: {error}", file.display()));
             entries.push(SecretEntry {
                 key: METRICS_TOKEN.to_owned(),
-                subject: Subject::Token(std::fs::read(file).map_err(failed)?),
+                subject: Subject::Token(types::text::to_utf8(&std::fs::read(file).map_err(failed)?)),
             });
         }
         if settings.metrics_tls {

@@ -200,7 +200,7 @@ async fn update_ca_bundle(client: &Client, names: &Names<'_>, authorities: &[u8]
 fn reload_files(dir: &Path, tls_config: &TlsConfigSender) -> Result<(), Error> {
     let read = |name: &str| {
         let path = dir.join(name);
-        fs::read(&path).map_err(|source| Error::Read { path, source })
+        fs::read(&path).map(|pem| types::text::to_utf8(&pem)).map_err(|source| Error::Read { path, source })
     };
     let (certificate, key) = (read(CERTIFICATE)?, read(KEY)?);
     let config = certificate::server_config(&certificate, &key, &dir.display().to_string())?;

@@ -117,19 +117,11 @@ fn read_text(input: impl Read, max_bytes: usize) -> Result<String> {
     let mut bytes = Vec::new();
     input.take(max_bytes as u64 + 1).read_to_end(&mut bytes)?;
     ensure!(bytes.len() <= max_bytes, "it is larger than {max_bytes} bytes");
-    let text = match bytes.as_slice() {
-        [0xff, 0xfe, units @ ..] => decode_utf16(units, u16::from_le_bytes),
-        [0xfe, 0xff, units @ ..] => decode_utf16(units, u16::from_be_bytes),
-        // An ASN.1 sequence with a length of 1 or 2 bytes, which is never valid UTF-8.
-        [0x30, 0x81 | 0x82, ..] => bail!("it is in DER format; convert it with `openssl x509 -inform der -in FILE`"),
-        _ => String::from_utf8(bytes).ok(),
-    };
-    Ok(text.context("it is not text in UTF-8 or UTF-16")?.trim_start_matches('\u{feff}').to_owned())
-}
-
-fn decode_utf16(bytes: &[u8], to_unit: fn([u8; 2]) -> u16) -> Option<String> {
-    let (pairs, []) = bytes.as_chunks() else { return None };
-    char::decode_utf16(pairs.iter().copied().map(to_unit)).map(Result::ok).collect()
+    // An ASN.1 sequence with a length of 1 or 2 bytes, which is never valid UTF-8.
+    if let [0x30, 0x81 | 0x82, ..] = bytes[..] {
+        bail!("it is in DER format; convert it with `openssl x509 -inform der -in FILE`");
+    }
+    Ok(types::text::decode(bytes)?)
 }
 
 fn single_line(text: &str) -> Result<Secret> {

@@ -29,7 +29,7 @@ pub(super) struct KvCredentials {
 impl KvCredentials {
     /// Reads the password from the first line of `file`, as the server does with its own password file.
     pub(super) fn read(user: Option<String>, file: PathBuf) -> Result<Self> {
-        let text = fs::read_to_string(&file);
+        let text = fs::read(&file).and_then(types::text::decode);
         let text = text.with_context(|| format!("failed to read the password in {}", file.display()))?;
         let line = text.split('\n').next().unwrap_or_default();
         match line.strip_suffix('\r').unwrap_or(line) {

@@ -76,7 +76,7 @@ fn is_ctrl_c(error: &anyhow::Error) -> bool {
 /// Runs the queries from standard input, and stops at the first failure.
 async fn run_from_stdin(options: &Options, ctx: &mut Context) -> Result<()> {
     let mut query = QueryBuffer::default();
-    for line in stdin().lock().lines() {
+    for line in crate::text_input::utf8(stdin().lock()).context("failed to read standard input")?.lines() {
         for complete in query.add(&line.context("failed to read standard input")?) {
             if execute(&complete, options, None, ctx).await?.is_break() {
                 return Ok(());

@@ -45,14 +45,15 @@ fn read_text(path: &Path) -> Result<String, String> {
     if read.map_err(|error| error.to_string())? as u64 > MAX_BYTES {
         return Err(format!("it is larger than {} KiB", MAX_BYTES >> 10));
     }
+    let bytes = types::text::to_utf8(&bytes);
     if bytes.contains(&0) {
-        return Err("it is UTF-16 or binary; save it as UTF-8".to_owned());
+        return Err("it is not text; save it as UTF-8".to_owned());
     }
     // Lossy decoding is safe. Names and numbers are ASCII, so valid settings can have non-UTF-8 bytes only in comments.
     let text = String::from_utf8_lossy(&bytes);
     // Replace tabs and no-break spaces with plain spaces. YAML rejects tabs in indentation, and text copied from web
     // pages often contains no-break spaces.
-    Ok(text.trim_start_matches('\u{feff}').replace(['\t', '\u{a0}'], " "))
+    Ok(text.replace(['\t', '\u{a0}'], " "))
 }
 
 fn parse(text: &str, candidates: &[Name]) -> Result<BTreeMap<Name, Percentages>, String> {
@@ -131,6 +132,8 @@ mod tests {
             &b"packages: {compare: 10, live: 0.5}"[..],
             b"\xef\xbb\xbf# migration\r\npackages:\r\n  compare: 10 # caf\xe9\r\n  live: .5\r\n",
             b"---\npackages:\n  compare: 10%\n  live: \"0.5 %\"\n",
+            &"\u{feff}packages: {compare: 10, live: 0.5}".encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()
+                [..],
             b"packages:\n\tcompare:\xc2\xa010\n\tlive: 0.5",
             b"{\n\t\"packages\": {\n\t\t\"compare\": 1e1,\n\t\t\"live\": 0.5\n\t}\n}",
         ] {
@@ -162,7 +165,7 @@ mod tests {
             ("packages: {live: -1}", "live must be a number from 0 to 100"),
             ("packages: {compare: NaN}", "compare must be a number from 0 to 100"),
             ("packages: {compare: }", "compare must be a number from 0 to 100"),
-            ("p\0a\0", "save it as UTF-8"),
+            ("p\0a", "save it as UTF-8"),
             (&"#".repeat(300_000), "larger than 256 KiB"),
         ] {
             let error = read(content).unwrap_err();

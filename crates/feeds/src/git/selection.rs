@@ -73,7 +73,9 @@ impl Selection {
 
 /// Returns the base names of the files named by `include` directives in `contents`.
 pub(super) fn included_names(contents: &[Vec<u8>]) -> BTreeSet<String> {
-    let names = contents.iter().flat_map(|content| rules::include_names(&String::from_utf8_lossy(content)));
+    let names = contents
+        .iter()
+        .flat_map(|content| rules::include_names(&String::from_utf8_lossy(&types::text::to_utf8(content))));
     names.map(|name| base_name(&name).to_owned()).collect()
 }
 

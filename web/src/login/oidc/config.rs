@@ -76,8 +76,7 @@ fn tenant_or_all<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Te
 
 /// Reads a text file without its byte order mark.
 pub(super) fn read_text(path: &Path) -> Result<String, ConfigError> {
-    let text = fs::read_to_string(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    fs::read(path).and_then(types::text::decode).map_err(|source| ConfigError::Read { path: path.to_owned(), source })
 }
 
 impl Config {

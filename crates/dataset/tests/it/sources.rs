@@ -56,6 +56,32 @@ async fn csv_supports_quotes_any_column_order_and_a_byte_order_mark() {
 }
 
 #[tokio::test]
+async fn column_names_match_in_any_case_unless_ambiguous() {
+    let fixture = Fixture::new();
+    let strings = |text: &str| -> ArrayRef { Arc::new(StringArray::from(vec![text])) };
+    for path in [
+        fixture.write("comma.csv", "KEY,Value\na,1\n"),
+        fixture.write("semicolon.csv", "\"VALUE\";\"Key\"\r\n1;a\r\n"),
+        fixture.write("bar.csv", "KEY|VALUE\na|1\n"),
+        fixture.write("banner.csv", "# A feed\n# \"KEY\", \"VALUE\"\n\"a\", \"1\"\n"),
+        fixture.write("title.csv", "Report;\n;\nKey;Value\na;1\n"),
+        fixture.write("exact.csv", "KEY,key,value,VALUE\nb,a,1,2\n"),
+        fixture.write("rows.jsonl", "{\"KEY\":\"a\",\"Value\":1}\n"),
+        parquet(&fixture, vec![("KEY", strings("a")), ("VALUE", strings("1"))], Compression::UNCOMPRESSED),
+    ] {
+        assert_eq!(built(build_config(&path)).await, "a=1\n", "{}", path.display());
+    }
+    let path = fixture.write("json.csv", "KEY,Family,Size\na,Moth,1\n");
+    assert_eq!(built(json(&path)).await, "a={\"Family\":\"Moth\",\"Size\":\"1\"}\n");
+    let selected = Build { value: Value::Columns(["family".to_owned()].into()), ..build_config(&path) };
+    assert_eq!(built(selected).await, "a={\"family\":\"Moth\"}\n");
+
+    let ambiguous = build_config(&fixture.write("two.csv", "KEY,Key,value\na,b,1\n"));
+    let error = run(ambiguous, &fixture.repository).await.unwrap_err().to_string();
+    assert!(error.ends_with("has no column \"key\"; it has KEY, Key, value"), "{error}");
+}
+
+#[tokio::test]
 async fn csv_may_end_with_a_quote_and_with_or_without_newlines() {
     let fixture = Fixture::new();
     let cases = [

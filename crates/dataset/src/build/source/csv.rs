@@ -43,6 +43,7 @@ pub(super) fn read(context: &mut ReadContext<'_>, sink: Sink<'_>) -> Result<(), 
     let columns = columns.collect::<Result<Vec<_>, _>>();
     let mut columns =
         columns.map_err(|error| invalid_file(context, format!("the header is not valid UTF-8: {error}")))?;
+    context.respell(&mut columns);
     let key = context.column(context.key, &columns)?;
     let partitions = context.partition_columns(&columns);
     columns.extend(partitions.iter().map(|other| other.name.clone()));
@@ -119,12 +120,7 @@ fn normalized(context: &ReadContext<'_>, text: Text) -> (Dialect, impl Read + us
     let mut head = Vec::new();
     // A read error here occurs again, and is reported, in the main pass.
     let _ = dialect::read_head(&mut text, &mut head);
-    let values: Vec<&str> = match context.value {
-        Value::Column(column) => vec![column],
-        Value::Columns(columns) => columns.iter().map(String::as_str).collect(),
-        Value::Json => Vec::new(),
-    };
-    let dialect = Dialect::detect(&head, context.key, &values);
+    let dialect = Dialect::detect(&head, context.key, &context.value_names());
     head.drain(..dialect.start);
     (dialect, Normalized::new(Cursor::new(head).chain(text), dialect))
 }

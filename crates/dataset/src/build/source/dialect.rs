@@ -10,7 +10,7 @@ use std::io::{self, BufRead};
 const MAX_HEAD_BYTES: u64 = 1 << 20;
 /// Number of non-comment lines to examine when detecting the CSV dialect.
 const SAMPLE_LINES: usize = 20;
-const SEPARATORS: [u8; 3] = [b',', b';', b'\t'];
+const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
 /// Lengths of MD5, SHA-1, SHA-256, SHA-384 and SHA-512 in hex digits.
 const HASH_LENGTHS: [usize; 5] = [32, 40, 64, 96, 128];
 
@@ -42,28 +42,35 @@ pub(super) fn read_head(text: impl BufRead, head: &mut Vec<u8>) -> io::Result<()
 
 impl Dialect {
     /// Detects the dialect from `head`, the start of a file. `key` and `values` are the column names that the user
-    /// specified. The header is found by looking for the key column's name.
+    /// specified. The header is found by looking for the key column's name, first exactly and then in any case.
     pub(super) fn detect(head: &[u8], key: &str, values: &[&str]) -> Self {
-        let mut lines = lines(head);
+        let lower_head = head.to_ascii_lowercase();
+        let (mut lines, mut lower_lines) = (lines(head), lines(&lower_head));
         // Excel can declare the separator in the first line, as in `sep=;`.
         let declared = match lines.first().map(|line| line.text.trim_ascii_end()) {
             Some([b's', b'e', b'p', b'=', separator]) => Some([*separator]),
             _ => None,
         };
         lines.drain(..usize::from(declared.is_some()));
+        lower_lines.drain(..usize::from(declared.is_some()));
+        let lower_key = key.to_ascii_lowercase();
+        let lower_values: Vec<_> = values.iter().map(|value| value.to_ascii_lowercase()).collect();
+        let lower_values: Vec<_> = lower_values.iter().map(String::as_str).collect();
         let separators = declared.as_ref().map_or(&SEPARATORS[..], |separator| separator);
         let find = |find: &dyn Fn(u8) -> Option<Header>| separators.iter().find_map(|by| Some((*by, find(*by)?)));
         let found = find(&|separator| header_with_key(&lines, separator, key, values))
-            .or_else(|| find(&|separator| commented_header(&lines, separator)));
+            .or_else(|| find(&|separator| header_with_key(&lower_lines, separator, &lower_key, &lower_values)))
+            .or_else(|| find(&|separator| commented_header(&lines, separator)))
+            .or_else(|| find(&|separator| header_below_title(&lower_lines, separator, &lower_key)));
 
         let first_row = lines.iter().position(|line| !line.is_comment()).unwrap_or(lines.len());
         let (separator, header) = found.unwrap_or((separators[0], Header::Plain(first_row)));
         let (index, line) = match header {
-            Header::Plain(index) => (index, lines.get(index).copied()),
+            Header::Plain(index) | Header::BelowTitle(index) => (index, lines.get(index).copied()),
             Header::Commented(index) => (index, Some(lines[index].uncommented())),
         };
         let has_header = found.is_some() || !line.is_some_and(|line| is_hash(line.text));
-        let has_comments = header != Header::Plain(0) || !has_header;
+        let has_comments = !matches!(header, Header::Plain(0) | Header::BelowTitle(_)) || !has_header;
         Self {
             separator,
             start: line.map_or(head.len(), |line| line.start),
@@ -79,6 +86,7 @@ impl Dialect {
 enum Header {
     Plain(usize),
     Commented(usize),
+    BelowTitle(usize),
 }
 
 #[derive(Clone, Copy)]
@@ -155,6 +163,14 @@ fn header_with_key(lines: &[Line<'_>], separator: u8, key: &str, values: &[&str]
         }
         (_, in_row) => in_row.map(|_| Header::Plain(first_row)),
     }
+}
+
+/// Finds a header below the title of a spreadsheet. Each line of a title has at most one cell with text, and the header
+/// has several.
+fn header_below_title(lines: &[Line<'_>], separator: u8, key: &str) -> Option<Header> {
+    let cells = |line: &Line<'_>| line.fields(separator).filter(|it| !matches!(it.trim_ascii(), b"" | b"\"\"")).count();
+    let index = lines.iter().position(|line| cells(line) > 1)?;
+    lines[index].column(separator, key).map(|_| Header::BelowTitle(index))
 }
 
 /// Returns whether a leading `#` belongs to the name of the first column, as in `#`, `#id` and `# of files`.

@@ -14,7 +14,7 @@ use serde::{
 use serde_json::value::RawValue;
 use tracing::warn;
 
-use super::{ReadContext, Sink, json};
+use super::{ReadContext, Sink, json, other_spelling};
 use crate::build::{Error, Format, MAX_VALUE_BYTES, RowError, Value};
 
 const BUFFER: usize = 1 << 20;
@@ -79,6 +79,7 @@ pub(super) fn read(context: &mut ReadContext<'_>, sink: Sink<'_>) -> Result<(), 
         Value::Columns(selected) => selected.iter().map(String::as_str).collect(),
         Value::Column(_) | Value::Json => Vec::new(),
     };
+    let wanted = context.wanted_names();
     let (mut line, mut key, mut value) = (Vec::new(), Vec::new(), Vec::new());
     for row in 1_u64.. {
         line.clear();
@@ -101,6 +102,7 @@ pub(super) fn read(context: &mut ReadContext<'_>, sink: Sink<'_>) -> Result<(), 
         for (name, value) in &partitions {
             object.entry(Cow::Borrowed(name)).or_insert(value);
         }
+        respell(&mut object, &wanted);
         write_column(context, row, &object, context.key, true, &mut key)?;
         value.clear();
         match context.value {
@@ -121,6 +123,19 @@ pub(super) fn read(context: &mut ReadContext<'_>, sink: Sink<'_>) -> Result<(), 
         }
     }
     Ok(())
+}
+
+/// Renames the fields that the user specified in another case; see [`other_spelling`].
+fn respell<'a>(object: &mut Object<'a>, wanted: &[&'a str]) {
+    for &name in wanted {
+        if !object.contains_key(name)
+            && let Some(index) = other_spelling(name, wanted, object.keys().map(|field| &**field))
+            && let Some(field) = object.keys().nth(index).cloned()
+            && let Some(value) = object.remove(&field)
+        {
+            object.insert(Cow::Borrowed(name), value);
+        }
+    }
 }
 
 fn convert_error(context: &ReadContext<'_>, row: u64, error: io::Error) -> Error {

@@ -107,6 +107,30 @@ impl<'a> ReadContext<'a> {
         self.partitions.iter().filter(|partition| !columns.contains(&partition.name)).collect()
     }
 
+    /// Returns the names of the value columns that the user specified.
+    fn value_names(&self) -> Vec<&'a str> {
+        match self.value {
+            Value::Column(column) => vec![column],
+            Value::Columns(columns) => columns.iter().map(String::as_str).collect(),
+            Value::Json => Vec::new(),
+        }
+    }
+
+    /// Returns the names of the key and value columns that the user specified.
+    fn wanted_names(&self) -> Vec<&'a str> {
+        [vec![self.key], self.value_names()].concat()
+    }
+
+    /// Renames the columns that the user specified in another case; see [`other_spelling`].
+    fn respell(&self, columns: &mut [String]) {
+        let wanted = self.wanted_names();
+        for name in wanted.iter().filter(|name| !self.partitions.iter().any(|it| it.name == **name)) {
+            if let Some(index) = other_spelling(name, &wanted, columns.iter().map(String::as_str)) {
+                (*name).clone_into(&mut columns[index]);
+            }
+        }
+    }
+
     /// Returns the index of `column`, which must occur exactly once.
     fn column(&self, column: &str, columns: &[String]) -> Result<usize, Error> {
         let mut found = (0..columns.len()).filter(|index| columns[*index] == column);
@@ -210,6 +234,19 @@ pub(super) fn read(
         on_progress(BuildProgress::Read { done: before, total });
     }
     Ok(total)
+}
+
+/// Returns the index of the column that differs from `name` only in case. Returns `None` if a column has exactly that
+/// name, if several columns fit, or if the column is `wanted` under its own name.
+fn other_spelling<'c>(name: &str, wanted: &[&str], columns: impl Iterator<Item = &'c str>) -> Option<usize> {
+    let lower = |text: &str| text.to_lowercase();
+    let is_alike =
+        |column: &str| column.eq_ignore_ascii_case(name) || (!name.is_ascii() && lower(column) == lower(name));
+    let mut alike = columns.enumerate().filter(|(_, column)| is_alike(column));
+    match (alike.next(), alike.next()) {
+        (Some((index, column)), None) if !wanted.contains(&column) => Some(index),
+        _ => None,
+    }
 }
 
 /// Returns whether a key is text with leading or trailing white space.

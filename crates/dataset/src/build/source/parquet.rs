@@ -102,8 +102,10 @@ enum ValueSource {
 }
 
 impl RowMapper {
-    fn new(context: &mut ReadContext<'_>, all: Vec<Column>) -> Result<Self, Error> {
-        let names: Vec<String> = all.iter().map(|column| column.name.clone()).collect();
+    fn new(context: &mut ReadContext<'_>, mut all: Vec<Column>) -> Result<Self, Error> {
+        let mut names: Vec<String> = all.iter().map(|column| column.name.clone()).collect();
+        context.respell(&mut names);
+        all.iter_mut().zip(&names).for_each(|(column, name)| column.name.clone_from(name));
         let key = context.column(context.key, &names)?;
         check(context, &all[key], Column::is_key, "a key")?;
         let partitions = context.partition_columns(&names);

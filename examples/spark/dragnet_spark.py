@@ -8,8 +8,10 @@ See docs/guides/spark.md in the Dragnet repository.
 """
 
 import binascii
+import itertools
 import json
 import os
+import posixpath
 import re
 import subprocess
 import sys
@@ -17,6 +19,8 @@ import uuid
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from pathlib import Path, PurePosixPath
+from urllib.parse import unquote, urlsplit
 
 from pyspark import cloudpickle
 from pyspark.sql import Column, DataFrame, functions, types
@@ -69,7 +73,8 @@ def build_dataset(
         shards: The number of shards, and of build tasks.
         value: The value column. Default: all columns except the key, as one JSON object.
         prefix: The prefix that clients prepend to keys.
-        overwrite: Whether to delete everything in `source` first. Otherwise it must not exist.
+        overwrite: Whether to delete everything in `source` first. Otherwise it must not exist. Refused if `source`
+            overlaps `to`.
         options: Further arguments for every `dragnet dataset build`, such as `["--memory", "2GiB"]`.
         dragnet: The name or path of the program, on the driver and on the executors.
 
@@ -79,6 +84,11 @@ def build_dataset(
         BuildError: If the build fails.
     """
     spark_source, dragnet_source = _source_locations(source)
+    if overwrite and _overlaps(dragnet_source, to):
+        raise ValueError(
+            f"source {source!r} overlaps the dataset {to!r}, so overwrite=True could delete its versions; "
+            "choose a separate directory for source"
+        )
     if value is not None:
         rows = rows.select(*(_column(rows, name) for name in dict.fromkeys([key, value])))
     # The `--flag=text` form also works for text that starts with a dash.
@@ -110,6 +120,10 @@ def write_source(
     _check_shards(shards)
     if SHARD_COLUMN in (name.lower() for name in rows.columns):
         raise ValueError(f"the column name {SHARD_COLUMN!r} is reserved; rename or drop that column")
+    if overwrite and (found := _local_dataset_at(source)):
+        raise ValueError(
+            f"overwrite=True would delete files of the dataset in {found}; choose a separate directory for source"
+        )
     prefix_bytes = prefix.encode()
 
     def shard_of_key(stored_key: bytes | None) -> int:
@@ -181,6 +195,39 @@ def _source_locations(source: str) -> tuple[str, str]:
     if scheme in ("s3a", "s3", "gs"):
         return source, source
     raise ValueError(f"unsupported source {source!r}; use an s3a://, s3:// or gs:// URL, or a shared directory")
+
+
+def _overlaps(source: str, to: str) -> bool:
+    """Returns whether a source, as Dragnet names it, is the dataset `to`, contains it or lies within it."""
+    url = urlsplit(to)
+    to_place = _place(url.scheme, url.netloc, unquote(url.path))
+    scheme, is_url, rest = source.partition("://")
+    bucket, _, path = rest.partition("/")
+    source_place = _place(scheme, bucket, path) if is_url else _place("file", "", source)
+    return source_place.is_relative_to(to_place) or to_place.is_relative_to(source_place)
+
+
+def _place(scheme: str, bucket: str, path: str) -> PurePosixPath:
+    """Returns a path that is the same for all spellings of one location."""
+    if scheme in ("", "file"):
+        return PurePosixPath("file", os.path.realpath(path).lstrip("/"))
+    service = "s3" if scheme == "s3a" else scheme
+    return PurePosixPath(service, bucket.lower(), posixpath.normpath("/" + path).lstrip("/"))
+
+
+def _local_dataset_at(source: str) -> Path | None:
+    """Returns a dataset that would lose files if `source` were deleted. Checks only the local file system."""
+    path = re.sub(r"^file:(//(localhost)?)?", "", source)
+    if "://" in path:
+        return None
+
+    def is_dataset(directory: Path) -> bool:
+        return os.path.isdir(directory / "sequences") and os.path.isdir(directory / "versions")
+
+    real = Path(os.path.realpath(path))
+    above = (part.parent for part in (real, *real.parents) if part.name in ("sequences", "versions"))
+    below = (Path(directory) for directory, _, _ in os.walk(real))
+    return next(filter(is_dataset, itertools.chain(above, below)), None)
 
 
 def _run(command: Sequence[str]) -> str:

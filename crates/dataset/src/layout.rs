@@ -5,6 +5,11 @@ use crate::{VersionId, manifest::shard_dir_name};
 pub(crate) const ANNOUNCEMENT: &str = "announced.json";
 pub(crate) const VERSIONS: &str = "versions";
 
+/// Returns whether the local directory `dir` is where a dataset stores its versions.
+pub fn is_versions_dir(dir: &std::path::Path) -> bool {
+    dir.canonicalize().is_ok_and(|dir| dir.ends_with(VERSIONS) && dir.with_file_name(SEQUENCES).is_dir())
+}
+
 pub(crate) fn version(version: VersionId) -> String {
     format!("{VERSIONS}/{version}")
 }

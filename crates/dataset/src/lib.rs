@@ -31,6 +31,7 @@ pub use announcement::{AnnounceOutcome, Announcement, BadMark};
 pub use digest::{ContentDigest, ContentDigestError};
 pub use fetch::{FetchError, FetchOptions, FetchProgress};
 pub use hash::hash_file;
+pub use layout::is_versions_dir;
 pub use manifest::{Manifest, shard_dir_name};
 pub use prune::{Removal, RemovalReason, RetentionPolicy};
 pub use rate::RateLimit;

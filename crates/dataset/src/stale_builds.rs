@@ -44,11 +44,12 @@ impl Repository {
 
 fn find_stale(root: &Path, grace_period: Duration, now: Timestamp) -> io::Result<Vec<String>> {
     let now = SystemTime::UNIX_EPOCH + Duration::from_millis(now.0);
-    let mut names = Vec::new();
+    let (mut names, mut has_other_files) = (Vec::new(), false);
     for entry in root.read_dir()? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        if !name.starts_with(layout::BUILD_DIR_PREFIX) {
+        if !name.starts_with(layout::BUILD_DIR_PREFIX) || entry.file_type().is_ok_and(|kind| !kind.is_dir()) {
+            has_other_files |= name != layout::BUILDS;
             continue;
         }
         match entry.metadata().and_then(|dir| dir.modified()) {
@@ -59,6 +60,10 @@ fn find_stale(root: &Path, grace_period: Duration, now: Timestamp) -> io::Result
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
         }
+    }
+    // A mistyped URL must not delete anything in a directory that is not a dataset.
+    if has_other_files && !root.join(layout::SEQUENCES).is_dir() {
+        names.clear();
     }
     names.sort_unstable();
     Ok(names)

@@ -9,7 +9,7 @@ from pyspark import TaskContext
 from pyspark.sql import functions
 from support import dataset, locations, single_machine_digest
 
-from dragnet_spark import BuildError, _source_locations, build_dataset, shard_of
+from dragnet_spark import BuildError, _overlaps, _source_locations, build_dataset, shard_of, write_source
 
 ROWS = 6000
 
@@ -107,6 +107,37 @@ def test_invalid_rows_fail_without_an_announcement(spark, query, message, tmp_pa
     with pytest.raises(BuildError, match=message):
         build_dataset(spark.sql(query), **locations(tmp_path), key="col1", shards=1)
     assert not (tmp_path / "facts/announced.json").exists()
+
+
+def test_overwrite_never_deletes_a_dataset(rows, tmp_path):
+    manifest = tmp_path / "data/my facts/versions/000001-00000000/manifest.json"
+    manifest.parent.mkdir(parents=True)
+    manifest.touch()
+    (tmp_path / "data/my facts/sequences").mkdir()
+    (tmp_path / "link").symlink_to("data")
+    to = (tmp_path / "data/my facts").as_uri()
+    for name in ["data/my facts", "data/my facts/versions", "data", "link/", "data/absent/.."]:
+        source = f"{tmp_path}/{name}"
+        with pytest.raises(ValueError, match="overlaps the dataset"):
+            build_dataset(rows, source=source, to=to, key="sha256", shards=1, overwrite=True)
+        with pytest.raises(ValueError, match="would delete files of the dataset"):
+            write_source(rows, f"file://{source}", key="sha256", shards=1, overwrite=True)
+    assert manifest.exists()
+
+
+@pytest.mark.parametrize(
+    ("source", "to", "expected"),
+    [
+        ("s3a://bucket/facts/", "s3://bucket/facts", True),
+        ("s3a://bucket", "s3://bucket/facts", True),
+        ("gs://bucket//facts/versions", "gs://bucket/facts/", True),
+        ("s3a://bucket/facts-source", "s3://bucket/facts", False),
+        ("s3a://other/facts", "s3://bucket/facts", False),
+        ("gs://bucket/facts", "s3://bucket/facts", False),
+    ],
+)
+def test_overlap_is_found_in_buckets(source, to, expected):
+    assert _overlaps(source, to) == expected
 
 
 def test_existing_source_is_kept_by_default(rows, tmp_path):

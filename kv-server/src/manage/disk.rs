@@ -41,6 +41,8 @@ pub enum Error {
         "dataset name {name:?} is not a valid directory name; use letters, digits, '-', '_' and '.', and do not start with '.'"
     )]
     Name { name: String },
+    #[error("{} holds a dataset's stored versions, which the server would delete; pass a different --data-dir", dir.display())]
+    StoredVersions { dir: PathBuf },
 }
 
 pub(crate) fn failed<P: Into<PathBuf>>(operation: &'static str, path: P) -> impl FnOnce(io::Error) -> Error {
@@ -89,6 +91,9 @@ impl DatasetDir {
             return Err(Error::Name { name: dataset.to_owned() });
         }
         let dir = data_dir.join(dataset);
+        if dataset::is_versions_dir(&dir) {
+            return Err(Error::StoredVersions { dir });
+        }
         fs::create_dir_all(&dir).map_err(failed("create", &dir))?;
         sync_dir(data_dir)?;
         Ok(Self { dir })
@@ -279,6 +284,14 @@ mod tests {
             assert!(matches!(DatasetDir::open(dir.path(), name), Err(Error::Name { .. })), "{name:?}");
         }
         DatasetDir::open(dir.path(), "packages_v1.2-a").unwrap();
+    }
+
+    #[test]
+    fn stored_versions_are_not_used_as_local_copies() {
+        let dir = tempfile::tempdir().unwrap();
+        DatasetDir::open(dir.path(), "versions").unwrap();
+        fs::create_dir(dir.path().join("sequences")).unwrap();
+        assert!(matches!(DatasetDir::open(dir.path(), "versions"), Err(Error::StoredVersions { .. })));
     }
 
     #[test]

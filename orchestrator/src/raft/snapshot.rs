@@ -96,6 +96,11 @@ impl SnapshotDir {
         Ok(())
     }
 
+    /// Deletes all snapshots. Other files stay, because a user may keep backups in a directory of this name.
+    pub(crate) fn clear(&self) -> io::Result<()> {
+        self.paths()?.into_iter().try_for_each(fs::remove_file)
+    }
+
     /// Returns the newest intact snapshot. Logs and skips corrupt ones.
     pub(crate) fn newest(&self) -> io::Result<Option<Snapshot>> {
         for path in self.paths()? {

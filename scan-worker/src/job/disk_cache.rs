@@ -13,8 +13,10 @@ use rules::{ANALYZER_VERSION, Program};
 use tracing::{debug, info};
 use types::Digest;
 
-/// Maximum number of cache files: a few hundred megabytes if all rulesets have the maximum size.
+/// Maximum number of cache files.
 const MAX_FILES: usize = 32;
+/// Maximum total size of the cache files. Each is a little larger than its ruleset.
+const MAX_BYTES: u64 = 512 << 20;
 const DIGEST_BYTES: usize = 32;
 
 #[derive(Clone, Debug, Default)]
@@ -72,21 +74,30 @@ fn write(dir: &Path, file: &Path, program: &Program) -> io::Result<()> {
 }
 
 fn evict_oldest(dir: &Path) -> io::Result<()> {
-    let mut files: Vec<(SystemTime, PathBuf)> = Vec::new();
+    let mut files: Vec<(SystemTime, u64, PathBuf)> = Vec::new();
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         if is_cache_file(&entry.path()) {
-            files.push((entry.metadata()?.modified()?, entry.path()));
+            let metadata = entry.metadata()?;
+            files.push((metadata.modified()?, metadata.len(), entry.path()));
         }
     }
     files.sort();
-    let excess = files.len().saturating_sub(MAX_FILES);
-    files[..excess].iter().try_for_each(|(_, file)| fs::remove_file(file))
+    let mut total_bytes = 0;
+    for (newer, (_, bytes, file)) in files.iter().rev().enumerate() {
+        total_bytes += bytes;
+        if newer >= MAX_FILES || total_bytes > MAX_BYTES {
+            fs::remove_file(file)?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns whether `file` is a cache file. The directory may contain other files too.
 fn is_cache_file(file: &Path) -> bool {
-    file.extension().is_some_and(|extension| extension == "program" || extension == "unfinished")
+    let digest = file.file_name().and_then(|name| name.to_str()?.split_once('-')).map(|(digest, _)| digest);
+    digest.is_some_and(|digest| digest.parse::<Digest>().is_ok())
+        && file.extension().is_some_and(|extension| extension == "program" || extension == "unfinished")
 }
 
 #[cfg(test)]
@@ -138,7 +149,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let program = program("rule r { condition: true }");
         let cache = RulesetDiskCache::new(Some(dir.path().to_owned()));
-        let file = dir.path().join("file");
+        let file = dir.path().join("my-own.program");
         fs::write(&file, "unrelated").unwrap();
         fs::create_dir(dir.path().join("folder")).unwrap();
         for number in 0..MAX_FILES + 3 {

@@ -117,6 +117,18 @@ async fn removes_unfinished_builds_only_after_the_grace_period() {
 }
 
 #[tokio::test]
+async fn directory_that_is_not_a_dataset_has_no_stale_builds() {
+    let fixture = Fixture::new();
+    let facts = fixture.dir.path().join("facts");
+    fs::create_dir_all(facts.join(".build-cache")).unwrap();
+    fs::File::open(facts.join(".build-cache")).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+    let stale = async || fixture.repository.stale_builds(POLICY.build_grace_period, NOW).await.unwrap().len();
+    assert_eq!(stale().await, 1, "the first build of a dataset was killed");
+    fs::write(facts.join("Makefile"), "").unwrap();
+    assert_eq!(stale().await, 0);
+}
+
+#[tokio::test]
 async fn removes_stale_build_directories() {
     let fixture = Fixture::new();
     let version = build(&fixture, 1).await[0];

@@ -128,12 +128,12 @@ async fn write(
     (term, index): (u64, u64),
     state: &State,
 ) -> io::Result<()> {
-    for left_over in [identity::log_dir(dir), identity::snapshot_dir(dir)] {
-        match fs::remove_dir_all(left_over) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
+    match fs::remove_dir_all(identity::log_dir(dir)) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => {}
     }
+    let snapshots = snapshot::SnapshotDir::open(identity::snapshot_dir(dir))?;
+    snapshots.clear()?;
     let node_id = identity.node_id;
     let leader_id = openraft::alias::LeaderIdOf::<crate::raft::TypeConfig>::new(term, node_id);
     let last = LogId::new(leader_id, index);
@@ -141,7 +141,6 @@ async fn write(
     let membership = Membership::new(vec![[node_id].into()], nodes).map_err(io::Error::other)?;
     let last_membership = StoredMembership::new(Some(last), membership);
     let meta = SnapshotMeta { last_log_id: Some(last), last_membership };
-    let snapshots = snapshot::SnapshotDir::open(identity::snapshot_dir(dir))?;
     snapshots.save(&meta, &snapshot::pack(state)?)?;
     // The first election must have a later term than the snapshot's last entry.
     let mut log = LogStore::open(&identity::log_dir(dir))?;
@@ -152,6 +151,21 @@ async fn write(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn restore_keeps_backups_in_the_snapshot_directory() {
+        const NAME: &str = "20261226T042440Z-569c348f4f805501-46.backup";
+        let dir = tempfile::tempdir().unwrap();
+        let snapshots = identity::snapshot_dir(dir.path());
+        fs::create_dir(&snapshots).unwrap();
+        let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/61ba717").join(NAME);
+        fs::copy(fixture, snapshots.join(NAME)).unwrap();
+        fs::write(snapshots.join("9.snapshot"), "from an interrupted restore").unwrap();
+        let url = format!("file://{}", snapshots.display());
+        let options = RestoreOptions { url: &url, from_cluster_id: "", cluster_id: "" };
+        restore(dir.path(), "127.0.0.1:1", options).await.unwrap();
+        assert_eq!([NAME, "9.snapshot"].map(|name| snapshots.join(name).exists()), [true, false]);
+    }
 
     #[test]
     fn clusters_restored_from_one_backup_use_distinct_ids() {

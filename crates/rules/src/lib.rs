@@ -28,6 +28,7 @@ mod outline;
 mod parallel;
 mod preconditions;
 mod sets;
+mod skipped_links;
 mod split;
 mod statement;
 mod stream;
@@ -55,6 +56,7 @@ pub use preconditions::{
     Comparison, Literal, Operator, Piece, Precondition, PreconditionDisplay, Requirement, Test, TextVariable, Value,
 };
 pub use sets::{MAX_SET_MEMBERS, oversized_sets};
+pub use skipped_links::skipped_links_file;
 pub use split::split;
 pub use statement::{Statement, StatementKind, statements};
 pub use stream::is_stream;

@@ -92,7 +92,9 @@ impl<'r> Repository<'r> {
     /// Reads the rule files below `path`, and the files that they include.
     async fn read(&self, commit: &str, path: &str) -> Result<Content, FetchError> {
         let (tree, path) = (self.run("ls-tree", &["-r", "-l", "-z", commit], b"").await?, path.to_owned());
-        let mut selection = match blocking(move || Selection::new(output::blobs(&tree), &path)).await? {
+        let select = move || (Selection::new(output::blobs(&tree), &path), output::links(&tree, &path));
+        let (selection, links) = blocking(select).await?;
+        let mut selection = match selection {
             Ok(selection) => selection,
             Err(reason) => return Ok(Content::Unusable(reason)),
         };
@@ -104,6 +106,9 @@ impl<'r> Repository<'r> {
                 Ok(blobs) => names = self.read_blobs(blobs, &mut includes).await?,
                 Err(reason) => return Ok(Content::Unusable(reason)),
             }
+        }
+        if let Some((path, records)) = rules::skipped_links_file(links.iter().map(String::as_str)) {
+            rules.entry(path.to_owned()).or_insert(records);
         }
         Ok(Content::Files { rules, includes })
     }

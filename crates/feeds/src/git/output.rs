@@ -65,6 +65,20 @@ pub(super) fn blobs(output: &[u8]) -> Vec<Blob> {
     output.split(|byte| *byte == 0).filter_map(parse).collect()
 }
 
+/// Returns the submodules and the symbolic links to rule files in the output of `git ls-tree -r -l -z`. Only those
+/// below `dir` are returned, relative to it, and without the hidden ones.
+pub(super) fn links(output: &[u8], dir: &str) -> Vec<String> {
+    let dir = dir.trim_matches('/');
+    let parse = |record: &[u8]| {
+        let record = String::from_utf8_lossy(record);
+        let (fields, path) = record.split_once('\t')?;
+        let path = if dir.is_empty() { path } else { path.strip_prefix(dir)?.strip_prefix('/')? };
+        let is_submodule = fields.starts_with("160000") && !path.split('/').any(|name| name.starts_with('.'));
+        (is_submodule || (fields.starts_with("120000") && rules::is_rule_path(path))).then(|| path.to_owned())
+    };
+    output.split(|byte| *byte == 0).filter_map(parse).collect()
+}
+
 /// Splits the output of `git cat-file --batch` into the contents of `blobs`. Returns `None` if the output does not
 /// match `blobs`.
 pub(super) fn contents(mut output: &[u8], blobs: &[Blob]) -> Option<Vec<Vec<u8>>> {
@@ -104,12 +118,14 @@ mod tests {
     }
 
     #[test]
-    fn lists_only_regular_files() {
+    fn separates_regular_files_from_links() {
         let id = id('a');
         let output = format!(
             "120000 blob {id}  4\tlink.yar\x00160000 commit {id}  -\tmodule\x00100755 blob {id}  7\ta\tb.yar\0"
         );
         assert_eq!(blobs(output.as_bytes()), [Blob { path: "a\tb.yar".to_owned(), id, bytes: 7 }]);
+        assert_eq!(links(output.as_bytes(), ""), ["link.yar", "module"]);
+        assert_eq!(links(output.as_bytes(), "mod"), [""; 0]);
     }
 
     #[test]

@@ -82,6 +82,17 @@ fn top_directory_of_a_zip_is_not_part_of_namespaces() {
 }
 
 #[test]
+fn links_in_a_zip_are_listed_as_skipped() {
+    for skip_invalid in [false, true] {
+        let files = Files::Zip(zip(&[("v1/a.yar", RULE), ("v1/link.yar", "../other/b.yar")], &[]));
+        let artifact = compile(files, &[], skip_invalid).unwrap();
+        assert_eq!(rule_names(&artifact), ["a:a"]);
+        let skipped = SkippedSource::from_sources(&artifact.sources);
+        assert_eq!(skipped.iter().map(|it| it.file.as_str()).collect::<Vec<_>>(), ["link.yar"]);
+    }
+}
+
+#[test]
 fn zip_that_cannot_be_read_completely_is_rejected() {
     let files = [("aa/a.yar", RULE), ("bb/a.yar", "rule b { condition: filesize == 2 }")];
     let edited = |from: &str, to: &str| {

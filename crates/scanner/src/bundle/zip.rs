@@ -13,8 +13,8 @@ const MACOS_METADATA: &str = "__MACOSX/";
 /// Unpacks a ZIP archive, and returns its rule files and its other files separately. Fails if any member is unreadable,
 /// so that no rule is lost silently.
 pub(super) fn unpack(bytes: &[u8]) -> Result<(Contents, Contents), String> {
-    let mut members = members(bytes)?;
-    members.retain(|_, content| !is_link(content));
+    let (links, members): (BTreeMap<_, _>, BTreeMap<_, _>) =
+        members(bytes)?.into_iter().partition(|(_, content)| is_link(content));
     let prefix =
         common_directory(members.keys().map(String::as_str).filter(|name| rules::is_rule_path(name))).to_owned();
     let (mut rules, mut includes) = (Contents::new(), Contents::new());
@@ -25,6 +25,12 @@ pub(super) fn unpack(bytes: &[u8]) -> Result<(Contents, Contents), String> {
         } else if content.len() <= MAX_RULESET_BYTES {
             includes.insert(PathBuf::from(path), content);
         }
+    }
+    let links = links.keys().filter(|name| rules::is_rule_path(name));
+    if let Some((path, records)) =
+        rules::skipped_links_file(links.map(|name| name.strip_prefix(&prefix).unwrap_or(name)))
+    {
+        rules.entry(PathBuf::from(path)).or_insert(records);
     }
     Ok((rules, includes))
 }

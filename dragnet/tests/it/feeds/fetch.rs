@@ -55,7 +55,11 @@ fn git_reads_the_rules_and_includes_of_a_branch_or_tag() {
     let (b, one) = ("include \"lib/one.inc\"", "include \"two.inc\"");
     let head = server.commit(&[("yara/b.yara", b), ("yara/lib/one.inc", one), ("yara/lib/two.inc", RULE)]);
 
-    let newest = files(&[("a.yar", RULE), ("b.yara", b)], &[("lib/one.inc", one), ("lib/two.inc", RULE)]);
+    let (records, skipped) = rules::skipped_links_file(["link.yar"].into_iter()).unwrap();
+    let newest = files(
+        &[("a.yar", RULE), ("b.yara", b), (records, str::from_utf8(&skipped).unwrap())],
+        &[("lib/one.inc", one), ("lib/two.inc", RULE)],
+    );
     assert_eq!(fetch(&server, &git(&server, "", "yara")), Ok((head.clone(), newest)));
     assert_eq!(fetch(&server, &git(&server, "v1", "yara/")), Ok((tagged.clone(), files(&[("a.yar", RULE)], &[]))));
     let missing = Content::Unusable(

@@ -96,7 +96,8 @@ impl Node {
             Driver::new(raft, view, driver_config, startup_term, negotiated.clone(), metrics.clone());
 
         let log_versions = Arc::new(LogVersions::new(replica.clone(), negotiated));
-        let actions = ActionPreparer::new(replica.clone(), log_versions.clone(), archived_through.clone());
+        let actions =
+            ActionPreparer::new(replica.clone(), log_versions.clone(), archived_through.clone(), store.clone());
         let proposer = Arc::new(Proposer::new(replica.clone(), handle.clone(), log_versions.clone(), actions));
         let audit = Arc::new(AuditLog::new(replica.clone(), proposer.clone(), log_versions.clone(), archived_through));
         let cell = Arc::new(Cell::new(replica.clone(), proposer.clone(), log_versions.clone(), store.clone()));

@@ -60,7 +60,7 @@ pub use approval::{APPROVALS_FORMAT, Approval, ApprovalCommand, ApprovalKey, Aut
 pub use archive_rescans::ArchiveRescans;
 pub use attempts::Attempts;
 pub use audit::{
-    AUDIT_ARCHIVE_FORMAT, AUDIT_FORMAT, AuditAction, AuditArchive, AuditEntry, AuditPosition, AuditRecord,
+    AUDIT_ARCHIVE_FORMAT, AUDIT_FORMAT, AuditAction, AuditArchive, AuditEntry, AuditPosition, AuditRecord, redact,
 };
 pub use backoff::Backoff;
 pub use cell::{

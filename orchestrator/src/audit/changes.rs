@@ -99,10 +99,10 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
     }
 }
 
-/// Describes a triage change. Truncates the note and the list of findings so that they fit in an audit record.
+/// Describes a triage change. Lists every finding, and truncates the note.
 fn describe_triage(command: &SetTriage) -> String {
     let note = command.note.as_ref().map(|note| format!("; note {:?}", note.chars().take(500).collect::<String>()));
-    let findings: Vec<_> = command.findings.iter().take(32).map(|finding| format!("{finding:032x}")).collect();
+    let findings: Vec<_> = command.findings.iter().map(|finding| format!("{finding:032x}")).collect();
     format!("state {}{}; findings {}", command.state, note.unwrap_or_default(), findings.join(", "))
 }
 
@@ -175,10 +175,9 @@ fn version_names(state: &State, versions: &[(RulesetId, RulesetVersion)]) -> Str
     list(versions.iter().filter_map(|(id, version)| Some(format!("{} v{version}", state.ruleset(*id)?.key))))
 }
 
-/// Formats the first items of a list, followed by the number of omitted items. Truncation leaves room in the audit
-/// record for the other settings.
+/// Formats a list. Items beyond 512 KiB are only counted, so that a record with two lists fits in a gRPC message.
 pub(super) fn list(items: impl IntoIterator<Item: Display>) -> String {
-    const MAX_BYTES: usize = 200;
+    const MAX_BYTES: usize = 512 << 10;
     let (mut text, mut omitted) = (String::new(), 0);
     for item in items {
         if text.len() >= MAX_BYTES {
@@ -239,6 +238,7 @@ mod tests {
 
     #[test]
     fn a_long_list_counts_what_it_omits() {
-        assert!(list(vec!["12345678"; 100]).ends_with("12345678, and 79 more]"));
+        assert_eq!(list(vec!["12345678"; 100]).matches("12345678").count(), 100);
+        assert!(list(vec!["12345678"; 60_000]).ends_with("12345678, and 7571 more]"));
     }
 }

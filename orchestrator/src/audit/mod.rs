@@ -12,6 +12,7 @@ mod backlog;
 mod changes;
 mod denials;
 mod gaps;
+mod long_changes;
 mod outbound;
 mod prepare;
 mod reader;

@@ -6,10 +6,11 @@ use std::sync::{
 };
 
 use scheduling::{AUDIT_ARCHIVE_FORMAT, AUDIT_FORMAT, AuditAction, Command, State};
+use store::Store;
 use tokio::time::timeout;
 use tonic::Status;
 
-use super::{FORMAT_TIMEOUT, changes, log};
+use super::{FORMAT_TIMEOUT, changes, log, long_changes};
 use crate::cluster::{LogVersions, Replica};
 
 /// Prepares audit records for the Raft log, in a format that every member can read.
@@ -21,11 +22,17 @@ pub(crate) struct ActionPreparer {
     log_versions: Arc<LogVersions>,
     /// The log index up to which this process has archived records.
     archived_through: Arc<AtomicU64>,
+    store: Store,
 }
 
 impl ActionPreparer {
-    pub(crate) fn new(replica: Arc<Replica>, log_versions: Arc<LogVersions>, archived_through: Arc<AtomicU64>) -> Self {
-        Self { replica, log_versions, archived_through }
+    pub(crate) fn new(
+        replica: Arc<Replica>,
+        log_versions: Arc<LogVersions>,
+        archived_through: Arc<AtomicU64>,
+        store: Store,
+    ) -> Self {
+        Self { replica, log_versions, archived_through, store }
     }
 
     /// Completes the audit record `action`, which is logged together with `command`.
@@ -41,7 +48,8 @@ impl ActionPreparer {
             return Err(self.replica.redirect());
         }
         if action.change.is_empty() {
-            action = action.with_change(self.replica.view.read(|state| changes::describe(state, command)));
+            let change = self.replica.view.read(|state| changes::describe(state, command));
+            action = Box::pin(long_changes::attach(&self.store, action, &change)).await;
         }
         action.archived_through = self.archived_through.load(Ordering::Relaxed);
         if action.format() >= AUDIT_ARCHIVE_FORMAT && self.all_members_support(action.format()).await {

@@ -115,3 +115,12 @@ async fn tenant_can_triage_a_million_findings_and_no_more() {
     assert_eq!(copy.update(&cluster).await, (true, 1_000_000));
     assert_eq!((copy.states.get(&7), copy.states.get(&1_000_000)), (None, Some(&InProgress)));
 }
+
+#[tokio::test]
+async fn audit_log_names_every_finding_of_a_bulk_change() {
+    let cluster = Cluster::start(1).await;
+    set(&cluster, 0..10_000, Resolved).await.unwrap();
+    let ids: Vec<_> = (0..10_000_u128).map(|number| format!("{:032x}", number.swap_bytes())).collect();
+    let change = audit_records(&cluster).await.pop().unwrap().change;
+    assert!(change == format!("state resolved; findings {}", ids.join(", ")), "{} bytes", change.len());
+}

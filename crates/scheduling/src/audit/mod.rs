@@ -11,7 +11,7 @@ use types::{Digest, Name, Tenant, Timestamp};
 
 pub(crate) use log::AuditLog;
 pub use log::{AuditArchive, AuditEntry, AuditPosition};
-pub(crate) use redact::redact;
+pub use redact::redact;
 
 /// The first log format with audit records.
 pub const AUDIT_FORMAT: u32 = 2;

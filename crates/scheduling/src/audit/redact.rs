@@ -5,7 +5,7 @@ const MASK: &str = "***";
 const CONTAINER_SCHEMES: [&str; 3] = ["az", "abfs", "abfss"];
 
 /// Masks secrets in every URL in `text`. The text may be an error message that quotes an invalid URL.
-pub(crate) fn redact(text: &str) -> String {
+pub fn redact(text: &str) -> String {
     let mut follows_url = false;
     let words = text.split(' ').map(|word| match word.split_once("://") {
         Some((scheme, rest)) => {

@@ -1,6 +1,6 @@
 //! The keys of archived audit records.
 
-use types::Tenant;
+use types::{Digest, Tenant};
 
 /// The path component that replaces the tenant name in the keys of cluster-wide audit records. No tenant can have this
 /// name.
@@ -12,6 +12,11 @@ pub fn audit_prefix(archive: &str, tenant: Option<&Tenant>) -> String {
         Some(tenant) => format!("audit/{archive}/{tenant}"),
         None => format!("audit/{archive}"),
     }
+}
+
+/// Returns the key of a description of a change that is too long for its audit record. `digest` is that of the text.
+pub fn audit_change(tenant: Option<&Tenant>, digest: &Digest) -> String {
+    format!("audit/changes/{}/{digest}.txt", tenant.map_or(CLUSTER, |tenant| tenant.0.as_str()))
 }
 
 /// An object with one tenant's audit records from a range of log indexes.

@@ -26,7 +26,7 @@ mod audit;
 
 use types::{CorpusKey, Digest, LeaseId, RulesetKey, RulesetVersion, SegmentOrdinal, Tenant, Timestamp};
 
-pub use audit::{AuditObject, audit_prefix};
+pub use audit::{AuditObject, audit_change, audit_prefix};
 
 /// Key of the probe object for conditional writes. See [`crate::Store::requiring_conditional_writes`].
 pub const CONDITIONAL_WRITE_PROBE: &str = "conditional-writes";

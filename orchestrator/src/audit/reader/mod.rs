@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use types::Tenant;
 
-use super::{archive, gaps::GapDetector};
+use super::{archive, gaps::GapDetector, long_changes};
 use crate::maintenance::backup::first_index_since_restore;
 
 const STOPPING: &str = "the orchestrator is stopping";
@@ -104,7 +104,8 @@ impl Reader {
             return Some(gap);
         }
         match self.merging.pop_first() {
-            Some((_, entry)) => {
+            Some((_, mut entry)) => {
+                long_changes::restore(&self.store, &mut entry.record.action).await;
                 let (tenant, position) = (entry.record.action.tenant.clone(), entry.position());
                 self.index = position.index;
                 self.ready.extend(self.gaps.check(&tenant, entry.previous, self.index));

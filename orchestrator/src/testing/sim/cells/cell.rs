@@ -100,7 +100,7 @@ impl Cell {
             dialer: Dialer::default(),
         });
         let versions = Arc::new(LogVersions::new(replica.clone(), process.format.clone()));
-        let actions = ActionPreparer::new(replica.clone(), versions.clone(), Arc::default());
+        let actions = ActionPreparer::new(replica.clone(), versions.clone(), Arc::default(), store.clone());
         let proposer = Arc::new(Proposer::new(replica.clone(), process.handle.clone(), versions.clone(), actions));
         let tenancies = crate::cell::Cell::new(replica.clone(), proposer.clone(), versions, store);
         Services { replica, proposer, tenancies }

@@ -6,7 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::Name;
 
-/// The severity of a finding, from its rule's metadata.
+/// Maximum length of a rule name or tag in YARA.
+const MAX_IDENTIFIER_BYTES: usize = 128;
+
+/// The severity of a finding, from its rule's metadata or tags.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
@@ -77,6 +80,15 @@ impl AlertFilter {
             && any_or_empty(&self.rules, |pattern| matches_pattern(pattern.as_bytes(), rule.as_bytes()))
     }
 
+    /// Checks that every rule pattern and tag can match a rule, except those that `stored` already has.
+    ///
+    /// This is separate from [`Self::validate`], which is part of the replicated state machine and must keep accepting
+    /// the filters of earlier releases.
+    pub fn check_can_match(&self, stored: &Self) -> Result<(), String> {
+        self.rules.iter().filter(|rule| !stored.rules.contains(rule)).try_for_each(|rule| check_rule_pattern(rule))?;
+        self.tags.iter().filter(|tag| !stored.tags.contains(tag)).try_for_each(|tag| check_tag(tag))
+    }
+
     pub fn validate(&self) -> Result<(), String> {
         let Self { rulesets, corpora, rules, tags, min_severity: _ } = self;
         if [rulesets.len(), corpora.len(), rules.len(), tags.len()].iter().any(|items| *items > Self::MAX_ITEMS) {
@@ -95,6 +107,35 @@ impl AlertFilter {
             )),
         }
     }
+}
+
+/// Checks that some rule name can match the wildcard pattern.
+pub fn check_rule_pattern(pattern: &str) -> Result<(), String> {
+    if is_identifier(&pattern.replace(['*', '?'], "_"), pattern.bytes().filter(|byte| *byte != b'*').count()) {
+        return Ok(());
+    }
+    Err(format!(
+        "no rule name can match {pattern:?}: a name has up to {MAX_IDENTIFIER_BYTES} letters, digits and underscores \
+         and does not start with a digit; the only wildcards are * and ?, and each pattern must be given separately"
+    ))
+}
+
+/// Checks that a rule can have the tag.
+pub fn check_tag(tag: &str) -> Result<(), String> {
+    if is_identifier(tag, tag.len()) {
+        return Ok(());
+    }
+    Err(format!(
+        "no rule can have the tag {tag:?}: a tag has up to {MAX_IDENTIFIER_BYTES} letters, digits and underscores and \
+         does not start with a digit; there are no wildcards, and each tag must be given separately"
+    ))
+}
+
+/// Returns whether `text` has the form of a YARA identifier, and `len` is within YARA's limit.
+fn is_identifier(text: &str, len: usize) -> bool {
+    len <= MAX_IDENTIFIER_BYTES
+        && text.starts_with(|first: char| !first.is_ascii_digit())
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
 }
 
 fn any_or_empty<T>(items: &[T], matches: impl Fn(&T) -> bool) -> bool {
@@ -180,5 +221,18 @@ mod tests {
             assert!(AlertFilter { tags, ..AlertFilter::default() }.validate().is_err());
         }
         assert_eq!(AlertFilter { tags: vec!["a".repeat(256); 100], ..AlertFilter::default() }.validate(), Ok(()));
+    }
+
+    #[test]
+    fn patterns_and_tags_that_cannot_match_are_rejected() {
+        for pattern in ["Web?hell_*", "*", "?1", "*1", "_", &format!("*{}*", "a".repeat(128))] {
+            assert_eq!(check_rule_pattern(pattern), Ok(()));
+        }
+        for pattern in ["", "!noisy", "-noisy", "a,b", "a b", "[ab]*", "ns:rule", "a.*", "1st*", "é", &"?".repeat(129)]
+        {
+            assert!(check_rule_pattern(pattern).is_err(), "{pattern}");
+        }
+        assert_eq!(check_tag("apt_29"), Ok(()));
+        assert!(["", "apt*", "!apt", "29", "t1059.001"].iter().all(|tag| check_tag(tag).is_err()));
     }
 }

@@ -124,17 +124,12 @@ impl SettingArgs {
 
 /// Parses a wildcard pattern for rule names. Rejects patterns that no rule name can match, because such a pattern would
 /// filter out every alert.
-fn parse_pattern(text: &str) -> Result<String, &'static str> {
-    let is_valid = is_identifier(&text.replace(['*', '?'], "_"));
-    is_valid.then(|| text.to_owned()).ok_or("use letters, digits, _, * and ?; repeat the option for several patterns")
+fn parse_pattern(text: &str) -> Result<String, String> {
+    types::check_rule_pattern(text).map(|()| text.to_owned())
 }
 
-fn parse_tag(text: &str) -> Result<String, &'static str> {
-    is_identifier(text).then(|| text.to_owned()).ok_or("use letters, digits and _; repeat the option for several tags")
-}
-
-fn is_identifier(text: &str) -> bool {
-    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+fn parse_tag(text: &str) -> Result<String, String> {
+    types::check_tag(text).map(|()| text.to_owned())
 }
 
 fn replace<T>(list: &mut Vec<T>, given: Vec<T>) {

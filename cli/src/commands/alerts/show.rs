@@ -30,7 +30,12 @@ pub(super) async fn list(ctx: &mut Context) -> Result<()> {
     }
     ctx.out.line(table)?;
     for destination in &destinations {
-        let notes = [view::approval_hint(destination), view::failure(destination), view::uncounted(destination)];
+        let notes = [
+            view::approval_hint(destination),
+            view::failure(destination),
+            view::uncounted(destination),
+            view::filter_problem(destination),
+        ];
         notes.iter().flatten().try_for_each(|note| ctx.out.line(format!("{}: {note}", destination.name)))?;
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use client::alerts::{DeliveryState, Destination, DestinationReceipt};
 use serde_json::{Value, json};
-use types::Timestamp;
+use types::{AlertFilter, Timestamp};
 
 use crate::render::{count, one_line, plural, receipt::sum_of, shell_quote, utc};
 
@@ -34,6 +34,7 @@ pub(crate) fn receipt(destination: &Destination, mut details: Vec<(&str, String)
     let DestinationReceipt { due, delivered, pending, held_back, failed, uncounted_results: _ } = *receipt;
     let progress = [
         ("approval", approval_hint(destination)),
+        ("warning", filter_problem(destination)),
         ("error", failure(destination)),
         ("retry", status.next_attempt_at.map(|at| format!("at {}", utc(at.0)))),
         ("loss", status.last_loss.as_deref().map(one_line)),
@@ -48,6 +49,11 @@ pub(crate) fn receipt(destination: &Destination, mut details: Vec<(&str, String)
     lines.extend(sum_of("alerts", &terms, due, "due"));
     lines.extend(uncounted(destination).map(|note| format!("  {note}")));
     lines.join("\n")
+}
+
+/// Describes a part of the filter that can never match. Earlier releases accepted such filters.
+pub(crate) fn filter_problem(destination: &Destination) -> Option<String> {
+    destination.settings.filter.check_can_match(&AlertFilter::default()).err().map(|problem| one_line(&problem))
 }
 
 /// Summarizes a destination in one line.

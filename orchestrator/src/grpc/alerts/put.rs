@@ -33,7 +33,7 @@ pub(super) fn plan(
         // be paused even if its key is missing.
         Some((stored, Err(_))) if url.or(secret).is_none() && change.format == stored.format => {
             let spec = settings.into_spec(stored.origin.clone(), stored.sealed.clone())?;
-            return Ok(Plan { spec: validated(spec)?, generated_secret: None });
+            return Ok(Plan { spec: validated(spec, Some(stored))?, generated_secret: None });
         }
         Some((_, Err(error))) if url.is_none() => return Err(keyring_status(error)),
         Some((_, Err(_))) | None => None,
@@ -48,7 +48,7 @@ pub(super) fn plan(
         Some(_) | None => keyring.seal(tenant, &updated.secrets).map_err(keyring_status)?,
     };
     Ok(Plan {
-        spec: validated(settings.into_spec(updated.origin, sealed)?)?,
+        spec: validated(settings.into_spec(updated.origin, sealed)?, stored)?,
         generated_secret: updated.generated.map(|secret| v1::Secret::new(secret.expose())),
     })
 }
@@ -75,8 +75,10 @@ fn update(
     Ok(updated)
 }
 
-fn validated(spec: DestinationSpec) -> Result<DestinationSpec, Status> {
+fn validated(spec: DestinationSpec, stored: Option<&DestinationSpec>) -> Result<DestinationSpec, Status> {
     spec.validate().map_err(invalid)?;
+    // A destination whose filter an earlier release accepted can still be paused or given a new secret.
+    spec.filter.check_can_match(&stored.map(|stored| stored.filter.clone()).unwrap_or_default()).map_err(invalid)?;
     check_ca(spec.ca_pem.as_deref())?;
     Ok(spec)
 }
@@ -141,5 +143,21 @@ mod tests {
     fn destination_needs_a_keyring() {
         let refused = put(&Keyring::new(None), None, request(Some(URL), None)).unwrap_err();
         assert_eq!((refused.code(), refused.message().contains("--keyring")), (Code::FailedPrecondition, true));
+    }
+
+    #[test]
+    fn filter_that_cannot_match_is_rejected_unless_it_is_already_stored() {
+        let dir = tempfile::tempdir().unwrap();
+        let keyring = Keyring::create(dir.path()).unwrap();
+        let filter = types::AlertFilter { rules: vec!["!noisy".to_owned()], ..Default::default() };
+        let mut negated = request(Some(URL), None);
+        negated.settings.as_mut().unwrap().filter = Some((&filter).into());
+        let mut stored = put(&keyring, None, request(Some(URL), None)).unwrap();
+        for stored in [None, Some(&stored)] {
+            let refused = put(&keyring, stored, negated.clone()).unwrap_err();
+            assert_eq!((refused.code(), refused.message().contains("!noisy")), (Code::InvalidArgument, true));
+        }
+        stored.spec.filter = filter;
+        assert_eq!(put(&keyring, Some(&stored), negated).unwrap().spec.filter, stored.spec.filter);
     }
 }

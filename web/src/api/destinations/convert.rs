@@ -37,6 +37,7 @@ impl From<alerts::Destination> for Destination {
     fn from(
         alerts::Destination { name, settings, origin, approval, receipt, status, .. }: alerts::Destination,
     ) -> Self {
+        let filter_problem = settings.filter.check_can_match(&types::AlertFilter::default()).err();
         let types::AlertFilter { rulesets, corpora, rules, tags, min_severity } = settings.filter;
         let alerts::DestinationReceipt { due, delivered, pending, held_back, failed, uncounted_results } = receipt;
         Self {
@@ -44,6 +45,7 @@ impl From<alerts::Destination> for Destination {
             format: settings.format.into(),
             origin,
             filter: AlertFilter { rulesets, corpora, rules, tags, min_severity: min_severity.map(Into::into) },
+            filter_problem,
             unscanned: settings.unscanned,
             include_matches: settings.include_matches,
             max_per_rule_per_hour: settings.max_per_rule_per_hour.unwrap_or_default(),

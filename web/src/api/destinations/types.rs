@@ -56,6 +56,9 @@ pub(super) struct Destination {
     /// The scheme, host and port of the URL. The rest of the URL is secret.
     pub(super) origin: String,
     pub(super) filter: AlertFilter,
+    /// Describes a rule pattern or tag in the filter that can never match. Earlier releases accepted such filters.
+    #[schema(required)]
+    pub(super) filter_problem: Option<String>,
     pub(super) unscanned: bool,
     pub(super) include_matches: bool,
     /// Maximum number of alerts per rule per hour, or 0 for no limit.

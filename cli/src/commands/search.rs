@@ -101,9 +101,14 @@ impl Printer {
                 self.is_truncated = true;
                 break;
             }
-            let SearchMatch { corpus, path, member, sha256, .. } = found;
-            if self.matches.insert(Digest::of(format!("{corpus} {sha256} {path:?} {member:?}").as_bytes())) {
+            let SearchMatch { corpus, path, member, sha256, member_sha256, .. } = found;
+            let identity = format!("{corpus} {sha256} {path:?} {member:?} {member_sha256:?}");
+            if self.matches.insert(Digest::of(identity.as_bytes())) {
                 if out.is_json() { out.object(&json!({ "match": found })) } else { out.line(describe(found)) }?;
+                if found.omitted_members > 0 && !out.is_json() {
+                    let members = plural(found.omitted_members, "more matching member");
+                    notify(one_line(&format!("not listed: {members} of {path}; a rule finds all of them")));
+                }
             }
         }
         out.flush()?;

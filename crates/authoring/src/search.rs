@@ -40,6 +40,15 @@ pub struct SearchMatch {
     pub sha256: String,
     /// Size of the stored file.
     pub bytes: u64,
+    /// SHA-256 of the member. Null for the stored file itself, and if the worker runs an earlier release.
+    #[schema(required)]
+    pub member_sha256: Option<String>,
+    /// Unpacked size of the member. Null if `member_sha256` is.
+    #[schema(required)]
+    pub member_bytes: Option<u64>,
+    /// Number of further members of the stored file that contain the pattern but are not listed. Set on the file's last
+    /// listed match, and 0 on the others.
+    pub omitted_members: u64,
     /// Up to 5 occurrences. `pattern` is `$text`, `$wide` or `$hex`.
     pub occurrences: Vec<RuleTestPattern>,
 }
@@ -106,6 +115,18 @@ impl From<v1::SearchResponse> for SearchPage {
 }
 
 fn found(found: v1::SampleMatch) -> SearchMatch {
-    let RuleTestMatch { corpus, path, member, sha256, bytes, patterns, .. } = test_report::found(found);
-    SearchMatch { corpus, path, member, sha256, bytes, occurrences: patterns }
+    let omitted_members = found.omitted_members;
+    let RuleTestMatch { corpus, path, member, sha256, bytes, member_sha256, member_bytes, patterns, .. } =
+        test_report::found(found);
+    SearchMatch {
+        corpus,
+        path,
+        member,
+        sha256,
+        bytes,
+        member_sha256,
+        member_bytes,
+        omitted_members,
+        occurrences: patterns,
+    }
 }

@@ -169,7 +169,20 @@ fn sample(sample: v1::SampleResult) -> RuleTestSample {
 }
 
 pub(crate) fn found(found: v1::SampleMatch) -> RuleTestMatch {
-    let v1::SampleMatch { corpus, path, member, sha256, bytes, namespace, rule, patterns } = found;
+    let v1::SampleMatch {
+        corpus,
+        path,
+        member,
+        sha256,
+        bytes,
+        namespace,
+        rule,
+        patterns,
+        member_sha256,
+        member_bytes,
+        ..
+    } = found;
+    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let pattern = |v1::SamplePattern { pattern, offset, length, data }| RuleTestPattern {
         pattern,
         offset,
@@ -180,8 +193,10 @@ pub(crate) fn found(found: v1::SampleMatch) -> RuleTestMatch {
         corpus,
         path: corpus::display_key(&path),
         member: non_empty(member),
-        sha256: sha256.iter().map(|byte| format!("{byte:02x}")).collect(),
+        sha256: hex(&sha256),
         bytes,
+        member_sha256: non_empty(hex(&member_sha256)),
+        member_bytes: (!member_sha256.is_empty()).then_some(member_bytes),
         namespace,
         rule,
         patterns: patterns.into_iter().map(pattern).collect(),

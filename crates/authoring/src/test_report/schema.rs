@@ -57,6 +57,12 @@ pub struct RuleTestMatch {
     pub sha256: String,
     /// Size of the stored file.
     pub bytes: u64,
+    /// SHA-256 of the member. Null for the stored file itself, and if the worker runs an earlier release.
+    #[schema(required)]
+    pub member_sha256: Option<String>,
+    /// Unpacked size of the member. Null if `member_sha256` is.
+    #[schema(required)]
+    pub member_bytes: Option<u64>,
     pub namespace: String,
     pub rule: String,
     /// The first 5 pattern matches.

@@ -120,7 +120,10 @@ pub(in crate::job) fn sample_match(corpus: &str, finding: Finding) -> v1::Sample
         data.truncate(MAX_PATTERN_BYTES);
         v1::SamplePattern { pattern, offset, length, data }
     };
-    let member = finding.member.map(|member| member.path.join(MEMBER_SEPARATOR)).unwrap_or_default();
+    let (member, member_sha256, member_bytes) = finding
+        .member
+        .map(|member| (member.path.join(MEMBER_SEPARATOR), member.sha256.as_bytes().to_vec(), member.size))
+        .unwrap_or_default();
     v1::SampleMatch {
         corpus: corpus.to_owned(),
         path: finding.path,
@@ -130,5 +133,8 @@ pub(in crate::job) fn sample_match(corpus: &str, finding: Finding) -> v1::Sample
         namespace: finding.namespace,
         rule: finding.rule,
         patterns: finding.matches.into_iter().take(MAX_PATTERNS).map(pattern).collect(),
+        member_sha256,
+        member_bytes,
+        omitted_members: 0,
     }
 }

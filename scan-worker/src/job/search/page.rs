@@ -50,12 +50,20 @@ impl Page {
                 self.add_unreadable(source, file, exception);
             }
         }
-        let mut listed: BTreeMap<Vec<u8>, usize> = BTreeMap::new();
-        for finding in merged.rows {
-            let count = listed.entry(finding.path.clone()).or_default();
+        self.add_matches(merged.rows.into_iter().map(|finding| sample_match(&self.corpus, finding)).collect());
+    }
+
+    /// Lists at least one match of each file, and counts those that do not fit.
+    fn add_matches(&mut self, matches: Vec<v1::SampleMatch>) {
+        // For each file, the number of listed matches and the position of the last one.
+        let mut listed: BTreeMap<Vec<u8>, (usize, usize)> = BTreeMap::new();
+        for found in matches {
+            let (count, last) = listed.entry(found.path.clone()).or_default();
             if *count == 0 || (*count < MAX_MATCHES_PER_FILE && !self.is_full()) {
-                *count += 1;
-                self.response.matches.push(sample_match(&self.corpus, finding));
+                (*count, *last) = (*count + 1, self.response.matches.len());
+                self.response.matches.push(found);
+            } else {
+                self.response.matches[*last].omitted_members += 1;
             }
         }
     }
@@ -124,5 +132,15 @@ mod tests {
         let counts = page.counts.unwrap();
         assert_eq!((counts.unreadable_files, counts.excluded_files, counts.excluded_bytes), (5, 2, 30));
         assert_eq!(page.errors, ["failed to search corpus files: no manifest"]);
+    }
+
+    #[test]
+    fn members_that_do_not_fit_are_counted() {
+        let mut page = Page::new(&"files".parse().unwrap());
+        let members = |file: u8| vec![v1::SampleMatch { path: vec![file], ..Default::default() }; 150];
+        page.add_matches((0..11).flat_map(members).collect());
+        let omitted = page.response.matches.iter().map(|found| found.omitted_members).filter(|count| *count > 0);
+        assert_eq!(omitted.collect::<Vec<_>>(), [50, 50, 50, 50, 50, 50, 50, 50, 50, 50, 149]);
+        assert_eq!(page.response.matches.len(), 1001);
     }
 }

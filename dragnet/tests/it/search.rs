@@ -176,3 +176,27 @@ fn selective_rules_are_pushed_first(web: &Web) {
     wait_for("the hunt has caught up", || hunt()["state"] == "caught_up");
     assert!(hunt()["index_excluded"].as_u64().unwrap() > PLAIN_FILES * 9 / 10, "{}", hunt());
 }
+
+#[test]
+fn later_pages_do_not_repeat_a_file_that_got_a_higher_ordinal() {
+    let web = Web::start();
+    let dir = web.cluster.write_dir("first", &[("file", NEEDLE)]);
+    let later = web.cluster.write_dir("second", &[("file", NEEDLE)]);
+    for (name, dir) in [("first", &dir), ("second", &later)] {
+        web.cluster.ok(&["corpus", "add", name, dir.to_str().unwrap(), "--list-every", "200ms"]);
+    }
+    let admin = web.admin();
+    let segments = |name: &str| admin.get(&format!("/tenants/default/corpora/{name}")).ok()["segments"].clone();
+    wait_for("both corpora are listed", || segments("first") == 1 && segments("second") == 1);
+    let first = admin.post(SEARCH, &json!({"pattern": NEEDLE})).ok();
+
+    // Like a merge, replacing the file moves it to a segment after the cursor.
+    fs::remove_file(dir.join("file")).unwrap();
+    fs::write(dir.join("file"), format!("{NEEDLE} again")).unwrap();
+    wait_for("the file is in a new segment", || segments("first").as_u64() > Some(1));
+    let second = admin.post(SEARCH, &json!({"pattern": NEEDLE, "cursor": first["next_cursor"]})).ok();
+    assert_eq!(
+        json!([first["items"][0]["corpus"], second["items"][0]["corpus"], second["next_cursor"]]),
+        json!(["first", "second", null])
+    );
+}

@@ -40,12 +40,16 @@ pub(crate) async fn serve(
 fn routes(node: &Arc<Node>) -> Routes {
     macro_rules! service {
         ($server:ident, $module:ident) => {
-            $server::new(super::$module::Service(Arc::clone(node)))
+            service!($server, super::$module::Service(Arc::clone(node)))
+        };
+        ($server:ident, $service:expr) => {
+            $server::new($service)
                 .max_decoding_message_size(MAX_MESSAGE_BYTES)
                 .max_encoding_message_size(MAX_MESSAGE_BYTES)
         };
     }
     let tenancies = service!(TenanciesServer, tenancies).max_decoding_message_size(super::tenancies::MAX_REQUEST_BYTES);
+    let search = service!(SearchServer, super::search::Service::new(Arc::clone(node)));
     let addressee = || check_addressee(node.replica.advertise.clone());
     Routes::new(service!(RaftServer, raft))
         .add_service(service!(ClusterServer, cluster))
@@ -63,7 +67,7 @@ fn routes(node: &Arc<Node>) -> Routes {
         .add_service(InterceptedService::new(service!(FeedsServer, feeds), addressee()))
         .add_service(InterceptedService::new(service!(BatchServer, batch), addressee()))
         .add_service(InterceptedService::new(service!(RulesServer, rules), addressee()))
-        .add_service(InterceptedService::new(service!(SearchServer, search), addressee()))
+        .add_service(InterceptedService::new(search, addressee()))
         .add_service(InterceptedService::new(service!(DiscoveryServer, discovery), addressee()))
         .add_service(InterceptedService::new(tenancies, addressee()))
         .add_service(service!(WorkerServer, worker))

@@ -1,6 +1,7 @@
-//! The `Search` service. Each call asks a worker to search the next page of files. No state is kept between calls.
+//! The `Search` service. Each call asks a worker to search the next page of files.
 
 mod page;
+mod snapshots;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -12,7 +13,10 @@ use scheduling::{AuditAction, State};
 use tonic::{Request, Response, Status};
 use types::{CorpusId, Digest, Name, Tenant};
 
-use self::page::{Cursor, Page};
+use self::{
+    page::{Cursor, Origin, Page},
+    snapshots::Snapshots,
+};
 use super::{gate, orders};
 use crate::{auth::admit, node::Node};
 
@@ -24,28 +28,40 @@ const PAGE_TIME_MS: u64 = 2000;
 /// timeout of 120 s.
 const WORKER_TIMEOUT: Duration = Duration::from_secs(100);
 
-pub(crate) struct Service(pub(crate) Arc<Node>);
+pub(crate) struct Service {
+    node: Arc<Node>,
+    snapshots: Snapshots,
+}
+
+impl Service {
+    pub(crate) fn new(node: Arc<Node>) -> Self {
+        Self { node, snapshots: Snapshots::default() }
+    }
+}
 
 #[tonic::async_trait]
 impl search_server::Search for Service {
     async fn find(&self, request: Request<v1::SearchRequest>) -> Result<Response<v1::SearchResponse>, Status> {
         let (caller, v1::SearchRequest { tenant, pattern, corpora, cursor }) = admit(request)?;
-        let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
+        let (index, state) = gate::read_snapshot(&self.node, &tenant).await?;
         let tenant = tenant.parse::<Tenant>().map_err(|error| Status::invalid_argument(error.to_string()))?;
         let pattern = pattern.ok_or_else(ConvertError::missing("pattern"))?;
         pattern.to_rule().map_err(|error| Status::invalid_argument(error.to_string()))?;
         let selected = select(&state, &tenant, &corpora)?;
-        let page = Page::at(&state, &selected, Cursor::parse(&cursor)?);
+        let now = Origin { index, epoch: state.tenancy(&tenant).map_or(0, |tenancy| tenancy.epoch) };
+        let cursor = Cursor::parse(&cursor, now)?;
+        let current = selected.keys().filter_map(|id| Some((*id, state.corpus(*id)?.clone()))).collect();
+        let page = Page::at(&state, &self.snapshots.get_or_insert(cursor.origin.index, current), cursor);
         drop(state); // a page takes seconds
 
         // The pattern may be a secret, so only its digest is recorded. The pages of a search share one record.
         let about = describe(&pattern, if corpora.is_empty() { None } else { Some(&selected) });
         let action = caller.audit_action("Search/Find").about_cluster(about);
         let action = action.with_digest(Digest::of(pattern.query.as_bytes()));
-        self.0.read_audit.record_inspection(AuditAction { tenant: Some(tenant.clone()), ..action }).await?;
+        self.node.read_audit.record_inspection(AuditAction { tenant: Some(tenant.clone()), ..action }).await?;
 
         let Some(page) = page else { return Ok(Response::new(v1::SearchResponse::default())) };
-        search(&self.0, &tenant, pattern, page).await.map(Response::new)
+        search(&self.node, &tenant, pattern, page).await.map(Response::new)
     }
 }
 

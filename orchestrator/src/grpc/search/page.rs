@@ -3,13 +3,12 @@
 //! A search visits corpora in order of ID, and their segments in order of ordinal. Compaction only moves files to
 //! higher ordinals, so it cannot cause a search to skip a file.
 
-use std::collections::BTreeMap;
-
 use protocol::v1;
 use scheduling::{Corpus, State};
 use tonic::Status;
 use types::{CorpusId, Name, SegmentDescriptor, SegmentOrdinal};
 
+use super::snapshots::Corpora;
 use crate::leader::job;
 
 /// Maximum number of segments in one search request to a worker. The request lists each segment's deleted or changed
@@ -22,16 +21,36 @@ pub(super) struct Cursor {
     corpus: u32,
     segment: u32,
     file: u32,
+    pub(super) origin: Origin,
+}
+
+/// The point at which a search began.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Origin {
+    /// The log index of the state.
+    pub(super) index: u64,
+    /// The epoch of the tenant's placement. Corpora get other IDs when it changes.
+    pub(super) epoch: u64,
 }
 
 impl Cursor {
-    pub(super) fn parse(text: &str) -> Result<Self, Status> {
-        let numbers: Option<Vec<u32>> = text.splitn(4, '.').map(|number| number.parse().ok()).collect();
-        match numbers.as_deref() {
-            _ if text.is_empty() => Ok(Self::default()),
-            Some(&[corpus, segment, file]) => Ok(Self { corpus, segment, file }),
-            _ => Err(Status::invalid_argument("invalid cursor; use the cursor from the previous response")),
+    /// Parses a cursor. `now` is the origin of a new search, and of a cursor from an earlier release.
+    pub(super) fn parse(text: &str, now: Origin) -> Result<Self, Status> {
+        if text.is_empty() {
+            return Ok(Self { origin: now, ..Self::default() });
         }
+        let invalid = || Status::invalid_argument("invalid cursor; use the cursor from the previous response");
+        let numbers: Option<Vec<u64>> = text.splitn(6, '.').map(|number| number.parse().ok()).collect();
+        let (position, origin) = match numbers.as_deref() {
+            Some(&[corpus, segment, file]) => ([corpus, segment, file], now),
+            Some(&[corpus, segment, file, index, epoch]) => ([corpus, segment, file], Origin { index, epoch }),
+            _ => return Err(invalid()),
+        };
+        if origin.epoch != now.epoch {
+            return Err(Status::aborted("the tenant moved to another cell during the search; search again"));
+        }
+        let [Ok(corpus), Ok(segment), Ok(file)] = position.map(u32::try_from) else { return Err(invalid()) };
+        Ok(Self { corpus, segment, file, origin })
     }
 
     /// Returns the index of the first file to search in a segment, or `None` if the cursor is already past that
@@ -48,6 +67,7 @@ impl Cursor {
 /// One page of a search: the next segments to search, all from one corpus.
 pub(super) struct Page {
     id: CorpusId,
+    origin: Origin,
     pub(super) name: Name,
     /// The corpus to search, or `None` if it is suspended.
     pub(super) corpus: Option<v1::CorpusRef>,
@@ -69,13 +89,12 @@ struct Remaining<'c> {
 impl Page {
     /// Returns the page that starts at `cursor`, or `None` if no file is left. The running time is linear in the number
     /// of segments plus the number of deleted or changed files.
-    pub(super) fn at(state: &State, selected: &BTreeMap<CorpusId, Name>, cursor: Cursor) -> Option<Self> {
-        let mut corpora = selected.range(CorpusId(cursor.corpus)..).filter_map(|(id, name)| {
-            let corpus = state.corpus(*id)?;
+    pub(super) fn at(state: &State, selected: &Corpora, cursor: Cursor) -> Option<Self> {
+        let mut corpora = selected.range(CorpusId(cursor.corpus)..).filter_map(|(id, corpus)| {
             let files: u64 = remaining(*id, corpus, cursor).map(|segment| segment.files).sum();
-            (files > 0).then_some((*id, name, corpus, files))
+            (files > 0).then_some((*id, corpus, files))
         });
-        let (id, name, corpus, corpus_files) = corpora.next()?;
+        let (id, corpus, corpus_files) = corpora.next()?;
         let segments = remaining(id, corpus, cursor).take(MAX_SEGMENTS).map(|next| v1::SearchSegment {
             segment: Some(v1::Segment::new(next.ordinal, next.segment)),
             first_file: next.first_file,
@@ -83,7 +102,8 @@ impl Page {
         });
         Some(Self {
             id,
-            name: name.clone(),
+            origin: cursor.origin,
+            name: corpus.key.name.clone(),
             corpus: job::corpus_ref(state, id),
             segments: segments.collect(),
             corpus_files,
@@ -94,7 +114,8 @@ impl Page {
     /// Builds the response from a worker's search result. Adds the cursor for the next page and the number of remaining
     /// files.
     pub(super) fn finish(&self, report: v1::SearchReport) -> v1::SearchResponse {
-        let next = Cursor { corpus: self.id.0, segment: report.next_segment, file: report.next_file };
+        let next =
+            Cursor { corpus: self.id.0, segment: report.next_segment, file: report.next_file, origin: self.origin };
         self.continue_at(next, report.page.unwrap_or_default())
     }
 
@@ -108,11 +129,17 @@ impl Page {
         self.continue_at(Cursor { corpus: self.id.0.saturating_add(1), ..Cursor::default() }, response)
     }
 
-    fn continue_at(&self, Cursor { corpus, segment, file }: Cursor, page: v1::SearchResponse) -> v1::SearchResponse {
+    fn continue_at(
+        &self,
+        Cursor { corpus, segment, file, .. }: Cursor,
+        page: v1::SearchResponse,
+    ) -> v1::SearchResponse {
         let counts = page.counts.unwrap_or_default();
         let covered = [counts.excluded_files, counts.read_files, counts.unreadable_files];
         let remaining_files = covered.into_iter().fold(self.total_files, u64::saturating_sub);
-        let cursor = if remaining_files == 0 { String::new() } else { format!("{corpus}.{segment}.{file}") };
+        let Origin { index, epoch } = self.origin;
+        let cursor =
+            if remaining_files == 0 { String::new() } else { format!("{corpus}.{segment}.{file}.{index}.{epoch}") };
         v1::SearchResponse { cursor, remaining_files, ..page }
     }
 }
@@ -131,17 +158,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cursor_has_three_numbers() {
-        assert_eq!(Cursor::parse("").unwrap(), Cursor::default());
-        assert_eq!(Cursor::parse("1.20.300").unwrap(), Cursor { corpus: 1, segment: 20, file: 300 });
+    fn cursor_has_a_position_and_an_origin() {
+        let now = Origin { index: 9, epoch: 2 };
+        assert_eq!(Cursor::parse("", now).unwrap(), Cursor { origin: now, ..Cursor::default() });
+        let cursor = Cursor { corpus: 1, segment: 20, file: 300, origin: now };
+        assert_eq!(Cursor::parse("1.20.300", now).unwrap(), cursor);
+        assert_eq!(
+            Cursor::parse("1.20.300.4.2", now).unwrap(),
+            Cursor { origin: Origin { index: 4, ..now }, ..cursor }
+        );
+        assert_eq!(Cursor::parse("1.20.300.4.1", now).unwrap_err().code(), tonic::Code::Aborted);
         for text in ["1.2", "1.2.3.4", "1.2.x", "1..3", "1.2.-3", "1.2.4294967296"] {
-            assert!(Cursor::parse(text).is_err(), "{text}");
+            assert!(Cursor::parse(text, now).is_err(), "{text}");
         }
     }
 
     #[test]
     fn only_the_segment_at_the_cursor_starts_in_the_middle() {
-        let cursor = Cursor { corpus: 2, segment: 5, file: 7 };
+        let cursor = Cursor { corpus: 2, segment: 5, file: 7, ..Cursor::default() };
         let first = |(corpus, ordinal)| cursor.first_file(CorpusId(corpus), SegmentOrdinal(ordinal));
         assert_eq!([(1, 9), (2, 4), (2, 5), (2, 6), (3, 0)].map(first), [None, None, Some(7), Some(0), Some(0)]);
     }

@@ -1,0 +1,46 @@
+//! Remembers the segments with which a search began.
+//!
+//! Compaction moves files to higher ordinals, where later pages would find them again. A search therefore keeps using
+//! the segments of its first page, whose manifests outlive the merge. Without its snapshot, as after a change of
+//! leader, it continues with the current segments.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use scheduling::Corpus;
+use tokio::time::Instant;
+use types::{CorpusId, Digest};
+
+/// Maximum number of snapshots. Each shares its segments with the state until they change.
+const MAX_SNAPSHOTS: usize = 64;
+/// Time after its last use at which a snapshot is discarded.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
+
+pub(super) type Corpora = BTreeMap<CorpusId, Corpus>;
+
+/// The snapshots of recent searches, each with the time of its last use.
+#[derive(Default)]
+pub(super) struct Snapshots(Mutex<BTreeMap<Digest, (Instant, Arc<Corpora>)>>);
+
+impl Snapshots {
+    /// Returns the corpora of the search that began at log index `index`, or remembers `current` for it.
+    ///
+    /// A snapshot is used only for the same set of corpora, so a cursor cannot reach those of another tenant.
+    pub(super) fn get_or_insert(&self, index: u64, current: Corpora) -> Arc<Corpora> {
+        let key = Digest::of(format!("{index} {:?}", current.keys()).as_bytes());
+        let mut snapshots = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        snapshots.retain(|_, (used, _)| used.elapsed() < IDLE_TIMEOUT);
+        if snapshots.len() >= MAX_SNAPSHOTS
+            && !snapshots.contains_key(&key)
+            && let Some(oldest) = snapshots.iter().min_by_key(|(_, (used, _))| *used).map(|(key, _)| *key)
+        {
+            snapshots.remove(&oldest);
+        }
+        let (used, corpora) = snapshots.entry(key).or_insert_with(|| (Instant::now(), Arc::new(current)));
+        *used = Instant::now();
+        corpora.clone()
+    }
+}

@@ -47,7 +47,7 @@ static ENRICHMENT_FIELDS: LazyLock<Fields> = LazyLock::new(|| {
 });
 
 static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
-    let [member_path, member_size, member_sha256] = member_columns::fields();
+    let [member_path, member_size, member_sha256, member_inner_archives] = member_columns::fields();
     Arc::new(Schema::new(vec![
         required("tenant", DataType::Utf8),
         required("ruleset", DataType::Utf8),
@@ -76,6 +76,7 @@ static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
         member_path,
         member_size,
         member_sha256,
+        member_inner_archives,
     ]))
 });
 
@@ -112,7 +113,7 @@ pub(crate) fn to_batch(rows: &[&Finding]) -> Result<RecordBatch, ArrowError> {
     let number = |get: fn(&Finding) -> u32| -> ArrayRef {
         Arc::new(UInt32Array::from_iter_values(rows.iter().map(|row| get(row))))
     };
-    let [member_path, member_size, member_sha256] = member_columns::arrays(rows);
+    let [member_path, member_size, member_sha256, member_inner_archives] = member_columns::arrays(rows);
     RecordBatch::try_new(
         schema(),
         vec![
@@ -141,6 +142,7 @@ pub(crate) fn to_batch(rows: &[&Finding]) -> Result<RecordBatch, ArrowError> {
             member_path,
             member_size,
             member_sha256,
+            member_inner_archives,
         ],
     )
 }

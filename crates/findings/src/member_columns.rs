@@ -1,6 +1,6 @@
 //! Converts a finding's archive member to and from Arrow columns.
 //!
-//! All three member columns are null if the stored file itself matched. Earlier releases do not write these columns,
+//! All member columns are null if the stored file itself matched. Earlier releases do not write these columns,
 //! and ignore them when reading.
 
 use std::sync::Arc;
@@ -17,21 +17,24 @@ use crate::Finding;
 pub(crate) const PATH: &str = "member_path";
 const SIZE: &str = "member_size";
 const SHA256: &str = "member_sha256";
+/// A JSON list of [`Member::inner_archives`], or null if there are none. Absent in files of earlier releases.
+const INNER_ARCHIVES: &str = "member_inner_archives";
 
 fn name_field() -> Field {
     Field::new("element", DataType::Utf8, false)
 }
 
-pub(crate) fn fields() -> [Field; 3] {
+pub(crate) fn fields() -> [Field; 4] {
     [
         Field::new(PATH, DataType::List(Arc::new(name_field())), true),
         Field::new(SIZE, DataType::UInt64, true),
         Field::new(SHA256, DataType::Utf8, true),
+        Field::new(INNER_ARCHIVES, DataType::Utf8, true),
     ]
 }
 
 /// Returns the columns in the order of [`fields`].
-pub(crate) fn arrays(rows: &[&Finding]) -> [ArrayRef; 3] {
+pub(crate) fn arrays(rows: &[&Finding]) -> [ArrayRef; 4] {
     let members = || rows.iter().map(|row| row.member.as_ref());
     let mut paths = ListBuilder::new(StringBuilder::new()).with_field(name_field());
     for member in members() {
@@ -42,6 +45,10 @@ pub(crate) fn arrays(rows: &[&Finding]) -> [ArrayRef; 3] {
         Arc::new(paths.finish()),
         Arc::new(UInt64Array::from_iter(members().map(|member| Some(member?.size)))),
         Arc::new(StringArray::from_iter(members().map(|member| Some(member?.sha256.to_string())))),
+        Arc::new(StringArray::from_iter(members().map(|member| {
+            let archives = Some(&member?.inner_archives).filter(|archives| !archives.is_empty())?;
+            Some(serde_json::to_string(archives).expect("an archive consists of numbers and a string"))
+        }))),
     ]
 }
 
@@ -49,6 +56,7 @@ pub(crate) struct MemberColumns<'a> {
     path: &'a ListArray,
     size: &'a UInt64Array,
     sha256: &'a StringArray,
+    inner_archives: Option<&'a StringArray>,
 }
 
 impl<'a> MemberColumns<'a> {
@@ -58,6 +66,7 @@ impl<'a> MemberColumns<'a> {
             path: batch.column_by_name(PATH)?.as_any().downcast_ref()?,
             size: batch.column_by_name(SIZE)?.as_any().downcast_ref()?,
             sha256: batch.column_by_name(SHA256)?.as_any().downcast_ref()?,
+            inner_archives: batch.column_by_name(INNER_ARCHIVES).and_then(|column| column.as_any().downcast_ref()),
         })
     }
 
@@ -77,6 +86,10 @@ impl<'a> MemberColumns<'a> {
             path: names.iter().map(|name| name.map(str::to_owned)).collect::<Option<_>>()?,
             size: self.size.value(row),
             sha256: self.sha256.value(row).parse().ok()?,
+            inner_archives: match self.inner_archives.filter(|column| column.is_valid(row)) {
+                Some(column) => serde_json::from_str(column.value(row)).ok()?,
+                None => Vec::new(),
+            },
         })
     }
 }

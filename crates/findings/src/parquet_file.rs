@@ -153,7 +153,7 @@ mod tests {
             path: b"/k".to_vec(),
             size: 1,
             sha256: Digest::of(b"k"),
-            member: Some(types::Member { path: vec!["m".to_owned()], size: 1, sha256: Digest::of(b"m") }),
+            member: Some(types::Member::new(vec!["m".to_owned()], 1, Digest::of(b"m"))),
             namespace: "n".to_owned(),
             rule: "r".to_owned(),
             tags: vec!["tag".to_owned()],

@@ -91,7 +91,7 @@ pub fn problem_from_number(number: i32) -> ArchiveProblem {
 }
 
 impl From<Member> for v1::ArchiveMember {
-    fn from(Member { path, size, sha256 }: Member) -> Self {
+    fn from(Member { path, size, sha256, .. }: Member) -> Self {
         Self { path, size, sha256: sha256.as_bytes().to_vec() }
     }
 }
@@ -102,7 +102,7 @@ impl TryFrom<v1::ArchiveMember> for Member {
         if path.is_empty() {
             return Err(ConvertError::Missing { field: "member.path" });
         }
-        Ok(Self { path, size, sha256: digest("member.sha256", &sha256)? })
+        Ok(Self::new(path, size, digest("member.sha256", &sha256)?))
     }
 }
 

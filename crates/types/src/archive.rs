@@ -1,6 +1,10 @@
 //! Types that describe archive members, the limits on unpacking, and the reasons why an archive was not fully scanned.
 
-use std::fmt;
+use std::{
+    cmp::Ordering,
+    fmt,
+    hash::{Hash, Hasher},
+};
 
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +20,9 @@ pub const MEMBER_SEPARATOR: &str = "!/";
 pub const ARCHIVE_FORMATS_VERSION: u32 = 1;
 
 /// A file inside an archive.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+///
+/// Comparisons ignore `inner_archives`, so a member equals the same member as an earlier release recorded it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Member {
     /// The path to the member, with one name per level of archive nesting, outermost first. Never empty.
     ///
@@ -25,6 +31,55 @@ pub struct Member {
     /// Unpacked size in bytes.
     pub size: u64,
     pub sha256: Digest,
+    /// The archives between the stored file and this member, outermost first. Recorded only in findings.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub inner_archives: Vec<InnerArchive>,
+}
+
+/// An archive that is itself a member of an archive.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct InnerArchive {
+    /// Number of leading names in [`Member::path`] that form this archive's path.
+    pub depth: usize,
+    /// Size in bytes.
+    pub size: u64,
+    pub sha256: Digest,
+}
+
+impl Member {
+    pub fn new(path: Vec<String>, size: u64, sha256: Digest) -> Self {
+        Self { path, size, sha256, inner_archives: Vec::new() }
+    }
+
+    fn identity(&self) -> (&[String], u64, Digest) {
+        (&self.path, self.size, self.sha256)
+    }
+}
+
+impl PartialEq for Member {
+    fn eq(&self, other: &Self) -> bool {
+        self.identity() == other.identity()
+    }
+}
+
+impl Eq for Member {}
+
+impl PartialOrd for Member {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for Member {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.identity().cmp(&other.identity())
+    }
+}
+
+impl Hash for Member {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.identity().hash(state);
+    }
 }
 
 /// Returns the full path of an archive member, as shown to users and to rules. `path` is the path of the outermost

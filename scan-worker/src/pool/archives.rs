@@ -125,7 +125,7 @@ mod tests {
             metadata: Vec::new(),
             matches: Vec::new(),
             truncated: false,
-            member: Some(Box::new(Member { path, size: 1, sha256: Digest::of(b"x") })),
+            member: Some(Box::new(Member::new(path, 1, Digest::of(b"x")))),
         };
         let archive = archive.map(Box::new);
         FileOutcome::Scanned { bytes: 1, sha256: None, hits: vec![hit], rule_failures: Vec::new(), archive }

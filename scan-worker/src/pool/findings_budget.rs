@@ -121,7 +121,8 @@ impl FindingsBudget {
 }
 
 fn path_bytes(member: &Member) -> usize {
-    member.path.iter().map(|name| size_of::<String>() + name.len()).sum()
+    let names: usize = member.path.iter().map(|name| size_of::<String>() + name.len()).sum();
+    names + size_of_val(&member.inner_archives[..])
 }
 
 /// Deducts the memory for several strings from `budget`. `texts` yields their lengths. If the strings do not all fit,
@@ -175,7 +176,7 @@ mod tests {
     #[test]
     fn archive_over_budget_keeps_one_member_for_each_rule() {
         let in_member = |part, rule: &str, name: &str| {
-            let member = Member { path: vec![name.to_owned()], size: 1, sha256: types::Digest::of(b"x") };
+            let member = Member::new(vec![name.to_owned()], 1, types::Digest::of(b"x"));
             Hit { part, rule: rule.to_owned(), member: Some(Box::new(member)), metadata: Vec::new(), ..hit(0) }
         };
         let mut budget = FindingsBudget { members: 2 * (HIT_BYTES + 100), ..FindingsBudget::default() };

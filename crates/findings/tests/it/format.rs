@@ -126,6 +126,16 @@ fn members_round_trip_and_follow_their_stored_file() {
 }
 
 #[test]
+fn inner_archives_round_trip() {
+    let archives = vec![types::InnerArchive { depth: 1, size: 7, sha256: types::Digest::of(b"tar") }];
+    let mut nested = in_member(&["b.tar", "c.exe"], "r1");
+    nested.member.as_mut().unwrap().inner_archives.clone_from(&archives);
+    let decoded = decode(encode(&[in_member(&["a"], "r1"), nested]).unwrap()).unwrap();
+    let decoded: Vec<_> = decoded.into_iter().map(|finding| finding.member.unwrap().inner_archives).collect();
+    assert_eq!(decoded, [Vec::new(), archives]);
+}
+
+#[test]
 fn decoding_some_rules_equals_filtering_all_findings() {
     let rule = |file| if file % 97 == 0 || (5000..5100).contains(&file) { "rare" } else { "common" };
     let mut findings: Vec<_> = (10..6000).map(|file| finding(file, "a", rule(file))).collect();

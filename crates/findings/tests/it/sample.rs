@@ -51,7 +51,7 @@ pub(crate) fn enriched() -> Finding {
 
 pub(crate) fn in_member(path: &[&str], rule: &str) -> Finding {
     let path = path.iter().map(|&name| name.to_owned()).collect();
-    Finding { member: Some(Member { path, size: 3, sha256: Digest::of(b"abc") }), ..finding(1, "a", rule) }
+    Finding { member: Some(Member::new(path, 3, Digest::of(b"abc"))), ..finding(1, "a", rule) }
 }
 
 pub(crate) fn bare(file: u32) -> Finding {

@@ -56,7 +56,7 @@ pub(crate) fn found(offset: u64, data: &[u8]) -> Match {
 
 pub(crate) fn in_member(path: &[&str]) -> Finding {
     let path = path.iter().map(|&name| name.to_owned()).collect();
-    let member = Member { path, size: 9, sha256: Digest::of(b"member") };
+    let member = Member::new(path, 9, Digest::of(b"member"));
     Finding { path: b"/srv/a.zip".to_vec(), member: Some(member), ..finding() }
 }
 

@@ -65,7 +65,7 @@ impl Examiner<'_> {
         let archive = self.unpack(content, name, &mut |path, content| {
             if members.len() < MAX_MEMBERS && names_bytes < MAX_NAMES_BYTES {
                 names_bytes += path.iter().map(String::len).sum::<usize>();
-                members.push(Member { path: path.to_vec(), size: content.len() as u64, sha256: Digest::of(content) });
+                members.push(Member::new(path.to_vec(), content.len() as u64, Digest::of(content)));
             }
             Continue(())
         });

@@ -7,7 +7,7 @@ use std::{
 
 use engine::{FileVars, ProgramScanner, ScanError};
 use tokio::time::Instant;
-use types::{ArchiveProblem, ArchiveReport, Digest, MEMBER_SEPARATOR, Member, Unopened, member_path};
+use types::{ArchiveProblem, ArchiveReport, Digest, InnerArchive, MEMBER_SEPARATOR, Member, Unopened, member_path};
 
 use super::estimated_hit_size;
 use crate::{
@@ -55,8 +55,8 @@ impl Container<'_> {
             is_expired: &|| Instant::now() >= self.deadline,
         };
         let name = String::from_utf8_lossy(self.path.rsplit(|byte| *byte == b'/').next().unwrap_or_default());
-        let (hashes, failures) = Default::default();
-        let mut scan = MemberScan { container: self, results, hit_bytes: 0, hashes, failures };
+        let (hashes, failures, open_archives) = Default::default();
+        let mut scan = MemberScan { container: self, results, hit_bytes: 0, hashes, failures, open_archives };
         let mut report =
             archive::unpack(bytes, &name, &options, &mut |path, content| scan.visit(scanner, path, content))?;
         scan.failures.problems.into_iter().for_each(|failure| report.add(failure));
@@ -72,6 +72,8 @@ struct MemberScan<'a> {
     hashes: BTreeSet<Digest>,
     /// The members on which the engine failed.
     failures: ArchiveReport,
+    /// The nested archives that are being unpacked, outermost first, each with its path.
+    open_archives: Vec<(Vec<String>, InnerArchive)>,
 }
 
 impl MemberScan<'_> {
@@ -86,6 +88,12 @@ impl MemberScan<'_> {
         self.hashes.extend(sha256.filter(|_| unpack.hash_members && self.hashes.len() < MAX_MEMBER_HASHES));
 
         let size = content.len() as u64;
+        self.open_archives.retain(|(outer, _)| outer.len() < path.len() && path.starts_with(outer));
+        let enclosing = self.open_archives.len();
+        if may_be_archive(content) {
+            let sha256 = sha256.unwrap_or_else(|| Digest::of(content));
+            self.open_archives.push((path.to_vec(), InnerArchive { depth: path.len(), size, sha256 }));
+        }
         let mut vars = FileVars::new(&member_path(self.container.path, path), size).with_owner(owner);
         if let Some(enrichment) = sha256.and_then(|sha256| unpack.member_enrichment.get(&sha256)) {
             vars = vars.with_enrichment(enrichment.into());
@@ -100,7 +108,9 @@ impl MemberScan<'_> {
             }
         };
         if !hits.is_empty() {
-            let member = Member { path: path.to_vec(), size, sha256: sha256.unwrap_or_else(|| Digest::of(content)) };
+            let inner_archives = self.open_archives[..enclosing].iter().map(|(_, archive)| *archive).collect();
+            let sha256 = sha256.unwrap_or_else(|| Digest::of(content));
+            let member = Member { path: path.to_vec(), size, sha256, inner_archives };
             hits.into_iter().try_for_each(|hit| self.add_hit(Hit { member: Some(Box::new(member.clone())), ..hit }))?;
         }
         let failures = scanner.take_rule_failures();
@@ -132,4 +142,13 @@ impl MemberScan<'_> {
             known.push(RuleFailure { reason, ..failure });
         }
     }
+}
+
+fn may_be_archive(content: &[u8]) -> bool {
+    archive::may_be_archive(content.len() as u64, &mut |offset, buffer| {
+        let rest = usize::try_from(offset).ok().and_then(|offset| content.get(offset..)).unwrap_or_default();
+        let len = rest.len().min(buffer.len());
+        buffer[..len].copy_from_slice(&rest[..len]);
+        len
+    })
 }

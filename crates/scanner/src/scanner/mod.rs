@@ -278,7 +278,10 @@ fn estimated_hit_size(hit: &wire::Hit) -> usize {
         wire::MetadataValue::Integer(_) | wire::MetadataValue::Boolean(_) => ENTRY_BYTES + name.len(),
     });
     let matches = hit.matches.iter().map(|found| ENTRY_BYTES + found.pattern.len() + found.data.len());
-    let member = hit.member.as_ref().map_or(0, |member| ENTRY_BYTES + DIGEST_BYTES + texts(&member.path));
+    let member = hit
+        .member
+        .as_ref()
+        .map_or(0, |member| (ENTRY_BYTES + DIGEST_BYTES) * (1 + member.inner_archives.len()) + texts(&member.path));
     ENTRY_BYTES
         + hit.namespace.len()
         + hit.rule.len()

@@ -14,7 +14,7 @@ fn archive(members: u64, found: &[MemberHit<'_>], problems: &[ArchiveProblem]) -
     let FileOutcome::Scanned { bytes, sha256, mut hits, rule_failures, .. } = hits(&rules) else { unreachable!() };
     for (hit, (_, name, content)) in hits.iter_mut().zip(found) {
         let sha256 = Digest::of(content.as_bytes());
-        hit.member = Some(Box::new(Member { path: vec![(*name).to_owned()], size: 10, sha256 }));
+        hit.member = Some(Box::new(Member::new(vec![(*name).to_owned()], 10, sha256)));
     }
     let unopened = |problem: &ArchiveProblem| Unopened { problem: *problem, member: Vec::new(), detail: String::new() };
     let report =

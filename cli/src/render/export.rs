@@ -63,6 +63,17 @@ impl Export {
         print(&self.0.finding(finding, decision), out)
     }
 
+    /// Like [`Self::finding`]. `is_gone` is whether the finding's file has since been deleted or changed.
+    pub fn finding_in(
+        &mut self,
+        finding: &Finding,
+        decision: Option<Decision<'_>>,
+        is_gone: bool,
+        out: &mut Out,
+    ) -> Result<()> {
+        print(&self.0.finding_in(finding, decision, is_gone), out)
+    }
+
     /// Records that a file or the whole run lacks results. `kind` is a stable name, such as `timed_out`.
     pub fn error(&mut self, kind: &str, path: Option<&[u8]>, message: &str) {
         self.0.problem(&Problem { kind, path, message, is_error: true });

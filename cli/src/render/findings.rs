@@ -6,7 +6,7 @@ use anyhow::Result;
 use client::text::severity;
 use findings::{Enrichment, Finding, LookupResult, Match, ndjson};
 use serde::Serialize;
-use types::Timestamp;
+use types::{Severity, Timestamp};
 
 use crate::render::{Align, Out, Table, count, escape_bytes, file_name, plural, utc};
 
@@ -20,7 +20,7 @@ const MAX_VALUE_BYTES: usize = 80;
 ///
 /// `rule` is the rule's display name; see [`RuleSummary::name`].
 pub fn format_finding(finding: &Finding, rule: &str, all_matches: bool) -> String {
-    let severity = severity(finding).map_or(String::new(), |severity| format!("  [{severity}]"));
+    let severity = severity_label(finding).map_or(String::new(), |severity| format!("  [{severity}]"));
     let file = corpus::display_key(&finding.full_path());
     let mut text = format!("{}/{rule}{severity}  {file}", finding.ruleset);
     for fact in &finding.enrichment {
@@ -78,16 +78,14 @@ pub fn print_ndjson_with<T: Serialize>(rows: &[Finding], out: &mut Out, extra: i
     Ok(())
 }
 
-/// Returns a sort key for a severity. Known words rank highest, from `critical` down to `info`. Numbers rank below
-/// those words, and any other text ranks lowest.
-fn severity_rank(severity: &str) -> (u8, i64) {
-    const WORDS: [&[&str]; 5] =
-        [&["info", "informational", "none"], &["low"], &["medium", "moderate"], &["high"], &["critical"]];
-    let word = WORDS.iter().position(|words| words.iter().any(|word| severity.eq_ignore_ascii_case(word)));
-    match (word, severity.parse()) {
-        (Some(word), _) => (2, i64::try_from(word).unwrap_or(0)),
-        (None, Ok(number)) => (1, number),
-        (None, Err(_)) => (0, 0),
+/// Returns a finding's severity level, followed by the severity that its rule states if that is not a word for the
+/// level, as in `high (75)`.
+fn severity_label(finding: &Finding) -> Option<String> {
+    match (findings::severity_level(finding), severity(finding)) {
+        (Some(level), Some(stated)) if findings::severity_of_word(&stated).is_none() => {
+            Some(format!("{level} ({stated})"))
+        }
+        (level, stated) => stated.or_else(|| level.map(|level| level.to_string())),
     }
 }
 
@@ -109,9 +107,9 @@ struct RuleStats {
     findings: u64,
     /// Identifies the file of the most recently added finding, as `(corpus, segment, file index, path)`.
     last_file: Option<(String, u32, u32, Vec<u8>)>,
-    /// The highest severity among the rule's findings. Their severities can differ if the rule changed between
-    /// versions, or if a size limit removed a finding's metadata.
-    severity: Option<String>,
+    /// The level and label of the highest severity among the rule's findings. Their severities can differ if the
+    /// rule changed between versions, or if a size limit removed a finding's metadata.
+    severity: Option<(Option<Severity>, String)>,
     /// The time of the earliest finding. `None` if any finding has no timestamp, because such a finding is probably the
     /// oldest.
     first_found: Option<Timestamp>,
@@ -130,10 +128,8 @@ impl RuleSummary {
         stats.findings += 1;
         stats.first_found =
             if stats.findings == 1 { finding.first_found } else { stats.first_found.min(finding.first_found) };
-        let found = severity(finding);
-        if found.as_deref().map(severity_rank) > stats.severity.as_deref().map(severity_rank) {
-            stats.severity = found;
-        }
+        let found = severity_label(finding).map(|label| (findings::severity_level(finding), label));
+        stats.severity = stats.severity.take().max(found);
         for fact in &finding.enrichment {
             if let LookupResult::Unavailable(_) = fact.result {
                 *self.unavailable_datasets.entry(fact.dataset.clone()).or_default() += 1;
@@ -193,7 +189,8 @@ impl RuleSummary {
         for ((ruleset, rule), namespaces) in &self.rules {
             for (namespace, RuleStats { files, members, severity, first_found, .. }) in namespaces {
                 let rule = if namespaces.len() > 1 { format!("{namespace}:{rule}") } else { rule.clone() };
-                let mut cells = vec![ruleset.clone(), rule, or_dash(severity.clone()), count(*files)];
+                let mut cells =
+                    vec![ruleset.clone(), rule, or_dash(severity.clone().map(|(_, label)| label)), count(*files)];
                 cells.extend(with_members.then(|| count(*members)));
                 cells.extend(with_times.then(|| or_dash(first_found.map(|time| utc(time.0)))));
                 table.cells(&cells);
@@ -249,7 +246,7 @@ mod tests {
 
     fn in_member(file: u32, path: &[&str]) -> Finding {
         let path = path.iter().map(|&name| name.to_owned()).collect();
-        Finding { file, member: Some(Member { path, size: 1, sha256: Digest::of(b"m") }), ..finding() }
+        Finding { file, member: Some(Member::new(path, 1, Digest::of(b"m"))), ..finding() }
     }
 
     #[test]
@@ -362,10 +359,11 @@ mod tests {
             for severity in severities {
                 summary.add(&Finding { metadata: format!(r#"[["severity",{severity}]]"#), ..finding() });
             }
-            summary.table().lines().last().unwrap().split_whitespace().nth(2).unwrap().to_owned()
+            let table = summary.table();
+            table.lines().last().unwrap().split("  ").filter(|cell| !cell.is_empty()).nth(2).unwrap().trim().to_owned()
         };
         assert_eq!(highest(&[r#""low""#, r#""Critical""#, r#""high""#]), "Critical");
-        assert_eq!(highest(&["9", "75", "10"]), "75");
+        assert_eq!(highest(&["39", "75", r#""medium""#]), "high (75)");
         assert_eq!(highest(&[r#""odd""#, r#""info""#]), "info");
         let mut summary = RuleSummary::default();
         summary.add(&Finding { metadata: "[]".to_owned(), ..finding() });

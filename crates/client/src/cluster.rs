@@ -191,7 +191,14 @@ impl Cluster {
 
     /// Lists findings objects. An empty ruleset or corpus name matches all rulesets or corpora.
     pub async fn findings(&self, ruleset: String, corpus: String) -> Result<Streaming<v1::FindingsObject>> {
-        let request = v1::ListFindingsRequest { tenant: self.tenant.to_string(), ruleset, corpus };
+        let tenant = self.tenant.to_string();
+        self.list_findings(v1::ListFindingsRequest { tenant, ruleset, corpus, replaced: false }).await
+    }
+
+    pub(crate) async fn list_findings(
+        &self,
+        request: v1::ListFindingsRequest,
+    ) -> Result<Streaming<v1::FindingsObject>> {
         self.call_leader("list findings", request, async |mut client, request| client.list_findings(request).await)
             .await
     }

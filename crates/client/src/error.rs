@@ -55,6 +55,8 @@ pub enum Error {
     DecodeFindings { key: String, source: findings::Error },
     #[error("failed to decode object {key}")]
     DecodeManifest { key: String, source: corpus::Error },
+    #[error("failed to decode ruleset {ruleset}")]
+    DecodeRuleset { ruleset: Name, source: serde_json::Error },
     /// A findings object decodes, but its number of findings differs from the number that the leader recorded.
     #[error("object {key} has {found} findings, but the leader recorded {expected}")]
     CountMismatch { key: String, found: usize, expected: u32 },
@@ -119,6 +121,7 @@ impl Error {
             | Self::InvalidResponse(_)
             | Self::DecodeFindings { .. }
             | Self::DecodeManifest { .. }
+            | Self::DecodeRuleset { .. }
             | Self::CountMismatch { .. }
             | Self::Incomplete { .. } => ErrorKind::Internal,
         }

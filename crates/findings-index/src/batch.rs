@@ -40,7 +40,8 @@ impl Batch {
             let time = finding.first_found.map_or(0, |time| time.0.min(MAX_TIME_MS));
             let key = Key { id, time, object: self.objects.len(), rule, file: finding.file, occurrence };
             let Finding { path, size, sha256, member, .. } = finding;
-            self.rows.push((key, Record { path: path.clone(), size: *size, sha256: *sha256, member: member.clone() }));
+            let (path, member, match_positions) = (path.clone(), member.clone(), formats::csv_match_positions(finding));
+            self.rows.push((key, Record { path, size: *size, sha256: *sha256, member, match_positions }));
         }
         self.objects.push((ObjectKey::of(object), findings.len() as u64));
     }

@@ -42,7 +42,7 @@ pub(crate) fn plan(snapshot: &Snapshot) -> Vec<&LiveRun> {
 pub(crate) fn merge(snapshot: &Snapshot, inputs: &[&LiveRun]) -> Result<Batch> {
     let mut batch = Batch::default();
     let mut buffer = Vec::new();
-    for LiveRun { run, sources } in inputs {
+    for LiveRun { run, sources, .. } in inputs {
         let mut keep = |(object, source): (_, &Option<Source>)| {
             source.as_ref()?;
             batch.objects.push(object);

@@ -40,6 +40,8 @@ struct State {
     next_run: u64,
     rules: Dictionary,
     listing: Vec<Listed>,
+    /// Objects that were visible before the latest listing, and whose segments it lacks.
+    unlisted: Vec<Listed>,
     unreadable: HashSet<ObjectKey>,
     /// A cached snapshot. It is cleared whenever the other fields change.
     snapshot: Option<Arc<Snapshot>>,
@@ -75,7 +77,12 @@ impl Index {
         let tenant = self.tenant.to_string();
         let own = listing.into_iter().filter(|object| object.corpus.as_ref().is_some_and(|key| key.tenant == tenant));
         let listing: Vec<_> = own.map(|object| Listed { key: ObjectKey::of(&object), object: object.into() }).collect();
+        let slots: HashSet<_> = listing.iter().map(|it| it.key.slot).collect();
+        let mut unlisted = self.snapshot().unlisted.clone();
         let mut state = self.change();
+        unlisted.append(&mut state.listing);
+        unlisted.retain(|it| !slots.contains(&it.key.slot));
+        state.unlisted = unlisted;
         state.unreadable = listing.iter().map(|it| it.key).filter(|key| state.unreadable.contains(key)).collect();
         state.listing = listing;
     }
@@ -129,8 +136,10 @@ impl Index {
             state.remove_runs(|run| run.is_damaged());
             state.snapshot = None;
         }
-        let State { runs, rules, listing, unreadable, snapshot, .. } = &mut *state;
-        snapshot.get_or_insert_with(|| Arc::new(Snapshot::new(runs, rules.rules(), listing, unreadable))).clone()
+        let State { runs, rules, listing, unlisted, unreadable, snapshot, .. } = &mut *state;
+        snapshot
+            .get_or_insert_with(|| Arc::new(Snapshot::new(runs, rules.rules(), listing, unlisted, unreadable)))
+            .clone()
     }
 
     /// Locks the state for an update, and discards the cached snapshot.

@@ -35,7 +35,7 @@ impl ObjectKey {
 }
 
 /// An entry in the leader's latest list of findings objects.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Listed {
     pub(crate) key: ObjectKey,
     pub(crate) object: Arc<v1::FindingsObject>,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use findings::Finding;
 use serde::{Deserialize, Serialize};
+use types::Severity;
 
 use crate::HashMap;
 
@@ -16,26 +17,32 @@ pub struct Rule {
     pub ruleset: String,
     pub namespace: String,
     pub name: String,
-    /// The severity from the rule's metadata, in lowercase and at most 40 characters long.
-    pub severity: Option<String>,
+    /// The severity as the rule's metadata states it.
+    pub stated_severity: Option<String>,
+    pub severity_level: Option<Severity>,
     pub tags: Vec<String>,
 }
 
 impl Rule {
-    pub(crate) fn of(finding: &Finding) -> Self {
-        let normalize = |text: String| text.trim().to_lowercase().chars().take(MAX_SEVERITY_CHARS).collect();
+    pub fn of(finding: &Finding) -> Self {
         Self {
             ruleset: finding.ruleset.clone(),
             namespace: finding.namespace.clone(),
             name: finding.rule.clone(),
-            severity: findings::severity(finding).map(normalize),
+            stated_severity: findings::severity(finding),
+            severity_level: findings::severity_level(finding),
             tags: finding.tags.clone(),
         }
     }
 
-    /// Returns the severity label used in filters and counts. The label is `none` if the rule has no severity.
+    /// Returns the stated severity in lowercase and at most 40 characters long.
+    pub fn severity(&self) -> Option<String> {
+        Some(self.stated_severity.as_ref()?.trim().to_lowercase().chars().take(MAX_SEVERITY_CHARS).collect())
+    }
+
+    /// Returns the name of the severity level, or `none` if the rule has no level.
     pub(crate) fn severity_label(&self) -> &str {
-        self.severity.as_deref().unwrap_or("none")
+        self.severity_level.map_or("none", Severity::as_str)
     }
 }
 

@@ -15,8 +15,8 @@ use crate::{
 
 /// An immutable view of an [`Index`](crate::Index).
 ///
-/// A findings object can be replaced, for example after the rules change. The old findings remain visible until the
-/// replacement is indexed. Until then, [`Coverage`] counts the new findings as pending.
+/// A findings object can be replaced, after the rules change or when segments are merged. The old findings remain
+/// visible until the replacement is indexed. Until then, [`Coverage`] counts the new findings as pending.
 #[derive(Debug, Default)]
 pub struct Snapshot {
     pub(crate) runs: Vec<LiveRun>,
@@ -25,6 +25,8 @@ pub struct Snapshot {
     coverage: Coverage,
     pending: Vec<Arc<v1::FindingsObject>>,
     unreadable: Vec<Arc<v1::FindingsObject>>,
+    /// The objects that are visible although the leader no longer lists their segments.
+    pub(crate) unlisted: Vec<Listed>,
 }
 
 /// An index file (run), and which of its findings objects are still visible to queries.
@@ -35,6 +37,10 @@ pub struct Snapshot {
 pub(crate) struct LiveRun {
     pub(crate) run: Arc<Run>,
     pub(crate) sources: Vec<Option<Source>>,
+    /// Whether any source has gone files.
+    pub(crate) has_gone: bool,
+    /// Whether any source is no longer listed.
+    pub(crate) has_unlisted: bool,
 }
 
 /// The leader's list entry for one indexed findings object.
@@ -44,6 +50,8 @@ pub(crate) struct Source {
     /// Index into the snapshot's corpora.
     pub(crate) corpus: usize,
     pub(crate) segment: u32,
+    /// Whether the segment was merged into one whose findings are not indexed yet.
+    pub(crate) is_unlisted: bool,
 }
 
 impl Source {
@@ -77,6 +85,8 @@ pub struct Entry {
     pub first_found: Option<Timestamp>,
     /// Whether the file has since been deleted or changed.
     pub gone: bool,
+    /// The patterns and offsets of the first matches, as CSV exports show them.
+    pub match_positions: String,
     occurrence: u32,
 }
 
@@ -94,7 +104,14 @@ impl Entry {
 }
 
 impl Snapshot {
-    pub(crate) fn new(runs: &[Arc<Run>], rules: &[Arc<Rule>], listing: &[Listed], lost: &HashSet<ObjectKey>) -> Self {
+    /// `unlisted` has objects that were listed earlier. They are visible only while their replacements may be pending.
+    pub(crate) fn new(
+        runs: &[Arc<Run>],
+        rules: &[Arc<Rule>],
+        listing: &[Listed],
+        unlisted: &[Listed],
+        lost: &HashSet<ObjectKey>,
+    ) -> Self {
         // If an object is in several runs, the newest one wins.
         let (mut by_key, mut by_slot) = (HashMap::default(), HashMap::default());
         for (run_index, run) in runs.iter().enumerate() {
@@ -103,21 +120,54 @@ impl Snapshot {
                 by_slot.insert(&key.slot, (run_index, object_index));
             }
         }
-        let runs = runs.iter().map(|run| LiveRun { run: run.clone(), sources: vec![None; run.objects.len()] });
+        let runs = runs.iter().map(|run| LiveRun {
+            run: run.clone(),
+            sources: vec![None; run.objects.len()],
+            has_gone: false,
+            has_unlisted: false,
+        });
         let mut snapshot = Self { runs: runs.collect(), rules: rules.to_vec(), ..Self::default() };
         let mut corpora = HashMap::default();
+        let locate = |key: &ObjectKey| by_key.get(key).or_else(|| by_slot.get(&key.slot)).copied();
+        // For each hunt, the highest pending segment without earlier findings. A merge appends such a segment.
+        let mut appended = HashMap::default();
         for Listed { key, object } in listing {
-            let exact = by_key.get(key);
-            snapshot.account_for(object, exact.is_some(), lost.contains(key));
-            let Some(&(run_index, object_index)) = exact.or_else(|| by_slot.get(&key.slot)) else { continue };
-            let corpus = *corpora.entry(key_name(object.corpus.as_ref())).or_insert_with_key(|name| {
-                snapshot.corpora.push((*name).to_owned());
-                snapshot.corpora.len() - 1
-            });
-            let segment = object.segment.as_ref().map_or(0, |segment| segment.ordinal);
-            snapshot.runs[run_index].sources[object_index] = Some(Source { object: object.clone(), corpus, segment });
+            snapshot.account_for(object, by_key.contains_key(key), lost.contains(key));
+            match locate(key) {
+                Some(position) => snapshot.show(position, object, false, &mut corpora),
+                None if lost.contains(key) => {}
+                None => {
+                    let highest = appended.entry((object.corpus_id, object.ruleset_id)).or_insert(0);
+                    *highest = ordinal(object).max(*highest);
+                }
+            }
+        }
+        for listed @ Listed { key, object } in unlisted {
+            let highest = appended.get(&(object.corpus_id, object.ruleset_id));
+            if let Some(position) = locate(key).filter(|_| highest.is_some_and(|highest| ordinal(object) < *highest)) {
+                snapshot.show(position, object, true, &mut corpora);
+                snapshot.unlisted.push(listed.clone());
+            }
         }
         snapshot
+    }
+
+    /// Makes the rows of an object in a run visible. `corpora` maps names to positions in `self.corpora`.
+    fn show<'a>(
+        &mut self,
+        (run, position): (usize, usize),
+        object: &'a Arc<v1::FindingsObject>,
+        is_unlisted: bool,
+        corpora: &mut HashMap<&'a str, usize>,
+    ) {
+        let corpus = *corpora.entry(key_name(object.corpus.as_ref())).or_insert_with_key(|name| {
+            self.corpora.push((*name).to_owned());
+            self.corpora.len() - 1
+        });
+        let live = &mut self.runs[run];
+        live.sources[position] = Some(Source { object: object.clone(), corpus, segment: ordinal(object), is_unlisted });
+        live.has_gone |= !object.gone.is_empty();
+        live.has_unlisted |= is_unlisted;
     }
 
     fn account_for(&mut self, object: &Arc<v1::FindingsObject>, is_indexed: bool, is_lost: bool) {
@@ -149,9 +199,9 @@ impl Snapshot {
 
     /// Reads the attributes of a finding that a query of this snapshot returned.
     pub fn entry(&self, hit: &Hit) -> Result<Entry> {
-        let LiveRun { run, sources } = &self.runs[hit.run];
+        let LiveRun { run, sources, .. } = &self.runs[hit.run];
         let source = sources[hit.object].as_ref().expect("queries return only rows of listed objects");
-        let Record { path, size, sha256, member } = run.record(hit.row)?;
+        let Record { path, size, sha256, member, match_positions } = run.record(hit.row)?;
         Ok(Entry {
             id: hit.id(),
             rule: self.rules[hit.rule].clone(),
@@ -162,7 +212,12 @@ impl Snapshot {
             member,
             first_found: (hit.cursor.time > 0).then_some(Timestamp(hit.cursor.time)),
             gone: source.is_gone(hit.file),
+            match_positions,
             occurrence: hit.cursor.occurrence,
         })
     }
+}
+
+fn ordinal(object: &v1::FindingsObject) -> u32 {
+    object.segment.as_ref().map_or(0, |segment| segment.ordinal)
 }

@@ -11,7 +11,7 @@
 
 use serde::Serialize;
 use serde_json::Value;
-use types::{Member, Timestamp};
+use types::{Digest, Severity, Timestamp};
 
 use crate::{Enrichment, Finding, LookupResult, Match};
 
@@ -38,7 +38,14 @@ struct FileAttributes<'a> {
     segment: u32,
     file: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
-    member: Option<&'a Member>,
+    member: Option<MemberJson<'a>>,
+}
+
+#[derive(Serialize)]
+struct MemberJson<'a> {
+    path: &'a [String],
+    size: u64,
+    sha256: Digest,
 }
 
 #[derive(Serialize)]
@@ -56,6 +63,7 @@ struct Rule<'a, T> {
     first_found: Option<String>,
     first_found_ms: Option<u64>,
     severity: Option<String>,
+    severity_level: Option<Severity>,
     unit: String,
     engine: &'a str,
     engine_version: &'a str,
@@ -121,7 +129,7 @@ pub fn line_with<T: Serialize>(
         corpus: &finding.corpus,
         segment: finding.segment,
         file: finding.file,
-        member: finding.member.as_ref(),
+        member: finding.member.as_ref().map(|it| MemberJson { path: &it.path, size: it.size, sha256: it.sha256 }),
     });
     let rules = findings.iter().map(|finding| rule(finding, extra(finding))).collect();
     let line = FileLine { path, rules, attributes };
@@ -148,6 +156,7 @@ fn rule<T>(finding: &Finding, extra: T) -> Rule<'_, T> {
         first_found: finding.first_found.and_then(rfc3339),
         first_found_ms: finding.first_found.map(|time| time.0),
         severity: crate::severity(finding),
+        severity_level: crate::severity_level(finding),
         unit: finding.unit.to_string(),
         engine: &finding.engine,
         engine_version: &finding.engine_version,

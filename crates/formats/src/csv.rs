@@ -2,10 +2,11 @@
 
 use std::borrow::Cow;
 
-use findings::Finding;
+use findings::{Finding, FindingId};
+use types::{Digest, Member, Severity, Timestamp};
 
 use crate::{
-    TriageState, data,
+    Decision, TriageState, data,
     event::Event,
     text::{printable, rfc3339},
 };
@@ -13,7 +14,7 @@ use crate::{
 /// Maximum number of matches in a cell. Excel allows 32,767 characters per cell.
 const MAX_MATCHES: usize = 20;
 
-const COLUMNS: [&str; 18] = [
+const COLUMNS: [&str; 20] = [
     "id",
     "first_found",
     "ruleset",
@@ -32,41 +33,99 @@ const COLUMNS: [&str; 18] = [
     "triaged_by",
     "triaged_at",
     "matches",
+    "gone",
+    "severity_level",
 ];
 
 /// Escapes a cell with a leading apostrophe if a spreadsheet would otherwise evaluate it as a formula.
-pub fn spreadsheet_text(cell: Cow<'_, str>) -> Cow<'_, str> {
+fn spreadsheet_text(cell: Cow<'_, str>) -> Cow<'_, str> {
     let is_formula = cell.starts_with(['\t', '\r', '\n']) || cell.trim_start().starts_with(['=', '+', '-', '@']);
     if is_formula { format!("'{cell}").into() } else { cell }
 }
 
-pub(crate) fn header() -> String {
+/// The values of one row.
+#[derive(Debug)]
+pub struct CsvRow<'a> {
+    pub id: FindingId,
+    pub first_found: Option<Timestamp>,
+    pub ruleset: &'a str,
+    pub namespace: &'a str,
+    pub rule: &'a str,
+    /// The severity as the rule states it.
+    pub severity: Option<&'a str>,
+    pub severity_level: Option<Severity>,
+    pub tags: &'a [String],
+    pub corpus: &'a str,
+    pub path: &'a [u8],
+    pub sha256: Digest,
+    pub size: u64,
+    pub member: Option<&'a Member>,
+    pub decision: Option<Decision<'a>>,
+    /// The text of the cell; see [`csv_match_positions`].
+    pub matches: &'a str,
+    pub is_gone: bool,
+}
+
+impl CsvRow<'_> {
+    /// Returns the row as one line, with its newline.
+    pub fn line(&self) -> String {
+        let (member, decision) = (self.member, self.decision);
+        let member_path = member.map(|member| member.path.join(types::MEMBER_SEPARATOR)).unwrap_or_default();
+        record([
+            self.id.to_string().into(),
+            self.first_found.map(rfc3339).unwrap_or_default().into(),
+            self.ruleset.into(),
+            self.namespace.into(),
+            self.rule.into(),
+            self.severity.unwrap_or_default().into(),
+            self.tags.join(" ").into(),
+            self.corpus.into(),
+            corpus::display_key(self.path).into(),
+            self.sha256.to_string().into(),
+            self.size.to_string().into(),
+            corpus::display_key(member_path.as_bytes()).into(),
+            member.map(|member| member.sha256.to_string()).unwrap_or_default().into(),
+            decision.map_or(TriageState::New, |decision| decision.state).as_str().into(),
+            decision.map_or("", |decision| decision.note).into(),
+            decision.map_or("", |decision| decision.user).into(),
+            decision.map(|decision| rfc3339(decision.at)).unwrap_or_default().into(),
+            self.matches.into(),
+            self.is_gone.to_string().into(),
+            self.severity_level.map_or("", Severity::as_str).into(),
+        ])
+    }
+}
+
+/// Returns the line with the names of the columns.
+pub fn csv_header() -> String {
     record(COLUMNS.map(Cow::Borrowed))
 }
 
+/// Returns the text of a finding's `matches` cell without the matched bytes.
+pub fn csv_match_positions(finding: &Finding) -> String {
+    matches(finding, false)
+}
+
 pub(crate) fn row(event: &Event<'_>, finding: &Finding) -> String {
-    let (member, decision) = (finding.member.as_ref(), event.decision);
-    let member_path = member.map(|member| member.path.join(types::MEMBER_SEPARATOR)).unwrap_or_default();
-    record([
-        event.id.to_string().into(),
-        finding.first_found.map(rfc3339).unwrap_or_default().into(),
-        finding.ruleset.as_str().into(),
-        finding.namespace.as_str().into(),
-        finding.rule.as_str().into(),
-        findings::severity(finding).unwrap_or_default().into(),
-        finding.tags.join(" ").into(),
-        finding.corpus.as_str().into(),
-        corpus::display_key(&finding.path).into(),
-        finding.sha256.to_string().into(),
-        finding.size.to_string().into(),
-        corpus::display_key(member_path.as_bytes()).into(),
-        member.map(|member| member.sha256.to_string()).unwrap_or_default().into(),
-        decision.map_or(TriageState::New, |decision| decision.state).as_str().into(),
-        decision.map_or("", |decision| decision.note).into(),
-        decision.map_or("", |decision| decision.user).into(),
-        decision.map(|decision| rfc3339(decision.at)).unwrap_or_default().into(),
-        matches(finding, event.include_matches).into(),
-    ])
+    CsvRow {
+        id: finding.id(),
+        first_found: finding.first_found,
+        ruleset: &finding.ruleset,
+        namespace: &finding.namespace,
+        rule: &finding.rule,
+        severity: findings::severity(finding).as_deref(),
+        severity_level: event.severity,
+        tags: &finding.tags,
+        corpus: &finding.corpus,
+        path: &finding.path,
+        sha256: finding.sha256,
+        size: finding.size,
+        member: finding.member.as_ref(),
+        decision: event.decision,
+        matches: &matches(finding, event.include_matches),
+        is_gone: event.is_gone,
+    }
+    .line()
 }
 
 /// Formats matches as `$a@0x10; $b@0x20`, or with their bytes as `$a@0x10="text"`.

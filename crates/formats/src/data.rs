@@ -5,6 +5,7 @@ use std::{borrow::Cow, cmp::Reverse, fmt::Write as _};
 
 use findings::{Enrichment, Finding, Match};
 use serde_json::{Map, Value, json};
+use types::Member;
 
 use crate::{
     RetrohuntSummary,
@@ -103,13 +104,18 @@ fn finding_fields(event: &Event<'_>, finding: &Finding) -> Map<String, Value> {
         ("path_hex", path_hex(&finding.path).into()),
         ("sha256", finding.sha256.to_string().into()),
         ("size", finding.size.into()),
-        ("member", json!(finding.member)),
+        ("member", finding.member.as_ref().map(member).into()),
+        ("gone", event.is_gone.then_some(true).into()),
         ("first_found", finding.first_found.map(rfc3339).into()),
         ("matches", matches.map(|found| pattern_match(found, event.include_matches)).collect()),
         ("enrichment", non_empty_array(enrichment)),
         ("triage", triage(event)),
         ("truncated", is_truncated.into()),
     ])
+}
+
+fn member(member: &Member) -> Value {
+    json!({"path": member.path, "size": member.size, "sha256": member.sha256})
 }
 
 fn summary_fields(hunt: &RetrohuntSummary) -> Map<String, Value> {

@@ -26,6 +26,8 @@ pub(crate) struct Event<'a> {
     pub(crate) severity: Option<Severity>,
     pub(crate) discovery: Option<Discovery>,
     pub(crate) decision: Option<Decision<'a>>,
+    /// Whether the finding's file has since been deleted or changed.
+    pub(crate) is_gone: bool,
     /// The rule's metadata in source order. Empty unless the event is a finding.
     pub(crate) metadata: Vec<(String, Value)>,
     pub(crate) include_matches: bool,
@@ -62,7 +64,7 @@ impl<'a> Event<'a> {
     pub(crate) fn of_alert(alert: &'a Alert, options: &RequestOptions<'a>) -> Self {
         let (body, severity, discovery) = match &alert.subject {
             Subject::Finding { finding, discovery } => {
-                (Body::Finding(finding), crate::severity(finding), Some(*discovery))
+                (Body::Finding(finding), findings::severity_level(finding), Some(*discovery))
             }
             Subject::Unscanned { file, discovery } => (Body::Unscanned(file), Some(Severity::Low), Some(*discovery)),
             Subject::CapNotice(notice) => (Body::CapNotice(notice), Some(Severity::Informational), None),
@@ -79,6 +81,7 @@ impl<'a> Event<'a> {
             severity,
             discovery,
             decision: None,
+            is_gone: false,
             metadata: if let Body::Finding(finding) = body { metadata(finding) } else { Vec::new() },
             include_matches: options.include_matches,
             limits: Limits::ALERT,
@@ -93,9 +96,10 @@ impl<'a> Event<'a> {
             tenant: &finding.tenant,
             body: Body::Finding(finding),
             url: None,
-            severity: crate::severity(finding),
+            severity: findings::severity_level(finding),
             discovery: None,
             decision,
+            is_gone: false,
             metadata: metadata(finding),
             include_matches: options.include_matches,
             limits: Limits::NONE,

@@ -17,15 +17,13 @@ mod ocsf;
 mod report;
 mod request;
 mod sarif;
-mod severity;
 mod slack;
 mod text;
 mod triage;
 
-pub use self::csv::spreadsheet_text;
+pub use self::csv::{CsvRow, csv_header, csv_match_positions};
 pub use alert::{Alert, AlertId, CapNotice, Discovery, RetrohuntSummary, Subject, UnscannedFile};
 pub use report::{Report, ReportFormat, ReportOptions};
 pub use request::{Request, RequestOptions, max_batch_size};
 pub use sarif::Problem;
-pub use severity::severity;
 pub use triage::{Decision, TriageState};

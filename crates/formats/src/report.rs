@@ -47,7 +47,12 @@ impl Report {
 
     /// Returns the text for a finding. The first call also includes the report's header.
     pub fn finding(&mut self, finding: &Finding, decision: Option<Decision<'_>>) -> String {
-        let event = Event::of_finding(finding, decision, self.options);
+        self.finding_in(finding, decision, false)
+    }
+
+    /// Like [`Self::finding`]. `is_gone` is whether the finding's file has since been deleted or changed.
+    pub fn finding_in(&mut self, finding: &Finding, decision: Option<Decision<'_>>, is_gone: bool) -> String {
+        let event = Event { is_gone, ..Event::of_finding(finding, decision, self.options) };
         let header = self.header();
         let text = match self.format {
             ReportFormat::Csv => csv::row(&event, finding),
@@ -80,7 +85,7 @@ impl Report {
             return String::new();
         }
         match self.format {
-            ReportFormat::Csv => csv::header(),
+            ReportFormat::Csv => csv::csv_header(),
             ReportFormat::Ocsf | ReportFormat::Ecs => String::new(),
             ReportFormat::Sarif => sarif::header(),
         }

@@ -82,6 +82,7 @@ pub(crate) fn tables(mut tables: Vec<v1::Table>) -> Vec<v1::Table> {
         ("full_path", text),
         ("member_bytes", integer),
         ("member_sha256", text),
+        ("severity_level", text),
     ];
     tables.push(v1::Table {
         name: "findings".to_owned(),
@@ -198,8 +199,8 @@ impl Database {
         self.insert_into(&table, rows.into_iter().map(|row| row.cells.into_iter().map(cell).collect()))
     }
 
-    /// Inserts the findings of one segment. `gone` lists the segment's deleted or changed files in ascending order.
-    pub(crate) fn insert_findings(&mut self, findings: &[Finding], gone: &[u32], reads: &Reads) -> Result<()> {
+    /// Inserts findings. `is_gone` is whether their files have since been deleted or changed.
+    pub(crate) fn insert_findings(&mut self, findings: &[Finding], is_gone: bool, reads: &Reads) -> Result<()> {
         let text = |text: &str| Value::Text(text.to_owned());
         let integer = |number: u64| Value::Integer(i64::try_from(number).unwrap_or(i64::MAX));
         let matches_wanted = reads.has_column("findings", "matches");
@@ -223,12 +224,13 @@ impl Database {
                 text(&finding.metadata),
                 if matches_wanted { Value::Text(ndjson::strings(finding)) } else { Value::Null },
                 integer(finding.found_in.into()),
-                integer(gone.binary_search(&finding.file).is_ok().into()),
+                integer(is_gone.into()),
                 finding.first_found.map_or(Value::Null, |time| integer(time.0)),
                 member.map_or(Value::Null, |member| Value::Text(serde_json::json!(member.path).to_string())),
                 text(&file_name(&finding.full_path()).0),
                 member.map_or(Value::Null, |member| integer(member.size)),
                 member.map_or(Value::Null, |member| Value::Text(member.sha256.to_string())),
+                findings::severity_level(finding).map_or(Value::Null, |level| text(level.as_str())),
             ]
         };
         self.insert_into("findings", findings.iter().map(row))
@@ -395,9 +397,9 @@ mod tests {
         let bytes = include_bytes!("../../findings/testdata/findings-67ba489.parquet");
         let stored = findings::decode(bytes.as_slice().into()).unwrap().remove(0);
         let sha256 = Digest::of(b"abc");
-        let member = Some(types::Member { path: vec!["b.tar".to_owned(), "c.exe".to_owned()], size: 3, sha256 });
+        let member = Some(types::Member::new(vec!["b.tar".to_owned(), "c.exe".to_owned()], 3, sha256));
         let mut database = database();
-        database.insert_findings(&[stored.clone(), Finding { member, ..stored }], &[], &Reads::default()).unwrap();
+        database.insert_findings(&[stored.clone(), Finding { member, ..stored }], false, &Reads::default()).unwrap();
         let query = "select json_array(path, full_path, json(member_path), member_bytes, member_sha256) from findings";
         let mut statement = database.prepare(query).unwrap();
         let rows = statement.query_map([], |row| row.get::<_, String>(0)).unwrap();

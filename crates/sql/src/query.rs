@@ -2,7 +2,7 @@
 
 use client::{
     Cluster, Members,
-    findings::{ObjectReader, SkippedObjects},
+    findings::{Filter, ObjectReader, Pass, SkippedObjects},
 };
 use protocol::v1::{self, read_tables_response::Part};
 use rusqlite::types::{Value, ValueRef};
@@ -95,10 +95,12 @@ impl Query {
             }
         }
         let mut reader = ObjectReader::new(cluster);
-        for object in findings_objects {
-            let findings = self.skipped.fetch(&object, &mut reader).await?;
-            self.database.insert_findings(&findings, &object.gone, reads)?;
+        let filter = Filter { gone: true, ..Filter::default() };
+        let mut pass = Pass::over(findings_objects, tenant.clone(), &filter)?;
+        while let Some(batch) = pass.next(&mut reader).await? {
+            self.database.insert_findings(&batch.findings, batch.is_gone, reads)?;
         }
+        self.skipped = pass.finish(false).skipped;
         if reads.has_column("exceptions", "name") {
             self.missing_names = match self.log_index {
                 Some(_) => names::fill(&mut self.database, cluster, &head.storage_url, tenant).await?,

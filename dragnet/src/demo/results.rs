@@ -1,6 +1,6 @@
 //! Prints findings and receipts for the demo.
 
-use std::{collections::BTreeMap, ops::ControlFlow};
+use std::{cmp::Reverse, collections::BTreeMap, ops::ControlFlow};
 
 use ::findings::{Finding, LookupResult};
 use anyhow::{Result, bail};
@@ -91,7 +91,9 @@ impl FindingsSummary {
     /// Prints the most severe rules, each with its first findings.
     pub(super) fn print(&self, out: &mut Out) -> Result<()> {
         let mut rules: Vec<_> = self.rules.iter().collect();
-        rules.sort_by_key(|(_, found)| (found.first.first().map_or(u8::MAX, severity_rank), found.total()));
+        rules.sort_by_key(|(_, found)| {
+            (Reverse(found.first.first().and_then(::findings::severity_level)), found.total())
+        });
         for ((ruleset, rule), found) in rules.iter().take(RULES_SHOWN) {
             out.line(format!("  {ruleset}/{rule} matched {}", found.describe()))?;
             found.first.iter().try_for_each(|finding| print_finding(finding, out))?;
@@ -107,15 +109,6 @@ impl FindingsSummary {
 pub(super) fn print_finding(finding: &Finding, out: &mut Out) -> Result<()> {
     let text = render::findings::format_finding(finding, &finding.rule, false);
     text.lines().try_for_each(|line| out.line(format!("    {line}")))
-}
-
-/// Returns a sort key that puts the highest severity first.
-fn severity_rank(finding: &Finding) -> u8 {
-    let has_severity = |level: &str| finding.metadata.contains(&format!("[\"severity\",\"{level}\"]"));
-    ["critical", "high", "medium", "low", "info"]
-        .into_iter()
-        .position(has_severity)
-        .map_or(5, |index| u8::try_from(index).unwrap_or(5))
 }
 
 /// Prints one line per receipt, and checks that each adds up and has no pending files.

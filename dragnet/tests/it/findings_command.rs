@@ -1,6 +1,11 @@
 //! Tests the IDs, triage states and rule index of `dragnet findings`.
 
-use std::{fs, path::Path};
+use std::{
+    fs,
+    io::{BufRead as _, BufReader},
+    path::Path,
+    process::Stdio,
+};
 
 use crate::cluster::{Cluster, stderr, stdout};
 
@@ -61,4 +66,31 @@ fn rule_index_skips_objects_without_changing_the_output() {
     fs::remove_dir_all(cluster.data().join("objects/findings/default/words/v1/barn")).unwrap();
     assert_eq!(search(&cache, &[]), expected);
     assert!(!search(&cache, &["--no-cache"]).0);
+}
+
+#[test]
+fn slow_reader_gets_every_finding_once_although_its_objects_are_replaced_and_deleted() {
+    const FILES: usize = 400;
+    let cluster = start();
+    // The findings of this corpus overfill a pipe, so the reader blocks before it fetches those of the last one.
+    let names: Vec<_> = (0..FILES).map(|number| number.to_string()).collect();
+    let files: Vec<_> = names.iter().map(|name| (name.as_str(), "hay")).collect();
+    for (name, files) in [("field", &files[..]), ("loft", &files[..1]), ("stack", &files[..1])] {
+        cluster.ok(&["corpus", "add", name, cluster.write_dir(name, files).to_str().unwrap()]);
+    }
+    cluster.ok(&["hunt", "watch", "--until-caught-up"]);
+    let mut command = cluster.command(&["findings", "--json", "--through-leader"]);
+    let mut reader = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(reader.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let first = lines.next().unwrap();
+
+    let rules = format!("{RULES} rule unrelated {{ strings: $a = \"straw\" condition: $a }}");
+    cluster.ok(&["rules", "push", cluster.write_dir("words", &[("words.yar", &rules)]).to_str().unwrap()]);
+    cluster.ok(&["hunt", "watch", "--until-caught-up"]);
+    fs::remove_dir_all(cluster.data().join("objects/findings/default/words/v1")).unwrap();
+
+    let lines: Vec<_> = [first].into_iter().chain(lines).collect();
+    let output = reader.wait_with_output().unwrap();
+    assert_eq!((output.status.success(), stderr(&output).as_str(), lines.len()), (true, "", FILES + 4));
+    assert!(lines.last().unwrap().contains(r#""version":2"#), "the last object was read after its replacement");
 }

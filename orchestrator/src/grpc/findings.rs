@@ -13,7 +13,7 @@ use scheduling::State;
 use store::Store;
 use tokio::{sync::Semaphore, time::timeout};
 use tonic::Status;
-use types::{LeaseId, Name, RulesetKey, RulesetVersion, SegmentOrdinal};
+use types::{CorpusId, LeaseId, Name, RulesetId, RulesetKey, RulesetVersion, SegmentOrdinal};
 
 use super::{gate, lookup};
 
@@ -26,7 +26,7 @@ static READ_PERMITS: Semaphore = Semaphore::const_new(MAX_CONCURRENT_READS);
 /// Timeout for one storage request. Healthy storage responds much sooner.
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A stored object with findings that have not been superseded.
+/// A stored findings object.
 pub(super) struct Object {
     /// The object's storage key.
     pub(super) key: String,
@@ -34,10 +34,10 @@ pub(super) struct Object {
     pub(super) corpus: Name,
 }
 
-/// Returns the findings object that `request` identifies. Fails if the findings have been superseded.
+/// Returns the findings object that `request` identifies.
 ///
-/// Findings of segments that compaction has replaced stay available until garbage collection, because a client may have
-/// listed them just before the compaction.
+/// An object that a rescan or a compaction has replaced stays available until garbage collection, because a client may
+/// have listed it just before.
 pub(super) fn find(state: &State, request: v1::ReadFindingsRequest) -> Result<Object, Status> {
     let v1::ReadFindingsRequest { tenant, corpus, ruleset, corpus_id, ruleset_id, segment, object } = request;
     gate::check_read(state, &tenant)?;
@@ -50,8 +50,8 @@ pub(super) fn find(state: &State, request: v1::ReadFindingsRequest) -> Result<Ob
         let (corpus, ruleset) = (&state.corpus(corpus_id)?.key, &state.ruleset(ruleset_id)?.key);
         let found = state.coverage(corpus_id, ruleset_id)?.findings_of(segment);
         let is_current = found.is_some_and(|found| (found.version, found.lease) == (version, lease));
-        let is_dropped = state.corpus(corpus_id)?.dropped().contains(segment.0);
-        ((is_current || is_dropped) && corpus.tenant == ruleset.tenant).then(|| Object {
+        let is_replaced = is_replaced(state, (corpus_id, ruleset_id), segment, version, lease);
+        ((is_current || is_replaced) && corpus.tenant == ruleset.tenant).then(|| Object {
             key: store::keys::findings(ruleset, version, corpus, segment, lease),
             ruleset: ruleset.clone(),
             corpus: corpus.name.clone(),
@@ -59,6 +59,23 @@ pub(super) fn find(state: &State, request: v1::ReadFindingsRequest) -> Result<Ob
     });
     current
         .ok_or_else(|| Status::not_found("these findings do not exist or have been replaced; list the findings again"))
+}
+
+/// Returns whether a segment's result is newer than the attempt with this version and lease.
+pub(super) fn is_replaced(
+    state: &State,
+    (corpus_id, ruleset_id): (CorpusId, RulesetId),
+    segment: SegmentOrdinal,
+    version: RulesetVersion,
+    lease: LeaseId,
+) -> bool {
+    let (Some(corpus), Some(coverage)) = (state.corpus(corpus_id), state.coverage(corpus_id, ruleset_id)) else {
+        return false;
+    };
+    match coverage.findings_of(segment) {
+        Some(found) => (version, lease.index) < (found.version, found.lease.index),
+        None => corpus.segment(segment).is_some() || corpus.dropped().contains(segment.0),
+    }
 }
 
 /// Streams an object in chunks.

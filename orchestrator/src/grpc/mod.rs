@@ -18,6 +18,7 @@ pub(crate) mod orders;
 mod outbound;
 mod raft;
 mod receipts;
+mod replaced_findings;
 mod retention;
 pub(crate) mod rules;
 mod ruleset;

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use tonic::{Request, Response, Status};
 use types::{CorpusKey, CorpusSelection, CorpusSpec, Name, RulesetKey, RulesetVersion, Timestamp};
 
-use super::{archive_setting, corpus_features, findings, gate, ruleset, segments, views};
+use super::{archive_setting, corpus_features, findings, gate, replaced_findings, ruleset, segments, views};
 use crate::{
     audit,
     auth::{Caller, admit},
@@ -306,11 +306,16 @@ impl scan_server::Scan for Service {
         &self,
         request: Request<v1::ListFindingsRequest>,
     ) -> Result<Response<Self::ListFindingsStream>, Status> {
-        let (caller, v1::ListFindingsRequest { tenant, ruleset, corpus }) = admit(request)?;
+        let (caller, v1::ListFindingsRequest { tenant, ruleset, corpus, replaced }) = admit(request)?;
         let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
         self.0.read_audit.record_read(caller.audit_action("Scan/ListFindings"), &tenant, &ruleset, &corpus).await?;
         let store = self.0.storage.store.clone();
-        let ids = views::HuntFilter { tenant: &tenant, ruleset: &ruleset, corpus: &corpus }.with_findings(&state);
+        let filter = views::HuntFilter { tenant: &tenant, ruleset: &ruleset, corpus: &corpus };
+        if replaced {
+            let objects = replaced_findings::list(state, store, &filter);
+            return Ok(Response::new(audit::until_stopped(objects, self.0.stop.clone()).boxed()));
+        }
+        let ids = filter.with_findings(&state);
         let objects = ids.into_iter().filter_map(move |id| views::findings(&state, store.url(), id));
         Ok(Response::new(stream::iter(objects.map(Ok)).boxed()))
     }
@@ -326,7 +331,7 @@ impl scan_server::Scan for Service {
         let action = caller.audit_action("Scan/ReadFindings");
         self.0.read_audit.record_object_read(action, tenant.0.as_str(), name.as_str(), corpus.as_str()).await?;
         let chunks = findings::read(self.0.storage.store.clone(), key).await?;
-        Ok(Response::new(chunks.take_until(self.0.stop.clone().cancelled_owned()).boxed()))
+        Ok(Response::new(audit::until_stopped(chunks, self.0.stop.clone()).boxed()))
     }
 
     async fn list_exceptions(

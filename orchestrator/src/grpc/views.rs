@@ -324,7 +324,10 @@ pub(crate) type ResultId = (CorpusId, SegmentOrdinal, RulesetId);
 /// These methods return only the IDs of results. Callers build the response messages lazily, because millions of
 /// messages would not fit in memory.
 impl HuntFilter<'_> {
-    fn coverage<'s>(&'s self, state: &'s State) -> impl Iterator<Item = (CorpusId, RulesetId, &'s Coverage)> {
+    pub(super) fn coverage<'s>(
+        &'s self,
+        state: &'s State,
+    ) -> impl Iterator<Item = (CorpusId, RulesetId, &'s Coverage)> {
         let is_match = |wanted: &str, name: &types::Name| wanted.is_empty() || wanted == name.as_str();
         let corpora = state.corpora().filter(move |(_, corpus)| {
             is_listed(state, self.tenant, &corpus.key.tenant) && is_match(self.corpus, &corpus.key.name)

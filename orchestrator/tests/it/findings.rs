@@ -144,3 +144,21 @@ async fn leader_serves_only_current_findings_of_the_tenant() {
     let gone = read(&cluster, valid).await.unwrap_err();
     assert!(gone.code() == Code::NotFound && gone.message().contains("is missing from"), "{gone}");
 }
+
+#[tokio::test]
+async fn listed_objects_stay_readable_after_a_rescan_replaces_them() {
+    let (cluster, _worker, objects) = with_findings().await;
+    write(&cluster, &objects[0], b"earlier");
+    cluster.put_ruleset("one", "rule one {condition: true} rule two {condition: true}").await;
+    eventually("both segments are rescanned", async || {
+        listed(&cluster).await.iter().all(|object| object.version.as_ref().unwrap().number == 2).then_some(())
+    })
+    .await;
+    assert_eq!(read(&cluster, request_for(&objects[0])).await.unwrap().1, b"earlier");
+
+    let mut client = ScanClient::new(protocol::client::channel(cluster.address(0)).unwrap());
+    let request = v1::ListFindingsRequest { replaced: true, ..v1::ListFindingsRequest::default() };
+    let replaced = client.list_findings(request).await.unwrap().into_inner();
+    let replaced: Vec<_> = replaced.map(|object| request_for(&object.unwrap())).collect().await;
+    assert_eq!(replaced, [request_for(&objects[0])]);
+}

@@ -13,7 +13,7 @@ use findings::Finding;
 use protocol::v1;
 use tokio::time::{Instant, sleep};
 
-use super::{Args, Printer};
+use super::{Args, Printer, Standing};
 use crate::{
     render::{Out, one_line},
     report::notify,
@@ -132,10 +132,10 @@ impl<'a, 'p> IncrementalPrinter<'a, 'p> {
     /// cannot lose a finding.
     fn print(&mut self, batch: &UnseenBatch) -> Result<()> {
         let rows = self.printer.select(&batch.findings);
-        self.printer.print(&rows, self.out)?;
+        self.printer.print(&rows, Standing { is_gone: batch.is_gone, ..Standing::default() }, self.out)?;
         self.out.flush()?;
         let ids: Vec<_> = rows.iter().map(Finding::id).collect();
-        let object = (!self.printer.has_reached_limit()).then_some(batch.object);
+        let object = batch.object.filter(|_| !self.printer.has_reached_limit());
         Ok(self.cursor.record(&ids, object)?)
     }
 }

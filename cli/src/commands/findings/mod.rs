@@ -1,5 +1,6 @@
 //! `dragnet findings`: prints findings with their files and matched bytes.
 
+mod by_id;
 mod follow;
 mod print;
 mod since;
@@ -10,16 +11,22 @@ mod unscanned;
 use std::{num::NonZeroU64, ops::ControlFlow, path::PathBuf};
 
 use anyhow::Result;
+use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use client::{
     Cluster,
     findings::{Filter, Glob, ObjectReader, ReadSummary, RuleNames, incomplete, read_indexed},
     names,
     triage::TriageState,
 };
+use findings::FindingId;
 use findings_index::RuleIndex;
-use types::Name;
+use types::{Name, Severity};
 
-use self::{follow::IncrementalPrinter, print::Printer, since::Since};
+use self::{
+    follow::IncrementalPrinter,
+    print::{Printer, Standing},
+    since::Since,
+};
 use super::Context;
 use crate::{
     dirs, parse,
@@ -56,7 +63,7 @@ pub struct Args {
     #[arg(long, value_name = "NAME")]
     ruleset: Option<Name>,
     /// Show only rules whose name matches; * matches any characters, ? matches one
-    #[arg(long, value_name = "GLOB")]
+    #[arg(long, value_name = "GLOB", value_parser = parse_rule)]
     rule: Option<Glob>,
     /// Show only findings in this corpus
     #[arg(long, value_name = "NAME")]
@@ -68,6 +75,17 @@ pub struct Args {
     /// Show only findings in these triage states: new, in_progress, resolved or false_positive
     #[arg(long, value_name = "STATE", value_delimiter = ',')]
     state: Vec<TriageState>,
+    /// Show only rules with this severity level or a higher one
+    #[arg(long, value_name = "LEVEL")]
+    #[arg(value_parser = PossibleValuesParser::new(Severity::ALL.map(Severity::as_str))
+        .try_map(|text| text.parse::<Severity>()))]
+    min_severity: Option<Severity>,
+    /// Show only the finding with this ID, even if its file is gone or its rule was changed or removed
+    #[arg(long, value_name = "ID")]
+    #[arg(conflicts_with_all = [
+        "ruleset", "rule", "corpus", "since", "state", "min_severity", "limit", "follow", "cursor",
+    ])]
+    id: Option<FindingId>,
     /// Stop after this many findings
     #[arg(long, value_name = "N", value_parser = parse::at_least_one)]
     limit: Option<NonZeroU64>,
@@ -95,10 +113,17 @@ pub struct Args {
     no_cache: bool,
 }
 
+fn parse_rule(text: &str) -> Result<Glob, String> {
+    types::check_rule_pattern(text)?;
+    let Ok(glob) = text.parse::<Glob>();
+    Ok(glob)
+}
+
 impl Args {
     fn filter(&self) -> Filter {
         let (ruleset, corpus, rule) = (self.ruleset.clone(), self.corpus.clone(), self.rule.clone());
-        Filter { ruleset, corpus, rule, since: self.since.map(|since| since.0), gone: self.gone }
+        let since = self.since.map(|since| since.0);
+        Filter { ruleset, corpus, rule, since, gone: self.gone, min_severity: self.min_severity, id: None }
     }
 
     fn reader<'a>(&self, cluster: &'a Cluster) -> ObjectReader<'a> {
@@ -129,6 +154,9 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     if is_incremental && format == Format::Sarif {
         let text = "a SARIF log is one complete document; with --follow or --cursor, use json, csv, ocsf or ecs";
         return Err(UsageError(text.to_owned()).into());
+    }
+    if let Some(id) = args.id {
+        return Box::pin(by_id::print(id, &args, cluster, Printer::new(&args, format), out)).await;
     }
     let (ruleset, corpus) = (args.ruleset.as_ref(), args.corpus.as_ref());
     names::ensure_exists(cluster, ruleset, corpus).await?;
@@ -166,9 +194,9 @@ async fn print_all(args: &Args, cluster: &Cluster, printer: &mut Printer<'_>, ou
     let cache_dir = dirs::cache_dir().ok().filter(|_| filter.rule.is_some() && !args.no_cache);
     let mut index = cache_dir.map(|dir| RuleIndex::open(&dir.join("findings"), cluster.addresses(), cluster.tenant()));
     let rule_names = index.as_mut().map(|index| index as &mut dyn RuleNames);
-    let result = read_indexed(args.reader(cluster), &filter, rule_names, |rows| {
+    let result = read_indexed(args.reader(cluster), &filter, rule_names, |rows, is_gone| {
         let rows = printer.select(rows);
-        printer.print(&rows, out)?;
+        printer.print(&rows, Standing { is_gone, ..Standing::default() }, out)?;
         anyhow::Ok(if printer.has_reached_limit() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     })
     .await;

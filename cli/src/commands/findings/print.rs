@@ -3,9 +3,10 @@
 use std::{borrow::Cow, num::NonZeroU64};
 
 use anyhow::Result;
-use client::{Cluster, triage::TriageState};
+use client::{Cluster, findings::RuleStatus, triage::TriageState};
 use findings::Finding;
 use findings_index::Triage;
+use serde::Serialize;
 
 use super::{Args, triage};
 use crate::render::{
@@ -13,6 +14,20 @@ use crate::render::{
     export::{Export, Format},
     findings::{RuleSummary, format_finding, print_ndjson_with},
 };
+
+/// What has happened to the file and the rule of a finding since it was found.
+#[derive(Clone, Copy, Default, Serialize)]
+pub(super) struct Standing {
+    /// Whether the file has since been deleted or changed.
+    #[serde(rename = "gone")]
+    pub(super) is_gone: bool,
+    /// Set only for `--id`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) rule_status: Option<RuleStatus>,
+    /// Whether the finding is only in the results of an earlier ruleset version.
+    #[serde(rename = "superseded", skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_superseded: bool,
+}
 
 pub(super) struct Printer<'a> {
     /// The writer for CSV, OCSF, ECS or SARIF output. `None` for text and JSON.
@@ -65,18 +80,23 @@ impl<'a> Printer<'a> {
     }
 
     /// Prints findings, which must be sorted by file and member.
-    pub(super) fn print(&mut self, rows: &[Finding], out: &mut Out) -> Result<()> {
+    pub(super) fn print(&mut self, rows: &[Finding], standing: Standing, out: &mut Out) -> Result<()> {
         let decisions = &self.decisions;
         if let Some(export) = &mut self.export {
-            return rows.iter().try_for_each(|row| export.finding(row, triage::decision(row, decisions), out));
+            return rows
+                .iter()
+                .try_for_each(|row| export.finding_in(row, triage::decision(row, decisions), standing.is_gone, out));
         }
         if out.is_json() {
-            return print_ndjson_with(rows, out, |row| triage::json_fields(row, decisions));
+            return print_ndjson_with(rows, out, |row| triage::json_fields(row, standing, decisions));
         }
         rows.iter().for_each(|row| self.summary.add(row));
         for row in rows {
             out.line(format_finding(row, &self.summary.name(row), self.all_matches))?;
             out.line(triage::text_line(row, decisions))?;
+            if standing.is_gone {
+                out.line("    the file has since been deleted or changed")?;
+            }
         }
         Ok(())
     }

@@ -43,6 +43,8 @@ fn no_findings(args: &Args, unfinished: Option<&str>) -> String {
     if !args.state.is_empty() {
         let states: Vec<_> = args.state.iter().map(|state| state.as_str()).collect();
         format!("no matching findings in state {}{pending}", states.join(" or "))
+    } else if let Some(level) = args.min_severity {
+        format!("no matching findings of severity {level} or higher{pending}")
     } else if let Some(Since(since)) = args.since {
         format!("no new findings since {}{pending}", utc(since.0))
     } else if pending.is_empty() {

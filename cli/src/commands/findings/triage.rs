@@ -5,6 +5,7 @@ use findings::{Finding, FindingId};
 use findings_index::Triage;
 use serde::Serialize;
 
+use super::Standing;
 use crate::render::{one_line, utc};
 
 /// The finding ID and triage fields that are added to each matching rule in the JSON output.
@@ -12,6 +13,8 @@ use crate::render::{one_line, utc};
 pub(super) struct JsonFields<'a> {
     id: FindingId,
     triage: JsonTriage<'a>,
+    #[serde(flatten)]
+    standing: Standing,
 }
 
 #[derive(Serialize)]
@@ -22,7 +25,7 @@ struct JsonTriage<'a> {
     at_ms: Option<u64>,
 }
 
-pub(super) fn json_fields<'a>(finding: &Finding, triage: &'a Triage) -> JsonFields<'a> {
+pub(super) fn json_fields<'a>(finding: &Finding, standing: Standing, triage: &'a Triage) -> JsonFields<'a> {
     let id = finding.id();
     let decision = triage.decision(&id);
     let triage = JsonTriage {
@@ -31,7 +34,7 @@ pub(super) fn json_fields<'a>(finding: &Finding, triage: &'a Triage) -> JsonFiel
         user: decision.map(|decision| decision.user.as_str()),
         at_ms: decision.map(|decision| decision.at.0),
     };
-    JsonFields { id, triage }
+    JsonFields { id, triage, standing }
 }
 
 /// Returns the latest triage decision about a finding, in the form that exported reports use.

@@ -70,7 +70,7 @@ pub(super) fn of_findings(
 
     let is_selected = |finding: &Finding| {
         // Get the severity only if the filter needs it, because that requires parsing the metadata.
-        let severity = filter.min_severity.and_then(|_| formats::severity(finding));
+        let severity = filter.min_severity.and_then(|_| findings::severity_level(finding));
         filter.selects_finding(&finding.rule, &finding.tags, severity)
     };
     let (hunt, discovery) = (hunt_of(entry), discovery_of(entry));

@@ -2,13 +2,12 @@
 
 use std::{collections::BTreeSet, ops::ControlFlow};
 
-use findings::Finding;
+use findings::{Finding, FindingId};
 use protocol::v1;
-use tonic::Streaming;
-use types::{Name, Timestamp};
+use types::{Name, Severity, Timestamp};
 
-use super::{Download, Glob, ObjectReader, SkippedObjects};
-use crate::{Cluster, Error, Result};
+use super::{Glob, ObjectReader, Pass, SkippedObjects};
+use crate::{Error, Result};
 
 /// A filter for findings. A field that is `None` matches everything.
 #[derive(Debug, Default)]
@@ -20,6 +19,18 @@ pub struct Filter {
     pub since: Option<Timestamp>,
     /// Includes findings in files that have since been deleted or changed.
     pub gone: bool,
+    /// Excludes findings with a lower severity level or with none.
+    pub min_severity: Option<Severity>,
+    pub id: Option<FindingId>,
+}
+
+impl Filter {
+    /// Returns whether a finding with the ID `id` meets the conditions on time, severity and ID.
+    pub(super) fn matches(&self, finding: &Finding, id: FindingId) -> bool {
+        self.id.is_none_or(|wanted| wanted == id)
+            && self.since.is_none_or(|since| finding.first_found.is_some_and(|time| time >= since))
+            && self.min_severity.is_none_or(|min| findings::severity_level(finding) >= Some(min))
+    }
 }
 
 /// A summary of a completed read.
@@ -46,91 +57,50 @@ pub trait RuleNames: Send {
 
 /// Passes findings to the callback `on_segment` until all findings are read or the callback returns `Break`.
 ///
-/// Each call gets the findings of one segment, sorted by file and archive member. This grouping relies on the leader
-/// listing a segment's findings objects consecutively. Only one segment's findings are held in memory.
+/// Each call gets findings of one segment, sorted by file and archive member. The findings of gone files come last.
+/// Only one segment's findings are held in memory, and the IDs of the others.
 pub async fn read<E: From<Error>>(
     reader: ObjectReader<'_>,
     filter: &Filter,
-    on_segment: impl FnMut(&[Finding]) -> Result<ControlFlow<()>, E>,
+    mut on_segment: impl FnMut(&[Finding]) -> Result<ControlFlow<()>, E>,
 ) -> Result<ReadSummary, E> {
-    read_indexed(reader, filter, None, on_segment).await
+    read_indexed(reader, filter, None, |rows, _| on_segment(rows)).await
 }
 
 /// Like [`read()`], but faster when [`Filter::rule`] is set. `index` remembers which rules occur in each findings
 /// object, so that later reads can skip objects with no matching rule.
+///
+/// The callback's second argument is whether the files of the findings are gone.
 pub async fn read_indexed<E: From<Error>>(
     mut reader: ObjectReader<'_>,
     filter: &Filter,
     mut index: Option<&mut dyn RuleNames>,
-    mut on_segment: impl FnMut(&[Finding]) -> Result<ControlFlow<()>, E>,
+    mut on_segment: impl FnMut(&[Finding], bool) -> Result<ControlFlow<()>, E>,
 ) -> Result<ReadSummary, E> {
-    let mut stream = list(reader.cluster(), filter).await?;
-    let mut segment: Option<(u32, u32)> = None;
-    let mut rows: Vec<Finding> = Vec::new();
-    let mut summary = ReadSummary::default();
-    while let Some(object) = stream.message().await.map_err(Error::interrupted)? {
-        let position = (object.corpus_id, object.segment.as_ref().map_or(0, |segment| segment.ordinal));
-        if segment.replace(position) != Some(position) && flush_segment(&mut rows, &mut on_segment)?.is_break() {
-            return Ok(ReadSummary { stopped_early: true, ..summary });
+    let mut pass = Pass::start(reader.cluster(), filter).await?;
+    let (mut rows, mut segment, mut is_gone) = (Vec::new(), (0, 0), false);
+    while let Some(batch) = pass.next_with(&mut reader, &mut index, |_| false).await? {
+        if (batch.segment, batch.is_gone) != (segment, is_gone)
+            && flush_segment(&mut rows, is_gone, &mut on_segment)?.is_break()
+        {
+            return Ok(pass.finish(true));
         }
-        rows.extend(read_object(&object, &mut reader, filter, &mut index, &mut summary).await?);
+        (segment, is_gone) = (batch.segment, batch.is_gone);
+        rows.extend(batch.findings);
     }
-    Ok(ReadSummary { stopped_early: flush_segment(&mut rows, &mut on_segment)?.is_break(), ..summary })
-}
-
-pub(super) async fn list(cluster: &Cluster, filter: &Filter) -> Result<Streaming<v1::FindingsObject>> {
-    let name = |name: &Option<Name>| name.as_ref().map(ToString::to_string).unwrap_or_default();
-    cluster.findings(name(&filter.ruleset), name(&filter.corpus)).await
-}
-
-/// Returns the findings of one object that pass the filter, and counts the omitted ones in `summary`.
-pub(super) async fn read_object(
-    object: &v1::FindingsObject,
-    reader: &mut ObjectReader<'_>,
-    filter: &Filter,
-    index: &mut Option<&mut dyn RuleNames>,
-    summary: &mut ReadSummary,
-) -> Result<Vec<Finding>> {
-    let fetched = match &filter.rule {
-        Some(rule) => fetch_rules(object, reader, rule, index).await,
-        None => Download::fetch(object, reader).await.and_then(Download::decode),
-    };
-    let found = summary.skipped.skip_if_lost(object, reader.cluster(), fetched).await?;
-    let is_new = |row: &Finding| {
-        summary.undated += u64::from(filter.since.is_some() && row.first_found.is_none());
-        filter.since.is_none_or(|since| row.first_found.is_some_and(|time| time >= since))
-    };
-    let is_gone = |row: &Finding| !filter.gone && object.gone.binary_search(&row.file).is_ok();
-    let (gone, present): (Vec<_>, Vec<_>) = found.into_iter().filter(is_new).partition(is_gone);
-    summary.gone += gone.len() as u64;
-    Ok(present)
-}
-
-async fn fetch_rules(
-    object: &v1::FindingsObject,
-    reader: &mut ObjectReader<'_>,
-    rule: &Glob,
-    index: &mut Option<&mut dyn RuleNames>,
-) -> Result<Vec<Finding>> {
-    if index.as_mut().is_some_and(|index| index.excludes(object, rule)) {
-        return Ok(Vec::new());
-    }
-    let selection = Download::fetch(object, reader).await?.decode_rules(|name| rule.matches(name))?;
-    if let Some(index) = index {
-        index.insert(object, selection.rules);
-    }
-    Ok(selection.findings)
+    Ok(pass.finish(flush_segment(&mut rows, is_gone, &mut on_segment)?.is_break()))
 }
 
 fn flush_segment<E>(
     rows: &mut Vec<Finding>,
-    on_segment: &mut impl FnMut(&[Finding]) -> Result<ControlFlow<()>, E>,
+    is_gone: bool,
+    on_segment: &mut impl FnMut(&[Finding], bool) -> Result<ControlFlow<()>, E>,
 ) -> Result<ControlFlow<()>, E> {
     if rows.is_empty() {
         return Ok(ControlFlow::Continue(()));
     }
     sort(rows);
-    let flow = on_segment(rows)?;
+    let flow = on_segment(rows, is_gone)?;
     rows.clear();
     Ok(flow)
 }

@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use findings::Finding;
 use protocol::v1::{self, storage_client::StorageClient};
 
-use super::{Download, ObjectReader};
 use crate::{Cluster, Error, ErrorKind, Notice, Result, names::key_name};
 
 /// Maximum number of damaged findings objects to report to the user and the leader. The leader finds any further damage
@@ -21,29 +19,17 @@ pub struct SkippedObjects {
 }
 
 impl SkippedObjects {
-    /// Returns the findings in an object. If the object is missing or corrupt, counts it as skipped and returns an
-    /// empty list. A failure of the whole storage is an error.
-    pub async fn fetch(&mut self, object: &v1::FindingsObject, reader: &mut ObjectReader<'_>) -> Result<Vec<Finding>> {
-        let fetched = Download::fetch(object, reader).await.and_then(Download::decode);
-        self.skip_if_lost(object, reader.cluster(), fetched).await
-    }
-
-    pub(super) async fn skip_if_lost(
-        &mut self,
-        object: &v1::FindingsObject,
-        cluster: &Cluster,
-        fetched: Result<Vec<Finding>>,
-    ) -> Result<Vec<Finding>> {
-        let cause = match fetched {
-            Err(error) if is_lost_object(&error) => error,
-            other => return other,
-        };
+    pub(super) fn add(&mut self, object: &v1::FindingsObject) {
         self.objects += 1;
         self.findings += u64::from(object.findings);
+    }
+
+    /// Counts a missing or corrupt object, and reports it if it is among the first.
+    pub(super) async fn report(&mut self, object: &v1::FindingsObject, cluster: &Cluster, cause: Error) {
+        self.add(object);
         if self.objects <= MAX_REPORTED {
             report_lost_object(cluster, object, cause).await;
         }
-        Ok(Vec::new())
     }
 
     pub fn is_empty(self) -> bool {

@@ -1,34 +1,26 @@
 //! Reads the findings that have not been printed yet, according to a cursor.
 
-use std::collections::HashSet;
-
 use findings::Finding;
-use protocol::v1;
-use tonic::Streaming;
 use types::Digest;
 
-use super::{
-    Cursor, Filter, ObjectId, ObjectReader, ReadSummary,
-    download::object_key,
-    read::{list, read_object, sort},
-};
-use crate::{Error, Result};
+use super::{Cursor, Filter, ObjectId, ObjectReader, Pass, ReadSummary, read::sort};
+use crate::Result;
 
 /// One pass over the leader's list of findings objects, which yields the findings that have not been printed yet.
 pub struct UnseenReader<'a> {
-    filter: &'a Filter,
+    pass: Pass<'a>,
     /// A description of the filters that select which findings to print.
     selection: String,
-    objects: Streaming<v1::FindingsObject>,
-    listed: HashSet<ObjectId>,
-    summary: ReadSummary,
 }
 
-/// The findings in one findings object that have not been printed yet.
+/// Findings of one findings object that have not been printed yet.
 pub struct UnseenBatch {
-    pub object: ObjectId,
-    /// Sorted by file and member. Each ID appears once.
+    /// The object, if it has no further findings to print.
+    pub object: Option<ObjectId>,
+    /// Sorted by file and member.
     pub findings: Vec<Finding>,
+    /// Whether the files of these findings have since been deleted or changed.
+    pub is_gone: bool,
 }
 
 impl<'a> UnseenReader<'a> {
@@ -37,9 +29,9 @@ impl<'a> UnseenReader<'a> {
     /// If the caller filters the findings further, it must describe that filter in `extra_filter`. Changing the text
     /// causes all objects to be read again, since a new filter may select other findings.
     pub async fn start(reader: &ObjectReader<'_>, filter: &'a Filter, extra_filter: &str) -> Result<Self> {
-        let selection = format!("{:?} {} {extra_filter}", filter.rule, filter.gone);
-        let objects = list(reader.cluster(), filter).await?;
-        Ok(Self { filter, selection, objects, listed: HashSet::new(), summary: ReadSummary::default() })
+        let severity = filter.min_severity.map(|min| format!(" {min}")).unwrap_or_default();
+        let selection = format!("{:?} {} {extra_filter}{severity}", filter.rule, filter.gone);
+        Ok(Self { pass: Pass::start(reader.cluster(), filter).await?, selection })
     }
 
     /// Reads the next findings object and returns its unprinted findings. Skips objects that are fully printed
@@ -47,38 +39,27 @@ impl<'a> UnseenReader<'a> {
     ///
     /// A missing or corrupt object is counted in the summary, and is retried on the next pass.
     pub async fn next(&mut self, reader: &mut ObjectReader<'_>, cursor: &Cursor) -> Result<Option<UnseenBatch>> {
-        while let Some(listed) = self.objects.message().await.map_err(Error::interrupted)? {
-            let (key, ..) = object_key(&listed)?;
-            let object = ObjectId::new(Digest::of_parts([key.as_bytes(), self.selection.as_bytes()]));
-            self.listed.insert(object);
-            if cursor.has_object(&object) {
-                continue;
-            }
-            let skipped = self.summary.skipped;
-            let mut findings = read_object(&listed, reader, self.filter, &mut None, &mut self.summary).await?;
-            if self.summary.skipped != skipped {
-                continue;
-            }
-            sort(&mut findings);
-            let mut ids = HashSet::new();
-            findings.retain(|finding| {
-                let id = finding.id();
-                !cursor.has_finding(&id) && ids.insert(id)
-            });
-            return Ok(Some(UnseenBatch { object, findings }));
-        }
-        Ok(None)
+        let is_printed = |key: &str| cursor.has_object(&object_id(key, &self.selection));
+        let Some(mut batch) = self.pass.next_with(reader, &mut None, is_printed).await? else { return Ok(None) };
+        batch.findings.retain(|finding| !cursor.has_finding(&finding.id()));
+        sort(&mut batch.findings);
+        let object = batch.is_last.then(|| object_id(&batch.key, &self.selection));
+        Ok(Some(UnseenBatch { object, findings: batch.findings, is_gone: batch.is_gone }))
     }
 
     /// Ends the pass after [`Self::next`] has returned `None`, and removes from `cursor` the findings objects that the
     /// cluster no longer lists.
     pub fn finish(self, cursor: &mut Cursor) -> ReadSummary {
-        cursor.retain_objects(&self.listed);
-        self.summary
+        cursor.retain_objects(&self.pass.keys().map(|key| object_id(key, &self.selection)).collect());
+        self.pass.finish(false)
     }
 
     /// Ends the pass early, before all findings objects have been read.
     pub fn stop(self) -> ReadSummary {
-        ReadSummary { stopped_early: true, ..self.summary }
+        self.pass.finish(true)
     }
+}
+
+fn object_id(key: &str, selection: &str) -> ObjectId {
+    ObjectId::new(Digest::of_parts([key.as_bytes(), selection.as_bytes()]))
 }

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use client::{findings::Glob, triage::TriageState};
 use findings::FindingId;
-use types::{Digest, Timestamp};
+use types::{Digest, Severity, Timestamp};
 
 use super::Hit;
 use crate::{Rule, Snapshot, run::partition_of};
@@ -15,8 +15,10 @@ use crate::{Rule, Snapshot, run::partition_of};
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
     pub rules: Vec<Glob>,
-    /// Severities in lowercase. The value `none` also matches rules that have no severity.
+    /// Severity levels, or severities as rules state them, in lowercase. `none` matches rules that have no level.
     pub severities: Vec<String>,
+    /// Excludes findings with a lower severity level or with none.
+    pub min_severity: Option<Severity>,
     pub tags: Vec<String>,
     pub rulesets: Vec<String>,
     pub corpora: Vec<String>,
@@ -25,7 +27,7 @@ pub struct Filter {
     pub since: Option<Timestamp>,
     /// Selects findings first seen before this time. Findings without a time never match.
     pub until: Option<Timestamp>,
-    /// Matches the hash of the stored file or of the archive member.
+    /// Matches the hash of the stored file, of the archive member, or of an archive between them.
     pub sha256: Option<HashPrefix>,
     /// Selects findings by the hash of the stored file, ignoring the hashes of archive members.
     /// [`GroupBy::File`](crate::GroupBy::File) groups by the same hash.
@@ -94,7 +96,8 @@ impl RuleMatch {
     fn new(filter: &Filter, rule: &Rule) -> Self {
         Self {
             name: allows(&filter.rules, |glob| glob.matches(&rule.name)),
-            severity: allows(&filter.severities, |severity| severity == rule.severity_label()),
+            severity: rule.severity_level >= filter.min_severity
+                && allows(&filter.severities, |severity| has_severity(rule, severity)),
             tag: allows(&filter.tags, |tag| rule.tags.contains(tag)),
             ruleset: allows(&filter.rulesets, |ruleset| *ruleset == rule.ruleset),
         }
@@ -133,6 +136,14 @@ impl<'a> Conditions<'a> {
     #[inline]
     pub(super) fn matches(&self, hit: &Hit) -> bool {
         self.rules[hit.rule].all() && self.corpora[hit.corpus] && self.allows_state(hit.state)
+    }
+}
+
+fn has_severity(rule: &Rule, severity: &str) -> bool {
+    match findings::severity_of_word(severity) {
+        Some(level) => rule.severity_level == Some(level),
+        None if severity == "none" => rule.severity_level.is_none(),
+        None => rule.severity().is_some_and(|stated| stated == severity),
     }
 }
 

@@ -30,7 +30,7 @@ impl Snapshot {
         Ok(page.finish())
     }
 
-    /// Returns the finding with this ID. If several findings share the ID, prefers one whose file still exists.
+    /// Returns the finding with this ID, even if its file is gone.
     pub fn find(&self, id: FindingId) -> Result<Option<Entry>> {
         for gone in [false, true] {
             let filter = Filter { id: Some(id), gone, ..Filter::default() };

@@ -6,10 +6,13 @@ use client::triage::TriageState;
 use findings::FindingId;
 use memchr::memmem::Finder;
 
-use super::{Cursor, Filter};
+use super::{
+    Cursor, Filter,
+    duplicates::{Duplicates, Rank},
+};
 use crate::{
     Result, Snapshot, Triage,
-    run::{Key, PARTITIONS, decode_file_hashes},
+    run::{Key, PARTITIONS, decode_file_hashes, decode_inner_hashes},
     snapshot::LiveRun,
 };
 
@@ -47,7 +50,7 @@ pub(super) struct Scan<'a> {
     reads_hashes: bool,
     triage: Option<&'a Triage>,
     /// One buffer per column.
-    buffers: [Vec<u8>; 4],
+    buffers: [Vec<u8>; 5],
 }
 
 impl<'a> Scan<'a> {
@@ -94,10 +97,11 @@ impl<'a> Scan<'a> {
         if filter.file_sha256.is_some_and(|prefix| prefix.partition() != number) {
             return Ok(());
         }
-        let [keys, file_hashes, member_hashes, paths] = &mut self.buffers;
+        let [keys, file_hashes, member_hashes, inner_hashes, paths] = &mut self.buffers;
+        let duplicates = Duplicates::find(self.snapshot, number, filter.gone, keys)?;
         // Scan the newest runs first. They tend to have the newest findings, so the page fills early and older rows can
         // be rejected cheaply.
-        for (run_index, LiveRun { run, sources }) in self.snapshot.runs.iter().enumerate().rev() {
+        for (run_index, LiveRun { run, sources, .. }) in self.snapshot.runs.iter().enumerate().rev() {
             let partition = &run.partitions[number];
             let read = |is_needed, section, buffer| if is_needed { run.read(section, buffer) } else { Ok(&[][..]) };
             let keys = read(true, partition.keys, &mut *keys)?.as_chunks().0;
@@ -105,6 +109,11 @@ impl<'a> Scan<'a> {
                 decode_file_hashes(read(self.reads_hashes, partition.file_hashes, &mut *file_hashes)?);
             let member_hashes = read(filter.sha256.is_some(), partition.member_hashes, &mut *member_hashes)?;
             let member_hashes = member_hashes.as_chunks().0;
+            let inner_hashes = read(filter.sha256.is_some(), partition.inner_hashes, &mut *inner_hashes)?;
+            // The rows, in ascending order, that are inside an archive with a matching hash.
+            let inside: Vec<usize> = decode_inner_hashes(inner_hashes)
+                .filter_map(|(hash, row)| filter.sha256?.matches(&hash).then_some(row))
+                .collect();
             let mut paths = read(self.path.is_some(), partition.paths, &mut *paths)?;
             let states = self.triage.map(|triage| (triage, triage.column(&run.states[number], keys)));
 
@@ -123,6 +132,7 @@ impl<'a> Scan<'a> {
                 if let Some(prefix) = &filter.sha256
                     && !hash.is_some_and(|hash| prefix.matches(hash))
                     && !member_hashes.get(offset).is_some_and(|hash| prefix.matches(hash))
+                    && inside.binary_search(&offset).is_err()
                 {
                     continue;
                 }
@@ -133,7 +143,7 @@ impl<'a> Scan<'a> {
                 if let Some(source) = source
                     && self.times.contains(&time)
                     && filter.id.is_none_or(|wanted| wanted == id)
-                    && (filter.gone || !source.is_gone(file))
+                    && duplicates.shows(&id, Rank::new(source, file), filter.gone)
                 {
                     let state = match &states {
                         Some((triage, column)) => triage.current_state(&id, column[offset]),

@@ -1,7 +1,7 @@
 //! The format of a run, which is an immutable file that indexes one or more findings objects.
 //!
 //! ```text
-//! 64 × (keys | file hashes | member hashes | paths) | records | record table | footer | trailer
+//! 64 × (keys | file hashes | member hashes | inner hashes | paths) | records | record table | footer | trailer
 //! ```
 //! The layout makes it cheap to group findings by scanned file. Rows are partitioned by that file's hash, and a query
 //! finishes one partition across all runs before the next, so only 1/64 of the groups are in memory at a time. A file's
@@ -24,7 +24,7 @@ use crate::{Rule, object::ObjectKey};
 
 /// The magic number at the end of a run (index file). Change the digits whenever the file format or the meaning of a
 /// field changes.
-const MAGIC: &[u8; 8] = b"DGFIDX02";
+const MAGIC: &[u8; 8] = b"DGFIDX03";
 /// Size of the trailer: the footer's [`Section`] and [`MAGIC`].
 const TRAILER_BYTES: usize = Section::BYTES + MAGIC.len();
 pub(crate) const PARTITIONS: usize = 64;
@@ -43,6 +43,12 @@ pub(crate) fn decode_file_hashes(column: &[u8]) -> impl Iterator<Item = &[u8; 32
         let hash = entry.first_chunk::<32>().expect("an entry starts with a hash");
         iter::repeat_n(hash, u32::from_le_bytes(field(entry, 32)) as usize)
     })
+}
+
+/// Decodes a column of inner archives' hashes into pairs of hash and row.
+pub(crate) fn decode_inner_hashes(column: &[u8]) -> impl Iterator<Item = ([u8; 32], usize)> {
+    let entries = column.as_chunks::<{ 32 + 4 }>().0.iter();
+    entries.map(|entry| (field(entry, 0), u32::from_le_bytes(field(entry, 32)) as usize))
 }
 
 /// The fields of a row that every query reads.
@@ -91,6 +97,7 @@ pub(crate) struct Record {
     pub(crate) size: u64,
     pub(crate) sha256: Digest,
     pub(crate) member: Option<Member>,
+    pub(crate) match_positions: String,
 }
 
 /// A byte range in an index file, with the checksum of those bytes.
@@ -124,6 +131,8 @@ pub(crate) struct Partition {
     /// One hash per row: the archive member's hash if the finding is in a member, and otherwise the stored file's hash.
     /// The column is empty if no row has a member.
     pub(crate) member_hashes: Section,
+    /// The hashes of the archives between stored files and members, each followed by its row in the partition.
+    pub(crate) inner_hashes: Section,
     /// Full paths in ASCII lowercase, each preceded by its length in 4 bytes.
     pub(crate) paths: Section,
 }

@@ -52,11 +52,16 @@ struct Writer<W> {
 impl<W: Write> Writer<W> {
     fn partition(&mut self, first_row: usize, rows: &[(Key, Record)]) -> io::Result<Partition> {
         let has_members = rows.iter().any(|(_, record)| record.member.is_some());
-        let [mut keys, mut file_hashes, mut member_hashes, mut paths] = [const { Vec::<u8>::new() }; 4];
-        for (key, Record { path, sha256, member, .. }) in rows {
+        let [mut keys, mut file_hashes, mut member_hashes, mut inner_hashes, mut paths] =
+            [const { Vec::<u8>::new() }; 5];
+        for (row, (key, Record { path, sha256, member, .. })) in (0_u32..).zip(rows) {
             key.encode(&mut keys);
             if has_members {
                 member_hashes.extend(member.as_ref().map_or(sha256, |member| &member.sha256).as_bytes());
+            }
+            for archive in member.iter().flat_map(|member| &member.inner_archives) {
+                inner_hashes.extend(archive.sha256.as_bytes());
+                inner_hashes.extend(row.to_le_bytes());
             }
             let mut path = types::member_path(path, member.as_ref().map_or(&[], |member| &member.path));
             path.make_ascii_lowercase();
@@ -73,6 +78,7 @@ impl<W: Write> Writer<W> {
             keys: self.section(&keys)?,
             file_hashes: self.section(&file_hashes)?,
             member_hashes: self.section(&member_hashes)?,
+            inner_hashes: self.section(&inner_hashes)?,
             paths: self.section(&paths)?,
         })
     }

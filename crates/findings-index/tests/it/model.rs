@@ -55,7 +55,7 @@ fn any_finding() -> impl Strategy<Value = Finding> {
     (parts, option::weighted(0.3, 0..12_u32), option::weighted(0.9, time())).prop_map(
         |((file, content, rule, metadata, tags), member, first_found)| Finding {
             sha256: hash(content),
-            member: member.map(|content| Member { path: vec!["Inner.exe".to_owned()], size: 1, sha256: hash(content) }),
+            member: member.map(|content| Member::new(vec!["Inner.exe".to_owned()], 1, hash(content))),
             metadata: metadata.to_owned(),
             tags,
             first_found,
@@ -102,7 +102,7 @@ struct Model {
 }
 
 fn severity(finding: &Finding) -> String {
-    findings::severity(finding).map_or("none".to_owned(), |severity| severity.to_lowercase())
+    findings::severity_level(finding).map_or("none".to_owned(), |level| level.to_string())
 }
 
 impl Model {
@@ -117,7 +117,8 @@ impl Model {
             let path = it.full_path().to_ascii_lowercase();
             let mut hashes = [it.sha256].into_iter().chain(it.member.as_ref().map(|member| member.sha256));
             (filter.rules.is_empty() || filter.rules.iter().any(|rule| rule.matches(&it.rule)))
-                && has(&filter.severities, &severity(it))
+                && (has(&filter.severities, &severity(it))
+                    || has(&filter.severities, &findings::severity(it).unwrap_or_default()))
                 && (filter.tags.is_empty() || it.tags.iter().any(|tag| filter.tags.contains(tag)))
                 && has(&filter.rulesets, &it.ruleset)
                 && has(&filter.corpora, &it.corpus)
@@ -128,9 +129,16 @@ impl Model {
                 && (filter.path.as_ref())
                     .is_none_or(|part| (0..path.len()).any(|at| path[at..].starts_with(&part.to_ascii_lowercase())))
         };
-        let present = self.objects.values().flat_map(|object| {
-            object.findings.iter().filter(|finding| filter.gone || !object.listed.gone.contains(&finding.file))
+        // A finding in a gone file is shown only if no existing file, and no earlier gone one, has the same ID.
+        let rows = self.objects.values().flat_map(|object| {
+            object.findings.iter().map(|it| (it, (object.listed.gone.contains(&it.file), it.segment, it.file)))
         });
+        let mut best = BTreeMap::new();
+        for (finding, rank) in rows.clone() {
+            let best = best.entry(finding.id()).or_insert(rank);
+            *best = rank.min(*best);
+        }
+        let present = rows.filter(|(it, rank)| !rank.0 || (filter.gone && best[&it.id()] == *rank)).map(|(it, _)| it);
         let mut selected: Vec<_> = present.filter(matches).collect();
         selected.sort_by_cached_key(|finding| (finding.first_found, finding.id(), finding.segment));
         selected.reverse();
@@ -313,4 +321,27 @@ fn cursor_skips_and_repeats_nothing_while_findings_arrive() {
         index.compact().unwrap();
     }
     assert_eq!(sizes, (5000..5020).rev().collect::<Vec<_>>());
+}
+
+#[test]
+fn merged_findings_stay_visible_once_until_their_replacement_is_indexed() {
+    let root = tempfile::tempdir().unwrap();
+    let sources = [Object::with_files(1, 2), Object::with_files(2, 3)];
+    let index = open(root.path(), &sources);
+    sources.iter().for_each(|object| object.add_to(&index));
+    let merged = Object::new("rules", "files", 3, 2, sources.iter().flat_map(|it| it.findings.clone()).collect());
+    let later = Object::with_files(4, 1);
+    let total = || index.snapshot().page(&Filter::default(), &Triage::default(), None, 1).unwrap().total;
+
+    for _ in 0..2 {
+        index.set_listing(listing([&merged, &later]));
+        index.compact().unwrap();
+        assert_eq!((total(), index.snapshot().coverage().pending), (5, 6));
+    }
+    merged.add_to(&index);
+    assert_eq!(total(), 5);
+    later.add_to(&index);
+    assert_eq!(total(), 6);
+    index.set_listing(listing([&later]));
+    assert_eq!(total(), 1);
 }

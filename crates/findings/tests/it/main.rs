@@ -8,3 +8,4 @@ mod id;
 mod ndjson;
 #[cfg(test)]
 mod sample;
+mod severity;

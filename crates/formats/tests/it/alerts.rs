@@ -3,7 +3,7 @@
 use findings::Finding;
 use formats::{Alert, Discovery, Request, RequestOptions, Subject, max_batch_size};
 use serde_json::json;
-use types::{AlertFormat, Digest, Severity, Timestamp};
+use types::{AlertFormat, Digest, Timestamp};
 
 use crate::sample::{ALERT_FORMATS, OPTIONS, alert, body, finding, found, in_member, notices, parse, text, with_value};
 
@@ -175,22 +175,4 @@ fn large_findings_are_truncated() {
     let blocks = slack["blocks"].as_array().unwrap();
     let section = blocks[0]["text"]["text"].as_str().unwrap();
     assert!(blocks.len() <= 50 && section.chars().count() <= 3_000 && section.ends_with(";…"), "{section}");
-}
-
-#[test]
-fn severity_is_a_word_or_a_score() {
-    let severity =
-        |value: &str| formats::severity(&Finding { metadata: format!(r#"[["severity",{value}]]"#), ..finding() });
-    for (value, expected) in [
-        (r#"" Info ""#, Severity::Informational),
-        (r#""MODERATE""#, Severity::Medium),
-        ("39", Severity::Low),
-        ("40", Severity::Medium),
-        (r#""70""#, Severity::High),
-        ("90", Severity::Critical),
-        ("1000", Severity::Critical),
-    ] {
-        assert_eq!(severity(value), Some(expected), "{value}");
-    }
-    assert_eq!([r#""urgent""#, "-1", "true"].map(severity), [None; 3]);
 }

@@ -22,6 +22,8 @@ fn csv_has_one_row_per_finding() {
         ("first_found", "2001-09-09T01:46:40.000Z"),
         ("rule", "eval_post"),
         ("severity", "75"),
+        ("severity_level", "high"),
+        ("gone", "false"),
         ("path", "/srv/a.zip"),
         ("size", "512"),
         ("member_path", "b.tar!/c"),

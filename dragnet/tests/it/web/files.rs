@@ -140,6 +140,16 @@ fn assert_nested_member(web: &Web, analyst: &Client, curator: &Client, content: 
     let listed = members.as_array().unwrap().iter().find(|member| member["sha256"] == json!(sha256)).unwrap();
     assert_eq!((&listed["path"][0], &listed["size"]), (&json!("inner.tgz"), &json!(content.len())));
 
+    let inner = summary(analyst, hash_of(absolute(web, "scratch/inner.tgz")), 1);
+    let location = &inner["locations"][0];
+    assert_eq!((&location["member"], &location["file_sha256"]), (&json!(["inner.tgz"]), &json!(outer)));
+    assert_eq!(inner["size"], fs::metadata(absolute(web, "scratch/inner.tgz")).unwrap().len());
+    let found = analyst.post(&format!("{T}/search"), &json!({"pattern": "hay inside"})).ok()["items"][0].clone();
+    assert_eq!(
+        json!([found["sha256"], found["member_sha256"], found["member_bytes"]]),
+        json!([outer, sha256, content.len()])
+    );
+
     let file = summary(analyst, sha256, 1);
     assert_eq!((&file["size"], &file["locations"][0]["member"]), (&listed["size"], &listed["path"]));
     let details = analyst.get(&format!("{T}/files/{sha256}/details")).ok();

@@ -1,6 +1,7 @@
 //! Tests listing, counting, triaging and exporting findings through the HTTP API.
 
 use std::{
+    collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
 };
@@ -228,4 +229,95 @@ fn unreadable_objects_are_reported_and_a_damaged_index_is_rebuilt() {
         fs::write(file, "corrupt").unwrap();
     }
     assert_eq!(get(&analyst, "/export?format=json")["items"], before["items"]);
+}
+
+#[test]
+fn filters_facets_and_exports_share_one_severity_scale() {
+    let (web, _) = start();
+    let rule =
+        |name: &str, meta: &str| format!("rule {name} {{ meta: {meta} strings: $a = \"straw\" condition: $a }}\n");
+    let rules = [
+        ("scored", "score = 80"),
+        ("worded", "severity = \"High\""),
+        ("ransomware", "tc_detection_factor = 5"),
+        ("tagged : critical", "author = \"tests\""),
+        ("plain", "author = \"tests\""),
+    ];
+    push_rules(&web, &rules.map(|(name, meta)| rule(name, meta)).concat());
+    let analyst = web.login("analyst", Some("red"));
+    wait_for_total(&analyst, "?path=clean", 5);
+    for (query, total) in [("severity=high", 2), ("severity=80", 1), ("severity=none", 1), ("min_severity=high", 4)] {
+        assert_eq!(get(&analyst, &format!("?{query}"))["total"], total, "{query}");
+    }
+    let counts =
+        [("critical", 2), ("high", 2), ("none", 1)].map(|(value, count)| json!({"value": value, "count": count}));
+    assert_eq!(get(&analyst, "/facets")["severity"]["values"], json!(counts));
+    let scored = &get(&analyst, "?rule=scored")["items"][0];
+    assert_eq!((&scored["severity"], &scored["severity_level"]), (&json!("80"), &json!("high")));
+    assert!(analyst.get(&format!("{FINDINGS}?rule=!noisy")).error(400).contains("no rule name can match"));
+
+    let critical = &run(&web, &["findings", "--min-severity", "critical"])[0]["rules"];
+    assert_eq!(critical.as_array().unwrap().len(), 2);
+    let rows = run(&web, &["sql", "select rule from findings where severity_level = 'critical' order by rule"]);
+    assert_eq!(rows, [json!({"rule": "ransomware"}), json!({"rule": "tagged"})]);
+
+    run(&web, &["triage", "set", "resolved", scored["id"].as_str().unwrap(), "--note", "two\nlines"]);
+    let sorted = |csv: String| csv.lines().map(str::to_owned).collect::<BTreeSet<_>>();
+    let exported = sorted(analyst.get(&format!("{FINDINGS}/export?format=csv")).text());
+    assert_eq!(exported, sorted(web.cluster.ok(&["findings", "--tenant", "red", "--format", "csv"])));
+    assert_eq!(exported.len(), 6);
+}
+
+#[test]
+fn link_explains_that_the_rule_was_changed_or_removed() {
+    let (web, _) = start();
+    let id = |rule: &str| {
+        run(&web, &["findings", "--rule", rule, "--no-cache"])[0]["rules"][0]["id"].as_str().unwrap().to_owned()
+    };
+    let (changed, removed) = (id("needle"), id("hay"));
+    // The web server has not indexed these findings before they end.
+    push_rules(&web, r#"rule needle { strings: $a = "straw" condition: $a }"#);
+    let analyst = web.login("analyst", Some("red"));
+    for (id, status) in [(&changed, "changed"), (&removed, "removed")] {
+        analyst.post(&format!("{FINDINGS}/triage"), &json!({"ids": [id], "state": "resolved"})).ok();
+        let finding = get(&analyst, &format!("/{id}"));
+        let fields = [&finding["rule_status"], &finding["superseded"], &finding["triage"]["state"]];
+        assert_eq!(json!(fields), json!([status, true, "resolved"]));
+        let explanation = finding["explanation"].as_str().unwrap();
+        assert!(explanation.contains(&format!("was {status}")), "{explanation}");
+        assert!(web.cluster.ok(&["findings", "--tenant", "red", "--id", id]).contains(explanation));
+    }
+    let current = get(&analyst, &format!("/{}", id("needle")));
+    assert_eq!((&current["rule_status"], &current["explanation"]), (&json!("current"), &Value::Null));
+
+    fs::remove_dir_all(web.cluster.data().join("objects/findings/red/words/v1")).unwrap();
+    assert!(analyst.get(&format!("{FINDINGS}/{changed}")).error(410).contains("was set to resolved"));
+    assert!(!web.cluster.run(&["findings", "--tenant", "red", "--id", &changed]).status.success());
+}
+
+#[test]
+fn restored_file_has_each_finding_once_in_every_reader() {
+    let (web, files) = start();
+    let analyst = web.login("analyst", Some("red"));
+    for name in ["One.txt", "copy.txt"] {
+        fs::remove_file(files.join(name)).unwrap();
+    }
+    wait_for_total(&analyst, "", 1);
+    fs::write(files.join("One.txt"), "a needle in hay").unwrap();
+    wait_for_total(&analyst, "", 3);
+
+    let expected = [false, false, false, true, true];
+    let flags = |rows: &[Value]| rows.iter().map(|row| row["gone"] == true || row["gone"] == 1).collect::<Vec<_>>();
+    let mut listed = flags(get(&analyst, "?gone=true")["items"].as_array().unwrap());
+    listed.sort_unstable();
+    assert_eq!(listed, expected);
+    assert_eq!(flags(&run(&web, &["sql", "select gone from findings order by gone"])), expected);
+    let cursor = web.cluster.dir.path().join("cursor");
+    let incremental = ["findings", "--gone", "--cursor", cursor.to_str().unwrap()];
+    for args in [&incremental[..2], &incremental] {
+        let rules: Vec<_> = run(&web, args).iter().flat_map(|line| line["rules"].as_array().unwrap().clone()).collect();
+        assert_eq!(flags(&rules), expected, "{args:?}");
+    }
+    assert_eq!(run(&web, &incremental), [Value::Null; 0]);
+    assert!(web.cluster.ok(&["findings", "--tenant", "red"]).contains("omitted: 2 findings in deleted"));
 }

@@ -4,7 +4,7 @@ use ::types::{Digest, Name};
 use protocol::v1;
 
 use super::{
-    summary::{findings_of, location},
+    summary::findings_of,
     types::{FileLocation, LocationQuery},
 };
 use crate::{ApiError, ErrorCode, Scope, api::findings};
@@ -36,14 +36,15 @@ pub(super) async fn candidates(
         (Some(corpus), Some(path)) => return Ok(vec![named(Name::new(corpus)?, &path, sha256)]),
         (Some(_), None) | (None, Some(_)) => return Err(ApiError::invalid("pass both corpus and path, or neither")),
     }
-    let (found, _) = findings_of(scope, sha256).await?;
-    let mut candidates: Vec<Candidate> = Vec::new();
-    for finding in found {
-        let location = location(&finding, &sha256.to_string());
-        if candidates.iter().all(|known| known.location != location) {
-            candidates.push(Candidate { location, source: Source::Finding(finding.id) });
-        }
+    let (places, _) = findings::places_of(scope, sha256).await?;
+    if places.is_empty() {
+        // Fails with the reason why there are no findings.
+        findings_of(scope, sha256).await?;
     }
+    let candidates = places
+        .into_iter()
+        .map(|it| Candidate { location: it.location, source: Source::Finding(it.finding.to_string()) });
+    let mut candidates: Vec<_> = candidates.collect();
     candidates.sort_by_key(|candidate| (candidate.location.gone, !candidate.location.member.is_empty()));
     Ok(candidates)
 }

@@ -10,7 +10,7 @@ mod locate;
 mod scan;
 mod spool;
 mod summary;
-mod types;
+pub(crate) mod types;
 mod upload;
 
 use std::{error::Error, path::Path};
@@ -68,7 +68,7 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
 }
 
 impl From<Member> for FileMember {
-    fn from(Member { path, size, sha256 }: Member) -> Self {
+    fn from(Member { path, size, sha256, .. }: Member) -> Self {
         Self { path: path.iter().map(|name| escape(name)).collect(), size, sha256: sha256.to_string() }
     }
 }

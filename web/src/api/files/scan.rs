@@ -139,6 +139,7 @@ fn finding(finding: Finding) -> ScanFinding {
     let metadata: Vec<(String, Value)> = serde_json::from_str(&finding.metadata).unwrap_or_default();
     ScanFinding {
         severity: ::findings::severity(&finding).map(|severity| severity.to_lowercase()),
+        severity_level: ::findings::severity_level(&finding).map(Into::into),
         ruleset: finding.ruleset,
         version: finding.version,
         namespace: finding.namespace,

@@ -2,13 +2,13 @@
 
 use ::types::Digest;
 
-use super::types::{FileLocation, FilePath, FileSummary};
+use super::types::{FilePath, FileSummary};
 use crate::{
     ApiError, Json, Path, Scope,
     api::findings::{self, types::FindingSummary},
 };
 
-/// Maximum number of findings that a file's summary is based on.
+/// Maximum number of findings in a file's summary.
 const MAX_FINDINGS: usize = 200;
 
 /// Get a file's findings
@@ -30,23 +30,16 @@ pub(super) async fn get_file(scope: Scope, Path(path): Path<FilePath>) -> Result
     let sha256 = path.digest()?;
     let (items, total_findings) = findings_of(&scope, sha256).await?;
     let hex = sha256.to_string();
-    let mut locations = Vec::new();
-    for location in items.iter().map(|finding| location(finding, &hex)) {
-        if !locations.contains(&location) {
-            locations.push(location);
-        }
-    }
-    let size = match &items[0].member {
-        Some(member) if member.sha256 == hex => member.size,
-        Some(_) | None => items[0].size,
-    };
+    let (places, total_locations) = findings::places_of(&scope, sha256).await?;
+    let size = places.first().map_or(0, |place| place.size);
+    let locations = places.into_iter().map(|place| place.location).collect();
     // A finding in a member has the member's dataset values, not the archive's.
     let own = items.iter().find(|finding| finding.member.as_ref().is_none_or(|member| member.sha256 == hex));
     let datasets = match own {
         Some(own) => findings::dataset_values(&findings::load(&scope, &own.id).await?.finding),
         None => Vec::new(),
     };
-    Ok(Json(FileSummary { sha256: hex, size, locations, datasets, findings: items, total_findings }))
+    Ok(Json(FileSummary { sha256: hex, size, locations, total_locations, datasets, findings: items, total_findings }))
 }
 
 /// Returns the newest findings for a hash, and the total number of its findings. Fails if there are none.
@@ -56,18 +49,6 @@ pub(super) async fn findings_of(scope: &Scope, sha256: Digest) -> Result<(Vec<Fi
         (false, _) => Ok((page.items, page.total)),
         (true, 0) => Err(ApiError::not_found(format!("no finding has the SHA-256 {sha256}"))),
         (true, _) => Err(ApiError::unavailable("the findings are still being indexed; try again")),
-    }
-}
-
-/// Returns the location of the content with the hash `sha256`: either the finding's stored file or its archive member.
-pub(super) fn location(finding: &FindingSummary, sha256: &str) -> FileLocation {
-    let member = finding.member.as_ref().filter(|_| finding.sha256 != sha256);
-    FileLocation {
-        corpus: finding.corpus.clone(),
-        path: finding.path.clone(),
-        file_sha256: finding.sha256.clone(),
-        member: member.map(|member| member.path.clone()).unwrap_or_default(),
-        gone: finding.gone,
     }
 }
 

@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::api::findings::types::{FindingDatasetValue, FindingSummary};
+use crate::api::findings::types::{FindingDatasetValue, FindingSummary, SeverityLevel};
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
@@ -29,8 +29,10 @@ pub(crate) struct FileSummary {
     pub(crate) sha256: String,
     /// Size in bytes.
     pub(crate) size: u64,
-    /// The places where this content matched, newest first.
+    /// The places where this content or one of its archive members matched, newest first. At most 1,000.
     pub(crate) locations: Vec<FileLocation>,
+    /// Number of places, including those that are not listed.
+    pub(crate) total_locations: u64,
     /// The dataset lookup results for this content, taken from the newest finding.
     pub(crate) datasets: Vec<FindingDatasetValue>,
     /// The findings in this content and in its archive members, newest first. At most 200.
@@ -206,6 +208,9 @@ pub(crate) struct ScanFinding {
     /// The severity that the rule's metadata states.
     #[schema(required = true)]
     pub(crate) severity: Option<String>,
+    /// The level of `severity`, or else of a tag such as `critical`.
+    #[schema(required = true)]
+    pub(crate) severity_level: Option<SeverityLevel>,
     /// The rule's metadata, in source order. Names may repeat.
     pub(crate) metadata: Vec<ScanMetadata>,
     /// The archive member that matched. Null for the file itself.

@@ -17,7 +17,7 @@ use tokio::{
 };
 use types::Tenant;
 
-use super::indexer::Indexer;
+use super::{history::History, indexer::Indexer};
 use crate::{ApiError, Scope};
 
 /// Maximum interval between checks for new hunt results. Between checks, requests assume that nothing has changed.
@@ -69,6 +69,7 @@ pub(super) struct TenantCache {
     triage: AsyncMutex<(Arc<Triage>, String)>,
     listing: AsyncMutex<Listing>,
     pub(super) exports: Arc<Semaphore>,
+    pub(super) history: History,
 }
 
 #[derive(Default)]
@@ -111,7 +112,13 @@ impl Timer {
 impl TenantCache {
     fn new(directory: Arc<Directory>) -> Self {
         let exports = Arc::new(Semaphore::new(MAX_EXPORTS));
-        Self { directory, triage: AsyncMutex::default(), listing: AsyncMutex::default(), exports }
+        Self {
+            directory,
+            triage: AsyncMutex::default(),
+            listing: AsyncMutex::default(),
+            exports,
+            history: History::default(),
+        }
     }
 
     /// Returns all triage decisions that were committed before this call.

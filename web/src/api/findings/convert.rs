@@ -1,15 +1,17 @@
 //! Converts findings and triage decisions to the API's types.
 
-use client::{text::escape_bytes, triage};
+use client::{findings::RuleStatus as Status, text::escape_bytes, triage};
 use corpus::display_key;
 use findings::{Enrichment, Finding, LookupResult, Match};
-use findings_index::{Entry, Hit, StateCounts};
+use findings_index::{Entry, Hit, Rule, StateCounts};
 use serde_json::Value;
+use types::{Member, Severity};
 
 use super::{
+    detail::Loaded,
     types::{
         FindingDatasetValue, FindingDetail, FindingMatch, FindingMember, FindingMetadata, FindingSummary,
-        FindingTriage, TriageCounts, TriageState,
+        FindingTriage, RuleStatus, SeverityLevel, TriageCounts, TriageState,
     },
     view::View,
 };
@@ -26,17 +28,14 @@ impl View {
             ruleset: entry.rule.ruleset.clone(),
             namespace: entry.rule.namespace.clone(),
             rule: entry.rule.name.clone(),
-            severity: entry.rule.severity.clone(),
+            severity: entry.rule.severity(),
+            severity_level: entry.rule.severity_level.map(Into::into),
             tags: entry.rule.tags.clone(),
             corpus: entry.corpus().to_owned(),
             path: display_key(&entry.path),
             sha256: entry.sha256.to_string(),
             size: entry.size,
-            member: entry.member.as_ref().map(|member| FindingMember {
-                path: member.path.iter().map(|name| display_key(name.as_bytes())).collect(),
-                sha256: member.sha256.to_string(),
-                size: member.size,
-            }),
+            member: entry.member.as_ref().map(Into::into),
             first_found: entry.first_found.map(|time| Time::from_ms(time.0)),
             gone: entry.gone,
             triage: self.triage.decision(&entry.id).map(Into::into).unwrap_or_default(),
@@ -44,8 +43,40 @@ impl View {
     }
 }
 
+impl FindingSummary {
+    /// Describes a finding that is not in the index.
+    pub(super) fn of_superseded(finding: &Finding, decision: Option<&triage::Decision>) -> Self {
+        let rule = Rule::of(finding);
+        Self {
+            id: finding.id().to_string(),
+            severity: rule.severity(),
+            severity_level: rule.severity_level.map(Into::into),
+            ruleset: rule.ruleset,
+            namespace: rule.namespace,
+            rule: rule.name,
+            tags: rule.tags,
+            corpus: finding.corpus.clone(),
+            path: display_key(&finding.path),
+            sha256: finding.sha256.to_string(),
+            size: finding.size,
+            member: finding.member.as_ref().map(Into::into),
+            first_found: finding.first_found.map(|time| Time::from_ms(time.0)),
+            gone: false,
+            triage: decision.map(Into::into).unwrap_or_default(),
+        }
+    }
+}
+
+impl From<&Member> for FindingMember {
+    fn from(member: &Member) -> Self {
+        let path = member.path.iter().map(|name| display_key(name.as_bytes())).collect();
+        Self { path, sha256: member.sha256.to_string(), size: member.size }
+    }
+}
+
 impl FindingDetail {
-    pub(super) fn new(summary: FindingSummary, finding: &Finding) -> Self {
+    pub(super) fn new(loaded: Loaded, status: Option<Status>) -> Self {
+        let Loaded { finding, summary, is_superseded } = loaded;
         let metadata: Vec<(String, Value)> = serde_json::from_str(&finding.metadata).unwrap_or_default();
         let metadata = metadata.into_iter().map(|(name, value)| match value {
             Value::String(value) => FindingMetadata { name, value },
@@ -55,12 +86,15 @@ impl FindingDetail {
             summary,
             version: finding.version,
             found_in: finding.found_in,
+            rule_status: status.map(Into::into),
+            superseded: is_superseded,
+            explanation: status.and_then(|status| status.explain(&finding, is_superseded)),
             engine: finding.engine.clone(),
             engine_version: finding.engine_version.clone(),
             metadata: metadata.collect(),
             matches: finding.matches.iter().map(Into::into).collect(),
             matches_truncated: finding.matches_truncated,
-            datasets: dataset_values(finding),
+            datasets: dataset_values(&finding),
         }
     }
 }
@@ -129,6 +163,40 @@ impl From<TriageState> for triage::TriageState {
             TriageState::InProgress => Self::InProgress,
             TriageState::Resolved => Self::Resolved,
             TriageState::FalsePositive => Self::FalsePositive,
+        }
+    }
+}
+
+impl From<Status> for RuleStatus {
+    fn from(status: Status) -> Self {
+        match status {
+            Status::Current => Self::Current,
+            Status::Changed => Self::Changed,
+            Status::Removed => Self::Removed,
+        }
+    }
+}
+
+impl From<Severity> for SeverityLevel {
+    fn from(level: Severity) -> Self {
+        match level {
+            Severity::Informational => Self::Informational,
+            Severity::Low => Self::Low,
+            Severity::Medium => Self::Medium,
+            Severity::High => Self::High,
+            Severity::Critical => Self::Critical,
+        }
+    }
+}
+
+impl From<SeverityLevel> for Severity {
+    fn from(level: SeverityLevel) -> Self {
+        match level {
+            SeverityLevel::Informational => Self::Informational,
+            SeverityLevel::Low => Self::Low,
+            SeverityLevel::Medium => Self::Medium,
+            SeverityLevel::High => Self::High,
+            SeverityLevel::Critical => Self::Critical,
         }
     }
 }

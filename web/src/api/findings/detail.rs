@@ -9,17 +9,23 @@ use super::{
     types::{FindingDetail, FindingPath, FindingSummary},
     view::{View, query, query_complete},
 };
-use crate::{ApiError, Json, Path, Scope};
+use crate::{ApiError, ErrorCode, Json, Path, Scope};
 
-/// A whole finding, with its entry in the index.
+const DELETED: &str = "its corpus may have been removed, or retention may have deleted it after its file was \
+                       deleted or its rule was changed or removed";
+
+/// A whole finding, with its summary.
 pub(crate) struct Loaded {
     pub(crate) finding: Finding,
     pub(crate) summary: FindingSummary,
+    /// Whether the finding is only in the results of an earlier ruleset version.
+    pub(crate) is_superseded: bool,
 }
 
 /// Get a finding
 ///
-/// Returns a finding with its matches, its rule's metadata, its dataset values and its triage state.
+/// Returns a finding with its matches, its rule's metadata, its dataset values and its triage state. If a change or
+/// the removal of its rule has ended the finding, returns its earlier result with an explanation.
 #[utoipa::path(
     get,
     path = "/tenants/{tenant}/findings/{id}",
@@ -28,13 +34,17 @@ pub(crate) struct Loaded {
     params(FindingPath),
     responses(
         (status = 200, description = "The finding.", body = FindingDetail),
-        (status = 404, description = "No current finding has this ID."),
-        (status = 409, description = "The finding may be among those that are still being indexed."),
+        (status = 404, description = "No stored finding has this ID."),
+        (status = 409, description = "Indexing, or the search of earlier ruleset versions, took too long."),
+        (status = 410, description = "The finding was triaged, and has since been deleted."),
     ),
 )]
 pub(super) async fn get_finding(scope: Scope, Path(path): Path<FindingPath>) -> Result<Json<FindingDetail>, ApiError> {
-    let Loaded { finding, summary } = load(&scope, &path.id).await?;
-    Ok(Json(FindingDetail::new(summary, &finding)))
+    let loaded = load(&scope, &path.id).await?;
+    let cache = scope.state().features.findings.tenant(scope.tenant());
+    // The finding is worth showing even if its ruleset cannot be read.
+    let status = Box::pin(cache.history.rule_status(&scope, &loaded.finding)).await.ok();
+    Ok(Json(FindingDetail::new(loaded, status)))
 }
 
 /// Returns the finding with the ID `id`. Reads the findings object through the leader, on behalf of the user.
@@ -42,10 +52,14 @@ pub(crate) async fn load(scope: &Scope, id: &str) -> Result<Loaded, ApiError> {
     let id: FindingId = id.parse().map_err(ApiError::invalid)?;
     let mut is_retry = false;
     loop {
-        let (entry, summary) = find(scope, id).await?;
+        let (entry, summary) = match find(scope, id).await? {
+            Ok(found) => found,
+            Err(unreadable) => return Box::pin(load_superseded(scope, id, unreadable)).await,
+        };
         match read(scope, entry).await? {
-            Ok(Some(finding)) => return Ok(Loaded { finding, summary }),
-            Ok(None) => return Err(not_found(id, 0)),
+            Ok(Some(finding)) => return Ok(Loaded { finding, summary, is_superseded: false }),
+            // The index still shows the segment's previous findings.
+            Ok(None) => return Box::pin(load_superseded(scope, id, 0)).await,
             Err(error) if !is_lost_object(&error) => return Err(error.into()),
             Err(error) if is_retry => {
                 let cause = telemetry::chain(&error);
@@ -58,8 +72,26 @@ pub(crate) async fn load(scope: &Scope, id: &str) -> Result<Loaded, ApiError> {
     }
 }
 
+async fn load_superseded(scope: &Scope, id: FindingId, unreadable: u64) -> Result<Loaded, ApiError> {
+    let cache = scope.state().features.findings.tenant(scope.tenant());
+    let found = cache.history.find(scope, id).await?;
+    let triage = cache.triage(scope.cluster()).await?;
+    match (found, triage.decision(&id)) {
+        (Some(finding), decision) => {
+            Ok(Loaded { summary: FindingSummary::of_superseded(&finding, decision), finding, is_superseded: true })
+        }
+        (None, Some(decision)) if unreadable == 0 => Err(ApiError::new(
+            ErrorCode::Gone,
+            format!("finding {id} was set to {} by {}, but no longer exists; {DELETED}", decision.state, decision.user),
+        )),
+        (None, _) => Err(not_found(id, unreadable)),
+    }
+}
+
 /// Looks up a finding's ID in the index. Waits for indexing only if the first lookup does not find the ID.
-async fn find(scope: &Scope, id: FindingId) -> Result<(Entry, FindingSummary), ApiError> {
+///
+/// The inner error is the number of unreadable findings, among which the ID may be.
+async fn find(scope: &Scope, id: FindingId) -> Result<Result<(Entry, FindingSummary), u64>, ApiError> {
     let find = move |view: &View| {
         let found = view.snapshot.find(id)?.map(|entry| (view.summarize(&entry), entry));
         Ok((found, view.snapshot.coverage()))
@@ -72,7 +104,7 @@ async fn find(scope: &Scope, id: FindingId) -> Result<(Entry, FindingSummary), A
         }
         answer => answer,
     };
-    found.map(|(summary, entry)| (entry, summary)).ok_or_else(|| not_found(id, coverage.unreadable))
+    Ok(found.map(|(summary, entry)| (entry, summary)).ok_or(coverage.unreadable))
 }
 
 async fn read(scope: &Scope, entry: Entry) -> Result<client::Result<Option<Finding>>, ApiError> {
@@ -85,7 +117,7 @@ async fn read(scope: &Scope, entry: Entry) -> Result<client::Result<Option<Findi
 /// says that it may be one of those.
 pub(super) fn not_found(id: FindingId, unreadable: u64) -> ApiError {
     let hint = match unreadable {
-        0 => "its rule or corpus may have been changed or removed",
+        0 => DELETED,
         _ => "it may be among the findings that could not be read from object storage",
     };
     ApiError::not_found(format!("there is no finding {id}; {hint}"))

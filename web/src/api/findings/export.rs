@@ -1,23 +1,25 @@
 //! Streams findings as CSV or JSON.
 
-use std::{borrow::Cow, io};
+use std::io;
 
 use axum::{
     body::Body,
     http::header,
     response::{IntoResponse as _, Response},
 };
-use findings_index::{Cursor, Filter, Hit, Page};
+use client::triage::TriageState;
+use findings_index::{Cursor, Entry, Filter, Hit, Page};
+use formats::CsvRow;
 use futures::stream;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{
     cache::MAX_EXPORTS,
     params::Params,
-    types::{ExportFormat, FindingFilter, FindingPage, FindingSummary},
+    types::{ExportFormat, FindingFilter, FindingPage},
     view::{View, query_complete},
 };
-use crate::{ApiError, ErrorCode, Scope, Time};
+use crate::{ApiError, ErrorCode, Scope};
 
 /// Number of findings in each chunk of the response.
 const CHUNK_FINDINGS: usize = 500;
@@ -26,32 +28,11 @@ const CHUNK_FINDINGS: usize = 500;
 const MAX_PASSES: u64 = 32;
 const MIN_PASS_FINDINGS: u64 = 10_000;
 
-const CSV_COLUMNS: [&str; 18] = [
-    "id",
-    "first_found",
-    "ruleset",
-    "namespace",
-    "rule",
-    "severity",
-    "tags",
-    "corpus",
-    "path",
-    "sha256",
-    "size",
-    "member_path",
-    "member_sha256",
-    "gone",
-    "state",
-    "note",
-    "triaged_by",
-    "triaged_at",
-];
-
 /// Export findings
 ///
-/// Streams all findings that match a filter, newest first. In CSV, cells that look like spreadsheet formulas are
-/// prefixed with an apostrophe. If some findings cannot be read from object storage, the file is named
-/// `findings-incomplete`.
+/// Streams all findings that match a filter, newest first. CSV has the same columns as `dragnet findings --format csv`,
+/// and cells that look like spreadsheet formulas are prefixed with an apostrophe. If some findings cannot be read from
+/// object storage, the file is named `findings-incomplete`.
 #[utoipa::path(
     get,
     path = "/tenants/{tenant}/findings/export",
@@ -128,38 +109,35 @@ impl Export {
             (self.page, self.written) = (scan(&self.view, &self.filter, self.page.next).map_err(io::Error::other)?, 0);
         }
         let hits = self.page.items[self.written..].iter().take(CHUNK_FINDINGS);
-        let findings: Result<Vec<_>, _> = hits.map(|hit| self.view.summarize_hit(hit)).collect();
+        let findings: Result<Vec<_>, _> = hits.map(|hit| self.view.snapshot.entry(hit)).collect();
         let findings = findings.map_err(io::Error::other)?;
         self.written += findings.len();
         self.is_finished = self.written == self.page.items.len() && self.page.next.is_none();
         let chunk = match self.format {
-            ExportFormat::Csv => self.csv(&findings),
+            ExportFormat::Csv => Ok(self.csv(&findings)),
             ExportFormat::Json => self.json(&findings),
         };
         self.is_started = true;
         chunk
     }
 
-    fn csv(&self, findings: &[FindingSummary]) -> io::Result<Vec<u8>> {
-        // Quoting every cell also protects spreadsheets that split at semicolons.
-        let mut out = csv::WriterBuilder::new().quote_style(csv::QuoteStyle::Always).from_writer(Vec::new());
-        if !self.is_started {
-            out.write_record(CSV_COLUMNS)?;
-        }
-        for finding in findings {
-            out.write_record(csv_row(finding).map(|cell| formats::spreadsheet_text(cell).into_owned()))?;
-        }
-        out.into_inner().map_err(csv::IntoInnerError::into_error)
+    fn csv(&self, findings: &[Entry]) -> Vec<u8> {
+        let header = (!self.is_started).then(formats::csv_header);
+        header
+            .into_iter()
+            .chain(findings.iter().map(|entry| csv_line(entry, &self.view)))
+            .collect::<String>()
+            .into_bytes()
     }
 
-    fn json(&self, findings: &[FindingSummary]) -> io::Result<Vec<u8>> {
+    fn json(&self, findings: &[Entry]) -> io::Result<Vec<u8>> {
         let mut out = Vec::new();
         if !self.is_started {
             out.extend(b"{\"items\":[");
         }
         for (index, finding) in findings.iter().enumerate() {
             out.extend(if self.is_started || index > 0 { ",\n" } else { "\n" }.as_bytes());
-            serde_json::to_writer(&mut out, finding)?;
+            serde_json::to_writer(&mut out, &self.view.summarize(finding))?;
         }
         if self.is_finished {
             let coverage = serde_json::to_string(&self.view.coverage(&self.filter))?;
@@ -175,27 +153,33 @@ fn scan(view: &View, filter: &Filter, cursor: Option<Cursor>) -> findings_index:
     view.snapshot.page(filter, &view.triage, cursor, usize::try_from(limit).unwrap_or(usize::MAX))
 }
 
-fn csv_row(finding: &FindingSummary) -> [Cow<'_, str>; CSV_COLUMNS.len()] {
-    let time = |time: Option<Time>| time.map(|time| format!("{:.3}", time.0)).unwrap_or_default().into();
-    let (member, triage) = (finding.member.as_ref(), &finding.triage);
-    [
-        finding.id.as_str().into(),
-        time(finding.first_found),
-        finding.ruleset.as_str().into(),
-        finding.namespace.as_str().into(),
-        finding.rule.as_str().into(),
-        finding.severity.as_deref().unwrap_or_default().into(),
-        finding.tags.join(" ").into(),
-        finding.corpus.as_str().into(),
-        finding.path.as_str().into(),
-        finding.sha256.as_str().into(),
-        finding.size.to_string().into(),
-        member.map(|member| member.path.join(types::MEMBER_SEPARATOR)).unwrap_or_default().into(),
-        member.map_or("", |member| &member.sha256).into(),
-        finding.gone.to_string().into(),
-        client::triage::TriageState::from(triage.state).as_str().into(),
-        triage.note.as_str().into(),
-        triage.user.as_deref().unwrap_or_default().into(),
-        time(triage.time),
-    ]
+fn csv_line(entry: &Entry, view: &View) -> String {
+    let decision = view.triage.decision(&entry.id).map(|decision| {
+        let state = match decision.state {
+            TriageState::New => formats::TriageState::New,
+            TriageState::InProgress => formats::TriageState::InProgress,
+            TriageState::Resolved => formats::TriageState::Resolved,
+            TriageState::FalsePositive => formats::TriageState::FalsePositive,
+        };
+        formats::Decision { state, note: &decision.note, user: &decision.user, at: decision.at }
+    });
+    let row = CsvRow {
+        id: entry.id,
+        first_found: entry.first_found,
+        ruleset: &entry.rule.ruleset,
+        namespace: &entry.rule.namespace,
+        rule: &entry.rule.name,
+        severity: entry.rule.stated_severity.as_deref(),
+        severity_level: entry.rule.severity_level,
+        tags: &entry.rule.tags,
+        corpus: entry.corpus(),
+        path: &entry.path,
+        sha256: entry.sha256,
+        size: entry.size,
+        member: entry.member.as_ref(),
+        decision,
+        matches: &entry.match_positions,
+        is_gone: entry.gone,
+    };
+    row.line()
 }

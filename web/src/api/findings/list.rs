@@ -32,8 +32,8 @@ pub(super) async fn list_findings(scope: Scope, mut params: Params) -> Result<Js
     page(&scope, params.into_filter()?, cursor, limit).await.map(Json)
 }
 
-/// Returns the newest findings whose stored file or archive member has the hash `sha256`. Includes findings in deleted
-/// files.
+/// Returns the newest findings in the content with the hash `sha256` and in its archive members. Includes findings in
+/// deleted files.
 pub(crate) async fn by_sha256(scope: &Scope, sha256: &Digest, limit: usize) -> Result<FindingPage, ApiError> {
     page(scope, Filter { sha256: Some((*sha256).into()), gone: true, ..Filter::default() }, None, limit).await
 }

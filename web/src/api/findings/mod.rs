@@ -7,16 +7,18 @@ mod cache;
 mod convert;
 mod detail;
 mod export;
+mod history;
 mod indexer;
 mod list;
 mod params;
+mod places;
 mod triage;
 pub(crate) mod types;
 mod view;
 
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-pub(crate) use self::{cache::Indexes, convert::dataset_values, detail::load, list::by_sha256};
+pub(crate) use self::{cache::Indexes, convert::dataset_values, detail::load, list::by_sha256, places::places_of};
 use crate::AppState;
 
 pub(super) fn routes() -> OpenApiRouter<AppState> {

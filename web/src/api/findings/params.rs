@@ -70,7 +70,21 @@ impl Params {
 
 impl FindingFilter {
     pub(super) fn validate(self) -> Result<Filter, ApiError> {
-        let Self { rule, severity, tag, corpus, ruleset, state, since, until, sha256, file_sha256, path, gone } = self;
+        let Self {
+            rule,
+            severity,
+            min_severity,
+            tag,
+            corpus,
+            ruleset,
+            state,
+            since,
+            until,
+            sha256,
+            file_sha256,
+            path,
+            gone,
+        } = self;
         let lists = [&rule, &severity, &tag, &corpus, &ruleset];
         if lists.iter().any(|list| list.len() > MAX_LIST_VALUES) || state.len() > MAX_LIST_VALUES {
             return Err(ApiError::invalid(format!("a filter may have at most {MAX_LIST_VALUES} values per field")));
@@ -78,9 +92,12 @@ impl FindingFilter {
         if lists.into_iter().flatten().chain(&path).any(|value| value.len() > MAX_VALUE_BYTES) {
             return Err(ApiError::invalid(format!("each filter value must be at most {MAX_VALUE_BYTES} bytes long")));
         }
+        rule.iter().try_for_each(|pattern| types::check_rule_pattern(pattern)).map_err(invalid)?;
+        tag.iter().try_for_each(|tag| types::check_tag(tag)).map_err(invalid)?;
         Ok(Filter {
             rules: rule.iter().flat_map(|rule| rule.parse()).collect(),
             severities: severity.iter().map(|severity| severity.to_lowercase()).collect(),
+            min_severity: min_severity.map(Into::into),
             tags: tag,
             rulesets: ruleset,
             corpora: corpus,

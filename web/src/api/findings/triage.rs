@@ -28,7 +28,7 @@ use crate::{ApiError, Json, Scope};
     request_body = TriageRequest,
     responses(
         (status = 200, description = "The findings were set to the requested state.", body = TriageResponse),
-        (status = 404, description = "An ID matches no current finding. Nothing was changed."),
+        (status = 404, description = "An ID matches no finding. Nothing was changed."),
         (status = 409, description = "The number of findings is not `expected`, or some are still being indexed."),
     ),
 )]
@@ -70,13 +70,21 @@ async fn existing(scope: &Scope, ids: &[String]) -> Result<Vec<FindingId>, ApiEr
     let find_unknown = move |view: &View| {
         let filter = Filter { gone: true, ..Filter::default() };
         view.snapshot.for_each_id(&filter, &view.triage, |id| _ = unknown.remove(&id))?;
+        // A finding that was triaged before may have ended since, and can still be closed.
+        unknown.retain(|id| view.triage.decision(id).is_none());
         Ok((unknown.into_iter().min(), view.snapshot.coverage()))
     };
     let (unknown, coverage) = match query(scope, find_unknown.clone()).await? {
         (Some(_), coverage) if coverage.pending > 0 => query_complete(scope, find_unknown).await?,
         answer => answer,
     };
-    unknown.map_or(Ok(ids), |id| Err(not_found(id, coverage.unreadable)))
+    let Some(unknown) = unknown else { return Ok(ids) };
+    // Only the link to a single finding can lead to one that a change of its rule has ended.
+    let cache = scope.state().features.findings.tenant(scope.tenant());
+    if ids.len() == 1 && Box::pin(cache.history.find(scope, unknown)).await?.is_some() {
+        return Ok(ids);
+    }
+    Err(not_found(unknown, coverage.unreadable))
 }
 
 async fn matching(scope: &Scope, filter: Filter) -> Result<Vec<FindingId>, ApiError> {

@@ -16,6 +16,26 @@ pub(crate) enum TriageState {
     FalsePositive,
 }
 
+/// The severity of a rule on the scale that filters, facets, alerts and exports share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum SeverityLevel {
+    Informational,
+    Low,
+    Medium,
+    High,
+    Critical,
+}
+
+/// The state of a finding's rule in the current version of its ruleset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum RuleStatus {
+    Current,
+    Changed,
+    Removed,
+}
+
 /// Selects findings. A finding must match every field. A list field matches if any of its values matches. A list has at
 /// most 100 values, each of at most 4,096 bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, ToSchema, IntoParams)]
@@ -25,9 +45,12 @@ pub(crate) struct FindingFilter {
     /// Rule names. `*` matches any characters and `?` matches one.
     #[param(required = false)]
     pub(crate) rule: Vec<String>,
-    /// Severities from the rules' metadata, compared case-insensitively. `none` also selects rules without a severity.
+    /// Severity levels such as `high`, or `none` for rules without a level. Any other value is compared with the
+    /// severity that a rule states, such as `75`. Case is ignored.
     #[param(required = false)]
     pub(crate) severity: Vec<String>,
+    /// Selects findings with this severity level or a higher one.
+    pub(crate) min_severity: Option<SeverityLevel>,
     /// Rule tags.
     #[param(required = false)]
     pub(crate) tag: Vec<String>,
@@ -44,7 +67,8 @@ pub(crate) struct FindingFilter {
     pub(crate) since: Option<Time>,
     /// Selects findings first seen before this time.
     pub(crate) until: Option<Time>,
-    /// The SHA-256 of the stored file or of the archive member, or at least its first 4 digits.
+    /// The SHA-256 of the stored file, of the archive member or of an archive between them, or at least its first 4
+    /// digits.
     #[param(pattern = "^[0-9a-fA-F]{4,64}$")]
     #[schema(pattern = "^[0-9a-fA-F]{4,64}$")]
     pub(crate) sha256: Option<String>,
@@ -91,6 +115,9 @@ pub(crate) struct FindingSummary {
     /// The severity from the rule's metadata, in lowercase: a word such as `high`, or a score such as `75`.
     #[schema(required)]
     pub(crate) severity: Option<String>,
+    /// The level of `severity`, or else of a tag such as `critical`. Null if the rule states none that is recognized.
+    #[schema(required)]
+    pub(crate) severity_level: Option<SeverityLevel>,
     pub(crate) tags: Vec<String>,
     pub(crate) corpus: String,
     /// The path of the stored file. Backslashes, control characters and invalid UTF-8 are escaped.
@@ -167,6 +194,7 @@ pub(crate) struct FindingFacets {
     /// Number of findings that match the whole filter.
     pub(crate) total: u64,
     pub(crate) rule: Facet,
+    /// The counts by severity level, with `none` for rules without a level.
     pub(crate) severity: Facet,
     pub(crate) tag: Facet,
     pub(crate) corpus: Facet,
@@ -259,6 +287,15 @@ pub(crate) struct FindingDetail {
     pub(crate) version: u32,
     /// The ruleset version whose scan produced the finding.
     pub(crate) found_in: u32,
+    /// Null if the ruleset's current version could not be read.
+    #[schema(required)]
+    pub(crate) rule_status: Option<RuleStatus>,
+    /// Whether a change of the rule has ended the finding. Lists then omit it, and `gone` is false because the file is
+    /// no longer tracked for it.
+    pub(crate) superseded: bool,
+    /// A sentence that tells what became of the rule. Null unless it was changed or removed.
+    #[schema(required)]
+    pub(crate) explanation: Option<String>,
     pub(crate) engine: String,
     pub(crate) engine_version: String,
     /// The rule's metadata in source order. Names may repeat.

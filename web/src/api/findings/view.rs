@@ -8,7 +8,7 @@ use protocol::v1;
 use tokio::{
     sync::Semaphore,
     task::spawn_blocking,
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep, timeout_at},
 };
 use tracing::warn;
 
@@ -17,9 +17,6 @@ use crate::{ApiError, Scope};
 
 /// Largest backlog of unindexed findings that a request waits for, up to `FEW_PENDING_TIMEOUT`. Indexing this many
 /// takes under 1 s.
-///
-/// The value is high enough to cover the reindexing that follows a compaction. Otherwise, compacted findings would
-/// briefly disappear from lists.
 const FEW_PENDING: u64 = 60_000;
 const FEW_PENDING_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum time to wait for indexing when a request needs every finding.
@@ -60,7 +57,7 @@ async fn query_with_retries<T: Send + 'static>(
     query: impl FnOnce(&View) -> findings_index::Result<T> + Clone + Send + 'static,
 ) -> Result<T, ApiError> {
     for _ in 0..MAX_ATTEMPTS {
-        let view = if needs_all { View::open_complete(scope).await? } else { View::open(scope).await? };
+        let view = if needs_all { View::open_complete(scope).await? } else { View::open(scope, None).await? };
         match view.run(query.clone()).await? {
             Ok(answer) => return Ok(answer),
             Err(error) => warn!(error = telemetry::chain(&error), "rebuilding part of the findings index"),
@@ -72,14 +69,18 @@ async fn query_with_retries<T: Send + 'static>(
 impl View {
     /// Opens a view for a request. Checks the user's permission, records the read in the audit log, and updates the
     /// index from the cluster.
-    async fn open(scope: &Scope) -> Result<Self, ApiError> {
+    ///
+    /// Waits for indexing until `deadline`, or without one only briefly and for a small backlog.
+    async fn open(scope: &Scope, deadline: Option<Instant>) -> Result<Self, ApiError> {
         scope.require("Scan/ListFindings")?;
         let indexes = &scope.state().features.findings;
         let cache = indexes.tenant(scope.tenant());
         let (triage, (indexer, hunts)) =
             tokio::try_join!(Box::pin(cache.triage(scope.cluster())), Box::pin(cache.refresh(scope)))?;
-        if (1..=FEW_PENDING).contains(&indexer.index.snapshot().coverage().pending) {
-            _ = timeout(FEW_PENDING_TIMEOUT, indexer.idle()).await;
+        let pending = indexer.index.snapshot().coverage().pending;
+        let deadline = deadline.or_else(|| (pending <= FEW_PENDING).then(|| Instant::now() + FEW_PENDING_TIMEOUT));
+        if let Some(deadline) = deadline.filter(|_| pending > 0) {
+            _ = timeout_at(deadline, indexer.idle()).await;
         }
         let (snapshot, failure) = (indexer.index.snapshot(), indexer.failure());
         Ok(Self { snapshot, triage, hunts, failure, queries: indexes.queries.clone() })
@@ -87,9 +88,16 @@ impl View {
 
     async fn open_complete(scope: &Scope) -> Result<Self, ApiError> {
         let deadline = Instant::now() + COMPLETE_TIMEOUT;
+        let mut has_relisted = false;
         loop {
-            let view = Self::open(scope).await?;
+            // Waiting without listing again lets the index catch up while a hunt keeps replacing objects.
+            let view = Self::open(scope, Some(deadline)).await?;
             match view.pending_warning() {
+                // An unreadable object may have been replaced and deleted since it was listed.
+                None if view.snapshot.coverage().unreadable > 0 && !has_relisted => {
+                    has_relisted = true;
+                    scope.state().features.findings.tenant(scope.tenant()).invalidate().await;
+                }
                 None => return Ok(view),
                 Some(warning) if Instant::now() >= deadline => {
                     return Err(ApiError::conflict(format!("{warning}; try again later")));

@@ -1,0 +1,122 @@
+//! Looks up findings that a change of their rule has ended, and tells what became of a finding's rule.
+
+use std::collections::{HashMap, HashSet};
+
+use findings::{Finding, FindingId};
+use futures::future::join_all;
+use protocol::v1;
+use serde::Serialize;
+use tokio::task::spawn_blocking;
+use types::{Digest, Name, RulesetArtifact};
+
+use super::is_lost_object;
+use crate::{Cluster, Error, Result, next_message};
+
+/// Number of objects that are fetched at once.
+const CONCURRENT_READS: usize = 8;
+
+/// The state of a finding's rule in the current version of its ruleset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RuleStatus {
+    Current,
+    /// The rule, or something that its result depends on, was edited.
+    Changed,
+    /// The rule was removed or renamed, or its file was.
+    Removed,
+}
+
+impl RuleStatus {
+    /// Describes what became of a finding's rule, or returns `None` if it is unchanged. `is_superseded` is whether the
+    /// finding is no longer listed.
+    pub fn explain(self, finding: &Finding, is_superseded: bool) -> Option<String> {
+        let Finding { rule, ruleset, found_in, .. } = finding;
+        let change = match self {
+            Self::Current => return None,
+            Self::Changed if is_superseded => {
+                format!("was changed in ruleset {ruleset}, and no longer reports this file")
+            }
+            Self::Changed => format!("was changed in ruleset {ruleset}"),
+            Self::Removed => format!("was removed from ruleset {ruleset}"),
+        };
+        Some(format!("Rule {rule} {change}. This finding is from version {found_in}."))
+    }
+}
+
+/// The rules of one ruleset version.
+#[derive(Debug)]
+pub struct RuleCatalog {
+    units: HashSet<Digest>,
+    /// The names of the rules, by namespace.
+    names: HashMap<String, HashSet<String>>,
+}
+
+impl RuleCatalog {
+    /// Reads a version of a ruleset, or its current version.
+    pub async fn read(cluster: &Cluster, ruleset: &Name, version: Option<u32>) -> Result<Self> {
+        let (_, bytes) = Box::pin(cluster.read_ruleset(ruleset, version)).await?;
+        let catalog = blocking(move || serde_json::from_slice::<RulesetArtifact>(&bytes).map(Self::of)).await?;
+        catalog.map_err(|source| Error::DecodeRuleset { ruleset: ruleset.clone(), source })
+    }
+
+    fn of(artifact: RulesetArtifact) -> Self {
+        let mut catalog = Self { units: HashSet::new(), names: HashMap::new() };
+        for unit in artifact.units {
+            catalog.units.insert(unit.digest);
+            if let Some(source) = artifact.sources.get(unit.source as usize) {
+                catalog.names.entry(source.namespace.clone()).or_default().extend(unit.rules);
+            }
+        }
+        catalog
+    }
+
+    pub fn status(&self, finding: &Finding) -> RuleStatus {
+        if self.units.contains(&finding.unit) {
+            RuleStatus::Current
+        } else if self.names.get(&finding.namespace).is_some_and(|names| names.contains(&finding.rule)) {
+            RuleStatus::Changed
+        } else {
+            RuleStatus::Removed
+        }
+    }
+}
+
+/// Searches the results of earlier ruleset versions for a finding, newest version first.
+///
+/// An ID reveals nothing about its finding, so this reads every replaced object that garbage collection has left, until
+/// it finds the ID. A leader of an earlier release lists the current objects instead.
+pub async fn find_in_history(cluster: &Cluster, id: FindingId) -> Result<Option<Finding>> {
+    let tenant = cluster.tenant().to_string();
+    let request = v1::ListFindingsRequest { tenant, replaced: true, ..Default::default() };
+    let mut stream = Box::pin(cluster.list_findings(request)).await?;
+    let mut is_at_end = false;
+    while !is_at_end {
+        let mut searches = Vec::new();
+        while !is_at_end && searches.len() < CONCURRENT_READS {
+            match next_message(&mut stream).await? {
+                Some(object) => searches.push(Box::pin(find_in_object(cluster, object, id))),
+                None => is_at_end = true,
+            }
+        }
+        if let Some(found) = join_all(searches).await.into_iter().find_map(Result::transpose) {
+            return found.map(Some);
+        }
+    }
+    Ok(None)
+}
+
+async fn find_in_object(cluster: &Cluster, object: v1::FindingsObject, id: FindingId) -> Result<Option<Finding>> {
+    let bytes = match cluster.read_findings(&object).await {
+        Err(error) if is_lost_object(&error) => return Ok(None),
+        bytes => bytes?,
+    };
+    // Nothing repairs a replaced object, so a damaged one counts as deleted.
+    blocking(move || findings::decode(bytes.into()).ok()?.into_iter().find(|finding| finding.id() == id)).await
+}
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+    spawn_blocking(work).await.map_err(|error| match error.try_into_panic() {
+        Ok(panic) => std::panic::resume_unwind(panic),
+        Err(_) => Error::Interrupted { source: None },
+    })
+}

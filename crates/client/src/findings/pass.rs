@@ -1,0 +1,230 @@
+//! One pass over the findings objects, which yields each finding once, even while hunts replace the objects.
+//!
+//! A pass first yields the findings of files that still exist, and then those of gone files. A file that was touched or
+//! restored has the same finding in both, and the first wins. If an object was replaced and deleted since it was
+//! listed, the pass lists the objects again and reads those that are new.
+
+use std::collections::{HashMap, HashSet};
+
+use findings::{Finding, FindingId};
+use protocol::v1;
+
+use super::{Download, Filter, ObjectReader, ReadSummary, RuleNames, download::object_key, is_lost_object};
+use crate::{Cluster, Error, Result, next_message};
+
+/// Maximum number of times that a pass lists the objects again.
+const MAX_RELISTS: usize = 8;
+
+/// The findings of one object that a [`Pass`] has not yielded before.
+#[derive(Debug)]
+pub struct Batch {
+    /// The object's storage key.
+    pub key: String,
+    /// The ID of the object's corpus and the ordinal of its segment.
+    pub segment: (u32, u32),
+    pub findings: Vec<Finding>,
+    /// Whether the files of these findings have since been deleted or changed.
+    pub is_gone: bool,
+    /// Whether this is the object's last batch.
+    pub is_last: bool,
+}
+
+/// A reader of the findings that match a filter. Holds the ID of each finding, which takes about 30 bytes.
+pub struct Pass<'a> {
+    filter: &'a Filter,
+    request: v1::ListFindingsRequest,
+    /// The leader's latest listing, with the key of each object.
+    objects: Vec<(String, v1::FindingsObject)>,
+    /// Position of the next object in `objects`.
+    next: usize,
+    relists: usize,
+    is_reading_gone: bool,
+    /// The keys of the objects that have been handled since `is_reading_gone` changed.
+    done: HashSet<String>,
+    /// The objects that were missing or corrupt since the last listing.
+    lost: Vec<(String, v1::FindingsObject, Error)>,
+    /// The keys of the objects that count as skipped.
+    skipped: HashSet<String>,
+    seen: HashSet<FindingId>,
+    /// For each object with gone files, the IDs of their findings that match the filter.
+    gone: HashMap<String, Vec<FindingId>>,
+    summary: ReadSummary,
+}
+
+impl<'a> Pass<'a> {
+    /// Lists the objects of the client's tenant, and starts a pass over them.
+    pub async fn start(cluster: &Cluster, filter: &'a Filter) -> Result<Self> {
+        let tenant = cluster.tenant().to_string();
+        let objects = list(cluster, request(tenant.clone(), filter)).await?;
+        Self::over(objects, tenant, filter)
+    }
+
+    /// Starts a pass over objects that were listed for `tenant`, which is empty for all tenants.
+    pub fn over(objects: Vec<v1::FindingsObject>, tenant: String, filter: &'a Filter) -> Result<Self> {
+        Ok(Self {
+            filter,
+            request: request(tenant, filter),
+            objects: with_keys(objects)?,
+            next: 0,
+            relists: 0,
+            is_reading_gone: false,
+            done: HashSet::new(),
+            lost: Vec::new(),
+            skipped: HashSet::new(),
+            seen: HashSet::new(),
+            gone: HashMap::new(),
+            summary: ReadSummary::default(),
+        })
+    }
+
+    /// Returns the next batch, or `None` at the end. The batches of one segment are consecutive.
+    pub async fn next(&mut self, reader: &mut ObjectReader<'_>) -> Result<Option<Batch>> {
+        self.next_with(reader, &mut None, |_| false).await
+    }
+
+    /// Like [`Self::next`], but does not read the objects that `index` rules out or for whose key `skips` returns true.
+    pub(super) async fn next_with(
+        &mut self,
+        reader: &mut ObjectReader<'_>,
+        index: &mut Option<&mut dyn RuleNames>,
+        skips: impl Fn(&str) -> bool,
+    ) -> Result<Option<Batch>> {
+        while let Some((key, object)) = Box::pin(self.next_object(reader.cluster())).await? {
+            if skips(&key) {
+                continue;
+            }
+            let has_only_seen = self.is_reading_gone
+                && self.gone.get(&key).is_some_and(|ids| ids.iter().all(|id| self.seen.contains(id)));
+            let rows =
+                if has_only_seen { Ok(Vec::new()) } else { Box::pin(fetch(&object, reader, self.filter, index)).await };
+            match rows {
+                Ok(rows) => return Ok(Some(self.select(key, &object, rows))),
+                Err(error) if is_lost_object(&error) => self.lost.push((key, object, error)),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the keys of the objects in the latest listing.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &str> {
+        self.objects.iter().map(|(key, _)| key.as_str())
+    }
+
+    /// Ends the pass. `stopped_early` is whether the caller stopped before the last batch.
+    pub fn finish(mut self, stopped_early: bool) -> ReadSummary {
+        self.lost.iter().for_each(|(_, object, _)| self.summary.skipped.add(object));
+        if !self.filter.gone {
+            let omitted: HashSet<_> = self.gone.values().flatten().filter(|id| !self.seen.contains(*id)).collect();
+            self.summary.gone = omitted.len() as u64;
+        }
+        ReadSummary { stopped_early, ..self.summary }
+    }
+
+    async fn next_object(&mut self, cluster: &Cluster) -> Result<Option<(String, v1::FindingsObject)>> {
+        loop {
+            if let Some((key, object)) = self.objects.get(self.next) {
+                self.next += 1;
+                let is_relevant = !(self.is_reading_gone && object.gone.is_empty()) && !self.skipped.contains(key);
+                if is_relevant && self.done.insert(key.clone()) {
+                    return Ok(Some((key.clone(), object.clone())));
+                }
+            } else if !self.lost.is_empty() {
+                self.find_replacements(cluster).await?;
+            } else if self.filter.gone && !self.is_reading_gone {
+                (self.is_reading_gone, self.next, self.done) = (true, 0, HashSet::new());
+            } else {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// Lists the objects again, and continues with the new ones if they replace a lost object. Counts the other lost
+    /// objects as skipped.
+    async fn find_replacements(&mut self, cluster: &Cluster) -> Result<()> {
+        let newer = with_keys(list(cluster, self.request.clone()).await?)?;
+        self.relists += 1;
+        let hunt = |object: &v1::FindingsObject| {
+            [&object.ruleset, &object.corpus].map(|key| key.clone().map(|key| (key.tenant, key.name)))
+        };
+        let hunts: HashSet<_> = newer.iter().map(|(_, object)| hunt(object)).collect();
+        let keys: HashSet<_> = newer.iter().map(|(key, _)| key.as_str()).collect();
+        let mut has_replacements = false;
+        for (key, object, cause) in std::mem::take(&mut self.lost) {
+            // If the whole hunt is gone, its corpus may have been removed, and what was read so far is only a part.
+            if self.relists <= MAX_RELISTS && !keys.contains(key.as_str()) && hunts.contains(&hunt(&object)) {
+                has_replacements = true;
+            } else {
+                self.summary.skipped.report(&object, cluster, cause).await;
+                self.skipped.insert(key);
+            }
+        }
+        if has_replacements {
+            (self.objects, self.next) = (newer, 0);
+        }
+        Ok(())
+    }
+
+    /// Returns the rows of an object that are due now, and remembers the gone ones that are not.
+    fn select(&mut self, key: String, object: &v1::FindingsObject, rows: Vec<Finding>) -> Batch {
+        let (mut findings, mut gone) = (Vec::new(), Vec::new());
+        // Members of one archive that have the same name share an ID, and are all kept.
+        let mut files: HashMap<FindingId, u32> = HashMap::new();
+        for row in rows {
+            let id = row.id();
+            if !self.is_reading_gone && object.gone.binary_search(&row.file).is_ok() {
+                gone.extend(self.filter.matches(&row, id).then_some(id));
+            } else if !self.seen.contains(&id) && *files.entry(id).or_insert(row.file) == row.file {
+                self.summary.undated += u64::from(self.filter.since.is_some() && row.first_found.is_none());
+                if self.filter.matches(&row, id) {
+                    findings.push(row);
+                }
+            }
+        }
+        self.seen.extend(files.into_keys());
+        let awaits_gone = !self.is_reading_gone && !object.gone.is_empty();
+        if awaits_gone {
+            self.gone.insert(key.clone(), gone);
+        }
+        let segment = (object.corpus_id, object.segment.as_ref().map_or(0, |segment| segment.ordinal));
+        Batch { key, segment, findings, is_gone: self.is_reading_gone, is_last: !(awaits_gone && self.filter.gone) }
+    }
+}
+
+fn request(tenant: String, filter: &Filter) -> v1::ListFindingsRequest {
+    let [ruleset, corpus] =
+        [&filter.ruleset, &filter.corpus].map(|name| name.as_ref().map(ToString::to_string).unwrap_or_default());
+    v1::ListFindingsRequest { tenant, ruleset, corpus, replaced: false }
+}
+
+/// Reads a whole listing, so that a slow consumer does not depend on one leader staying up.
+async fn list(cluster: &Cluster, request: v1::ListFindingsRequest) -> Result<Vec<v1::FindingsObject>> {
+    let mut stream = Box::pin(cluster.list_findings(request)).await?;
+    let mut objects = Vec::new();
+    while let Some(object) = next_message(&mut stream).await? {
+        objects.push(object);
+    }
+    Ok(objects)
+}
+
+fn with_keys(objects: Vec<v1::FindingsObject>) -> Result<Vec<(String, v1::FindingsObject)>> {
+    objects.into_iter().map(|object| Ok((object_key(&object)?.0, object))).collect()
+}
+
+/// Returns the rows of an object whose rules match the filter.
+async fn fetch(
+    object: &v1::FindingsObject,
+    reader: &mut ObjectReader<'_>,
+    filter: &Filter,
+    index: &mut Option<&mut dyn RuleNames>,
+) -> Result<Vec<Finding>> {
+    let Some(rule) = &filter.rule else { return Download::fetch(object, reader).await?.decode() };
+    if index.as_mut().is_some_and(|index| index.excludes(object, rule)) {
+        return Ok(Vec::new());
+    }
+    let selection = Download::fetch(object, reader).await?.decode_rules(|name| rule.matches(name))?;
+    if let Some(index) = index {
+        index.insert(object, selection.rules);
+    }
+    Ok(selection.findings)
+}

@@ -1,0 +1,84 @@
+//! Selects one of the rows that have the same finding ID.
+//!
+//! A file that was touched or restored has its finding twice: once as a gone file, and once as a file that exists. The
+//! sources of a merge also repeat the rows of the merged segment. Rows with the same ID have the same file hash, so
+//! they are in the same partition.
+
+use findings::FindingId;
+
+use crate::{
+    HashMap, Result, Snapshot,
+    run::Key,
+    snapshot::{LiveRun, Source},
+};
+
+/// The preference among the rows of a finding. The lowest is shown.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Rank {
+    is_gone: bool,
+    is_unlisted: bool,
+    segment: u32,
+    file: u32,
+}
+
+impl Rank {
+    #[inline]
+    pub(super) fn new(source: &Source, file: u32) -> Self {
+        Self { is_gone: source.is_gone(file), is_unlisted: source.is_unlisted, segment: source.segment, file }
+    }
+
+    /// Returns whether the row is always shown, because its file exists and the leader lists its object.
+    #[inline]
+    fn is_current(self) -> bool {
+        !self.is_gone && !self.is_unlisted
+    }
+}
+
+/// The best rank of each finding in one partition that has a row which is not current.
+pub(super) struct Duplicates {
+    best: HashMap<FindingId, Rank>,
+}
+
+impl Duplicates {
+    /// Reads a partition's keys up to twice, or not at all if every row that the query can see is current.
+    pub(super) fn find(snapshot: &Snapshot, partition: usize, with_gone: bool, buffer: &mut Vec<u8>) -> Result<Self> {
+        let mut best: HashMap<FindingId, Rank> = HashMap::default();
+        for live in snapshot.runs.iter().filter(|live| live.has_unlisted || (with_gone && live.has_gone)) {
+            for_each_row(live, partition, buffer, |id, rank| {
+                if !rank.is_current() {
+                    best.entry(id).and_modify(|best| *best = rank.min(*best)).or_insert(rank);
+                }
+            })?;
+        }
+        if !best.is_empty() {
+            for live in &snapshot.runs {
+                for_each_row(live, partition, buffer, |id, rank| {
+                    if let Some(best) = best.get_mut(&id) {
+                        *best = rank.min(*best);
+                    }
+                })?;
+            }
+        }
+        Ok(Self { best })
+    }
+
+    /// Returns whether a query shows the row. `with_gone` is whether it includes gone files.
+    #[inline]
+    pub(super) fn shows(&self, id: &FindingId, rank: Rank, with_gone: bool) -> bool {
+        rank.is_current() || ((with_gone || !rank.is_gone) && self.best.get(id) == Some(&rank))
+    }
+}
+
+fn for_each_row(
+    live: &LiveRun,
+    partition: usize,
+    buffer: &mut Vec<u8>,
+    mut visit: impl FnMut(FindingId, Rank),
+) -> Result<()> {
+    for key in live.run.read(live.run.partitions[partition].keys, buffer)?.as_chunks().0.iter().map(Key::decode) {
+        if let Some(Some(source)) = live.sources.get(key.object) {
+            visit(key.id, Rank::new(source, key.file));
+        }
+    }
+    Ok(())
+}

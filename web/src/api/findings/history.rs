@@ -1,0 +1,66 @@
+//! Explains findings whose rules were changed or removed.
+
+use std::{collections::HashMap, time::Duration};
+
+use client::findings::{RuleCatalog, RuleStatus, find_in_history};
+use findings::{Finding, FindingId};
+use tokio::{sync::Mutex, time::timeout};
+use types::Name;
+
+use crate::{ApiError, Scope};
+
+/// Maximum time for searching the results of earlier ruleset versions.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A tenant's cache for explaining findings.
+#[derive(Default)]
+pub(super) struct History {
+    /// The rules of each ruleset's latest known version, with that version's digest.
+    catalogs: Mutex<HashMap<Name, (Vec<u8>, RuleCatalog)>>,
+    /// The last finding that a search found, which the UI requests several times. The lock allows one search at a time.
+    last_found: Mutex<Option<Finding>>,
+}
+
+impl History {
+    /// Returns a finding that a change of its rule has ended.
+    pub(super) async fn find(&self, scope: &Scope, id: FindingId) -> Result<Option<Finding>, ApiError> {
+        let Ok(found) = timeout(SEARCH_TIMEOUT, Box::pin(self.search(scope, id))).await else {
+            return Err(ApiError::conflict(format!(
+                "there is no current finding {id}, so its rule may have been changed or removed; searching earlier \
+                 ruleset versions takes too long here, but `dragnet findings --id {id}` has no time limit"
+            )));
+        };
+        let Some(finding) = found? else { return Ok(None) };
+        // If the rule is unchanged, then retention or the removal of a corpus ended the finding.
+        Ok((self.rule_status(scope, &finding).await? != RuleStatus::Current).then_some(finding))
+    }
+
+    async fn search(&self, scope: &Scope, id: FindingId) -> client::Result<Option<Finding>> {
+        let mut last_found = self.last_found.lock().await;
+        if last_found.as_ref().is_none_or(|finding| finding.id() != id) {
+            *last_found = find_in_history(scope.cluster(), id).await?;
+        }
+        Ok(last_found.clone())
+    }
+
+    /// Returns the state of a finding's rule in the current version of its ruleset.
+    pub(super) async fn rule_status(&self, scope: &Scope, finding: &Finding) -> Result<RuleStatus, ApiError> {
+        let name = Name::new(finding.ruleset.as_str())?;
+        let rulesets = scope.cluster().rulesets().await?;
+        let ruleset = rulesets.into_iter().find(|ruleset| client::names::has_name(ruleset.key.as_ref(), name.as_str()));
+        let Some(current) = ruleset.and_then(|mut ruleset| ruleset.versions.pop()?.version) else {
+            return Ok(RuleStatus::Removed);
+        };
+        if current.number == finding.found_in {
+            return Ok(RuleStatus::Current);
+        }
+        let mut catalogs = self.catalogs.lock().await;
+        if let Some((_, catalog)) = catalogs.get(&name).filter(|(digest, _)| *digest == current.digest) {
+            return Ok(catalog.status(finding));
+        }
+        let catalog = RuleCatalog::read(scope.cluster(), &name, Some(current.number)).await?;
+        let status = catalog.status(finding);
+        catalogs.insert(name, (current.digest, catalog));
+        Ok(status)
+    }
+}

@@ -190,3 +190,14 @@ test("shows a viewer the versions but not the rules", async ({ page, signIn }) =
   await page.goto("/rules/missing");
   await expect(page.getByText("This ruleset does not exist")).toBeVisible();
 });
+
+test("a file of 50 MiB replaces the deployed file of its namespace", async ({ page, cluster, signIn }) => {
+  const tenant = newTenant();
+  push(cluster, tenant, { "family.yara": rule("old", "an old marker") });
+  writeFiles(join(cluster.dir, tenant), { "family.yar": `// large\n${`// ${"x".repeat(1020)}\n`.repeat(50 << 10)}` });
+  await signIn({ role: "analyst", tenant, path: "/rules/notes" });
+  await expect(page.getByRole("textbox", { name: "Source of family.yara" })).toContainText("an old marker");
+  await page.locator("input[type=file]").setInputFiles(join(cluster.dir, tenant, "family.yar"));
+  await expect(page.getByRole("textbox", { name: "Source of family.yar", exact: true })).toContainText("// large");
+  await expect(page.getByRole("region", { name: "Editor" })).not.toContainText("family.yara");
+});

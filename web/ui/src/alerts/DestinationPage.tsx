@@ -10,6 +10,7 @@ import { useTenant } from "../session/tenant";
 import { Approval, Button, Card, EmptyState, ErrorNotice, Facts, LinkButton, Page, Query, Text, Time } from "../ui";
 import { DestinationDialog } from "./DestinationDialog";
 import { DestinationMenu } from "./DestinationMenu";
+import { FilterNotices } from "./FilterNotices";
 import { FORMATS } from "./formats";
 import { type Destination, destinationsQuery, useDestinationAction } from "./queries";
 import { Receipt } from "./Receipt";
@@ -59,6 +60,7 @@ export function DestinationPage({ name }: { name: string }) {
               <ErrorNotice error={test.error} />
               {test.data && <TestResult result={test.data} />}
               <DeliveryNotices destination={destination} />
+              <FilterNotices destination={destination} />
               <Receipt receipt={destination.receipt} />
               <div className="columns">
                 <DeliveryCard destination={destination} />

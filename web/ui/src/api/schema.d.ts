@@ -576,9 +576,9 @@ export interface paths {
         };
         /**
          * Export findings
-         * @description Streams all findings that match a filter, newest first. In CSV, cells that look like spreadsheet formulas are
-         *     prefixed with an apostrophe. If some findings cannot be read from object storage, the file is named
-         *     `findings-incomplete`.
+         * @description Streams all findings that match a filter, newest first. CSV has the same columns as `dragnet findings --format csv`,
+         *     and cells that look like spreadsheet formulas are prefixed with an apostrophe. If some findings cannot be read from
+         *     object storage, the file is named `findings-incomplete`.
          */
         get: operations["export_findings"];
         put?: never;
@@ -660,7 +660,8 @@ export interface paths {
         };
         /**
          * Get a finding
-         * @description Returns a finding with its matches, its rule's metadata, its dataset values and its triage state.
+         * @description Returns a finding with its matches, its rule's metadata, its dataset values and its triage state. If a change or
+         *     the removal of its rule has ended the finding, returns its earlier result with an explanation.
          */
         get: operations["get_finding"];
         put?: never;
@@ -1286,6 +1287,8 @@ export interface components {
             batch_size: number;
             ca_pem: string | null;
             filter: components["schemas"]["AlertFilter"];
+            /** @description Describes a rule pattern or tag in the filter that can never match. Earlier releases accepted such filters. */
+            filter_problem: string | null;
             format: components["schemas"]["AlertFormat"];
             include_matches: boolean;
             /**
@@ -1354,7 +1357,7 @@ export interface components {
          * @description The category of an error. Each has one HTTP status.
          * @enum {string}
          */
-        ErrorCode: "invalid_input" | "unauthenticated" | "permission_denied" | "not_found" | "method_not_allowed" | "request_timeout" | "conflict" | "too_large" | "unsupported_media_type" | "unknown_host" | "rate_limited" | "internal" | "unsupported" | "unavailable";
+        ErrorCode: "invalid_input" | "unauthenticated" | "permission_denied" | "not_found" | "method_not_allowed" | "request_timeout" | "conflict" | "gone" | "too_large" | "unsupported_media_type" | "unknown_host" | "rate_limited" | "internal" | "unsupported" | "unavailable";
         /** @description The body of every error response. */
         ErrorResponse: {
             error: components["schemas"]["ApiError"];
@@ -1505,7 +1508,7 @@ export interface components {
             datasets: components["schemas"]["FindingDatasetValue"][];
             /** @description The findings in this content and in its archive members, newest first. At most 200. */
             findings: components["schemas"]["FindingSummary"][];
-            /** @description The places where this content matched, newest first. */
+            /** @description The places where this content or one of its archive members matched, newest first. At most 1,000. */
             locations: components["schemas"]["FileLocation"][];
             sha256: string;
             /**
@@ -1518,6 +1521,11 @@ export interface components {
              * @description Number of findings, including those that are not listed.
              */
             total_findings: number;
+            /**
+             * Format: int64
+             * @description Number of places, including those that are not listed.
+             */
+            total_locations: number;
         };
         /** @description The result of looking up the file in one dataset when the finding was created. */
         FindingDatasetValue: {
@@ -1538,6 +1546,8 @@ export interface components {
             datasets: components["schemas"]["FindingDatasetValue"][];
             engine: string;
             engine_version: string;
+            /** @description A sentence that tells what became of the rule. Null unless it was changed or removed. */
+            explanation: string | null;
             /**
              * Format: int32
              * @description The ruleset version whose scan produced the finding.
@@ -1548,6 +1558,12 @@ export interface components {
             matches_truncated: boolean;
             /** @description The rule's metadata in source order. Names may repeat. */
             metadata: components["schemas"]["FindingMetadata"][];
+            rule_status: components["schemas"]["RuleStatus"] | null;
+            /**
+             * @description Whether a change of the rule has ended the finding. Lists then omit it, and `gone` is false because the file is
+             *     no longer tracked for it.
+             */
+            superseded: boolean;
             /**
              * Format: int32
              * @description The ruleset version for which the finding is valid.
@@ -1563,6 +1579,7 @@ export interface components {
             coverage: components["schemas"]["FindingsCoverage"];
             rule: components["schemas"]["Facet"];
             ruleset: components["schemas"]["Facet"];
+            /** @description The counts by severity level, with `none` for rules without a level. */
             severity: components["schemas"]["Facet"];
             /** @description The counts for all 4 triage states, in workflow order. */
             state: components["schemas"]["Facet"];
@@ -1595,6 +1612,8 @@ export interface components {
              * @default false
              */
             gone?: boolean;
+            /** @default null */
+            min_severity?: components["schemas"]["SeverityLevel"] | null;
             /**
              * @description Text that the path, including member names, must contain. ASCII case is ignored.
              * @default null
@@ -1611,12 +1630,14 @@ export interface components {
              */
             ruleset?: string[];
             /**
-             * @description Severities from the rules' metadata, compared case-insensitively. `none` also selects rules without a severity.
+             * @description Severity levels such as `high`, or `none` for rules without a level. Any other value is compared with the
+             *     severity that a rule states, such as `75`. Case is ignored.
              * @default []
              */
             severity?: string[];
             /**
-             * @description The SHA-256 of the stored file or of the archive member, or at least its first 4 digits.
+             * @description The SHA-256 of the stored file, of the archive member or of an archive between them, or at least its first 4
+             *     digits.
              * @default null
              */
             sha256?: string | null;
@@ -1729,6 +1750,7 @@ export interface components {
             ruleset: string;
             /** @description The severity from the rule's metadata, in lowercase: a word such as `high`, or a score such as `75`. */
             severity: string | null;
+            severity_level: components["schemas"]["SeverityLevel"] | null;
             /** @description The SHA-256 of the stored file. */
             sha256: string;
             /**
@@ -2151,6 +2173,8 @@ export interface components {
                 batch_size: number;
                 ca_pem: string | null;
                 filter: components["schemas"]["AlertFilter"];
+                /** @description Describes a rule pattern or tag in the filter that can never match. Earlier releases accepted such filters. */
+                filter_problem: string | null;
                 format: components["schemas"]["AlertFormat"];
                 include_matches: boolean;
                 /**
@@ -2524,6 +2548,11 @@ export interface components {
             /** @example rule php_eval { strings: $a = "eval($_POST" condition: $a } */
             text: string;
         };
+        /**
+         * @description The state of a finding's rule in the current version of its ruleset.
+         * @enum {string}
+         */
+        RuleStatus: "current" | "changed" | "removed";
         /** @description The result of running draft rules on a sample of the corpora. */
         RuleTest: {
             /** @description The sample of each corpus that the hunt would cover, sorted by name. */
@@ -2582,6 +2611,13 @@ export interface components {
             corpus: string;
             /** @description The path within the archive, if a member matched. */
             member: string | null;
+            /**
+             * Format: int64
+             * @description Unpacked size of the member. Null if `member_sha256` is.
+             */
+            member_bytes: number | null;
+            /** @description SHA-256 of the member. Null for the stored file itself, and if the worker runs an earlier release. */
+            member_sha256: string | null;
             namespace: string;
             path: string;
             /** @description The first 5 pattern matches. */
@@ -2774,6 +2810,7 @@ export interface components {
             ruleset: string;
             /** @description The severity that the rule's metadata states. */
             severity: string | null;
+            severity_level: components["schemas"]["SeverityLevel"] | null;
             tags: string[];
             /** Format: int32 */
             version: number;
@@ -2871,8 +2908,21 @@ export interface components {
             corpus: string;
             /** @description The path within the archive, if a member matched. */
             member: string | null;
+            /**
+             * Format: int64
+             * @description Unpacked size of the member. Null if `member_sha256` is.
+             */
+            member_bytes: number | null;
+            /** @description SHA-256 of the member. Null for the stored file itself, and if the worker runs an earlier release. */
+            member_sha256: string | null;
             /** @description Up to 5 occurrences. `pattern` is `$text`, `$wide` or `$hex`. */
             occurrences: components["schemas"]["RuleTestPattern"][];
+            /**
+             * Format: int64
+             * @description Number of further members of the stored file that contain the pattern but are not listed. Set on the file's last
+             *     listed match, and 0 on the others.
+             */
+            omitted_members: number;
             path: string;
             /** @description SHA-256 of the stored file. */
             sha256: string;
@@ -2925,6 +2975,11 @@ export interface components {
             permissions: string[];
             role: components["schemas"]["UserRole"];
         };
+        /**
+         * @description The severity of a rule on the scale that filters, facets, alerts and exports share.
+         * @enum {string}
+         */
+        SeverityLevel: "informational" | "low" | "medium" | "high" | "critical";
         SigningSecret: {
             /** @description The secret with which the receiver verifies signatures. It cannot be retrieved again. */
             secret: string;
@@ -6749,8 +6804,13 @@ export interface operations {
             query?: {
                 /** @description Rule names. `*` matches any characters and `?` matches one. */
                 rule?: string[];
-                /** @description Severities from the rules' metadata, compared case-insensitively. `none` also selects rules without a severity. */
+                /**
+                 * @description Severity levels such as `high`, or `none` for rules without a level. Any other value is compared with the
+                 *     severity that a rule states, such as `75`. Case is ignored.
+                 */
                 severity?: string[];
+                /** @description Selects findings with this severity level or a higher one. */
+                min_severity?: components["schemas"]["SeverityLevel"];
                 /** @description Rule tags. */
                 tag?: string[];
                 /** @description Corpus names. */
@@ -6763,7 +6823,10 @@ export interface operations {
                 since?: components["schemas"]["Time"];
                 /** @description Selects findings first seen before this time. */
                 until?: components["schemas"]["Time"];
-                /** @description The SHA-256 of the stored file or of the archive member, or at least its first 4 digits. */
+                /**
+                 * @description The SHA-256 of the stored file, of the archive member or of an archive between them, or at least its first 4
+                 *     digits.
+                 */
                 sha256?: string;
                 /**
                  * @description The SHA-256 of the stored file, or at least its first 4 digits. Use it to list the findings of one group when
@@ -6872,8 +6935,13 @@ export interface operations {
                 format: "csv" | "json";
                 /** @description Rule names. `*` matches any characters and `?` matches one. */
                 rule?: string[];
-                /** @description Severities from the rules' metadata, compared case-insensitively. `none` also selects rules without a severity. */
+                /**
+                 * @description Severity levels such as `high`, or `none` for rules without a level. Any other value is compared with the
+                 *     severity that a rule states, such as `75`. Case is ignored.
+                 */
                 severity?: string[];
+                /** @description Selects findings with this severity level or a higher one. */
+                min_severity?: components["schemas"]["SeverityLevel"];
                 /** @description Rule tags. */
                 tag?: string[];
                 /** @description Corpus names. */
@@ -6886,7 +6954,10 @@ export interface operations {
                 since?: components["schemas"]["Time"];
                 /** @description Selects findings first seen before this time. */
                 until?: components["schemas"]["Time"];
-                /** @description The SHA-256 of the stored file or of the archive member, or at least its first 4 digits. */
+                /**
+                 * @description The SHA-256 of the stored file, of the archive member or of an archive between them, or at least its first 4
+                 *     digits.
+                 */
                 sha256?: string;
                 /**
                  * @description The SHA-256 of the stored file, or at least its first 4 digits. Use it to list the findings of one group when
@@ -7001,8 +7072,13 @@ export interface operations {
             query?: {
                 /** @description Rule names. `*` matches any characters and `?` matches one. */
                 rule?: string[];
-                /** @description Severities from the rules' metadata, compared case-insensitively. `none` also selects rules without a severity. */
+                /**
+                 * @description Severity levels such as `high`, or `none` for rules without a level. Any other value is compared with the
+                 *     severity that a rule states, such as `75`. Case is ignored.
+                 */
                 severity?: string[];
+                /** @description Selects findings with this severity level or a higher one. */
+                min_severity?: components["schemas"]["SeverityLevel"];
                 /** @description Rule tags. */
                 tag?: string[];
                 /** @description Corpus names. */
@@ -7015,7 +7091,10 @@ export interface operations {
                 since?: components["schemas"]["Time"];
                 /** @description Selects findings first seen before this time. */
                 until?: components["schemas"]["Time"];
-                /** @description The SHA-256 of the stored file or of the archive member, or at least its first 4 digits. */
+                /**
+                 * @description The SHA-256 of the stored file, of the archive member or of an archive between them, or at least its first 4
+                 *     digits.
+                 */
                 sha256?: string;
                 /**
                  * @description The SHA-256 of the stored file, or at least its first 4 digits. Use it to list the findings of one group when
@@ -7120,8 +7199,13 @@ export interface operations {
                 by: "rule" | "file";
                 /** @description Rule names. `*` matches any characters and `?` matches one. */
                 rule?: string[];
-                /** @description Severities from the rules' metadata, compared case-insensitively. `none` also selects rules without a severity. */
+                /**
+                 * @description Severity levels such as `high`, or `none` for rules without a level. Any other value is compared with the
+                 *     severity that a rule states, such as `75`. Case is ignored.
+                 */
                 severity?: string[];
+                /** @description Selects findings with this severity level or a higher one. */
+                min_severity?: components["schemas"]["SeverityLevel"];
                 /** @description Rule tags. */
                 tag?: string[];
                 /** @description Corpus names. */
@@ -7134,7 +7218,10 @@ export interface operations {
                 since?: components["schemas"]["Time"];
                 /** @description Selects findings first seen before this time. */
                 until?: components["schemas"]["Time"];
-                /** @description The SHA-256 of the stored file or of the archive member, or at least its first 4 digits. */
+                /**
+                 * @description The SHA-256 of the stored file, of the archive member or of an archive between them, or at least its first 4
+                 *     digits.
+                 */
                 sha256?: string;
                 /**
                  * @description The SHA-256 of the stored file, or at least its first 4 digits. Use it to list the findings of one group when
@@ -7291,7 +7378,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description An ID matches no current finding. Nothing was changed. */
+            /** @description An ID matches no finding. Nothing was changed. */
             404: {
                 headers: {
                     [name: string]: unknown;
@@ -7427,7 +7514,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description No current finding has this ID. */
+            /** @description No stored finding has this ID. */
             404: {
                 headers: {
                     [name: string]: unknown;
@@ -7436,8 +7523,17 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The finding may be among those that are still being indexed. */
+            /** @description Indexing, or the search of earlier ruleset versions, took too long. */
             409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The finding was triaged, and has since been deleted. */
+            410: {
                 headers: {
                     [name: string]: unknown;
                 };

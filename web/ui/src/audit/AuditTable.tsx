@@ -2,11 +2,15 @@
 
 import "./audit.css";
 
+import { useState } from "react";
+
 import type { Schemas } from "../api/client";
 import { plural } from "../lib/format";
 import { visible } from "../lib/text";
 import { Badge, Hash, Text, Time } from "../ui";
 import { CALLS } from "./calls";
+
+const MAX_CHANGE_CHARS = 300;
 
 /** With `brief`, each record takes one line and has a relative time. */
 export function AuditTable({ records, brief }: { records: Schemas["AuditRecord"][]; brief?: boolean }) {
@@ -37,7 +41,7 @@ export function AuditTable({ records, brief }: { records: Schemas["AuditRecord"]
               {refused && <Badge tone="danger">{folded > 0 ? `${plural(folded, "call")} refused` : "Refused"}</Badge>}
               {object && <Text value={object} />}{" "}
               <span className="muted">
-                <Text value={refused ?? change ?? ""} />
+                <Change text={refused ?? change ?? ""} brief={brief} />
               </span>
             </td>
             {!brief && <td className="muted">{digest && <Hash value={digest} />}</td>}
@@ -45,5 +49,21 @@ export function AuditTable({ records, brief }: { records: Schemas["AuditRecord"]
         ))}
       </tbody>
     </table>
+  );
+}
+
+/** Shows the start of a long description, such as the IDs of a bulk triage, and the rest on request. */
+function Change({ text, brief }: { text: string; brief?: boolean }) {
+  const [expanded, setExpanded] = useState(false);
+  if (text.length <= MAX_CHANGE_CHARS) return <Text value={text} />;
+  return (
+    <>
+      <Text value={expanded ? text : `${text.slice(0, MAX_CHANGE_CHARS)}…`} />{" "}
+      {!brief && (
+        <button type="button" className="link" onClick={() => setExpanded(!expanded)}>
+          {expanded ? "Show less" : "Show all"}
+        </button>
+      )}
+    </>
   );
 }

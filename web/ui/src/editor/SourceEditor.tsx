@@ -1,7 +1,7 @@
 // Edits one of several YARA files. Each file keeps its cursor and undo history.
 
 import { setDiagnostics } from "@codemirror/lint";
-import { Annotation, Compartment, EditorState } from "@codemirror/state";
+import { Annotation, Compartment, EditorState, type Text } from "@codemirror/state";
 import { EditorView, type ViewUpdate } from "@codemirror/view";
 import { useEffect, useEffectEvent, useLayoutEffect, useRef } from "react";
 
@@ -31,11 +31,14 @@ export function SourceEditor({ path, text, onChange, problems, original, cursor,
   const parent = useRef<HTMLDivElement>(null);
   const view = useRef<EditorView>(undefined);
   const states = useRef(new Map<string, EditorState>());
+  /** The last edit. Comparing it with `text` is much faster than splitting a large file into lines again. */
+  const edited = useRef<{ doc: Text; text: string }>(undefined);
 
   const onUpdate = useEffectEvent(({ docChanged, transactions, state: { doc } }: ViewUpdate) => {
     if (!docChanged || transactions.some((transaction) => transaction.annotation(fromProps))) return;
     // CodeMirror does not remember line endings.
-    onChange(doc.sliceString(0, doc.length, text.includes("\r\n") ? "\r\n" : "\n"));
+    edited.current = { doc, text: doc.sliceString(0, doc.length, text.includes("\r\n") ? "\r\n" : "\n") };
+    onChange(edited.current.text);
   });
 
   const createState = useEffectEvent(() =>
@@ -63,6 +66,7 @@ export function SourceEditor({ path, text, onChange, problems, original, cursor,
 
   useLayoutEffect(() => {
     const state = view.current?.state;
+    if (edited.current?.text === text && edited.current.doc === state?.doc) return;
     if (!state || state.doc.eq(state.toText(text))) return;
     view.current?.dispatch({
       changes: { from: 0, to: state.doc.length, insert: text },

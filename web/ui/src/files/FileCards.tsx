@@ -21,7 +21,7 @@ export function RulesCard({
       title="Rules that matched"
       flush
       actions={
-        <LinkButton to={`/findings?sha256=${file.sha256}`} size="small" variant="ghost">
+        <LinkButton to={`/findings?sha256=${file.sha256}&gone=true`} size="small" variant="ghost">
           Triage in the inbox
         </LinkButton>
       }
@@ -40,7 +40,7 @@ export function RulesCard({
             {findings.map((finding) => (
               <tr key={finding.id} aria-current={finding.id === currentId || undefined}>
                 <td>
-                  <Severity value={finding.severity} />
+                  <Severity level={finding.severity_level} />
                 </td>
                 <td>
                   <Link
@@ -52,7 +52,10 @@ export function RulesCard({
                   </Link>
                 </td>
                 <td className="fill">
-                  <FilePath finding={finding} />
+                  <div className="row">
+                    <FilePath finding={finding} />
+                    {finding.gone && <Badge>Deleted</Badge>}
+                  </div>
                 </td>
                 <td>
                   <TriageState state={finding.triage.state} />
@@ -122,11 +125,12 @@ export function LocationsCard({ file }: Props) {
   return (
     <Card title="Paths with this content">
       <ul className="file-locations">
-        {file.locations.map(({ corpus, path, member, file_sha256 }, index) => (
+        {file.locations.map(({ corpus, path, member, file_sha256, gone }, index) => (
           <li key={index}>
             <Text value={fullPath(path, member)} />
             <div className="row muted small">
               {corpus}
+              {gone && <Badge>Deleted</Badge>}
               {member.length > 0 && (
                 <Link className="link" to={`/files/${file_sha256}`}>
                   Open the archive
@@ -136,6 +140,7 @@ export function LocationsCard({ file }: Props) {
           </li>
         ))}
       </ul>
+      <Omitted shown={file.locations.length} total={file.total_locations} noun="paths" />
     </Card>
   );
 }

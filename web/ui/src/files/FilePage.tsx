@@ -8,7 +8,7 @@ import { fileName } from "../findings/FilePath";
 import { formatBytes, plural } from "../lib/format";
 import { useUrlParams } from "../lib/url";
 import { useTenant } from "../session/tenant";
-import { Button, Card, Facts, Hash, Notice, Page, Query, severityLevel, Text } from "../ui";
+import { Button, Card, Facts, Hash, Notice, Page, Query, severityRank, Text } from "../ui";
 import { DownloadButton } from "./DownloadButton";
 import { LocationsCard, MembersCard, RulesCard } from "./FileCards";
 import { MatchCard } from "./MatchCard";
@@ -43,7 +43,7 @@ function FileView({ file }: { file: Schemas["FileSummary"] }) {
     // Each read is audited, and content never changes.
     staleTime: Infinity,
   });
-  const findings = file.findings.toSorted((a, b) => severityLevel(b.severity) - severityLevel(a.severity));
+  const findings = file.findings.toSorted((a, b) => severityRank(b.severity_level) - severityRank(a.severity_level));
   const current = findings.find(({ id }) => id === params.get("finding")) ?? findings[0];
   const unknown = <span className="muted">{details.error ? "Unavailable" : "Reading the file…"}</span>;
 

@@ -11,6 +11,7 @@ import { isState, STATES } from "./TriageState";
 
 const LABELS = {
   ...FACETS,
+  min_severity: "Severity at least",
   since: "From",
   until: "Until",
   sha256: "SHA-256",

@@ -5,7 +5,7 @@ import { type ReactNode, useState } from "react";
 import type { Schemas } from "../api/client";
 import { formatCompact, formatCount } from "../lib/format";
 import { useUrlParams } from "../lib/url";
-import { Loading, Severity, severityLevel, Text } from "../ui";
+import { Loading, Severity, severityRank, Text } from "../ui";
 import { FACET_NAMES, type FacetName, FACETS, toggled } from "./filter";
 import { isState, STATE_NAMES, TriageState } from "./TriageState";
 
@@ -67,12 +67,12 @@ function Facet({ name, facet }: { name: FacetName; facet: Schemas["Facet"] }) {
 /** Puts states and severities in their natural order. Other values stay ordered by count. */
 function ordered(name: FacetName, values: string[]): string[] {
   if (name === "state") return STATE_NAMES;
-  return name === "severity" ? values.toSorted((a, b) => severityLevel(b) - severityLevel(a)) : values;
+  return name === "severity" ? values.toSorted((a, b) => severityRank(b) - severityRank(a)) : values;
 }
 
 function facetLabel(name: FacetName, value: string): ReactNode {
   if (name === "state" && isState(value)) return <TriageState state={value} />;
-  return name === "severity" ? <Severity value={value} /> : <Text value={value} truncate />;
+  return name === "severity" ? <Severity level={value} /> : <Text value={value} truncate />;
 }
 
 function RulePattern({ onAdd }: { onAdd: (pattern: string) => void }) {

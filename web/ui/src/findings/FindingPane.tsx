@@ -41,14 +41,16 @@ export function FindingPane({ id, onClose }: { id: string; onClose: () => void }
 
 function Details({ finding }: { finding: Schemas["FindingDetail"] }) {
   const description = finding.metadata.find(({ name }) => name === "description");
-  const metadata = finding.metadata.filter((entry) => entry !== description && entry.name !== "severity");
+  const metadata = finding.metadata.filter(
+    (entry) => entry !== description && !(entry.name === "severity" && entry.value === finding.severity_level),
+  );
   const path = useRelativePath(finding);
   const content = finding.member ?? finding;
   return (
     <>
       <div className="finding-section">
         <div className="row wrap">
-          <Severity value={finding.severity} />
+          <Severity level={finding.severity_level} />
           {finding.tags.map((tag) => (
             <Badge key={tag}>
               <Text value={tag} truncate />
@@ -60,15 +62,27 @@ function Details({ finding }: { finding: Schemas["FindingDetail"] }) {
             <Text value={description.value} />
           </p>
         )}
+        {finding.explanation && (
+          <Notice
+            tone="warning"
+            title={finding.rule_status === "removed" ? "The rule was removed" : "The rule was changed"}
+          >
+            <Text value={finding.explanation} />
+            {finding.superseded && " It is no longer listed."}
+          </Notice>
+        )}
         {finding.gone && <Notice>The file has since been deleted or changed.</Notice>}
         <TriageForm finding={finding} />
       </div>
       <div className="finding-section">
         <div className="row">
           <h3 className="spacer">File</h3>
-          <LinkButton to={fileLink(finding)} variant="ghost" size="small">
-            Open file <ArrowRight />
-          </LinkButton>
+          {/* A file's page needs a listed finding. */}
+          {!finding.superseded && (
+            <LinkButton to={fileLink(finding)} variant="ghost" size="small">
+              Open file <ArrowRight />
+            </LinkButton>
+          )}
         </div>
         <Facts
           items={[
@@ -102,7 +116,9 @@ function Details({ finding }: { finding: Schemas["FindingDetail"] }) {
           items={[
             [
               "Ruleset",
-              <Link to={`/rules/${finding.ruleset}`}>{`${finding.ruleset}, version ${finding.version}`}</Link>,
+              <Link
+                to={`/rules/${finding.ruleset}`}
+              >{`${finding.ruleset}, version ${finding.explanation ? finding.found_in : finding.version}`}</Link>,
             ],
             ...metadata.map(({ name, value }) => [<Text value={name} />, <Text value={value} />] as const),
             ["Finding ID", <Hash value={finding.id} name="finding ID" />],

@@ -41,7 +41,7 @@ export function FindingRow({ finding, to, current, selected, onSelect, onFocus, 
         </label>
       </td>
       <td className="findings-severity">
-        <Severity value={finding.severity} />
+        <Severity level={finding.severity_level} />
       </td>
       <td>
         <div className="row">

@@ -70,7 +70,7 @@ export function GroupList({ filter, by }: { filter: Filter; by: GroupBy }) {
                     >
                       {by === "rule" && (
                         <td className="findings-severity">
-                          <Severity value={latest.severity} />
+                          <Severity level={latest.severity_level} />
                         </td>
                       )}
                       <td>

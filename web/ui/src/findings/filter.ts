@@ -18,7 +18,7 @@ export const FACET_NAMES = Object.keys(FACETS) as FacetName[];
 export type Filter = NonNullable<operations["get_finding_facets"]["parameters"]["query"]>;
 export type GroupBy = operations["list_finding_groups"]["parameters"]["query"]["by"];
 
-const FILTER_PARAMS = [...FACET_NAMES, "since", "until", "sha256", "file_sha256", "path", "gone"];
+const FILTER_PARAMS = [...FACET_NAMES, "min_severity", "since", "until", "sha256", "file_sha256", "path", "gone"];
 
 /** The changes that remove every filter. */
 export const NO_FILTER: ParamChanges = Object.fromEntries(FILTER_PARAMS.map((name) => [name, null]));
@@ -29,6 +29,7 @@ export function parseFilter(params: URLSearchParams): Filter {
   return {
     state: params.getAll("state") as Schemas["TriageState"][],
     severity: params.getAll("severity"),
+    min_severity: one("min_severity") as Schemas["SeverityLevel"] | undefined,
     rule: params.getAll("rule"),
     tag: params.getAll("tag"),
     corpus: params.getAll("corpus"),

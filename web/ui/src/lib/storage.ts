@@ -2,6 +2,9 @@
 
 type Area = "localStorage" | "sessionStorage";
 
+/** More characters than any browser stores. */
+const MAX_CHARS = 10 << 20;
+
 export function load<T>(area: Area, key: string): T | undefined {
   try {
     const text = window[area].getItem(`dragnet.${key}`);
@@ -13,6 +16,8 @@ export function load<T>(area: Area, key: string): T | undefined {
 
 /** Stores a value, or removes it if it is undefined. Returns false if the browser refused. */
 export function save(area: Area, key: string, value: unknown): boolean {
+  // Encoding a large ruleset only to have it refused would delay every keystroke.
+  if (textLength(value) > MAX_CHARS) return false;
   try {
     if (value === undefined) window[area].removeItem(`dragnet.${key}`);
     else window[area].setItem(`dragnet.${key}`, JSON.stringify(value));
@@ -20,6 +25,12 @@ export function save(area: Area, key: string, value: unknown): boolean {
   } catch {
     return false;
   }
+}
+
+function textLength(value: unknown): number {
+  if (typeof value === "string") return value.length;
+  const parts: unknown[] = typeof value === "object" && value !== null ? Object.values(value) : [];
+  return parts.reduce<number>((sum, part) => sum + textLength(part), 0);
 }
 
 export function clear(area: Area) {

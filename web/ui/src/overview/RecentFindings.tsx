@@ -48,7 +48,7 @@ export function RecentFindings({ filter, expected, limit }: RecentFindingsProps)
               {items.map((finding) => (
                 <tr key={finding.id}>
                   <td>
-                    <Severity value={finding.severity} />
+                    <Severity level={finding.severity_level} />
                   </td>
                   <th scope="row">
                     <Link

@@ -11,7 +11,7 @@ import type { Check } from "./check";
 import { useFileDrop } from "./drop";
 import { FileBar } from "./FileBar";
 import { CheckStatus, Problems } from "./Problems";
-import { applyChanges, byPath, readSources, type Source } from "./sources";
+import { addSources, applyChanges, byPath, readSources, type Source, withoutExtension } from "./sources";
 import type { Workspace } from "./workspace";
 
 export function EditorPane({ workspace, check }: { workspace: Workspace; check: Check }) {
@@ -26,10 +26,10 @@ export function EditorPane({ workspace, check }: { workspace: Workspace; check: 
   const load = useMutation({
     mutationFn: readSources,
     onSuccess: (loaded: Source[]) => {
-      const edited = byPath(workspace.changes);
-      const clash = loaded.find(({ path }) => edited.get(path));
+      const edited = new Set(workspace.changes.filter(({ text }) => text).map(({ path }) => withoutExtension(path)));
+      const clash = loaded.find(({ path }) => edited.has(withoutExtension(path)));
       if (clash) throw new Error(`Your draft has changes to "${clash.path}". Rename or remove that file first.`);
-      setSources(applyChanges(sources, loaded));
+      setSources(addSources(sources, loaded));
       open(loaded[0]?.path);
       toast(`Added ${plural(loaded.length, "file")} to the draft`);
     },

@@ -7,7 +7,7 @@ import type { Schemas } from "../api/client";
 import { visible } from "../lib/text";
 import { useUrlParams } from "../lib/url";
 import { Button, ConfirmDialog, Dialog, ErrorNotice, Field, IconButton, Menu, Text } from "../ui";
-import { applyChanges, type Change, type Source, sourcePath } from "./sources";
+import { applyChanges, type Change, type Source, sourcePath, withoutExtension } from "./sources";
 import type { Workspace } from "./workspace";
 
 /** With more files, a list replaces the tabs. */
@@ -146,7 +146,9 @@ interface PathDialogProps {
 function PathDialog({ title, initial = "", sources, onSubmit, onClose }: PathDialogProps) {
   const [name, setName] = useState(initial);
   const path = sourcePath(name.trim());
-  const taken = path !== initial && sources.some((source) => source.path === path);
+  const taken = sources.some(
+    (source) => source.path !== initial && withoutExtension(source.path) === withoutExtension(path),
+  );
   const footer = (
     <>
       <Button onClick={onClose}>Cancel</Button>

@@ -7,6 +7,8 @@ import { useTenant } from "../session/tenant";
 import type { Source } from "./sources";
 
 const DEBOUNCE_MS = 350;
+/** Large sources take longer to send and compile, so the pause before a check grows with them. */
+const DEBOUNCE_MS_PER_MIB = 100;
 const RETRY_MS = 3000;
 
 export interface Check {
@@ -25,7 +27,8 @@ export function useCheck(sources: Source[]): Check {
 
   useEffect(() => {
     const abort = new AbortController();
-    let timer = setTimeout(check, DEBOUNCE_MS);
+    const mebibytes = sources.reduce((sum, { text }) => sum + text.length, 0) / 2 ** 20;
+    let timer = setTimeout(check, DEBOUNCE_MS + mebibytes * DEBOUNCE_MS_PER_MIB);
     async function check() {
       try {
         const request = { params: { path: { tenant } }, body: { sources }, signal: abort.signal };

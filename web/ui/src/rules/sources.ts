@@ -14,7 +14,7 @@ export interface Change {
 /** The text that the template's rule finds. */
 export const MARKER = "harmless test marker";
 
-const MAX_BYTES = 16 << 20;
+const MAX_BYTES = 64 << 20;
 const EXTENSION = /\.yara?$/i;
 
 /** Returns the changes that turn `before` into `after`, sorted by path. */
@@ -33,6 +33,15 @@ export function applyChanges(sources: Source[], changes: Change[]): Source[] {
     const text = texts.get(path);
     return typeof text === "string" ? { path, text } : [];
   });
+}
+
+/** Adds files, each of which replaces the file with its namespace: `a.yara` replaces `a.yar`. */
+export function addSources(sources: Source[], added: Source[]): Source[] {
+  const namespaces = new Set(added.map(({ path }) => withoutExtension(path)));
+  return applyChanges(
+    sources.filter(({ path }) => !namespaces.has(withoutExtension(path))),
+    added,
+  );
 }
 
 export function byPath<T>(files: { path: string; text: T }[]): Map<string, T> {
@@ -59,7 +68,9 @@ export async function readSources(files: File[]): Promise<Source[]> {
   const sources = await Promise.all(
     files.map(async (file) => ({ path: sourcePath(file.name), text: await read(file) })),
   );
-  if (byPath(sources).size < sources.length) throw new Error("Two of these files have the same name. Rename one.");
+  if (new Set(sources.map(({ path }) => withoutExtension(path))).size < sources.length) {
+    throw new Error("Two of these files have the same name. Rename one.");
+  }
   return sources;
 }
 

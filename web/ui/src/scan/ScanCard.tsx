@@ -5,7 +5,7 @@ import { LoaderCircle } from "lucide-react";
 import type { Schemas } from "../api/client";
 import { MatchList } from "../files/MatchList";
 import { formatBytes, plural } from "../lib/format";
-import { Badge, Button, Card, ErrorNotice, Facts, Hash, Link, Notice, Severity, severityLevel, Text } from "../ui";
+import { Badge, Button, Card, ErrorNotice, Facts, Hash, Link, Notice, Severity, severityRank, Text } from "../ui";
 import type { Scan } from "./scans";
 
 /** Findings start expanded if a file has at most this many. */
@@ -61,7 +61,7 @@ function Verdict({ result: { verdict, findings } }: { result: Schemas["ScanResul
 }
 
 function Result({ result, corpus }: { result: Schemas["ScanResult"]; corpus?: string }) {
-  const findings = result.findings.toSorted((a, b) => severityLevel(b.severity) - severityLevel(a.severity));
+  const findings = result.findings.toSorted((a, b) => severityRank(b.severity_level) - severityRank(a.severity_level));
   return (
     <>
       <Facts
@@ -89,10 +89,10 @@ function Result({ result, corpus }: { result: Schemas["ScanResult"]; corpus?: st
           <Text value={problem} />
         </Notice>
       ))}
-      {findings.map(({ rule, ruleset, severity, member, matches, matches_truncated }, index) => (
+      {findings.map(({ rule, ruleset, severity_level, member, matches, matches_truncated }, index) => (
         <details key={index} className="scan-finding" open={findings.length <= MAX_EXPANDED}>
           <summary className="row">
-            <Severity value={severity} />
+            <Severity level={severity_level} />
             <strong className="truncate">{rule}</strong>
             <span className="muted spacer truncate">{member && <Text value={member.path.join(" › ")} truncate />}</span>
             <span className="muted">{ruleset}</span>

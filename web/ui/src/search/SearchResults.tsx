@@ -91,26 +91,42 @@ function Matches({ matches }: { matches: Schemas["SearchMatch"][] }) {
           </tr>
         </thead>
         <tbody>
-          {matches.map(({ corpus, path, member, sha256, bytes, occurrences: [first] }, index) => (
-            <tr key={index}>
-              <th scope="row" className="fill">
-                <FilePath finding={{ corpus, path, member: member ? { path: [member] } : null }} />
-              </th>
-              <td className="muted">{corpus}</td>
-              <td className="num mono muted">{first && `0x${first.offset.toString(16)}`}</td>
-              <td className="search-occurrence">{first && <Text value={first.text} mono truncate />}</td>
-              <td className="num muted">{formatBytes(bytes)}</td>
-              <td>
-                <div className="row mono muted">
-                  {sha256.slice(0, 12)}
-                  <CopyButton value={sha256} label="Copy SHA-256" />
-                </div>
-              </td>
-            </tr>
+          {matches.map((match, index) => (
+            <MatchRow key={index} match={match} />
           ))}
         </tbody>
       </table>
     </Card>
+  );
+}
+
+function MatchRow({ match }: { match: Schemas["SearchMatch"] }) {
+  const { corpus, path, member, omitted_members, occurrences } = match;
+  const [first] = occurrences;
+  const [sha256, bytes] = member ? [match.member_sha256, match.member_bytes] : [match.sha256, match.bytes];
+  return (
+    <tr>
+      <th scope="row" className="fill">
+        <FilePath finding={{ corpus, path, member: member ? { path: member.split("!/") } : null }} />
+        {omitted_members > 0 && (
+          <div className="muted small">
+            Not listed: {plural(omitted_members, "more matching member")} of this archive
+          </div>
+        )}
+      </th>
+      <td className="muted">{corpus}</td>
+      <td className="num mono muted">{first && `0x${first.offset.toString(16)}`}</td>
+      <td className="search-occurrence">{first && <Text value={first.text} mono truncate />}</td>
+      <td className="num muted">{bytes !== null && formatBytes(bytes)}</td>
+      <td>
+        {sha256 && (
+          <div className="row mono muted">
+            {sha256.slice(0, 12)}
+            <CopyButton value={sha256} label="Copy SHA-256" />
+          </div>
+        )}
+      </td>
+    </tr>
   );
 }
 

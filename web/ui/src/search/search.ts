@@ -48,7 +48,7 @@ function combine(pages: Schemas["SearchPage"][]) {
   // Compaction can make a later page repeat a match.
   const items = pages.flatMap((page) => page.items);
   const matches = new Map(
-    items.map((item) => [JSON.stringify([item.corpus, item.path, item.member, item.sha256]), item]),
+    items.map((item) => [JSON.stringify([item.corpus, item.path, item.member, item.sha256, item.member_sha256]), item]),
   );
   return {
     matches: [...matches.values()],

@@ -1,33 +1,30 @@
-// Shows the severity that a rule states, which is a word or a score.
+// Shows the severity level of a rule, which the server derives from the rule's metadata and tags.
 
 import { Text } from "./Text";
 
-const LEVELS = new Map([
-  ["info", 1],
+const BARS = new Map([
   ["informational", 1],
   ["low", 1],
   ["medium", 2],
-  ["moderate", 2],
   ["high", 3],
   ["critical", 4],
 ]);
+const LEVELS = [...BARS.keys()];
 
-/** Returns 1 (low) to 4 (critical), or 0 if the severity is unknown. Scores range from 0 to 100. */
-export function severityLevel(value: string | null | undefined): number {
-  if (!value) return 0;
-  if (!/^\d+$/.test(value)) return LEVELS.get(value.toLowerCase()) ?? 0;
-  return [0, 40, 70, 90].filter((minimum) => Number(value) >= minimum).length;
+/** Returns a sort key that grows with the severity level. It is lowest if there is no level. */
+export function severityRank(level: string | null | undefined): number {
+  return LEVELS.indexOf(level ?? "");
 }
 
-export function Severity({ value }: { value: string | null | undefined }) {
-  const level = severityLevel(value);
+export function Severity({ level }: { level: string | null | undefined }) {
+  const bars = BARS.get(level ?? "") ?? 0;
   return (
-    <span className="severity" data-level={level}>
+    <span className="severity" data-level={bars}>
       <svg width="14" height="12" aria-hidden>
         {[1, 2, 3, 4].map((bar) => (
           <rect
             key={bar}
-            className={bar <= level ? "severity-on" : undefined}
+            className={bar <= bars ? "severity-on" : undefined}
             x={(bar - 1) * 3.75}
             y={12 - bar * 3}
             width="2.5"
@@ -36,7 +33,11 @@ export function Severity({ value }: { value: string | null | undefined }) {
           />
         ))}
       </svg>
-      {value && value !== "none" ? <Text value={value} truncate /> : <span className="muted">None</span>}
+      {level && level !== "none" ? (
+        <Text value={level === "informational" ? "info" : level} truncate />
+      ) : (
+        <span className="muted">None</span>
+      )}
     </span>
   );
 }

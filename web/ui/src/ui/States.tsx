@@ -78,8 +78,10 @@ export function ErrorState({ error, onRetry }: { error: unknown; onRetry?: () =>
       ? [Lock, "Access denied"]
       : status === 404
         ? [SearchX, "Not found"]
-        : [CircleAlert, "Failed to load"];
-  const retry = onRetry && status !== 403 && <Button onClick={() => onRetry()}>Try again</Button>;
+        : status === 410
+          ? [SearchX, "No longer available"]
+          : [CircleAlert, "Failed to load"];
+  const retry = onRetry && status !== 403 && status !== 410 && <Button onClick={() => onRetry()}>Try again</Button>;
   return (
     <div role="alert">
       <EmptyState icon={icon} title={title} action={retry}>

@@ -14,7 +14,7 @@ export { Dialog } from "./Dialog";
 export { Checkbox, Field, FieldGroup, SearchInput, Segmented } from "./Field";
 export { Menu } from "./Menu";
 export { Card, Facts, Page, Stat } from "./Page";
-export { Severity, severityLevel } from "./Severity";
+export { Severity, severityRank } from "./Severity";
 export { describe, EmptyState, ErrorNotice, ErrorState, Loading, Notice, Query } from "./States";
 export { Text } from "./Text";
 export { Time } from "./Time";

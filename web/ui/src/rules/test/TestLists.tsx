@@ -56,10 +56,10 @@ export function Matches({
 }) {
   return (
     <TestSection title={title} items={matches} total={total}>
-      {({ corpus, path, member, sha256, rule, patterns }) => (
+      {({ corpus, path, member, sha256, member_sha256, rule, patterns }) => (
         <details className="test-match">
           <summary>
-            <FilePath finding={{ corpus, path, member: member ? { path: [member] } : null }} />
+            <FilePath finding={{ corpus, path, member: member ? { path: member.split("!/") } : null }} />
             <span className="muted small">
               <Text value={`${rule} · ${corpus}`} truncate />
             </span>
@@ -73,8 +73,9 @@ export function Matches({
             </div>
           ))}
           <div className="row muted">
-            <Text value={sha256} mono truncate />
-            <CopyButton value={sha256} label="Copy SHA-256" />
+            {member && !member_sha256 && "Archive"}
+            <Text value={member_sha256 ?? sha256} mono truncate />
+            <CopyButton value={member_sha256 ?? sha256} label="Copy SHA-256" />
           </div>
         </details>
       )}

@@ -12,7 +12,13 @@ impl Store {
     /// Keys arrive in the server's order. That is byte order on S3, Google Cloud Storage and Azure, but not on S3
     /// Express or in Azure's hierarchical namespaces.
     pub fn entries_from(&self, start: &[u8]) -> BoxStream<'static, Result<Entry, Error>> {
-        let Some(offset) = offset_before(start) else { return self.entries() };
+        self.entries_after(&offset_before(start))
+    }
+
+    /// Like [`Store::entries`], but asks the server to skip the keys up to and including `offset`, in the server's
+    /// order. An offset that is not a [valid offset](valid_offset) skips nothing.
+    pub fn entries_after(&self, offset: &str) -> BoxStream<'static, Result<Entry, Error>> {
+        let Some(offset) = parse_offset(offset) else { return self.entries() };
         let to_error = |source| Error::List { prefix: String::new(), source: Box::new(source) };
         let is_local = self.is_local();
         let listed = self.inner.objects.list_with_offset(None, &offset);
@@ -48,19 +54,32 @@ impl Store {
     }
 }
 
-/// Returns a valid path that sorts shortly before `start`, for use as a listing offset. Servers list only the keys
-/// *after* the offset, so using `start` itself would skip that key.
-fn offset_before(start: &[u8]) -> Option<Path> {
-    let text = start.utf8_chunks().next()?.valid();
-    text.char_indices().rev().find_map(|(at, last)| {
+/// Returns a listing offset that sorts shortly before `start` in byte order, or an empty string if there is none.
+/// Servers list only the keys *after* the offset, so using `start` itself would skip that key.
+pub fn offset_before(start: &[u8]) -> String {
+    let text = utf8_prefix(start);
+    let offset = text.char_indices().rev().find_map(|(at, last)| {
         // Decrement the last character. If that makes the path invalid, for example with a double slash, decrement it
         // once more.
-        let mut lower = (1..=2).filter_map(|step| char::from_u32(u32::from(last).checked_sub(step)?));
-        lower.find_map(|lower| {
-            let name = format!("{}{lower}\u{fffd}", &text[..at]);
-            Path::parse(&name).ok().filter(|path| path.as_ref() == name)
-        })
-    })
+        let lower = (1..=2).filter_map(|step| char::from_u32(u32::from(last).checked_sub(step)?));
+        lower.map(|lower| format!("{}{lower}\u{fffd}", &text[..at])).find(|name| parse_offset(name).is_some())
+    });
+    offset.unwrap_or_default()
+}
+
+/// Returns the longest prefix of `key` that can be sent as a listing offset. It may be empty.
+pub fn valid_offset(key: &[u8]) -> &str {
+    let text = utf8_prefix(key);
+    let mut prefixes = text.char_indices().rev().map(|(at, last)| &text[..at + last.len_utf8()]);
+    prefixes.find(|prefix| parse_offset(prefix).is_some()).unwrap_or_default()
+}
+
+fn parse_offset(name: &str) -> Option<Path> {
+    Path::parse(name).ok().filter(|path| !name.is_empty() && path.as_ref() == name)
+}
+
+fn utf8_prefix(bytes: &[u8]) -> &str {
+    bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid())
 }
 
 #[cfg(test)]
@@ -81,7 +100,7 @@ mod tests {
             (b" ", None),
             (b"", None),
         ] {
-            let offset = offset_before(start).map(|offset| offset.to_string());
+            let offset = Some(offset_before(start)).filter(|offset| !offset.is_empty());
             assert_eq!(offset.as_deref(), expected, "{start:?}");
             assert!(offset.is_none_or(|offset| offset.as_bytes() < start));
         }

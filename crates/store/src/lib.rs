@@ -37,6 +37,7 @@ mod tests;
 pub use aws::AwsClient;
 pub use cas::{CasResult, ObjectVersion};
 pub use entries::{Entry, Read};
+pub use entries_from::{offset_before, valid_offset};
 pub use error::{Error, summarize};
 pub use list::{ListedObject, ObjectInfo};
 pub use store::Store;

@@ -243,6 +243,13 @@ impl Job<'_> {
     async fn unless_cancelled<T>(&self, step: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         self.cancel.run_until_cancelled(step).await.unwrap_or(Err(Error::Dropped))
     }
+
+    /// Asks the leader for another full listing, because files may have been missed. Returns whether the leader
+    /// accepted the request, which leaders of earlier releases do not.
+    async fn request_listing(&self) -> bool {
+        let changes = v1::Changes { relist: true, ..v1::Changes::default() };
+        matches!(self.session.send_hints(self.corpus.id.0, changes).await, RequestOutcome::Accepted)
+    }
 }
 
 fn parse_corpus(corpus: Option<v1::CorpusRef>, confirm_only: bool) -> Result<(Corpus, Arc<Changes>), ConvertError> {

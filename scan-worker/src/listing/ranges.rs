@@ -9,6 +9,8 @@
 
 use corpus::{CatalogEntry, KeySpan, ListingSummary, Selection, Smallest, SpanListing};
 use protocol::{ConvertError, v1};
+use store::keys;
+use tracing::warn;
 use types::{Mount, Skipped};
 
 use super::{
@@ -80,12 +82,35 @@ impl Lister {
         let (mut known, known_rest) = cut_known(smallest.finish(), self.range_files);
         span.end = known_rest.first().cloned().or(span.end);
 
-        let mut listing = origin.list_span(span.clone(), self.range_files, job.corpus.mounts.clone()).await?;
+        let mut listing = Box::pin(self.list_span(job, origin, &span)).await?;
         listing.rest.extend(known_rest);
         span.end = listing.rest.first().cloned().or(span.end);
         known.retain(|entry| span.ends_after(&entry.key));
         known.dedup_by_key(|entry| (entry.segment, entry.file));
         Ok(ListedSpan { span, known, stored, listing })
+    }
+
+    /// Lists the first files of `span`.
+    ///
+    /// Only some ranges' jobs can see that a bucket's order is unknown. The first to see it records that in the
+    /// cluster's storage for all later jobs, and has the other ranges listed again.
+    async fn list_span(&self, job: &Job<'_>, origin: &Origin, span: &KeySpan) -> Result<SpanListing, Error> {
+        let list = || origin.list_span(span.clone(), self.range_files, job.corpus.mounts.clone());
+        let Origin::Bucket(bucket) = origin else { return Ok(list().await?) };
+        let marker = keys::unordered_bucket(&job.corpus.url);
+        let was_unordered = self.store.get_optional(&marker).await.map_err(Error::Catalog)?.is_some();
+        if was_unordered {
+            bucket.set_unordered();
+        }
+        let listing = list().await?;
+        if bucket.is_unordered() && !was_unordered {
+            warn!(corpus = %job.corpus.key, marker, "the bucket's listing order is unknown; listing all ranges again");
+            // Without the marker, the next job that sees the order repeats the request.
+            if job.request_listing().await {
+                self.store.put(&marker, job.corpus.url.clone().into()).await.map_err(Error::Catalog)?;
+            }
+        }
+        Ok(listing)
     }
 }
 

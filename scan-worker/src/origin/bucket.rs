@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     fs::File,
     io::Write as _,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError, atomic::AtomicBool},
 };
 
 use corpus::{FileEntry, ListingSummary};
@@ -33,6 +33,8 @@ pub struct Bucket {
     /// The read error for each unreadable object, by key. The map cannot grow beyond one segment's objects, because
     /// each job opens its own `Bucket`.
     unreadable: Arc<Mutex<BTreeMap<Vec<u8>, String>>>,
+    /// See [`Bucket::is_unordered`].
+    pub(super) is_unordered: Arc<AtomicBool>,
 }
 
 impl Bucket {
@@ -46,7 +48,8 @@ impl Bucket {
     }
 
     pub(super) fn new(store: Store) -> Self {
-        Self { store, runtime: Handle::current(), storage_prefix: None, unreadable: Arc::default() }
+        let (unreadable, is_unordered) = Default::default();
+        Self { store, runtime: Handle::current(), storage_prefix: None, unreadable, is_unordered }
     }
 
     pub(super) fn exclude(mut self, storage_url: &str) -> Self {

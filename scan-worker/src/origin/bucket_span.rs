@@ -1,17 +1,17 @@
 //! Lists a key range of a bucket, and looks up single objects.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::atomic::Ordering};
 
 use corpus::{KeySpan, ListedFile, Presence, Selection, Smallest, SpanListing};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use store::{Entry, Error};
 use types::Skipped;
 
-use super::bucket::{Bucket, classify};
+use super::{
+    bucket::{Bucket, classify},
+    bucket_order::{self, FirstEntries, LOOKAHEAD},
+};
 
-/// Number of keys to read past the end of a range to check that the server lists keys in order. If it does not,
-/// stopping at the end of the range could miss keys.
-const LOOKAHEAD: usize = 100;
 /// Number of keys that [`Bucket::is_sorted`] checks. Listing this many keys takes 2 requests.
 const ORDER_SAMPLE: usize = 2_000;
 /// Maximum number of requests used to find split points in the unlisted part of a range.
@@ -25,11 +25,24 @@ impl Bucket {
         Ok(entries.is_sorted_by(|a, b| a.key < b.key))
     }
 
+    /// Returns whether the server is known to list keys in an order that does not allow listing only a key range.
+    pub(crate) fn is_unordered(&self) -> bool {
+        self.is_unordered.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_unordered(&self) {
+        self.is_unordered.store(true, Ordering::Relaxed);
+    }
+
     /// Lists the first `limit` objects of `span`.
     pub(super) async fn list_span(&self, span: &KeySpan, limit: usize) -> Result<SpanListing, Error> {
-        let (entries, rest) = match self.list_sorted(span, limit).await? {
+        let sorted = if self.is_unordered() { None } else { self.list_sorted(span, limit).await? };
+        let (entries, rest) = match sorted {
             Some(listed) => listed,
-            None => self.list_unsorted(span, limit).await?,
+            None => {
+                self.set_unordered();
+                self.list_unsorted(span, limit).await?
+            }
         };
         let mut listing = SpanListing { rest, ..SpanListing::default() };
         let (storage_prefix, skipped) = (self.storage_prefix.as_deref(), &mut listing.summary.skipped);
@@ -39,26 +52,13 @@ impl Bucket {
     }
 
     /// Lists up to `limit` objects in `span`, and returns them with split points for the remainder (see
-    /// [`SpanListing::rest`]). Returns `None` if the server does not list keys in byte order.
+    /// [`SpanListing::rest`]). Returns `None` if the server lists keys in an unknown order.
     async fn list_sorted(&self, span: &KeySpan, limit: usize) -> Result<Option<(Vec<Entry>, Vec<Vec<u8>>)>, Error> {
-        let mut stream = self.store.entries_from(&span.start);
-        let (mut entries, mut after, mut previous) = (Vec::new(), Vec::new(), None::<String>);
-        while after.len() < LOOKAHEAD
-            && let Some(entry) = stream.try_next().await?
-        {
-            if previous.replace(entry.key.clone()).is_some_and(|previous| previous >= entry.key) {
-                return Ok(None);
-            }
-            if entries.len() < limit && span.contains(entry.key.as_bytes()) {
-                entries.push(entry);
-            } else if entry.key.as_bytes() >= span.start.as_slice() {
-                after.push(entry.key);
-            }
-        }
-        after.retain(|key| span.contains(key.as_bytes()));
-        let mut rest: Vec<Vec<u8>> = after.first().map(|next| next.clone().into()).into_iter().collect();
-        if after.len() >= LOOKAHEAD.min(limit) {
-            rest.extend(self.probe_cuts(span, &entries, &after[0]).await?);
+        let Some(first) = bucket_order::read(&self.store, span, limit).await? else { return Ok(None) };
+        let FirstEntries { entries, next, remaining } = first;
+        let mut rest: Vec<Vec<u8>> = next.iter().map(|next| next.clone().into()).collect();
+        if let Some(next) = next.filter(|_| remaining >= LOOKAHEAD.min(limit)) {
+            rest.extend(self.probe_cuts(span, &entries, &next).await?);
         }
         Ok(Some((entries, rest)))
     }

@@ -11,6 +11,7 @@
 //! [`Origin::copy_current`] reads files that fail these checks.
 
 mod bucket;
+mod bucket_order;
 mod bucket_span;
 mod copy;
 mod memfd;

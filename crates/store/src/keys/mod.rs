@@ -5,6 +5,7 @@
 //! hashes/<2 hex>/<manifest digest>               SHA-256 of each of those files
 //! ctimes/<2 hex>/<manifest digest>               change time of each of those files; updated by listings
 //! catalogs/<2 hex>/<digest>                      the files in a key range, sorted by key; can be rebuilt
+//! catalogs/unordered/<digest of a URL>           present if that bucket lists its keys in an unknown order
 //! index/<format>/<2 hex>/<manifest digest>       content index of a segment; can be rebuilt
 //! rulesets/<digest>.json                         sources and units of a version
 //! findings/<tenant>/<ruleset>/v<version>/<corpus>/<segment>-<lease>.parquet
@@ -98,6 +99,11 @@ pub fn ctimes(manifest: &Digest) -> String {
 /// Returns the key of a key range's catalog.
 pub fn catalog(digest: &Digest) -> String {
     fanned_out("catalogs", digest)
+}
+
+/// Returns the key of the object whose presence shows that the bucket at `url` lists its keys in an unknown order.
+pub fn unordered_bucket(url: &str) -> String {
+    format!("catalogs/unordered/{}", Digest::of(url.as_bytes()))
 }
 
 /// Parses a catalog key and returns its digest.

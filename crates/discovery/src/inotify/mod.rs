@@ -4,9 +4,11 @@
 //! kernel ──► watcher (own thread) ──► Backlog ──► Sink
 //! ```
 //!
-//! Whenever events may have been lost, the watch requests a full listing.
+//! Whenever events may have been lost, the watch requests a full listing. A slow periodic pass over the tree finds
+//! the writes that cause no event.
 
 mod backlog;
+mod sweep;
 mod tree;
 mod watcher;
 

@@ -1,6 +1,6 @@
 //! Tests the watch with real directories.
 
-use std::{ffi::OsStr, fs, os::unix::ffi::OsStrExt as _, path::Path};
+use std::{ffi::OsStr, fs, io::Write as _, os::unix::ffi::OsStrExt as _, path::Path};
 
 use super::*;
 use crate::testing::{Recorder, during};
@@ -62,6 +62,28 @@ async fn recovers_from_a_missing_root_and_a_failed_delivery() {
         sink.wait_for(|recorded| recorded.refused > 0).await;
         sink.0.send_modify(|recorded| recorded.is_down = false);
         sink.expect(&["a"]).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn reports_writes_that_cause_no_event() {
+    let (dir, sink) = (tempfile::tempdir().unwrap(), Recorder::default());
+    let (root, link) = (dir.path().join("root"), dir.path().join("link"));
+    fs::create_dir_all(root.join("deep")).unwrap();
+    during(Box::pin(watch(locate(&root), &sink)), async {
+        sink.wait_for(|recorded| recorded.relists == 1).await;
+        let mut open = fs::File::create(root.join("open")).unwrap();
+        for name in ["deep/linked", "unchanged"] {
+            fs::write(root.join(name), "x").unwrap();
+        }
+        sink.expect(&["deep/linked", "open", "unchanged"]).await;
+
+        open.write_all(b"later").unwrap();
+        fs::hard_link(root.join("deep/linked"), &link).unwrap();
+        fs::write(&link, "later").unwrap();
+        sink.expect(&["deep/linked", "open"]).await;
+        assert_eq!(sink.0.borrow().relists, 1);
     })
     .await;
 }

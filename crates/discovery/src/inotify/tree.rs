@@ -33,6 +33,18 @@ const EVENTS: WatchFlags = WatchFlags::CREATE
 /// A directory's device and inode.
 type DirId = (u64, u64);
 
+/// The result of [`Tree::revisit`].
+pub(super) enum Revisited {
+    /// The directory was watched already. It is open for reading.
+    Same(Dir),
+    /// The directory had appeared without an event, and is now watched.
+    Added,
+    /// Another directory, such as the root of a volume, had taken the place of the watched one. It is now watched.
+    Replaced,
+    /// The directory no longer exists or is skipped by listings.
+    Skipped,
+}
+
 pub(super) struct Tree<'w> {
     inotify: BorrowedFd<'w>,
     /// The root as it is configured, which may contain symbolic links.
@@ -101,6 +113,22 @@ impl<'w> Tree<'w> {
             }
         }
         Ok(())
+    }
+
+    /// Checks that a directory is watched. If it is not, adds it as [`Tree::add`] does.
+    pub(super) fn revisit(&mut self, prefix: &[u8], found: &mut dyn FnMut(Vec<u8>)) -> Result<Revisited, Error> {
+        let (before, count) = (self.watches.get(prefix).copied(), self.prefixes.len());
+        let Some(dir) = self.watch(prefix)? else { return Ok(Revisited::Skipped) };
+        if self.prefixes.len() == count {
+            corpus::atime::preserve(&dir);
+            return Dir::new(dir).map(Revisited::Same).map_err(|errno| Error::Io(errno.into()));
+        }
+        if let Some(covered) = before {
+            self.watches.insert(prefix.to_vec(), covered);
+            self.remove(prefix);
+        }
+        self.add(prefix.to_vec(), found)?;
+        Ok(if before.is_some() { Revisited::Replaced } else { Revisited::Added })
     }
 
     /// Watches one directory. Returns `None` if the directory no longer exists or is skipped by listings.

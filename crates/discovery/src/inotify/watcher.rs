@@ -2,7 +2,7 @@
 //! thread.
 
 use std::{
-    collections::HashSet,
+    collections::HashMap,
     fs,
     mem::MaybeUninit,
     os::{fd::AsFd as _, unix::fs::MetadataExt as _},
@@ -21,6 +21,7 @@ use tokio::time::Instant;
 use super::{
     Directory, Error,
     backlog::{Backlog, MAX_KEYS},
+    sweep::Sweep,
     tree::Tree,
 };
 
@@ -29,6 +30,10 @@ use super::{
 const TICK: Duration = Duration::from_millis(250);
 /// Time after which a file that has stopped changing is reported, even without a close event.
 const QUIET_PERIOD: Duration = Duration::from_millis(500);
+/// Time after which a file that keeps changing is reported anyway.
+const MAX_DEFERRAL: Duration = Duration::from_secs(10);
+/// Time that the sweep may take in each tick: 2% of a core.
+const SWEEP_STEP: Duration = Duration::from_millis(5);
 const BUFFER_BYTES: usize = 64 << 10;
 
 /// Watches the tree until `stop` is set. Calls `started` once every directory is watched.
@@ -41,7 +46,7 @@ pub(super) fn run(
     let inotify =
         inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK).map_err(|errno| Error::Init(errno.into()))?;
     let tree = Tree::new(inotify.as_fd(), directory, stop)?;
-    let mut watcher = Watcher { tree, backlog, maybe_open: HashSet::new() };
+    let mut watcher = Watcher { tree, backlog, maybe_open: HashMap::new(), sweep: Sweep::new() };
     // Request a full listing, because changes made before the watches existed caused no events.
     backlog.relist();
     started();
@@ -59,6 +64,7 @@ pub(super) fn run(
         }
         if checked_at.elapsed() >= TICK {
             watcher.tree.check_root()?;
+            watcher.advance_sweep()?;
             watcher.report_quiet_files();
             checked_at = Instant::now();
         }
@@ -70,8 +76,10 @@ struct Watcher<'w> {
     tree: Tree<'w>,
     backlog: &'w Backlog,
     /// Files that are not reported yet, because they may still be open for writing. Each is reported when it is closed,
-    /// or else after a quiet period, since `link` and `utimes` cause no close event.
-    maybe_open: HashSet<Vec<u8>>,
+    /// or else after a quiet period, since `link` and `utimes` cause no close event. The value is the time at which
+    /// the file was added.
+    maybe_open: HashMap<Vec<u8>, Instant>,
+    sweep: Sweep,
 }
 
 impl Watcher<'_> {
@@ -90,6 +98,7 @@ impl Watcher<'_> {
             defer(&mut self.maybe_open, self.backlog, key);
         } else {
             self.maybe_open.remove(&key);
+            self.sweep.record_reported(&self.tree, &key);
             self.backlog.push(key);
         }
         Ok(())
@@ -109,16 +118,27 @@ impl Watcher<'_> {
         Ok(())
     }
 
+    fn advance_sweep(&mut self) -> Result<(), Error> {
+        if self.sweep.advance(&mut self.tree, SWEEP_STEP, &mut |key| defer(&mut self.maybe_open, self.backlog, key))? {
+            self.backlog.relist();
+        }
+        Ok(())
+    }
+
     fn report_quiet_files(&mut self) {
-        for key in self.maybe_open.extract_if(|key| !changed_recently(&self.tree.path(key))) {
+        let is_due = |key: &Vec<u8>, since: &mut Instant| {
+            since.elapsed() >= MAX_DEFERRAL || !changed_recently(&self.tree.path(key))
+        };
+        for (key, _) in self.maybe_open.extract_if(is_due) {
+            self.sweep.record_reported(&self.tree, &key);
             self.backlog.push(key);
         }
     }
 }
 
-fn defer(maybe_open: &mut HashSet<Vec<u8>>, backlog: &Backlog, key: Vec<u8>) {
+fn defer(maybe_open: &mut HashMap<Vec<u8>, Instant>, backlog: &Backlog, key: Vec<u8>) {
     if maybe_open.len() < MAX_KEYS {
-        maybe_open.insert(key);
+        maybe_open.entry(key).or_insert_with(Instant::now);
     } else {
         backlog.relist();
     }

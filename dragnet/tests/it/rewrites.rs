@@ -142,3 +142,17 @@ fn corpus_shows_its_patterns_and_counts_excluded_files() {
         (&2.into(), &"tmp/**".into())
     );
 }
+
+#[test]
+fn limit_raised_while_a_hunt_had_ended_applies_when_it_resumes() {
+    let fixture = CorpusFixture::start();
+    fixture.write("files/large", &"needle ".repeat(200));
+    let _worker = fixture.worker("worker-a");
+    fixture.ok(&["corpus", "add", "files", "files", "--max-file-size", "1000"]);
+    fixture.hunt("rules");
+    assert_eq!(fixture.counts("rules"), [1, 0, 0]);
+    fixture.ok(&["rules", "retire", "rules"]);
+    fixture.ok(&["corpus", "add", "files", "files", "--max-file-size", "2000"]);
+    fixture.hunt("rules");
+    wait_for("the file matches", || fixture.counts("rules") == [1, 1, 0]);
+}

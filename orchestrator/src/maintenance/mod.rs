@@ -5,6 +5,7 @@ pub(crate) mod consistency_check;
 pub(crate) mod prefilter_misses;
 pub(crate) mod rescan;
 pub(crate) mod retention;
+pub(crate) mod too_large;
 
 pub(crate) use backup::BackupRunner;
 pub(crate) use consistency_check::ConsistencyCheck;

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use scheduling::{ArchiveRescans, AuditAction, Command, Event, RescanScope, RulesetState, Stamp, State};
+use scheduling::{ArchiveRescans, AuditAction, Command, Event, RescanScope, RetryTimers, RulesetState, Stamp, State};
 use tokio::time::{MissedTickBehavior, interval};
 use tonic::Status;
 use types::{CorpusId, CorpusKey, Exception, RulesetId, RulesetKey};
@@ -14,6 +14,9 @@ use crate::{
 
 /// Maximum interval between checks for files that are due for a retry.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Number of checks within a short retry delay. A failure's timer starts at the next check.
+const POLLS_PER_DELAY: u32 = 4;
 /// Log format required by [`RescanScope::Incomplete`].
 const RULE_FAILURE_RESCAN_FORMAT: u32 = 5;
 
@@ -66,26 +69,16 @@ impl Rescans {
         action: AuditAction,
         is_size_raised: bool,
     ) -> Result<Vec<Event>, Status> {
-        if let Some(rescans) = self.plan_in_cell(&put, is_size_raised) {
-            return self.proposer.propose_followed_by(put, Some(action), rescans).await;
-        }
-        let events = self.proposer.propose(put, Some(action)).await?;
-        if let Some(corpus) = changed_corpus(&events) {
-            self.rescan_archives(corpus).await;
-            if is_size_raised {
-                self.rescan_too_large(corpus).await;
-            }
-        }
-        Ok(events)
+        let rescans = self.plan_rescans(&put, is_size_raised).unwrap_or_default();
+        self.proposer.propose_followed_by(put, Some(action), rescans).await
     }
 
-    /// Predicts the rescans that the corpus update `put` will require, so that a cell can propose them together with
-    /// it. If they were proposed separately, a tenant move could block writes in between.
+    /// Predicts the rescans that the corpus update `put` will require, so that they can be proposed together with it.
+    /// The leader would find them later, but until then the hunts would wrongly appear to be caught up.
     ///
-    /// Returns `None` if this cluster is not a cell, or if `put` would be rejected.
-    fn plan_in_cell(&self, put: &Command, is_size_raised: bool) -> Option<Vec<Command>> {
+    /// Returns `None` if `put` would be rejected.
+    fn plan_rescans(&self, put: &Command, is_size_raised: bool) -> Option<Vec<Command>> {
         let (index, mut state) = self.replica.view.clone_state();
-        state.site()?;
         let corpus = changed_corpus(&state.apply(Stamp { index, at: state.now(), first_slot: 0 }, put.clone()))?;
         let mut rescans = ArchiveRescans::due_by_limits(&state, corpus);
         if is_size_raised {
@@ -94,45 +87,22 @@ impl Rescans {
         Some(rescans)
     }
 
-    /// Rescans the `too_large` files of a corpus after its size limit was raised.
-    async fn rescan_too_large(&self, corpus: CorpusId) {
-        let Some(rescan) = self.replica.view.read(|state| too_large_rescan(state, corpus)) else { return };
-        if let Err(status) = self.proposer.propose(rescan, None).await {
-            let error = status.message();
-            tracing::warn!(%corpus, error, "failed to rescan too_large files; run `dragnet hunt rescan --exceptions`");
-        }
-    }
-
-    /// Rescans the archives that exceeded an extraction limit which has just been raised.
-    ///
-    /// The leader's event loop would do this on its next tick, but until then the hunts would wrongly appear to be
-    /// caught up.
-    async fn rescan_archives(&self, corpus: CorpusId) {
-        let (_, state) = self.replica.view.clone_state();
-        for command in ArchiveRescans::due_by_limits(&state, corpus) {
-            if let Err(status) = self.proposer.propose(command, None).await {
-                tracing::debug!(%corpus, error = status.message(), "failed to rescan archives; will retry");
-                return;
-            }
-        }
-    }
-
-    /// Retries unreadable and abandoned files while this node is the leader. Once a hunt has caught up, waits for
-    /// `delay` before the first retry. Later retries use exponential backoff.
+    /// Retries unreadable and abandoned files while this node is the leader. Waits for `delay` before a file's first
+    /// retry. Later retries use exponential backoff.
     pub(crate) async fn retry_failed_files(&self, delay: Duration) {
-        let mut tick = interval(delay.min(POLL_INTERVAL));
+        let mut tick = interval((delay / POLLS_PER_DELAY).clamp(MIN_POLL_INTERVAL, POLL_INTERVAL));
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
+        let mut timers = RetryTimers::default();
         loop {
             tick.tick().await;
-            if !self.replica.raft.is_leader() {
+            if !self.replica.raft.is_leader() || self.replica.ensure_leader().await.is_err() {
+                timers = RetryTimers::default();
                 continue;
             }
-            let now = self.replica.view.time();
-            let (hunts, scope) = self.replica.view.read(|state| state.due_retries(now, delay_ms));
-            if !hunts.is_empty()
-                && let Err(status) = self.request(hunts, scope, None).await
-            {
+            let (now, (_, state)) = (self.replica.view.time(), self.replica.view.clone_state());
+            let (hunts, scope) = timers.due(&state, now, delay_ms);
+            if let Err(status) = self.request(hunts, scope, None).await {
                 tracing::debug!(error = status.message(), "failed to retry files without a result; will try again");
             }
         }

@@ -69,6 +69,9 @@ impl Tasks {
         self.spawn_job(node, move |node| async move { storage::scrub_loop(&node.storage, &node.proposer, rate).await });
         self.spawn_job(node, |node| async move { retention::heartbeat_loop(&node.replica, &node.storage).await });
         self.spawn_job(node, |node| async move { node.cell.prefilter_misses.poll_loop().await });
+        self.spawn_job(node, |node| async move {
+            crate::maintenance::too_large::poll_loop(&node.replica, &node.storage.store, &node.rescans).await
+        });
         if let Some(delay) = config.retry_failed_after {
             self.spawn_job(node, move |node| async move { node.rescans.retry_failed_files(delay).await });
         }

@@ -41,6 +41,7 @@ use crate::{
     Share, Stamp, Triage, audit::AuditLog, feed::Feeds, location::MAX_URL_BYTES, ruleset::Push, token::Tokens,
 };
 pub(crate) use cell::conflict;
+pub(crate) use rescan::{TRANSIENT_EXCEPTIONS, retry_delay_ms};
 
 /// Number of non-transient failures after which a segment is abandoned for a ruleset.
 pub const FAILED_ATTEMPTS_LIMIT: u32 = 3;

@@ -2,16 +2,21 @@
 
 use std::sync::Arc;
 
-use types::{CorpusId, Exception, RulesetId, SegmentOrdinal, Timestamp};
+use types::{CorpusId, Exception, FileOrdinal, RulesetId, SegmentOrdinal, Timestamp};
 
 use super::State;
 use crate::{Event, Lease, RescanScope, Target, Work};
 
 /// The kinds of scan failure that are retried automatically. Other failures are caused by the file or the rules, so a
 /// retry would fail again.
-const TRANSIENT_EXCEPTIONS: [Exception; 2] = [Exception::Unreadable, Exception::Abandoned];
+pub(crate) const TRANSIENT_EXCEPTIONS: [Exception; 2] = [Exception::Unreadable, Exception::Abandoned];
 /// Maximum number of times that the retry delay doubles.
 const MAX_DOUBLINGS: u32 = 5;
+
+/// Returns the delay before the next automatic retry, given the initial delay and the number of earlier retries.
+pub(crate) fn retry_delay_ms(wait_ms: u64, retries: u32) -> u64 {
+    wait_ms.saturating_mul(1 << retries.min(MAX_DOUBLINGS))
+}
 
 impl State {
     /// Returns the caught-up hunts whose automatic retry is due, and the scope of that retry.
@@ -32,13 +37,37 @@ impl State {
                     TRANSIENT_EXCEPTIONS.iter().any(|exception| hunt.outcomes.count(*exception) > 0)
                         && coverage.segments_with(&TRANSIENT_EXCEPTIONS).next().is_some()
                 };
-                let wait = wait_ms.saturating_mul(1 << coverage.automatic_retries().min(MAX_DOUBLINGS));
+                let wait = retry_delay_ms(wait_ms, coverage.automatic_retries());
                 if hunt.caught_up_at.is_some_and(|at| at.plus_ms(wait) <= now) && is_retryable() {
                     due.push((corpus_id, ruleset_id));
                 }
             }
         }
         (due, RescanScope::Exceptions { kinds: TRANSIENT_EXCEPTIONS.to_vec(), automatic: true })
+    }
+
+    /// Returns the files of a corpus that have the outcome `too_large` in an active hunt, by ruleset and segment. Omits
+    /// files that are gone, segments that are pending, and segments that `is_wanted` rejects.
+    pub fn too_large_files(
+        &self,
+        id: CorpusId,
+        is_wanted: impl Fn(RulesetId, SegmentOrdinal) -> bool,
+    ) -> Vec<(RulesetId, SegmentOrdinal, Vec<FileOrdinal>)> {
+        let Some(corpus) = self.corpus(id) else { return Vec::new() };
+        let mut found = Vec::new();
+        for (ruleset, version, coverage) in self.active_hunts(id) {
+            if coverage.hunt(version).is_none_or(|hunt| hunt.outcomes.count(Exception::TooLarge) == 0) {
+                continue;
+            }
+            let segments = coverage.excepted().map(|(segment, _)| segment);
+            for segment in segments.filter(|it| is_wanted(ruleset, *it) && !coverage.is_pending(*it, version)) {
+                let files = coverage.plain_exceptions_of(segment).filter(|(_, kind)| *kind == Exception::TooLarge);
+                let files: Vec<_> =
+                    files.map(|(file, _)| file).filter(|file| !corpus.is_gone(segment, *file)).collect();
+                found.extend((!files.is_empty()).then_some((ruleset, segment, files)));
+            }
+        }
+        found
     }
 
     pub(super) fn rescan(&mut self, hunts: &[(CorpusId, RulesetId)], scope: &RescanScope, events: &mut Vec<Event>) {

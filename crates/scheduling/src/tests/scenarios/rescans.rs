@@ -3,8 +3,8 @@
 use types::{CorpusId, Exception, RuleFailures, RulesetId, SegmentOrdinal, Timestamp};
 
 use crate::{
-    AttemptResult, Command, Event, FAILED_ATTEMPTS_LIMIT, HuntState, Rejection, RescanScope, ScanDone,
-    tests::harness::{INTERVAL_MS, Scenario, failed, found, target, transient_failure},
+    AttemptResult, Command, Event, FAILED_ATTEMPTS_LIMIT, HuntState, Rejection, RescanScope, RetryTimers, ScanDone,
+    tests::harness::{INTERVAL_MS, Scenario, failed, found, scan, target, transient_failure},
 };
 
 const HOUR_MS: u64 = 3_600_000;
@@ -165,4 +165,34 @@ fn unreadable_files_are_retried_with_backoff() {
     scenario.settle(&job, &found(2, 3, &[(4, Exception::Crashed)]));
     scenario.wait_ms(100 * HOUR_MS);
     assert_eq!(scenario.state.due_retries(scenario.now(), HOUR_MS).0, [], "crashes are not retried");
+}
+
+#[test]
+fn neither_new_files_nor_a_new_leader_postpone_a_retry() {
+    let (mut scenario, corpus, rules) = Scenario::with_segments(1);
+    let mut timers = RetryTimers::default();
+    let due = |timers: &mut RetryTimers, scenario: &Scenario| timers.due(&scenario.state, scenario.now(), HOUR_MS);
+    assert_eq!(due(&mut timers, &scenario).0, []);
+    for wait_ms in [HOUR_MS, 2 * HOUR_MS] {
+        let job = scenario.grant("a", scan(corpus, 0, &[target(rules, (wait_ms > HOUR_MS).then_some(1), 1)]));
+        scenario.settle(&job, &found(0, 0, &[(4, Exception::Unreadable)]));
+        assert_eq!(due(&mut timers, &scenario).0, []);
+        scenario.wait_ms(wait_ms - 1);
+        scenario.list(corpus, &[1]);
+        assert_eq!(due(&mut timers, &scenario).0, []);
+        scenario.wait_ms(1);
+        assert_eq!(due(&mut RetryTimers::default(), &scenario).0, [(corpus, rules)], "a new leader");
+        assert_eq!(due(&mut timers, &scenario).0, [(corpus, rules)]);
+        let (hunts, scope) = due(&mut timers, &scenario);
+        assert_eq!(hunts, [(corpus, rules)], "the retry was not committed");
+        scenario.commit(Command::Rescan { hunts, scope });
+        assert_eq!(due(&mut timers, &scenario).0, []);
+    }
+
+    // A new failure does not inherit the backoff.
+    let job = scenario.grant("a", scan(corpus, 1, &[target(rules, None, 1)]));
+    scenario.settle(&job, &found(0, 0, &[(0, Exception::Unreadable)]));
+    assert_eq!(due(&mut timers, &scenario).0, []);
+    scenario.wait_ms(HOUR_MS);
+    assert_eq!(due(&mut timers, &scenario).0, [(corpus, rules)]);
 }

@@ -1,0 +1,98 @@
+//! Rescans files that have the outcome `too_large`, but fit the size limit that their corpus has now.
+//!
+//! Raising the limit starts such a rescan, but that misses scans that were running under the old limit and hunts that
+//! had ended. The state does not record the limit of a result, so the leader reads the files' sizes from the manifests.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use corpus::Manifest;
+use scheduling::{Corpus, RescanScope, State};
+use store::{Store, keys};
+use tokio::time::{sleep, timeout};
+use types::{CorpusId, Exception, FileOrdinal, RulesetId, SegmentOrdinal};
+
+use super::Rescans;
+use crate::cluster::Replica;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum number of manifests to read for one corpus in one poll.
+const READS_PER_POLL: usize = 64;
+
+/// The results of a corpus that were compared with `limit`. Each is compared once, so a file that is larger than its
+/// listed size is not rescanned forever.
+#[derive(Default)]
+struct Checked {
+    limit: u64,
+    results: BTreeSet<(RulesetId, SegmentOrdinal)>,
+}
+
+/// Checks the `too_large` files of all corpora while this node is the leader.
+pub(crate) async fn poll_loop(replica: &Replica, store: &Store, rescans: &Rescans) {
+    let mut corpora: BTreeMap<CorpusId, Checked> = BTreeMap::new();
+    loop {
+        sleep(POLL_INTERVAL).await;
+        if !replica.raft.is_leader() {
+            corpora.clear();
+            continue;
+        }
+        let (_, state) = replica.view.clone_state();
+        corpora.retain(|id, checked| state.corpus(*id).is_some_and(|it| it.spec.max_file_bytes == checked.limit));
+        for (id, corpus) in state.corpora().filter(|(id, _)| state.is_corpus_writable(*id)) {
+            let new = || Checked { limit: corpus.spec.max_file_bytes, ..Checked::default() };
+            let checked = corpora.entry(id).or_insert_with(new);
+            checked.results.retain(|(_, segment)| corpus.segment(*segment).is_some());
+            let fitting = checked.find_fitting(&state, store, id, corpus).await;
+            let hunts: BTreeSet<_> = fitting.iter().map(|(ruleset, _)| (id, *ruleset)).collect();
+            let scope = RescanScope::Exceptions { kinds: vec![Exception::TooLarge], automatic: false };
+            match rescans.request(hunts.into_iter().collect(), scope, None).await {
+                Ok(_) => checked.results.extend(fitting),
+                Err(status) => {
+                    tracing::debug!(error = status.message(), "failed to rescan too_large files; will retry")
+                }
+            }
+        }
+    }
+}
+
+impl Checked {
+    /// Returns unchecked results in which a `too_large` file fits the limit. Marks the others as checked.
+    async fn find_fitting(
+        &mut self,
+        state: &State,
+        store: &Store,
+        id: CorpusId,
+        corpus: &Corpus,
+    ) -> Vec<(RulesetId, SegmentOrdinal)> {
+        let unchecked = state.too_large_files(id, |ruleset, segment| !self.results.contains(&(ruleset, segment)));
+        let mut fitting = Vec::new();
+        for (ruleset, segment, files) in unchecked.into_iter().take(READS_PER_POLL) {
+            match smallest_size(store, corpus, segment, &files).await {
+                Ok(Some(size)) if size <= self.limit => fitting.push((ruleset, segment)),
+                Ok(_) => self.results.extend([(ruleset, segment)]),
+                Err(error) => {
+                    tracing::debug!(corpus = %id, %segment, error, "failed to read a manifest; will retry");
+                    break;
+                }
+            }
+        }
+        fitting
+    }
+}
+
+/// Returns the listed size of the smallest of a segment's `files`, or `None` if the manifest is lost.
+async fn smallest_size(
+    store: &Store,
+    corpus: &Corpus,
+    segment: SegmentOrdinal,
+    files: &[FileOrdinal],
+) -> Result<Option<u64>, String> {
+    let Some(digest) = corpus.segment(segment).map(|segment| segment.manifest) else { return Ok(None) };
+    let read = timeout(READ_TIMEOUT, store.get_optional(&keys::manifest(&digest))).await;
+    let bytes = read.map_err(|elapsed| elapsed.to_string())?.map_err(|error| telemetry::chain(&error))?;
+    let Some(manifest) = bytes.and_then(|bytes| Manifest::decode(&digest, &bytes).ok()) else { return Ok(None) };
+    Ok(files.iter().filter_map(|file| manifest.files.get(file.0 as usize)).map(|file| file.size).min())
+}

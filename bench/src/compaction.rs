@@ -107,6 +107,7 @@ fn add_one_by_one(cluster: &Cluster, corpus: &str, root: &Path, files: u32) -> R
         let request = v1::NotifyChangesRequest {
             corpus: Some(v1::Key { tenant: "default".to_owned(), name: corpus.to_owned() }),
             changes: Some(v1::Changes { keys: vec![name.into_bytes()], ..v1::Changes::default() }),
+            ..v1::NotifyChangesRequest::default()
         };
         let notify = |channel| {
             let request = request.clone();

@@ -95,6 +95,7 @@ fn new_state(args: &Args, dir: &StateDir, url: &Url) -> Result<AppState, Error> 
         features: Features::new(&args.features, dir.path()).map_err(config_error)?,
         origins: Origins::new(url.clone(), args.allowed_hosts.clone()),
         rate_limits: RateLimits::new(args.rate_limit),
+        event_losses: Default::default(),
         metrics: Metrics::default(),
         stop: CancellationToken::new(),
     })))

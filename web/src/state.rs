@@ -5,7 +5,7 @@ use std::{ops::Deref, sync::Arc};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    api::Features,
+    api::{Features, events::losses::Losses},
     clusters::Clusters,
     http::{Origins, RateLimits},
     login::Login,
@@ -22,6 +22,7 @@ pub(crate) struct Shared {
     pub(crate) login: Login,
     pub(crate) origins: Origins,
     pub(crate) rate_limits: RateLimits,
+    pub(crate) event_losses: Losses,
     pub(crate) metrics: Metrics,
     /// Cancelled when the server starts to shut down.
     pub(crate) stop: CancellationToken,

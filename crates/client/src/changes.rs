@@ -13,20 +13,61 @@ const MAX_CALL_BYTES: usize = 768 << 10;
 const FRAMING_BYTES: usize = 12;
 
 impl Cluster {
-    /// Reports that files may have changed. Waits until the cluster has looked up the files and committed the result.
+    /// Reports that files may have changed. Waits until the cluster has looked up the files and committed the result,
+    /// or for about 1 s if the files are queued. `token_expires_at_ms` is 0 if the sender uses no API token.
     ///
     /// Splits `changes` into several calls if necessary. It is safe to repeat after a failure.
-    pub async fn notify_changes(&self, corpus: v1::Key, changes: v1::Changes) -> Result<v1::NotifyChangesResponse> {
-        let operation = format!("report changes to corpus {}", corpus.name);
+    pub async fn notify_changes(
+        &self,
+        corpus: v1::Key,
+        changes: v1::Changes,
+        token_expires_at_ms: u64,
+    ) -> Result<v1::NotifyChangesResponse> {
         let mut total = v1::NotifyChangesResponse::default();
         for changes in split(changes) {
-            let request = v1::NotifyChangesRequest { corpus: Some(corpus.clone()), changes: Some(changes) };
-            let call = async |channel: Channel, request| DiscoveryClient::new(channel).notify_changes(request).await;
-            let response = self.call_new_service(&operation, request, call).await?;
+            let request = v1::NotifyChangesRequest {
+                changes: Some(changes),
+                may_queue: true,
+                token_expires_at_ms,
+                ..Default::default()
+            };
+            let response = self.call_notify_changes(corpus.clone(), request).await?;
             total.accepted += response.accepted;
             total.ignored += response.ignored;
+            total.queued |= response.queued;
         }
         Ok(total)
+    }
+
+    /// Reports that events of a corpus may have been lost, so that it is listed soon. `refusal` is the reason why they
+    /// were refused, or empty if they were not.
+    pub async fn report_lost_events(&self, corpus: v1::Key, refusal: String) -> Result<()> {
+        let request = v1::NotifyChangesRequest { events_lost: true, refusal, ..Default::default() };
+        self.call_notify_changes(corpus, request).await.map(drop)
+    }
+
+    /// Returns the corpora of all tenants that accept webhook events and have been listed.
+    pub async fn listed_webhook_corpora(&self) -> Result<Vec<v1::Key>> {
+        let request = v1::ListCorporaRequest::default();
+        let response = self
+            .call_leader("list corpora", request, async |mut client, request| client.list_corpora(request).await)
+            .await?;
+        let is_wanted = |corpus: &v1::Corpus| {
+            let source = corpus.features.as_ref().and_then(|features| features.events.as_ref());
+            source.is_some_and(|source| source.kind() == v1::EventSourceKind::Webhook)
+                && (corpus.last_listed_at_ms.is_some() || corpus.listing_now)
+        };
+        Ok(response.corpora.into_iter().filter(is_wanted).filter_map(|corpus| corpus.key).collect())
+    }
+
+    async fn call_notify_changes(
+        &self,
+        corpus: v1::Key,
+        request: v1::NotifyChangesRequest,
+    ) -> Result<v1::NotifyChangesResponse> {
+        let operation = format!("report changes to corpus {}", corpus.name);
+        let call = async |channel: Channel, request| DiscoveryClient::new(channel).notify_changes(request).await;
+        self.call_new_service(&operation, v1::NotifyChangesRequest { corpus: Some(corpus), ..request }, call).await
     }
 }
 

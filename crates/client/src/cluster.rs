@@ -286,7 +286,7 @@ impl Cluster {
         HuntWatch::new(self)
     }
 
-    async fn call_leader<Request, Reply, Fut>(
+    pub(crate) async fn call_leader<Request, Reply, Fut>(
         &self,
         operation: &str,
         request: Request,

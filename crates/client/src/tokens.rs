@@ -90,6 +90,16 @@ impl Cluster {
             response => response?.token.map(parse_token).transpose(),
         }
     }
+
+    /// Returns the tenant and role that an expired token had. Returns `None` if the token is valid, or if the cluster
+    /// has no record of it. Needs the same role as [`Cluster::look_up_token`].
+    pub async fn look_up_expired_token(&self, secret: &TokenSecret) -> Result<Option<(Tenant, Role)>> {
+        let sha256 = secret.digest().as_bytes().to_vec();
+        let request = v1::LookUpTokenRequest { tenant: secret.tenant.to_string(), sha256 };
+        let call = async |channel: Channel, request| TokensClient::new(channel).look_up_token(request).await;
+        let role = self.call_new_service("look up the token", request, call).await?.expired_role;
+        Ok(role.parse().ok().map(|role| (secret.tenant.clone(), role)))
+    }
 }
 
 fn parse_token(wire: v1::ApiToken) -> Result<Token> {

@@ -78,7 +78,7 @@ pub use compaction::{
 pub use corpus::Corpus;
 pub use coverage::{Coverage, FindingsObject, Hunt};
 pub use discovery::{
-    Discovery, KeyRange, ListedRange, MAX_RANGE_KEY_BYTES, MAX_RANGES, MAX_RANGES_PER_JOB, NewRange, RangeView,
+    Discovery, KeyRange, ListedRange, MAX_RANGE_KEY_BYTES, MAX_RANGES, MAX_RANGES_PER_JOB, NewRange, RangeView, Relists,
 };
 pub use event::{Event, Rejection};
 pub use feed::{

@@ -114,3 +114,23 @@ fn worker_releases_a_removed_corpus() {
     fixture.ok(&["corpus", "remove", "files"]);
     wait_for("the memory is released", || log().contains("released the memory"));
 }
+
+#[test]
+fn watch_leaves_a_worker_that_lacks_the_volume() {
+    if !can_mount("watch_leaves_a_worker_that_lacks_the_volume") {
+        return;
+    }
+    let fixture = with_needles("volume", 1);
+    let first = fixture.worker_with_mount("first", "files");
+    fixture.ok(&["corpus", "add", "files", "files", "--events", "inotify"]);
+    fixture.hunt("rules");
+    let _unmounted = fixture.worker("unmounted");
+    drop(first);
+    let error = || fixture.corpus()["events_error"].as_str().map(str::to_owned).unwrap_or_default();
+    wait_for("the watch fails", || error().contains("mount its volume"));
+
+    let _mounted = fixture.worker_with_mount("second", "files");
+    wait_for("the watch moves", || fixture.corpus()["watched_by"] == "second" && error().is_empty());
+    fixture.write("volume/new", "needle");
+    wait_for("the new file matches", || fixture.counts("rules") == [2, 2, 0]);
+}

@@ -9,18 +9,24 @@ use protocol::{
 use scheduling::State;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
-use types::{CorpusId, CorpusKey, EventSource};
+use types::{CorpusId, CorpusKey, EventSource, Timestamp};
 
 use super::gate;
 use crate::{
     auth::admit,
-    leader::hints::{Changes, HintError},
+    leader::{
+        Notice,
+        hints::{Changes, HintError},
+    },
     node::Node,
 };
 
 /// Maximum time that a call waits for a worker to look up the changed files. After a timeout, the files stay queued for
 /// look-up.
 const LOOK_UP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time after which a call succeeds without waiting any longer, if the caller allows that. Event senders give up after
+/// a few seconds, and look-ups may have to wait for a listing.
+const QUEUED_AFTER: Duration = Duration::from_secs(1);
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
 
@@ -30,23 +36,33 @@ impl discovery_server::Discovery for Service {
         &self,
         request: Request<v1::NotifyChangesRequest>,
     ) -> Result<Response<v1::NotifyChangesResponse>, Status> {
-        let (_, v1::NotifyChangesRequest { corpus, changes }) = admit(request)?;
+        let (_, request) = admit(request)?;
+        let v1::NotifyChangesRequest { corpus, changes, may_queue, events_lost, refusal, token_expires_at_ms } =
+            request;
         let key = CorpusKey::try_from(corpus.ok_or_else(ConvertError::missing("corpus"))?)?;
         self.0.replica.ensure_leader().await?;
         let (corpus, url) = self.0.replica.view.read(|state| find(state, &key))?;
-        let (changes, ignored) = Changes::parse(changes.unwrap_or_default(), &url).map_err(|error| status(&error))?;
+        let changes = changes.filter(|_| !events_lost).unwrap_or_default();
+        let (changes, ignored) = Changes::parse(changes, &url).map_err(|error| status(&error))?;
         let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-        let response = v1::NotifyChangesResponse { accepted: count(changes.keys.len()), ignored: count(ignored) };
-        let Ok(result) = timeout(LOOK_UP_TIMEOUT, self.0.driver.notify(corpus, changes)).await else {
-            return Err(client::failing(format!(
-                "no worker looked up the changes to corpus {} within {} s; they stay queued. Check that a worker of this \
-                 release is connected",
-                key.name,
-                LOOK_UP_TIMEOUT.as_secs()
-            )));
+        let (accepted, ignored) = (count(changes.keys.len()), count(ignored));
+        let token_expires_at = Some(Timestamp(token_expires_at_ms)).filter(|at| at.0 > 0);
+        let notice = if events_lost { Notice::Lost { refusal } } else { Notice::Changed { changes, token_expires_at } };
+        let driver_status = |error| self.0.proposer.driver_status(&error);
+        let answer = self.0.driver.notify(corpus, notice).await.map_err(driver_status)?;
+        let queued = match timeout(if may_queue { QUEUED_AFTER } else { LOOK_UP_TIMEOUT }, answer).await {
+            Ok(result) => result.map_err(driver_status)?.map(|()| false).map_err(|error| status(&error))?,
+            Err(_) if may_queue => true,
+            Err(_) => {
+                return Err(client::failing(format!(
+                    "no worker looked up the changes to corpus {} within {} s; they stay queued. Check that a worker \
+                     of this release is connected",
+                    key.name,
+                    LOOK_UP_TIMEOUT.as_secs()
+                )));
+            }
         };
-        result.map_err(|error| self.0.proposer.driver_status(&error))?.map_err(|error| status(&error))?;
-        Ok(Response::new(response))
+        Ok(Response::new(v1::NotifyChangesResponse { accepted, ignored, queued }))
     }
 }
 

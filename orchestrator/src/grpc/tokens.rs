@@ -78,7 +78,11 @@ impl tokens_server::Tokens for Service {
         let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
         let (tenant, digest) = (parse_tenant(&tenant)?, parse_digest(&sha256)?);
         let token = state.token(&tenant, &digest).filter(|token| !token.is_expired(now(&state)));
-        Ok(Response::new(v1::LookUpTokenResponse { token: token.map(|token| to_wire(&tenant, &digest, token)) }))
+        let expired = state.token(&tenant, &digest).filter(|_| token.is_none());
+        Ok(Response::new(v1::LookUpTokenResponse {
+            token: token.map(|token| to_wire(&tenant, &digest, token)),
+            expired_role: expired.map(|token| token.role.to_string()).unwrap_or_default(),
+        }))
     }
 }
 

@@ -180,6 +180,8 @@ fn discovery(node: &Node, state: &State, id: CorpusId, corpus: &Corpus) -> v1::D
         queued_keys: status.as_ref().map_or(0, |status| status.queued_keys),
         watched_by: watcher.map(|session| session.worker.clone()).unwrap_or_default(),
         events_error: status.as_ref().and_then(|status| status.error(corpus)).unwrap_or_default().to_owned(),
+        last_event_at_ms: status.as_ref().and_then(|status| status.received.last_event_at).map_or(0, |at| at.0),
+        token_expires_at_ms: status.as_ref().and_then(|status| status.received.token_expires_at).map_or(0, |at| at.0),
     }
 }
 

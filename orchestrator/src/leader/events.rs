@@ -1,10 +1,10 @@
 //! Turns file change events into look-up jobs, which check the reported files. Acknowledges each event to its sender
-//! once the job's result is committed.
+//! once the job's result is committed. Has the corpus listed if events may have been lost.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::v1::{self, leader_message::Message};
-use scheduling::State;
+use scheduling::{Command, Relists, State, Work};
 use tokio::sync::oneshot;
 use types::{CorpusId, LeaseId, SessionId, Timestamp};
 
@@ -14,8 +14,9 @@ use super::{
     job,
     sessions::Sessions,
     watches::Watches,
+    wire,
 };
-use crate::metrics::{EventStatus, EventStatuses};
+use crate::metrics::{EventStatus, EventStatuses, Received};
 
 /// Maximum number of queued file keys to examine, oldest first, when deciding whether a corpus has work for a look-up
 /// job. Keys must wait while their range is being listed, so without a limit the check could walk the whole queue.
@@ -23,6 +24,18 @@ const CHECKED_KEYS: usize = 1024;
 
 /// A channel that tells the gRPC service whether a webhook's change events were processed.
 pub(crate) type HintReply = oneshot::Sender<Result<Result<(), HintError>, Error>>;
+
+/// A call from the receiver of a corpus's webhook.
+pub(crate) enum Notice {
+    Changed {
+        changes: Changes,
+        token_expires_at: Option<Timestamp>,
+    },
+    /// Events may have been lost. `refusal` is empty unless the receiver refused them.
+    Lost {
+        refusal: String,
+    },
+}
 
 /// The sender of a batch of file change events (hints).
 pub(crate) enum Sender {
@@ -48,24 +61,77 @@ pub(super) struct Events {
     pub(super) watches: Watches,
     /// The corpora for which a look-up job could start now.
     ready: BTreeSet<CorpusId>,
+    /// The results that have yet to be sent.
+    answers: Vec<(Sender, Result<(), HintError>)>,
+    received: BTreeMap<CorpusId, Received>,
+    relists: Relists,
 }
 
 impl Events {
-    pub(super) fn new() -> Self {
-        Self { hints: Hints::new(), watches: Watches::default(), ready: BTreeSet::new() }
+    pub(super) fn new(state: &State) -> Self {
+        let (watches, ready, answers, received) = Default::default();
+        Self { hints: Hints::new(), watches, ready, answers, received, relists: Relists::new(state) }
     }
 
     pub(super) const fn ready(&self) -> &BTreeSet<CorpusId> {
         &self.ready
     }
 
+    /// Records that events of a corpus may have been lost, so that it is listed soon.
+    pub(super) fn record_loss(&mut self, corpus: CorpusId) {
+        self.relists.record_loss(corpus);
+    }
+
+    /// Records a call from a webhook's receiver, and returns its changes.
+    pub(super) fn receive(&mut self, corpus: CorpusId, notice: Notice, now: Timestamp) -> Changes {
+        match notice {
+            Notice::Changed { changes, token_expires_at } => {
+                self.record_event(corpus, &changes, now, token_expires_at);
+                changes
+            }
+            Notice::Lost { refusal } => {
+                if !refusal.is_empty() {
+                    self.received.entry(corpus).or_default().refusal = Some(wire::truncate(refusal));
+                }
+                self.record_loss(corpus);
+                Changes::default()
+            }
+        }
+    }
+
+    fn record_event(&mut self, id: CorpusId, changes: &Changes, now: Timestamp, token_expires_at: Option<Timestamp>) {
+        if !changes.keys.is_empty() {
+            self.received.insert(id, Received { last_event_at: Some(now), token_expires_at, refusal: None });
+        }
+    }
+
     /// Validates the file change events that a worker sent. Only the worker assigned to watch a corpus may send events
-    /// for that corpus.
-    pub(super) fn parse(&self, state: &State, from: SessionId, hints: v1::Hints) -> Result<Changes, HintError> {
+    /// for that corpus. A worker that lists one of its ranges or looks up its keys may request a listing.
+    pub(super) fn parse(
+        &mut self,
+        state: &State,
+        now: Timestamp,
+        from: SessionId,
+        hints: v1::Hints,
+    ) -> Result<Changes, HintError> {
         let id = CorpusId(hints.corpus_id);
+        let corpus = state.corpus(id).ok_or(HintError::Inactive)?;
+        let (changes, _) = Changes::parse(hints.changes.unwrap_or_default(), &corpus.spec.url)?;
+        let is_running = |is_kind: fn(&Work) -> bool| {
+            let leases = state.session(from).into_iter().flat_map(|session| &session.leases);
+            leases.filter_map(|lease| state.lease(*lease)).any(|it| it.work.corpus() == id && is_kind(&it.work))
+        };
+        let is_relist = changes.relist && changes.keys.is_empty();
+        if is_relist && is_running(|work| matches!(work, Work::LookUp { .. })) {
+            self.record_loss(id); // any event can cause this, so the rate must be limited
+            return Ok(Changes::default());
+        }
         let is_watching = self.watches.get(id).is_some_and(|(session, _)| session == from);
-        let corpus = state.corpus(id).filter(|_| is_watching).ok_or(HintError::Inactive)?;
-        Ok(Changes::parse(hints.changes.unwrap_or_default(), &corpus.spec.url)?.0)
+        if is_watching || (is_relist && is_running(|work| matches!(work, Work::ListRange { .. }))) {
+            self.record_event(id, &changes, now, None);
+            return Ok(changes);
+        }
+        Err(HintError::Inactive)
     }
 
     pub(super) fn push(&mut self, state: &State, corpus: CorpusId, keys: Vec<Vec<u8>>, sender: Sender) {
@@ -98,25 +164,36 @@ impl Events {
     }
 
     /// Does the periodic upkeep for change events. Reassigns watched corpora to workers, drops the queued events of
-    /// inactive corpora, and publishes each corpus's event status.
-    pub(super) fn tick(&mut self, state: &State, now: Timestamp, sessions: &mut Sessions, statuses: &EventStatuses) {
+    /// inactive corpora, and publishes each corpus's event status. Returns requests for the listings that are due ahead
+    /// of schedule.
+    pub(super) fn tick(
+        &mut self,
+        state: &State,
+        now: Timestamp,
+        sessions: &mut Sessions,
+        statuses: &EventStatuses,
+    ) -> Vec<Command> {
         for (session, watches) in self.watches.reconcile(state, now, &|session| sessions.has_stream(session)) {
             sessions.send(session, Message::Watches(watches));
         }
         for corpus in self.hints.corpora().collect::<Vec<_>>() {
             self.refresh(state, corpus);
         }
+        self.received.retain(|id, _| state.corpus(*id).is_some_and(|corpus| corpus.spec.events.is_some()));
         let with_events = state.corpora().filter(|(_, corpus)| corpus.spec.events.is_some());
         let status = |id| {
             let watch = self.watches.get(id).map(|(session, error)| (session, error.to_owned()));
-            EventStatus { queued_keys: self.hints.count(id) as u64, watch }
+            let received = self.received.get(&id).cloned().unwrap_or_default();
+            EventStatus { queued_keys: self.hints.count(id) as u64, watch, received }
         };
         statuses.replace(with_events.map(|(id, _)| (id, status(id))).collect());
+        self.watches.unreliable(state, now).for_each(|corpus| self.relists.record_loss(corpus));
+        self.relists.take_due(state, now)
     }
 
     /// Sends the result of each finished look-up request to its sender.
     pub(super) fn flush(&mut self, sessions: &mut Sessions) {
-        for (sender, result) in self.hints.take_answers() {
+        for (sender, result) in self.answers.drain(..) {
             sender.answer(sessions, result);
         }
     }
@@ -125,10 +202,22 @@ impl Events {
         self.ready.remove(&id);
         let is_active = state.is_corpus_active(id) && job::corpus_ref(state, id).is_some();
         let Some(corpus) = state.corpus(id).filter(|corpus| is_active && corpus.spec.events.is_some()) else {
-            return self.hints.cancel(id);
+            self.hints.cancel(id);
+            return self.collect_answers(id);
         };
+        self.collect_answers(id);
         if self.hints.waiting(id).take(CHECKED_KEYS).any(|key| !corpus.discovery.is_being_listed(key)) {
             self.ready.insert(id);
         }
+    }
+
+    /// Takes the results of a corpus's finished requests. A watch repeats a failed request, but a webhook's sender may
+    /// not, or may have been told that its keys are queued.
+    fn collect_answers(&mut self, corpus: CorpusId) {
+        let answers = self.hints.take_answers();
+        if answers.iter().any(|answer| matches!(answer, (Sender::Caller(_), Err(_)))) {
+            self.record_loss(corpus);
+        }
+        self.answers.extend(answers);
     }
 }

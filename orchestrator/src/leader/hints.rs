@@ -1,8 +1,8 @@
 //! Queues the file keys from change events (hints) until a look-up job has checked the files and its result is
 //! committed.
 //!
-//! The queues are not replicated, so a change of leader loses them. Senders can recover by resending unacknowledged
-//! keys, because a request is acknowledged only after the commit.
+//! The queues are not replicated, so a change of leader loses them. Watches resend unacknowledged keys, and the next
+//! leader lists the corpora that have webhooks.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

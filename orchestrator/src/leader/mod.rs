@@ -50,8 +50,9 @@ use crate::{
     metrics::Metrics,
     raft::{Raft, Runtime, Term, machine::StateView},
 };
-use events::{HintReply, Sender};
-use hints::{Changes, HintError};
+use events::HintReply;
+pub(crate) use events::Notice;
+use hints::HintError;
 use proposal::{Completed, Origin};
 pub(crate) use proposer::{Proposer, rejection_status};
 use state::LeaderState;
@@ -117,7 +118,7 @@ pub(crate) enum Input {
     Propose { command: Command, action: Option<Box<AuditAction>>, follow_ups: Vec<Command>, reply: Reply },
     Attach { worker: Registration, to_worker: ToWorker, reply: oneshot::Sender<Result<Attached, Error>> },
     Worker { from: Attached, message: v1::worker_message::Message },
-    Notify { corpus: CorpusId, changes: Changes, reply: HintReply },
+    Notify { corpus: CorpusId, notice: Notice, reply: HintReply },
 }
 
 /// A cheaply cloneable handle for sending requests to the leader's event loop (the driver).
@@ -147,12 +148,16 @@ impl Handle {
         result.await.map_err(|_| Error::Stopping)?
     }
 
-    /// Queues a corpus's changed files for a look-up job, and waits until the job's result is committed. The files stay
-    /// queued even if the future is dropped.
-    pub(crate) async fn notify(&self, corpus: CorpusId, changes: Changes) -> Result<Result<(), HintError>, Error> {
+    /// Queues a corpus's changed files for a look-up job. Returns a future that waits until the job's result is
+    /// committed. The files stay queued even if that future is dropped.
+    pub(crate) async fn notify(
+        &self,
+        corpus: CorpusId,
+        notice: Notice,
+    ) -> Result<impl Future<Output = Result<Result<(), HintError>, Error>> + use<>, Error> {
         let (reply, result) = oneshot::channel();
-        self.send(Input::Notify { corpus, changes, reply }).await?;
-        result.await.map_err(|_| Error::Interrupted)?
+        self.send(Input::Notify { corpus, notice, reply }).await?;
+        Ok(async { result.await.map_err(|_| Error::Interrupted)? })
     }
 
     /// Opens or resumes a session for a worker's stream.
@@ -325,9 +330,7 @@ impl Driver {
                 leader_state.attach(&self.view, &self.config, self.next_stream, worker, to_worker, reply);
             }
             Input::Worker { from, message } => leader_state.on_worker_message(&self.view, from, message),
-            Input::Notify { corpus, changes, reply } => {
-                leader_state.enqueue_changes(&self.view, corpus, changes, Sender::Caller(reply));
-            }
+            Input::Notify { corpus, notice, reply } => leader_state.on_notice(&self.view, corpus, notice, reply),
         }
     }
 

@@ -15,7 +15,7 @@ use types::{CorpusId, LeaseId, SessionId};
 use super::{
     Attached, Config, Error, Registration, ToWorker,
     changes::ChangedFiles,
-    events::{Events, Sender},
+    events::{Events, HintReply, Notice, Sender},
     hints::{Changes, HintError},
     job,
     planning::Planning,
@@ -64,8 +64,8 @@ impl LeaderState {
         let (sessions, planning) =
             view.read(|state| (Sessions::new(state, Instant::now()), Planning::new(state, format)));
         let (work_stealing, stalled_moves, queue) = Default::default();
-        let changed = ChangedFiles::new(replacements);
-        Self { term, sessions, planning, events: Events::new(), changed, work_stealing, stalled_moves, queue, metrics }
+        let (events, changed) = (view.read(Events::new), ChangedFiles::new(replacements));
+        Self { term, sessions, planning, events, changed, work_stealing, stalled_moves, queue, metrics }
     }
 
     pub(crate) fn enqueue_caller(
@@ -90,8 +90,14 @@ impl LeaderState {
         }
     }
 
+    /// Handles a call from the receiver of a corpus's webhook.
+    pub(crate) fn on_notice(&mut self, view: &StateView, corpus: CorpusId, notice: Notice, reply: HintReply) {
+        let changes = self.events.receive(corpus, notice, view.time());
+        self.enqueue_changes(view, corpus, changes, Sender::Caller(reply));
+    }
+
     /// Queues file change events from a webhook or from a worker that watches the corpus.
-    pub(crate) fn enqueue_changes(&mut self, view: &StateView, corpus: CorpusId, changes: Changes, sender: Sender) {
+    fn enqueue_changes(&mut self, view: &StateView, corpus: CorpusId, changes: Changes, sender: Sender) {
         let Changes { keys, relist } = changes;
         if !relist {
             view.read(|state| self.events.push(state, corpus, keys, sender));
@@ -99,6 +105,7 @@ impl LeaderState {
         } else if self.queue.len() < MAX_QUEUE {
             self.queue.push_back((Command::Relist { corpus }, Origin::Relist { corpus, keys, sender }));
         } else {
+            self.events.record_loss(corpus);
             sender.answer(&mut self.sessions, Err(HintError::QueueFull));
         }
     }
@@ -198,7 +205,8 @@ impl LeaderState {
             worker_message::Message::Hints(hints) => {
                 let (corpus, sender) =
                     (CorpusId(hints.corpus_id), Sender::Watch { stream: from, request: hints.request });
-                match view.read(|state| self.events.parse(state, from.session, hints)) {
+                let now = view.time();
+                match view.read(|state| self.events.parse(state, now, from.session, hints)) {
                     Ok(changes) => self.enqueue_changes(view, corpus, changes, sender),
                     Err(error) => sender.answer(&mut self.sessions, Err(error)),
                 }
@@ -319,10 +327,11 @@ impl LeaderState {
     }
 
     /// Assigns workers to watch corpora for file changes, and updates the status of each corpus that has an event
-    /// source.
+    /// source. Also queues the listings that are due ahead of schedule.
     pub(crate) fn update_watches(&mut self, view: &StateView) {
         let now = view.time();
-        view.read(|state| self.events.tick(state, now, &mut self.sessions, &self.metrics.events));
+        let relists = view.read(|state| self.events.tick(state, now, &mut self.sessions, &self.metrics.events));
+        self.queue.extend(relists.into_iter().map(|command| (command, Origin::Driver)));
     }
 
     /// Aborts the moves that have kept a tenant frozen or draining for too long.

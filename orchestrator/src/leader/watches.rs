@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::v1;
-use scheduling::State;
+use scheduling::{Corpus, State};
 use types::{CorpusId, EventSource, SessionId, Tenant, Timestamp};
 
 use super::job;
@@ -12,6 +12,8 @@ use super::job;
 /// reassignment, up to 68 minutes.
 const MOVE_AFTER_MS: u64 = 2_000;
 const MAX_DOUBLINGS: u32 = 11;
+/// How long a watch may keep failing before listings take its place.
+const LIST_AFTER_MS: u64 = 10_000;
 
 #[derive(Default)]
 pub(super) struct Watches {
@@ -26,6 +28,7 @@ struct Assignment {
     watch: v1::Watch,
     /// The last error that a worker reported; empty while the watch works.
     error: String,
+    failing_since: Option<Timestamp>,
     move_at: Option<Timestamp>,
     moves: u32,
 }
@@ -50,7 +53,24 @@ impl Watches {
         let Some(assignment) = self.assigned.get_mut(&corpus).filter(|it| it.session == from) else { return };
         let delay_ms = MOVE_AFTER_MS << assignment.moves.min(MAX_DOUBLINGS);
         assignment.move_at = (!error.is_empty()).then(|| assignment.move_at.unwrap_or(now.plus_ms(delay_ms)));
+        assignment.failing_since = (!error.is_empty()).then(|| assignment.failing_since.unwrap_or(now));
         assignment.error = error;
+    }
+
+    /// Returns the corpora whose watch may be missing events.
+    ///
+    /// That includes an empty directory that several workers could watch. Until it has files, no worker can tell it
+    /// from an empty mount point.
+    pub(super) fn unreliable(&self, state: &State, now: Timestamp) -> impl Iterator<Item = CorpusId> {
+        let is_ambiguous = move |corpus: &Corpus| {
+            let is_empty = corpus.listing.last_done_at.is_some() && !has_files(corpus);
+            is_empty && corpus.spec.events == Some(EventSource::Inotify) && self.serving(&corpus.key.tenant).count() > 1
+        };
+        let unreliable = self.assigned.iter().filter(move |(id, assignment)| {
+            assignment.failing_since.is_some_and(|since| since.plus_ms(LIST_AFTER_MS) <= now)
+                || state.corpus(**id).is_some_and(is_ambiguous)
+        });
+        unreliable.map(|(id, _)| *id)
     }
 
     /// Updates which worker watches each corpus, to match the replicated state. Returns a message for each worker whose
@@ -65,18 +85,21 @@ impl Watches {
         let mut changed = BTreeSet::new();
         let wanted = wanted(state);
         self.assigned.retain(|corpus, assignment| {
-            let is_current = wanted.get(corpus).is_some_and(|(_, watch)| *watch == assignment.watch);
-            let is_kept = is_current && self.workers.contains_key(&assignment.session);
-            if !is_kept {
-                changed.insert(assignment.session);
+            let watch = wanted.get(corpus).filter(|_| self.workers.contains_key(&assignment.session));
+            if watch.is_some_and(|(_, watch)| *watch == assignment.watch) {
+                return true;
             }
-            is_kept
+            changed.insert(assignment.session);
+            // New mounts do not restart the watch, so it keeps its worker and its health.
+            let kept = watch.filter(|(_, watch)| without_mounts(watch) == without_mounts(&assignment.watch));
+            kept.map(|(_, watch)| assignment.watch.clone_from(watch)).is_some()
         });
         for (corpus, (tenant, watch)) in wanted {
             if self.assigned.contains_key(&corpus) {
                 changed.extend(self.move_if_failing(corpus, tenant, now).into_iter().flatten());
             } else if let Some(session) = self.serving(tenant).min_by_key(|session| self.of(*session).count()) {
-                let assignment = Assignment { session, watch, error: String::new(), move_at: None, moves: 0 };
+                let (error, failing_since, move_at) = Default::default();
+                let assignment = Assignment { session, watch, error, failing_since, move_at, moves: 0 };
                 self.assigned.insert(corpus, assignment);
                 changed.insert(session);
             }
@@ -123,11 +146,21 @@ pub(crate) fn needs_watch(source: &EventSource) -> bool {
 fn wanted(state: &State) -> BTreeMap<CorpusId, (&Tenant, v1::Watch)> {
     let watches = state.corpora().filter_map(|(id, corpus)| {
         let source = corpus.spec.events.as_ref().filter(|it| needs_watch(it) && state.is_corpus_active(id))?;
-        // Omit the mounts. Listings update them, and such an update must not restart the watch.
-        let reference = v1::CorpusRef { mounts: Vec::new(), ..job::corpus_ref(state, id)? };
+        // The mounts let the worker notice that it lacks a volume.
+        let mounts = corpus.listing.mounts.iter().filter(|_| has_files(corpus)).cloned().map(Into::into).collect();
+        let reference = v1::CorpusRef { mounts, ..job::corpus_ref(state, id)? };
         Some((id, (&corpus.key.tenant, v1::Watch { corpus: Some(reference), source: Some(Some(source).into()) })))
     });
     watches.collect()
+}
+
+fn has_files(corpus: &Corpus) -> bool {
+    corpus.files > corpus.gone_files
+}
+
+fn without_mounts(watch: &v1::Watch) -> v1::Watch {
+    let corpus = watch.corpus.clone().map(|corpus| v1::CorpusRef { mounts: Vec::new(), ..corpus });
+    v1::Watch { corpus, source: watch.source.clone() }
 }
 
 #[cfg(test)]
@@ -176,5 +209,22 @@ mod tests {
         assert_eq!(sent(&mut watches, &state, 2_000, 0), [(3, 1)], "a new stream starts without watches");
         set_events(&mut state, Some(EventSource::Webhook));
         assert_eq!(sent(&mut watches, &state, 2_000, 0), [(3, 0)]);
+    }
+
+    #[test]
+    fn watch_is_unreliable_if_it_keeps_failing_or_may_be_on_an_empty_mount_point() {
+        for segments in [0, 1] {
+            let (mut state, mut watches) = (state_with(&[("red", segments)]), Watches::default());
+            set_events(&mut state, Some(EventSource::Inotify));
+            let is_unreliable = |watches: &Watches, now| watches.unreliable(&state, Timestamp(now)).eq([CORPUS]);
+            watches.attach(session(1), None, true);
+            watches.reconcile(&state, Timestamp(0), &|_| true);
+            watches.report(session(1), CORPUS, "too many watches".to_owned(), Timestamp(0));
+            assert_eq!([9_999, 10_000].map(|now| is_unreliable(&watches, now)), [false, true]);
+            watches.report(session(1), CORPUS, String::new(), Timestamp(10_000));
+            assert!(!is_unreliable(&watches, 10_000));
+            watches.attach(session(2), None, true);
+            assert_eq!(is_unreliable(&watches, 10_000), segments == 0);
+        }
     }
 }

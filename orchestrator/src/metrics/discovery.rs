@@ -7,7 +7,7 @@ use std::{
 };
 
 use scheduling::{Corpus, State};
-use types::{CorpusId, SessionId};
+use types::{CorpusId, SessionId, Timestamp};
 
 use super::exposition::{MetricWriter, limit_names};
 use crate::{leader::watches::needs_watch, node::Node};
@@ -24,6 +24,17 @@ pub(crate) struct EventStatus {
     /// The session ID and last error of the worker that watches the corpus for changes. The error is empty if the watch
     /// is healthy.
     pub(crate) watch: Option<(SessionId, String)>,
+    pub(crate) received: Received,
+}
+
+/// The last event of a corpus that this leader received.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Received {
+    pub(crate) last_event_at: Option<Timestamp>,
+    /// The expiry of the API token that sent the event.
+    pub(crate) token_expires_at: Option<Timestamp>,
+    /// The reason why a web server has refused an event since then.
+    pub(crate) refusal: Option<String>,
 }
 
 impl EventStatus {
@@ -33,7 +44,7 @@ impl EventStatus {
         match &self.watch {
             None if needs_watch(source) => Some("no worker is watching for events; connect a worker of this release"),
             Some((_, error)) if !error.is_empty() => Some(error),
-            Some(_) | None => corpus.discovery.look_up_error.as_deref(),
+            Some(_) | None => self.received.refusal.as_deref().or(corpus.discovery.look_up_error.as_deref()),
         }
     }
 }

@@ -20,7 +20,7 @@ use prometheus_client::{
 use scheduling::Event;
 
 use crate::maintenance::backup::Backup;
-pub(crate) use discovery::{EventStatus, EventStatuses};
+pub(crate) use discovery::{EventStatus, EventStatuses, Received};
 pub(crate) use exposition::register as register_node;
 pub(crate) use sessions::{Sessions, WorkerFeature};
 

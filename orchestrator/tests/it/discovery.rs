@@ -101,7 +101,7 @@ async fn put(channel: &Channel, request: v1::PutCorpusRequest) -> Result<v1::Put
 
 async fn notify(channel: &Channel, keys: &[&str]) -> Result<(u32, u32), Status> {
     let changes = v1::Changes { keys: keys.iter().copied().map(Vec::from).collect(), ..Default::default() };
-    let request = v1::NotifyChangesRequest { corpus: Some(key("files")), changes: Some(changes) };
+    let request = v1::NotifyChangesRequest { corpus: Some(key("files")), changes: Some(changes), ..Default::default() };
     let response = DiscoveryClient::new(channel.clone()).notify_changes(request).await?.into_inner();
     Ok((response.accepted, response.ignored))
 }
@@ -248,4 +248,40 @@ async fn corpus_reports_that_its_workers_are_too_old_to_list_it() {
 
     Worker::connect(&cluster, "new").await.next_job().await;
     assert_eq!(error().await, "");
+}
+
+#[tokio::test]
+async fn queued_webhook_succeeds_and_its_failed_look_up_causes_a_listing() {
+    let (cluster, channel) = start().await;
+    put(&channel, with_events("file:///in", EventSourceKind::Webhook, "")).await.unwrap();
+    let mut worker = Worker::connect(&cluster, "one").await;
+    let (listing, Job::List(_)) = worker.next_job().await else { panic!() };
+
+    let changes = Some(v1::Changes { keys: vec![b"a".to_vec()], ..Default::default() });
+    let request =
+        v1::NotifyChangesRequest { corpus: Some(key("files")), changes, may_queue: true, ..Default::default() };
+    assert!(DiscoveryClient::new(channel.clone()).notify_changes(request).await.unwrap().into_inner().queued);
+    worker.settle(listing, Listed::Done(v1::Skipped::default())).await;
+    for _ in 0..3 {
+        let (lease, Job::LookUp(_)) = worker.next_job().await else { panic!() };
+        worker.settle(lease, Listed::Failed("access denied".to_owned())).await;
+    }
+    assert!(matches!(worker.next_job().await.1, Job::List(_)), "the next listing was an hour away");
+}
+
+#[tokio::test]
+async fn range_job_may_request_another_listing() {
+    let (cluster, channel) = start().await;
+    let corpus_id = put(&channel, with_events("file:///in", EventSourceKind::Webhook, "")).await.unwrap().id;
+    let mut worker = Worker::connect(&cluster, "one").await;
+    let (lease, _) = worker.next_job().await;
+    worker.settle(lease, Listed::Split(v1::Split::default())).await;
+    let (lease, Job::ListRange(job)) = worker.next_job().await else { panic!() };
+
+    let changes = Some(v1::Changes { relist: true, ..Default::default() });
+    worker.send(Message::Hints(v1::Hints { request: 7, corpus_id, changes })).await;
+    assert_eq!(worker.answer(7).await, "");
+    let ranges = vec![v1::KeyRange { pending: false, ..job.ranges[0].clone() }];
+    worker.settle(lease, Listed::Ranges(v1::RangesListed { ranges })).await;
+    assert!(matches!(worker.next_job().await.1, Job::ListRange(_)), "the next listing was an hour away");
 }

@@ -176,7 +176,7 @@ async fn writes(cell: &Cluster) -> Replies {
         "Scan/PutCorpus" => scan.put_corpus(v1::PutCorpusRequest { key: key(), url: url(), ..Default::default() }),
         "Scan/DeleteCorpus" => scan.delete_corpus(v1::DeleteCorpusRequest { key: key() }),
         "Discovery/NotifyChanges" =>
-            DiscoveryClient::new(channel(cell)).notify_changes(v1::NotifyChangesRequest { corpus: key(), changes: None }),
+            DiscoveryClient::new(channel(cell)).notify_changes(v1::NotifyChangesRequest { corpus: key(), ..Default::default() }),
         "Rules/Save" => RulesClient::new(channel(cell))
             .save(v1::SaveRulesetRequest { key: key(), artifact: artifact.clone(), ..Default::default() }),
         "Scan/PutRuleset" => scan.put_ruleset(v1::PutRulesetRequest { key: key(), artifact, ..Default::default() }),

@@ -11,6 +11,7 @@ use super::{
     known::{Range, position},
     tail::Wanted,
 };
+use crate::origin::unmounted::check_root;
 
 impl Lister {
     pub(super) async fn look_up_keys(
@@ -35,6 +36,11 @@ impl Lister {
         let origin = self.open_origin(job).await?;
         let look_up = async { Ok(origin.look_up(keys.clone(), job.corpus.mounts.clone()).await?) };
         let presences = job.unless_cancelled(Box::pin(look_up)).await?;
+        if presences.contains(&Presence::Unknown) {
+            // Another worker may have the volume. If not, only a listing can find or count these files.
+            check_root(&job.corpus.mounts, &origin).await?;
+            job.request_listing().await;
+        }
         let (mut settled, mut found) = (Vec::new(), Vec::new());
         for (key, presence) in keys.into_iter().zip(presences) {
             match presence {

@@ -1,6 +1,6 @@
 //! Reports corpus directories that appear to be unmounted.
 
-use corpus::{FileEntry, display_key};
+use corpus::{FileEntry, Presence, display_key};
 use tokio::task::spawn_blocking;
 use types::Mount;
 
@@ -36,4 +36,15 @@ pub(crate) async fn check_root(mounts: &[Mount], origin: &Origin) -> Result<(), 
         Ok(true) => Err(Unmounted::at(origin, b"")),
         Ok(false) | Err(_) => Ok(()),
     }
+}
+
+/// Like [`check_root`], but also fails if a volume below the root appears to be unmounted.
+pub(crate) async fn check_all(mounts: &[Mount], origin: &Origin) -> Result<(), Unmounted> {
+    check_root(mounts, origin).await?;
+    let below = mounts.get(1..).unwrap_or_default();
+    // The presence of any key on an unmounted volume is unknown.
+    let keys = below.iter().map(|mount| [mount.key.as_slice(), b"/file"].concat()).collect();
+    let presences = origin.look_up(keys, mounts.to_vec()).await.unwrap_or_default();
+    let unmounted = below.iter().zip(presences).find(|(_, presence)| *presence == Presence::Unknown);
+    unmounted.map_or(Ok(()), |(mount, _)| Err(Unmounted::at(origin, &mount.key)))
 }

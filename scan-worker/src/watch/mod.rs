@@ -9,9 +9,10 @@ mod source;
 use std::collections::BTreeMap;
 
 use protocol::v1;
-use tokio::task::JoinSet;
+use tokio::{sync::watch, task::JoinSet};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{Instrument as _, info, info_span};
+use types::Mount;
 
 use self::sink::SessionSink;
 pub(crate) use self::source::Limits;
@@ -21,8 +22,16 @@ use crate::{leader, metrics::Metrics};
 pub(crate) struct Watches {
     session: leader::Handle,
     metrics: Metrics,
-    /// Each watch by corpus ID, with the guard that stops it.
-    running: BTreeMap<u32, (v1::Watch, DropGuard)>,
+    /// Each watch by corpus ID.
+    running: BTreeMap<u32, Running>,
+}
+
+struct Running {
+    /// The watch's settings, without the corpus's mounts.
+    watch: v1::Watch,
+    /// The mounts that the last listing recorded. They change without restarting the watch.
+    mounts: watch::Sender<Vec<Mount>>,
+    _stop: DropGuard,
 }
 
 impl Watches {
@@ -33,10 +42,12 @@ impl Watches {
     /// Starts the watches that are new or changed, and stops those that are no longer wanted.
     pub(crate) fn replace(&mut self, wanted: Vec<v1::Watch>, limits: &Limits, tasks: &mut JoinSet<()>) {
         let mut previous = std::mem::take(&mut self.running);
-        for watch in wanted {
-            let Some(corpus) = watch.corpus.as_ref().map(|corpus| corpus.id) else { continue };
-            let running = previous.remove(&corpus).filter(|(running, _)| *running == watch);
+        for mut watch in wanted {
+            let Some(corpus) = &mut watch.corpus else { continue };
+            let (corpus, mounts) = (corpus.id, corpus.mounts.drain(..).map(Mount::from).collect());
+            let running = previous.remove(&corpus).filter(|running| running.watch == watch);
             let running = running.unwrap_or_else(|| self.start(corpus, watch, limits.clone(), tasks));
+            running.mounts.send_replace(mounts);
             self.running.insert(corpus, running);
         }
         self.metrics.set_watches(self.running.len());
@@ -47,14 +58,15 @@ impl Watches {
         self.metrics.set_watches(0);
     }
 
-    fn start(&self, corpus: u32, watch: v1::Watch, limits: Limits, tasks: &mut JoinSet<()>) -> (v1::Watch, DropGuard) {
+    fn start(&self, corpus: u32, watch: v1::Watch, limits: Limits, tasks: &mut JoinSet<()>) -> Running {
         let (sink, stop) =
             (SessionSink::new(corpus, self.session.clone(), self.metrics.clone()), CancellationToken::new());
-        let running = (watch.clone(), stop.clone().drop_guard());
+        let (mounts, recorded) = watch::channel(Vec::new());
+        let running = Running { watch: watch.clone(), mounts, _stop: stop.clone().drop_guard() };
         let task = async move {
             tokio::select! {
                 () = stop.cancelled() => info!("watch stopped"),
-                never = Box::pin(source::run(watch, limits, &sink)) => match never {},
+                never = Box::pin(source::run(watch, limits, recorded, &sink)) => match never {},
                 () = sink.report_health() => {}
             }
         };

@@ -17,24 +17,36 @@ pub(super) struct SessionSink {
     metrics: Metrics,
     /// The health of the event source. `None` until watching has started or failed.
     health: watch::Sender<Option<Result<(), String>>>,
+    /// The error for a volume that this worker lacks. It is reported even while the event source works.
+    unmounted: watch::Sender<Option<String>>,
 }
 
 impl SessionSink {
     pub(super) fn new(corpus_id: u32, session: leader::Handle, metrics: Metrics) -> Self {
-        Self { corpus_id, session, metrics, health: watch::Sender::new(None) }
+        Self { corpus_id, session, metrics, health: watch::Sender::new(None), unmounted: watch::Sender::new(None) }
+    }
+
+    pub(super) fn set_unmounted(&self, problem: Option<String>) {
+        if *self.unmounted.borrow() != problem {
+            problem.iter().for_each(|reason| warn!(reason, "watching an unmounted volume"));
+            self.unmounted.send_replace(problem);
+        }
     }
 
     /// Reports each change in the event source's health to the leader. Runs until the future is dropped.
     pub(super) async fn report_health(&self) {
-        let mut health = self.health.subscribe();
+        let (mut health, mut unmounted) = (self.health.subscribe(), self.unmounted.subscribe());
         loop {
             let current = health.borrow_and_update().clone();
+            let mount_error = unmounted.borrow_and_update().clone();
             if let Some(current) = current {
-                let error = current.err().unwrap_or_default();
+                let error = current.err().or(mount_error).unwrap_or_default();
                 self.session.report_watch(v1::WatchStatus { corpus_id: self.corpus_id, error }).await;
             }
-            if health.changed().await.is_err() {
-                return;
+            tokio::select! {
+                Ok(()) = health.changed() => {}
+                Ok(()) = unmounted.changed() => {}
+                else => return,
             }
         }
     }

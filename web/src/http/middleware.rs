@@ -18,7 +18,10 @@ use tokio_util::task::TaskTracker;
 use super::{Peer, origins};
 use crate::{
     ApiError, AppState,
-    api::{self, events::credentials},
+    api::{
+        self,
+        events::{credentials, losses::Delivery},
+    },
     login::{self, Authentication, LoginMethod},
 };
 
@@ -53,7 +56,12 @@ pub(super) async fn handle(
 ) -> Response {
     let (started, route) = (Instant::now(), request.extensions().get::<MatchedPath>().cloned());
     let mut guards: Guards = vec![Box::new(requests.token())];
-    let mut response = run(&state, peer, &permit, &mut guards, request, next).await.into_response();
+    let (parts, body) = request.into_parts();
+    let (delivery, request) = (Delivery::of(&parts), Request::from_parts(parts, body));
+    let mut response = run(&state, peer, &permit, &mut guards, delivery.as_ref(), request, next).await.into_response();
+    if let Some(delivery) = delivery {
+        delivery.record_response(&state, response.status()).await;
+    }
     add_default_headers(response.headers_mut(), state.origins.is_https());
     if credentials::is_events_route(route.as_ref()) {
         credentials::challenge(&mut response);
@@ -75,6 +83,7 @@ async fn run(
     peer: Peer,
     permit: &ConnectionPermit,
     guards: &mut Guards,
+    delivery: Option<&Delivery>,
     request: Request,
     next: Next,
 ) -> Result<Response, ApiError> {
@@ -96,6 +105,9 @@ async fn run(
             None => login::authenticate(state, &parts.headers, peer).await,
         };
         if let Ok(user) = &user {
+            if let Some(delivery) = delivery {
+                delivery.record_sender(state, user);
+            }
             if user.method != LoginMethod::Token {
                 origins::check_csrf_header(&parts)?;
             }

@@ -71,7 +71,8 @@ pub(crate) async fn serve(
         }
         drained.cancel();
     };
-    tokio::join!(accepting, draining);
+    let reporting = drained.run_until_cancelled(Box::pin(api::events::losses::report_loop(&state)));
+    tokio::join!(accepting, draining, reporting);
 }
 
 async fn serve_connection(

@@ -17,19 +17,22 @@ use crate::{ApiError, ErrorCode, login::Authenticated};
 
 /// Burst size of the request rate limit. A user may send this many seconds' worth of requests at once.
 const BURST: Duration = Duration::from_secs(10);
-/// Maximum number of a user's requests in progress, including event streams.
+/// Maximum number of requests in progress for one API token, or for a user's sessions. Includes event streams.
 const MAX_CONCURRENT_REQUESTS: usize = 128;
 const FAILURE_INTERVAL: Duration = Duration::from_secs(1);
 const FAILURE_BURST: Duration = Duration::from_secs(60);
 /// A rate limiter evicts its idle entries once it tracks this many users or addresses.
 const MAX_KEYS: usize = 10_000;
 
+/// A user, and the ID of the API token that the user sent.
+type Client = (Name, Option<String>);
+
 pub(crate) struct RateLimits {
     /// The request rate limiter. Each API token has its own limit, so that a script cannot lock the token's owner out
     /// of the UI.
-    requests: Mutex<Limiter<(Name, Option<String>)>>,
-    /// Counts each user's requests in progress by reference count: every request holds a clone of its user's `Arc`.
-    in_progress: Mutex<HashMap<Name, Arc<()>>>,
+    requests: Mutex<Limiter<Client>>,
+    /// Counts each client's requests in progress by reference count: every request holds a clone of its client's `Arc`.
+    in_progress: Mutex<HashMap<Client, Arc<()>>>,
     failures: Mutex<Limiter<IpAddr>>,
 }
 
@@ -44,12 +47,13 @@ impl RateLimits {
 
     /// Admits a request, which counts as in progress until the returned value is dropped.
     pub(super) fn start_request(&self, user: &Authenticated) -> Result<Arc<()>, ApiError> {
-        if !lock(&self.requests).admit((user.name.clone(), user.token_id().map(str::to_owned)), Instant::now()) {
+        let client = (user.name.clone(), user.token_id().map(str::to_owned));
+        if !lock(&self.requests).admit(client.clone(), Instant::now()) {
             return Err(ApiError::new(ErrorCode::RateLimited, "too many requests; slow down and try again"));
         }
         let mut in_progress = lock(&self.in_progress);
         in_progress.retain(|_, requests| Arc::strong_count(requests) > 1);
-        let requests = in_progress.entry(user.name.clone()).or_default();
+        let requests = in_progress.entry(client).or_default();
         if Arc::strong_count(requests) > MAX_CONCURRENT_REQUESTS {
             let message = format!("you have {MAX_CONCURRENT_REQUESTS} requests in progress; wait for one to end");
             return Err(ApiError::new(ErrorCode::RateLimited, message));

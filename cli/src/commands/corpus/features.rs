@@ -166,6 +166,8 @@ pub(super) struct Status {
     queued_keys: u64,
     watched_by: Option<String>,
     events_error: Option<String>,
+    last_event_at_ms: Option<u64>,
+    token_expires_at_ms: Option<u64>,
     indexed_segments: u32,
     dropped_segments: u32,
 }
@@ -183,6 +185,8 @@ impl Status {
             queued_keys: discovery.queued_keys,
             watched_by: Some(discovery.watched_by).filter(|worker| !worker.is_empty()),
             events_error: Some(discovery.events_error).filter(|error| !error.is_empty()),
+            last_event_at_ms: Some(discovery.last_event_at_ms).filter(|at| *at > 0),
+            token_expires_at_ms: Some(discovery.token_expires_at_ms).filter(|at| *at > 0),
             indexed_segments: corpus.indexed_segments,
             dropped_segments: corpus.dropped_segments,
         }
@@ -203,6 +207,10 @@ impl Status {
             ));
         }
         lines.push(format!("events       {}{}", settings.events(), self.event_details()));
+        if let Some(at) = self.last_event_at_ms {
+            let expiry = self.token_expires_at_ms.map(|at| format!("; its API token is valid until {}", utc(at)));
+            lines.push(format!("last event   {}{}", utc(at), expiry.unwrap_or_default()));
+        }
         let indexed = format!("; {} of {}", count(self.indexed_segments.into()), plural(segments.into(), "segment"));
         lines.push(format!("index        {}{}", settings.index(), settings.index_percent.map_or("", |_| &indexed)));
         let dropped = format!("; {} merged or expired", plural(self.dropped_segments.into(), "segment"));

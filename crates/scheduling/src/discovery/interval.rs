@@ -19,7 +19,11 @@ const MAX_TAIL_FILES: u64 = 200_000;
 impl Corpus {
     /// Returns the time between the end of one full listing and the start of the next, in milliseconds.
     pub fn listing_interval_ms(&self) -> u64 {
-        let cost_ms = self.discovery.cost_ms;
+        self.interval_after_ms(self.discovery.cost_ms)
+    }
+
+    /// Returns the interval that follows a listing with this total job time.
+    pub(super) fn interval_after_ms(&self, cost_ms: u64) -> u64 {
         let adaptive_ms = match (self.spec.adaptive_listing, &self.spec.events) {
             (false, _) => 0,
             (true, None) => cost_ms.saturating_mul(COST_FACTOR),

@@ -8,6 +8,7 @@
 
 mod interval;
 mod ranges;
+mod relists;
 
 use std::{
     collections::BTreeMap,
@@ -21,6 +22,7 @@ use types::{Digest, LeaseId, SegmentOrdinal, Skipped};
 
 use crate::Backoff;
 pub use ranges::{ListedRange, MAX_RANGE_KEY_BYTES, MAX_RANGES, MAX_RANGES_PER_JOB, NewRange};
+pub use relists::Relists;
 
 /// The discovery status of a corpus.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

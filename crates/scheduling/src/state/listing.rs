@@ -68,6 +68,21 @@ impl State {
         Ok(())
     }
 
+    /// Makes each corpus with events count as not yet listed, so that its hunts catch up only after a new listing.
+    ///
+    /// Call this on a state restored from a backup. Events that were acknowledged since the backup are not sent again.
+    pub fn invalidate_listings(&mut self) {
+        let with_events = self.corpora().filter(|(_, corpus)| corpus.spec.events.is_some());
+        let now = self.now;
+        for id in with_events.map(|(id, _)| id).collect::<Vec<_>>() {
+            if let Some(corpus) = self.corpus_mut(id) {
+                corpus.request_listing(now);
+                corpus.listing.last_done_at = None;
+            }
+            self.update_progress(id);
+        }
+    }
+
     fn listed_corpus(&self, lease: LeaseId) -> Result<CorpusId, Rejection> {
         match self.lease(lease).map(|lease| &lease.work) {
             Some(Work::List { corpus } | Work::ListRange { corpus, .. } | Work::LookUp { corpus }) => Ok(*corpus),

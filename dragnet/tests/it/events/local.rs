@@ -6,7 +6,9 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use reqwest::Method;
 use serde_json::json;
 
-use super::{add_corpus, counts, create_token, push_rule, wait_for_counts, wait_for_finding, wait_until_listed};
+use super::{
+    add_corpus, corpus, counts, create_token, push_rule, wait_for_counts, wait_for_finding, wait_until_listed,
+};
 use crate::{
     cluster::{Cluster, wait_for},
     web::Web,
@@ -20,9 +22,10 @@ fn events_find_files_without_a_listing() {
     push_rule(&web.cluster);
     let token = create_token(&web.cluster, "analyst");
     inotify_follows_a_directory(&web.cluster);
-    endpoint_commits_before_it_responds(&web, &token);
+    endpoint_looks_up_keys(&web, &token);
     endpoint_answers_handshakes(&web, &token);
     endpoint_rejects_bad_requests(&web, &token);
+    refused_events_cause_a_listing(&web);
     let log = fs::read_to_string(web.cluster.data().join("logs/web.log")).unwrap();
     assert!(log.contains("SNS subscription needs confirmation") && log.contains("c0de"), "{log}");
     assert!(!log.contains(&token) && !web.cluster.ok(&["audit", "--json"]).contains(&token));
@@ -46,7 +49,7 @@ fn inotify_follows_a_directory(cluster: &Cluster) {
     wait_for("each file is stored once, and one is gone", || counts(cluster, "watched")[..2] == [files + 1, 1]);
 }
 
-fn endpoint_commits_before_it_responds(web: &Web, token: &str) {
+fn endpoint_looks_up_keys(web: &Web, token: &str) {
     let (cluster, sender) = (&web.cluster, web.with_token(token));
     let dir = cluster.write_dir("hooked", &[("old", "hay")]);
     add_corpus(cluster, "hooked", dir.to_str().unwrap(), "webhook");
@@ -55,7 +58,7 @@ fn endpoint_commits_before_it_responds(web: &Web, token: &str) {
     cluster.write_dir("hooked", &[("new", "needle"), ("lost", "needle")]);
     let reply = sender.post(EVENTS, &json!({"keys": ["new", "new", "old", "never-existed"]})).ok();
     assert_eq!(reply, json!({"accepted": 3, "ignored": 0}));
-    assert_eq!(counts(cluster, "hooked"), [2, 0, 1, 0]);
+    wait_for_counts(cluster, "hooked", [2, 0, 1, 0]);
     wait_for_finding(cluster, "hooked", "new");
 
     // Duplicates, and keys that lead out of the corpus, change nothing.
@@ -65,7 +68,7 @@ fn endpoint_commits_before_it_responds(web: &Web, token: &str) {
 
     fs::remove_file(dir.join("old")).unwrap();
     web.anonymous().send(Method::POST, &format!("{EVENTS}?token={token}"), "text/plain", r#"{"keys": ["old"]}"#).ok();
-    assert_eq!(counts(cluster, "hooked"), [2, 1, 1, 0]);
+    wait_for_counts(cluster, "hooked", [2, 1, 1, 0]);
 
     sender.post(EVENTS, &json!({"relist": true})).ok();
     wait_for_counts(cluster, "hooked", [3, 1, 1, 1]);
@@ -99,4 +102,23 @@ fn endpoint_rejects_bad_requests(web: &Web, token: &str) {
     sender.post("/tenants/default/corpora/missing/events", &keys).error(404);
     sender.post("/tenants/default/corpora/watched/events", &keys).error(409);
     assert!(sender.post(EVENTS, &json!({"hello": 1})).error(400).contains("unknown notification format"));
+}
+
+fn refused_events_cause_a_listing(web: &Web) {
+    let (cluster, events) = (&web.cluster, "/tenants/default/corpora/refused/events");
+    let dir = cluster.write_dir("refused", &[("old", "hay")]);
+    add_corpus(cluster, "refused", dir.to_str().unwrap(), "webhook");
+    wait_until_listed(cluster, "refused");
+    let valid = create_token(cluster, "analyst");
+    let expiring = cluster.ok(&["token", "create", "expiring", "--role", "analyst", "--expires", "2s"]);
+    wait_for("the token expires", || !cluster.ok(&["token", "list"]).contains("expiring"));
+
+    cluster.write_dir("refused", &[("dropped", "needle")]);
+    web.with_token(expiring.trim()).post(events, &json!({"keys": ["dropped"]})).error(401);
+    wait_for_finding(cluster, "refused", "dropped");
+    assert!(cluster.ok(&["corpus", "show", "refused"]).contains("API token has expired"));
+
+    web.with_token(&valid).post(events, &json!({"keys": ["old"]})).ok();
+    wait_for("the error is cleared", || corpus(cluster, "refused")["events_error"].is_null());
+    assert!(cluster.ok(&["corpus", "show", "refused"]).contains("its API token is valid until"));
 }

@@ -105,7 +105,7 @@ async fn fetch(options: &RestoreOptions<'_>) -> Result<(Backup, bytes::Bytes), E
 }
 
 /// Prepares a restored state for the new cluster. Ends all sessions and their leases, and allocates a node ID that was
-/// unused at the time of the backup.
+/// unused at the time of the backup. Corpora with events are listed again.
 ///
 /// If the cluster is a cell, also suspends all tenants, which may have moved to other cells since the backup.
 fn reset_for_new_cluster(mut state: State, index: u64) -> (State, u64) {
@@ -113,6 +113,7 @@ fn reset_for_new_cluster(mut state: State, index: u64) -> (State, u64) {
     state.apply(stamp, Command::Cell(CellCommand::SuspendTenants)); // rejected without effect outside a site
     let sessions = state.sessions().map(|(id, _)| id).collect();
     state.apply(stamp, Command::EndSessions { sessions });
+    state.invalidate_listings();
     let allocated = state.apply(stamp, Command::AllocateNode);
     let node = allocated.iter().find_map(|event| match event {
         Event::NodeAllocated { node } => Some(node.0),

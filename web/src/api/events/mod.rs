@@ -2,10 +2,11 @@
 //! requests.
 
 pub(crate) mod credentials;
+pub(crate) mod losses;
 
 use axum::{
     body::Body,
-    http::{HeaderMap, HeaderValue, header},
+    http::{HeaderMap, HeaderValue, StatusCode, header},
 };
 use discovery::{
     Changes,
@@ -17,7 +18,7 @@ use types::Name;
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-use crate::{ApiError, AppState, Json, LimitedBody, Path, Scope};
+use crate::{ApiError, AppState, Json, LimitedBody, Path, Scope, login::Authenticated};
 
 pub(super) fn routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::new().routes(routes!(receive, validate))
@@ -47,25 +48,29 @@ struct EventsAccepted {
 ///
 /// Accepts notifications from S3 and compatible servers, SNS, EventBridge, Pub/Sub and Event Grid, or
 /// `{"keys": ["relative/path"], "relist": false}`, with any `Content-Type`. The limits are 2 MiB and 10,000 keys. The
-/// server responds after the files have been looked up and the result is committed. The API token may also be sent as
-/// the Basic authentication password or in the `token` query parameter.
+/// server responds after the files have been looked up and the result is committed, or after about 1 s if they are
+/// still queued. The API token may also be sent as the Basic authentication password or in the `token` query
+/// parameter.
 #[utoipa::path(post, path = "/tenants/{tenant}/corpora/{name}/events", operation_id = "notify_changes", tag = "corpora",
     params(EventsPath), request_body(content = Object, content_type = "application/json"),
     responses(
         (status = 200, description = "The files have been looked up", body = EventsAccepted),
+        (status = 202, description = "The files are queued for a look-up", body = EventsAccepted),
         (status = 404, description = "There is no such corpus"),
         (status = 409, description = "The corpus's event source is not `webhook`"),
     ))]
 async fn receive(
     scope: Scope,
+    user: Authenticated,
     Path(EventsPath { name }): Path<EventsPath>,
     body: Body,
-) -> Result<Json<EventsAccepted>, ApiError> {
+) -> Result<(StatusCode, Json<EventsAccepted>), ApiError> {
     let body = LimitedBody::new(body, notification::MAX_BYTES as u64)?.read_to_end().await?;
     let notification = notification::parse(&body).map_err(ApiError::invalid)?;
     drop(body);
     // A handshake has no changes, but the cluster still checks the role and the corpus.
-    let v1::NotifyChangesResponse { accepted, ignored } = notify(&scope, &name, notification.changes).await?;
+    let v1::NotifyChangesResponse { accepted, ignored, queued } =
+        notify(&scope, &user, &name, notification.changes).await?;
     let validation_response = match notification.handshake {
         Some(Handshake::EventGrid { code }) => Some(code),
         // Log the confirmation code for the administrator. Returning it would not help, because SNS discards the
@@ -76,7 +81,8 @@ async fn receive(
         }
         None => None,
     };
-    Ok(Json(EventsAccepted { accepted, ignored, validation_response }))
+    let status = if queued && accepted > 0 { StatusCode::ACCEPTED } else { StatusCode::OK };
+    Ok((status, Json(EventsAccepted { accepted, ignored, validation_response })))
 }
 
 /// Validate a CloudEvents subscription
@@ -92,10 +98,11 @@ async fn receive(
     ))]
 async fn validate(
     scope: Scope,
+    user: Authenticated,
     Path(EventsPath { name }): Path<EventsPath>,
     request: HeaderMap,
 ) -> Result<HeaderMap, ApiError> {
-    notify(&scope, &name, Changes::default()).await?;
+    notify(&scope, &user, &name, Changes::default()).await?;
     let mut headers = HeaderMap::new();
     headers.insert(header::ALLOW, HeaderValue::from_static("POST, OPTIONS"));
     if let Some(origin) = request.get("webhook-request-origin") {
@@ -105,10 +112,16 @@ async fn validate(
     Ok(headers)
 }
 
-async fn notify(scope: &Scope, corpus: &Name, changes: Changes) -> Result<v1::NotifyChangesResponse, ApiError> {
+async fn notify(
+    scope: &Scope,
+    user: &Authenticated,
+    corpus: &Name,
+    changes: Changes,
+) -> Result<v1::NotifyChangesResponse, ApiError> {
     let Changes { keys, objects, relist } = changes;
     let objects =
         objects.into_iter().map(|object| v1::ChangedObject { bucket: object.bucket, name: object.key.into() });
     let (cluster, changes) = (scope.cluster(), v1::Changes { keys, objects: objects.collect(), relist });
-    Ok(Box::pin(cluster.notify_changes(cluster.key(corpus), changes)).await?)
+    let token_expires_at_ms = user.token_id().and_then(|_| user.expires_at.as_millisecond().try_into().ok());
+    Ok(Box::pin(cluster.notify_changes(cluster.key(corpus), changes, token_expires_at_ms.unwrap_or(0))).await?)
 }

@@ -229,8 +229,9 @@ export interface paths {
          * Report changed files
          * @description Accepts notifications from S3 and compatible servers, SNS, EventBridge, Pub/Sub and Event Grid, or
          *     `{"keys": ["relative/path"], "relist": false}`, with any `Content-Type`. The limits are 2 MiB and 10,000 keys. The
-         *     server responds after the files have been looked up and the result is committed. The API token may also be sent as
-         *     the Basic authentication password or in the `token` query parameter.
+         *     server responds after the files have been looked up and the result is committed, or after about 1 s if they are
+         *     still queued. The API token may also be sent as the Basic authentication password or in the `token` query
+         *     parameter.
          */
         post: operations["notify_changes"];
         delete?: never;
@@ -4316,6 +4317,15 @@ export interface operations {
         responses: {
             /** @description The files have been looked up */
             200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["EventsAccepted"];
+                };
+            };
+            /** @description The files are queued for a look-up */
+            202: {
                 headers: {
                     [name: string]: unknown;
                 };

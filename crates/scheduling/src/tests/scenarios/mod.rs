@@ -22,6 +22,7 @@ mod order;
 mod outbox;
 mod ranges;
 mod reachability;
+mod relists;
 mod replicas;
 mod rescans;
 mod results;

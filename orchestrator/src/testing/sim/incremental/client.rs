@@ -10,7 +10,7 @@ use types::{CorpusSelection, CorpusSpec, Digest, EventSource, IndexSpec, Ruleset
 
 use super::{Bucket, Contents, TENANT, corpus_key, find_corpus};
 use crate::{
-    leader::hints::Changes,
+    leader::{Notice, hints::Changes},
     raft::Instant,
     testing::{
         fixtures::put_destination,
@@ -82,7 +82,9 @@ async fn notify(cluster: Arc<Cluster>, bucket: Arc<Bucket>, key: Vec<u8>, delay:
     for _ in 0..NOTIFY_ATTEMPTS {
         for handle in cluster.members().into_iter().filter_map(|member| cluster.handle(member)) {
             let changes = Changes { keys: vec![key.clone()], relist: false };
-            if matches!(Runtime::timeout(NOTIFY_TIMEOUT, handle.notify(corpus, changes)).await, Ok(Ok(Ok(())))) {
+            let answer =
+                async { handle.notify(corpus, Notice::Changed { changes, token_expires_at: None }).await?.await };
+            if matches!(Runtime::timeout(NOTIFY_TIMEOUT, answer).await, Ok(Ok(Ok(())))) {
                 tally::count(ACKNOWLEDGED);
                 return cluster.with_state(|state| lock(&bucket.0).check_acknowledged(state, &key, version));
             }

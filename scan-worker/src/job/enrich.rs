@@ -43,6 +43,7 @@ impl Runner {
 
         let distinct = members.values().flatten().copied().collect();
         let variables = lookups.member_variables(&self.datasets, datasets, distinct).await;
+        lookups.record_failures(&members);
         let of_members = |hashes: &[Digest]| -> BTreeMap<_, _> {
             hashes.iter().filter_map(|hash| Some((*hash, variables.get(hash)?.clone()))).collect()
         };

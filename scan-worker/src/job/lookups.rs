@@ -6,7 +6,8 @@
 //! ```
 //!
 //! If no rule uses the enrichment variables, only files with findings are looked up, after the scan. An unavailable
-//! dataset never fails a scan; the finding records that it was unavailable.
+//! dataset never fails a scan. The finding records that it was unavailable, and a file without findings does not count
+//! as clean for rules that use the variables.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -34,6 +35,10 @@ const MAX_ROUND_VALUE_BYTES: usize = 32 << 20;
 pub struct LookupResults {
     by_file: BTreeMap<FileOrdinal, Vec<Enrichment>>,
     by_member: BTreeMap<Digest, Arc<[Enrichment]>>,
+    /// The archive members of the current round for which a lookup failed.
+    failed_members: BTreeSet<Digest>,
+    /// The files that were scanned without the values of some dataset, for themselves or for a member.
+    incomplete: BTreeSet<FileOrdinal>,
 }
 
 impl LookupResults {
@@ -47,6 +52,22 @@ impl LookupResults {
 
     pub fn contains(&self, file: FileOrdinal) -> bool {
         self.by_file.contains_key(&file)
+    }
+
+    /// Returns whether the rules may have seen default variables because a lookup failed.
+    pub fn is_incomplete(&self, file: FileOrdinal) -> bool {
+        self.incomplete.contains(&file)
+    }
+
+    /// Records the files of a round for which a lookup failed. `members` has each file with its archive members.
+    pub fn record_failures(&mut self, members: &BTreeMap<FileOrdinal, Vec<Digest>>) {
+        let failed_members = std::mem::take(&mut self.failed_members);
+        for (file, members) in members {
+            let member_failed = |member| failed_members.contains(member) || has_failed(self.for_member(member));
+            if has_failed(self.for_file(*file)) || members.iter().any(member_failed) {
+                self.incomplete.insert(*file);
+            }
+        }
     }
 
     /// Returns each file's enrichment variables. Omits files whose variables all have default values.
@@ -103,6 +124,7 @@ impl LookupResults {
         for chunk in pending.chunks(MEMBERS_PER_LOOKUP) {
             for (member, results) in chunk.iter().zip(fetch(datasets, names, chunk).await) {
                 variables.extend(entry(*member, &results));
+                self.failed_members.extend(has_failed(&results).then_some(*member));
                 let bytes = found_bytes(&results);
                 if !distinct.contains(results.as_slice()) && value_bytes + bytes <= MAX_ROUND_VALUE_BYTES {
                     value_bytes += bytes;
@@ -118,6 +140,10 @@ impl LookupResults {
     pub fn retain_members(&mut self, wanted: &BTreeSet<Digest>) {
         self.by_member.retain(|member, _| wanted.contains(member));
     }
+}
+
+fn has_failed(results: &[Enrichment]) -> bool {
+    results.iter().any(|enrichment| matches!(enrichment.result, LookupResult::Unavailable(_)))
 }
 
 /// Returns the results for each hash, in the order of `names`.

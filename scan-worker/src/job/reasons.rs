@@ -1,4 +1,4 @@
-//! Collects the errors that object storage reported for a segment's unreadable files.
+//! Collects the reasons why a segment's files are unreadable.
 
 use std::collections::BTreeMap;
 
@@ -8,16 +8,22 @@ use types::{Exception, FileOrdinal};
 use super::merge::SegmentContext;
 use crate::origin::Origin;
 
-/// Groups the unreadable files by their read error. These errors are recorded only for buckets, so the result is empty
-/// if the corpus is a directory.
+const LOOKUP_FAILED: &str = "a dataset that the rules need was unavailable; see `dragnet corpus show`";
+
+/// Groups the unreadable files by their error: a failed dataset lookup, or a bucket's read error. Read errors in a
+/// directory are not recorded.
 pub(super) fn unreadable_reasons(
     segment: &SegmentContext<'_>,
     excepted: &BTreeMap<FileOrdinal, Exception>,
 ) -> Vec<v1::FileReason> {
-    let Origin::Bucket(bucket) = segment.source else { return Vec::new() };
+    let read_error = |file: FileOrdinal| match segment.source {
+        Origin::Bucket(bucket) => bucket.unreadable_reason(&segment.manifest.files[file.0 as usize]),
+        Origin::Directory(_) | Origin::Uploaded(_) => None,
+    };
     let mut by_reason: BTreeMap<String, Vec<u32>> = BTreeMap::new();
     for (file, _) in excepted.iter().filter(|(_, exception)| **exception == Exception::Unreadable) {
-        if let Some(reason) = bucket.unreadable_reason(&segment.manifest.files[file.0 as usize]) {
+        let lookup_error = || segment.lookups.is_incomplete(*file).then(|| LOOKUP_FAILED.to_owned());
+        if let Some(reason) = read_error(*file).or_else(lookup_error) {
             by_reason.entry(reason).or_default().push(file.0);
         }
     }

@@ -365,6 +365,19 @@ async fn unconfigured_dataset_is_unavailable() {
 }
 
 #[tokio::test]
+async fn file_is_not_clean_if_a_dataset_that_the_rules_need_is_unavailable() {
+    let fixture = Fixture::new(&[]).await;
+    fixture.write("a", "as installed");
+    let segment = fixture.segment(0).await;
+    let needing = fixture.rules(1, "rule good { condition: known_good }").await;
+    let other = fixture.rules(1, "rule large { condition: filesize > 100 }").await;
+    let (_, results) = scan(&fixture, &["packages"], &segment, vec![target(1, &needing), target(2, &other)]).await;
+    assert_eq!(results.excepted(1, &segment), [("a".to_owned(), v1::FileException::Unreadable)].into());
+    assert!(results.done(1).reasons[0].reason.contains("dataset"), "{results:?}");
+    assert_eq!(results.excepted(2, &segment), [].into());
+}
+
+#[tokio::test]
 async fn reused_finding_keeps_its_enrichment() {
     let kv = Kv::start().await;
     kv.set(b"evil", GOOD);

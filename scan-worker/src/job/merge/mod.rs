@@ -119,6 +119,10 @@ pub fn merge(
                     incomplete.entry(*file).or_insert(failure.exception);
                     failures.push(rule_failure(segment, *file, failure));
                 }
+                // A rule that needs a dataset's value may have missed the file. Unreadable files are retried.
+                if program.uses_enrichment && segment.lookups.is_incomplete(*file) {
+                    incomplete.entry(*file).or_insert(Exception::Unreadable);
+                }
                 match sha256.or(segment.hashes.get(*file)) {
                     Some(sha256) => {
                         rows.extend(target_hits.into_iter().map(|hit| row(segment, target, *file, sha256, hit)))

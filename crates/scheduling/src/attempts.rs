@@ -101,6 +101,14 @@ impl AttemptTable {
         self.others.get(&segment).is_some_and(|attempts| attempts.backoff_until() > now)
     }
 
+    /// Calls `visit` with every stored time.
+    pub(crate) fn visit_times(&mut self, visit: &impl Fn(&mut Timestamp)) {
+        for (segment, mut attempts) in std::mem::take(&mut self.others) {
+            visit(&mut attempts.not_before);
+            self.insert(segment, attempts);
+        }
+    }
+
     /// Inserts attempts for a segment that is not in the table.
     fn insert(&mut self, segment: SegmentOrdinal, attempts: Attempts) {
         if attempts == FIRST_ATTEMPT {

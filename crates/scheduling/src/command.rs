@@ -187,6 +187,13 @@ pub enum Command {
     EnableScale,
     /// Records that every member supports log format 12. From then on, abandoned segments keep their findings.
     EnableRecovery,
+    /// Sets the log's time back after a wrong clock has advanced it. Stored times after `to` become `to`, except in the
+    /// audit log. Added in log format 12.
+    Rewind {
+        /// The log's time when the true time was `to`.
+        from: Timestamp,
+        to: Timestamp,
+    },
 }
 
 /// The scope of a rescan.
@@ -224,7 +231,7 @@ impl Command {
     /// after all members support the command's format.
     pub fn format(&self) -> u32 {
         match self {
-            Self::EnableRecovery => RECOVERY_FORMAT,
+            Self::EnableRecovery | Self::Rewind { .. } => RECOVERY_FORMAT,
             Self::Relist { .. }
             | Self::SettleIndex { .. }
             | Self::Compaction(_)
@@ -324,6 +331,7 @@ impl Command {
             | Self::Compaction(_)
             | Self::EnableScale
             | Self::EnableRecovery
+            | Self::Rewind { .. }
             | Self::Rescan { .. }
             | Self::Repair { .. }
             | Self::RescanArchives { .. }
@@ -385,6 +393,7 @@ impl Command {
             | Self::Relist { .. }
             | Self::EnableScale
             | Self::EnableRecovery
+            | Self::Rewind { .. }
             | Self::SetRulesetState { .. }
             | Self::DeleteCorpus { .. }
             | Self::SetShare { .. }

@@ -79,6 +79,10 @@ impl<K: Key, V: Clone> PagedMap<K, V> {
         self.0.values().flat_map(|page| page.iter()).map(|(key, value)| (*key, value))
     }
 
+    pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
+        self.0.values_mut().flat_map(|page| Arc::make_mut(page).values_mut())
+    }
+
     /// Returns the entries whose keys are at least `first`.
     pub(crate) fn iter_from(&self, first: K) -> impl Iterator<Item = (K, &V)> {
         self.0.range(first.page()..).flat_map(move |(_, page)| page.range(first..)).map(|(key, value)| (*key, value))

@@ -92,6 +92,7 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         | Command::EnableAlerts
         | Command::EnableScale
         | Command::EnableRecovery
+        | Command::Rewind { .. } // described by the leader
         | Command::Relist { .. }
         | Command::SettleIndex { .. }
         | Command::Compaction(CompactionCommand::Settle { .. })

@@ -101,6 +101,11 @@ pub struct Outbox {
 }
 
 impl Outbox {
+    /// Calls `visit` with the time of every entry.
+    pub(crate) fn visit_times(&mut self, visit: &impl Fn(&mut Timestamp)) {
+        self.entries.values_mut().for_each(|entry| visit(&mut entry.at));
+    }
+
     pub(crate) fn new() -> Self {
         Self { first: 0, next: 0, weight: 0, entries: PagedMap::new() }
     }

@@ -224,4 +224,17 @@ impl Alerts {
         }
         self.destinations.values().try_for_each(|it| it.spec.validate().and_then(|()| it.tallies.check()))
     }
+
+    /// Calls `visit` with every stored time.
+    pub(crate) fn visit_times(&mut self, visit: &impl Fn(&mut Timestamp)) {
+        self.outbox.visit_times(visit);
+        for destination in self.destinations.values_mut().map(Arc::make_mut) {
+            visit(&mut destination.created_at);
+            visit(&mut destination.updated_at);
+            destination.last_delivered_at.iter_mut().for_each(visit);
+            destination.approval.iter_mut().for_each(|approval| visit(&mut approval.at));
+            destination.tallies.windows.values_mut().for_each(|window| visit(&mut window.started_at));
+            destination.tallies.hunts.values_mut().for_each(|tally| visit(&mut tally.started_at));
+        }
+    }
 }

@@ -293,6 +293,17 @@ impl Coverage {
         self.reset_at
     }
 
+    /// Calls `visit` with every stored time.
+    pub(crate) fn visit_times(&mut self, visit: &impl Fn(&mut Timestamp)) {
+        visit(&mut self.reset_at);
+        self.first_started_at.iter_mut().for_each(visit);
+        self.attempts.visit_times(visit);
+        for hunt in self.hunts.values_mut() {
+            visit(&mut hunt.started_at);
+            hunt.caught_up_at.iter_mut().for_each(visit);
+        }
+    }
+
     /// Returns how many files in the segment had at least one rule failure.
     pub fn rule_failures_of(&self, segment: SegmentOrdinal) -> u64 {
         self.rule_failures.get(&segment).copied().unwrap_or_default()

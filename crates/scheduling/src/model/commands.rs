@@ -36,6 +36,7 @@ impl Model {
             Command::Feeds(command) => self.apply_feed(stamp, command),
             Command::EnableAlerts => self.enable_alerts(),
             Command::EnableScale | Command::EnableRecovery => Ok(Vec::new()),
+            Command::Rewind { from, to } => Ok(self.rewind(from, to)),
             Command::Relist { corpus } => self.relist(corpus),
             Command::SettleIndex { lease, result } => self.settle_index(lease, result),
             Command::Compaction(CompactionCommand::Settle { lease, result }) => self.settle_merge(lease, result),

@@ -13,7 +13,7 @@ pub(super) struct ExpiryRow {
     pub(super) expired: BTreeSet<FileOrdinal>,
     /// Files that are waiting to expire. They had already been deleted or changed at the time `stamped_at`.
     stamped: BTreeSet<FileOrdinal>,
-    stamped_at: Timestamp,
+    pub(super) stamped_at: Timestamp,
 }
 
 pub(super) fn expiry_rows(corpus: &Corpus) -> impl Iterator<Item = (SegmentOrdinal, ExpiryRow)> {

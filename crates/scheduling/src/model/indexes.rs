@@ -11,7 +11,7 @@ use crate::{Backoff, Corpus, Event, IndexReport, IndexResult, Rejection, Work};
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct IndexRows {
     error: Option<String>,
-    backoffs: BTreeMap<SegmentOrdinal, Backoff>,
+    pub(super) backoffs: BTreeMap<SegmentOrdinal, Backoff>,
     formats: BTreeMap<SegmentOrdinal, u32>,
 }
 

@@ -24,6 +24,7 @@ mod merges;
 mod moves;
 mod outbox;
 mod ranges;
+mod rewind;
 mod slice;
 mod triage;
 

@@ -28,9 +28,9 @@ pub(super) struct TriageTables {
 
 #[derive(Clone, Default)]
 pub(super) struct TriageRows {
-    started_at: Timestamp,
-    revision: u64,
-    purged_at: u64,
+    pub(super) started_at: Timestamp,
+    pub(super) revision: u64,
+    pub(super) purged_at: u64,
     /// The revision and the decision of each finding.
     pub(super) findings: BTreeMap<u128, (u64, Arc<Decision>)>,
 }

@@ -115,6 +115,7 @@ impl State {
             | Command::EnableAlerts
             | Command::EnableScale
             | Command::EnableRecovery
+            | Command::Rewind { .. }
             | Command::Cell(
                 CellCommand::JoinSite { .. }
                 | CellCommand::ClaimTenant { .. }

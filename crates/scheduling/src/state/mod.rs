@@ -20,6 +20,7 @@ mod prefixes;
 mod repair;
 mod rescan;
 mod retention;
+mod rewind;
 mod settle;
 mod slice;
 mod tokens;
@@ -160,6 +161,10 @@ impl State {
             }
             Command::SettleListing { lease, result } => self.settle_listing(lease, result, &mut events),
             Command::AllocateNode => self.allocate_node(&mut events),
+            Command::Rewind { from, to } => {
+                self.rewind(from, to);
+                Ok(())
+            }
             Command::Rescan { hunts, scope } => {
                 self.rescan(&hunts, &scope, &mut events);
                 Ok(())

@@ -8,6 +8,7 @@ mod history;
 mod invariants;
 mod large_corpus;
 mod properties;
+mod rewind;
 mod scale_history;
 mod scenarios;
 mod slices;

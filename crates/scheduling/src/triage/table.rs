@@ -164,6 +164,16 @@ impl Triage {
         self.purged_at = self.revision;
     }
 
+    /// Replaces the times after `to` with `to`. If any decision changes, clients must read a full copy.
+    pub(crate) fn rewind(&mut self, to: Timestamp) {
+        self.started_at = self.started_at.min(to);
+        if self.decisions.iter().any(|(_, stored)| stored.decision.at > to) {
+            self.decisions.values_mut().for_each(|stored| stored.decision.at = stored.decision.at.min(to));
+            self.revision += 1;
+            self.purged_at = self.revision;
+        }
+    }
+
     fn is_within_limits(&self) -> bool {
         fits(self.findings.len(), self.text_bytes)
     }

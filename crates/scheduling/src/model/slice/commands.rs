@@ -82,6 +82,7 @@ impl Slice {
             | Command::EnableAlerts
             | Command::EnableScale
             | Command::EnableRecovery
+            | Command::Rewind { .. }
             | Command::Relist { .. }
             | Command::Compaction(_)
             | Command::RecordEnded { .. } => Some(command.clone()),

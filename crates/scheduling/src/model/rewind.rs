@@ -1,0 +1,71 @@
+//! Sets the reference model's time back.
+
+use std::sync::Arc;
+
+use types::Timestamp;
+
+use super::Model;
+use crate::Event;
+
+impl Model {
+    pub(super) fn rewind(&mut self, from: Timestamp, to: Timestamp) -> Vec<Event> {
+        let shift_ms = self.now.max(from).0.saturating_sub(to.0);
+        for token in self.triage.tokens.values_mut().filter(|token| token.created_at > to) {
+            for at in [&mut token.created_at, &mut token.expires_at] {
+                at.0 = at.0.saturating_sub(shift_ms);
+            }
+        }
+        for rows in self.triage.tenants.values_mut() {
+            if rows.findings.values().any(|(_, decision)| decision.at > to) {
+                (rows.revision, rows.purged_at) = (rows.revision + 1, rows.revision + 1);
+            }
+        }
+        for at in self.times().into_iter().filter(|at| **at > to) {
+            *at = to;
+        }
+        Vec::new()
+    }
+
+    /// Returns every stored time, except those of tokens.
+    fn times(&mut self) -> Vec<&mut Timestamp> {
+        let mut times = vec![&mut self.now];
+        for row in self.corpora.values_mut() {
+            times.extend([&mut row.created_at, &mut row.due_at, &mut row.discovery.look_up_backoff.until]);
+            times.extend(&mut row.last_done_at);
+            times.extend(row.discovery.ranges.values_mut().map(|range| &mut range.backoff.until));
+            times.extend(row.index.backoffs.values_mut().map(|backoff| &mut backoff.until));
+        }
+        for row in self.hunts.values_mut() {
+            times.extend([&mut row.started_at].into_iter().chain(&mut row.caught_up_at));
+        }
+        times.extend(self.expiry.values_mut().map(|row| &mut row.stamped_at));
+        times.extend(self.merge_backoffs.values_mut().map(|(_, until)| until));
+        times.extend(self.versions.values_mut().map(|row| &mut row.version.put_at));
+        times.extend(self.attempts.values_mut().map(|row| &mut row.not_before));
+        times.extend(self.reset_at.values_mut().chain(self.ended.values_mut()));
+        times.extend(self.sessions.values_mut().map(|row| &mut row.opened_at));
+        times.extend(self.leases.values_mut().map(|row| &mut row.granted_at));
+        times.extend(self.approvals.values_mut().map(|approval| &mut approval.at));
+        times.extend(self.cell.tenancies.values_mut().map(|tenancy| &mut tenancy.since));
+        for rows in self.triage.tenants.values_mut() {
+            times.push(&mut rows.started_at);
+            times.extend(rows.findings.values_mut().map(|(_, decision)| &mut Arc::make_mut(decision).at));
+        }
+        for rows in self.alerts.tenants.values_mut() {
+            times.extend(rows.entries.iter_mut().map(|entry| &mut entry.at));
+            for row in rows.destinations.values_mut() {
+                times.extend([&mut row.created_at, &mut row.updated_at].into_iter().chain(&mut row.last_delivered_at));
+                times.extend(row.approval.as_mut().map(|approval| &mut approval.at));
+                times.extend(row.tallies.windows.values_mut().map(|window| &mut window.started_at));
+                times.extend(row.tallies.hunts.values_mut().map(|tally| &mut tally.started_at));
+            }
+        }
+        for feed in self.alerts.feeds.values_mut() {
+            times.push(&mut feed.updated_at);
+            times.extend(feed.approval.as_mut().map(|approval| &mut approval.at));
+            times.extend(feed.applied.as_mut().map(|applied| &mut applied.at));
+            times.extend(feed.blocked.as_mut().map(|blocked| &mut blocked.at));
+        }
+        times
+    }
+}

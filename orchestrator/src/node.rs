@@ -11,7 +11,9 @@ use crate::{
     audit::{ActionPreparer, AuditLog, ReadAudit},
     auth::{Approvals, Authenticator},
     cell::Cell,
-    cluster::{LogVersions, Membership, Readiness, Replica, StateDigests, log_version::NegotiatedVersion},
+    cluster::{
+        LogVersions, Membership, Observations, Readiness, Replica, StateDigests, log_version::NegotiatedVersion,
+    },
     config::Config,
     feeds::Feeds,
     leader::{self, Driver, Proposer, dataset_warnings::DatasetWarnings, on_demand::Dispatcher},
@@ -30,6 +32,7 @@ pub(crate) struct Node {
     pub(crate) membership: Membership,
     pub(crate) readiness: Readiness,
     pub(crate) digests: StateDigests,
+    pub(crate) observations: Arc<Observations>,
 
     pub(crate) driver: leader::Handle,
     pub(crate) proposer: Arc<Proposer>,
@@ -112,6 +115,7 @@ impl Node {
             membership: Membership::new(replica.clone(), log_versions.clone(), tasks.clone(), stop.clone()),
             readiness: Readiness::new(replica.clone()),
             digests: StateDigests::default(),
+            observations: Arc::new(Observations::new(replica.view.clone())),
             driver: handle,
             on_demand: Dispatcher::default(),
             dataset_warnings: DatasetWarnings::default(),

@@ -5,7 +5,6 @@ use std::{collections::BTreeMap, future::Future, path::PathBuf, sync::Arc, time:
 use enrichment::Datasets;
 use protocol::{
     client::LeaderClient,
-    dialer::Dialer,
     v1::{self, grant::Job},
 };
 use scanner::{Launcher, driver::Limits, wire::Settings};
@@ -111,8 +110,11 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
     // The scanner for on-demand scans starts with its first file, then stays running.
     let mut reserved = Pool::start(1, &launcher, limits, &metrics, &costs)?;
     let disk_cache = RulesetDiskCache::new(cache_dir);
+    let client = Arc::new(LeaderClient::new(orchestrators.clone()).with_dialer(dialer.clone()));
+    let connected_to = tokio::sync::watch::Sender::new(String::new());
     let on_demand = on_demand::Server {
-        leader: Arc::new(LeaderClient::new(orchestrators.clone()).with_dialer(dialer.clone())),
+        leader: Arc::clone(&client),
+        session_leader: connected_to.subscribe(),
         worker: name.clone(),
         pool: reserved.handle(),
         scanners,
@@ -126,7 +128,9 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
     // Run one more job than there are scanners, so that its inputs load while the others are scanned.
     let session = leader::Config {
         addresses: orchestrators.clone(),
-        dialer: dialer.clone(),
+        dialer,
+        client: Arc::clone(&client),
+        connected_to,
         worker: name.clone(),
         piece_format: if work_stealing { work_stealing::format_token(prefilter) } else { String::new() },
         capacity: scanners.saturating_add(1),
@@ -141,8 +145,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
     let mut worker = Worker {
         watches: Watches::new(handle.clone(), metrics.clone()),
         metrics,
-        addresses: orchestrators,
-        dialer,
+        client,
         excluded_dirs,
         disk_cache,
         buckets_only,
@@ -187,8 +190,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
 
 struct Worker {
     metrics: Metrics,
-    addresses: Vec<String>,
-    dialer: Dialer,
+    client: Arc<LeaderClient>,
     excluded_dirs: Vec<PathBuf>,
     disk_cache: RulesetDiskCache,
     buckets_only: bool,
@@ -360,7 +362,7 @@ impl Worker {
         let metrics = self.metrics.clone();
         let buckets = Arc::new(Buckets::new(self.buckets_only));
         let inputs = Inputs::new(store.clone(), self.disk_cache.clone());
-        let leader = Arc::new(LeaderClient::new(self.addresses.clone()).with_dialer(self.dialer.clone()));
+        let leader = Arc::clone(&self.client);
         let runner = Runner {
             inputs,
             pool: self.pool.handle(),

@@ -3,13 +3,13 @@
 use std::{future::Future, sync::Arc, time::Duration};
 
 use protocol::{
-    Channel, MAX_MESSAGE_BYTES,
+    CELL_METADATA, Channel, MAX_MESSAGE_BYTES,
     client::{LeaderClient, SearchLimits, not_leader},
     dialer::Dialer,
     v1::{self, cluster_client::ClusterClient, receipts_client::ReceiptsClient, scan_client::ScanClient},
 };
 use tonic::{Response, Status, Streaming};
-use types::{Name, Tenant};
+use types::{Name, Tenant, Timestamp};
 
 use crate::{
     Error, ErrorKind, HuntWatch, Notice, Result,
@@ -257,12 +257,26 @@ impl Cluster {
                 .status(v1::StatusRequest { brief: true, tenant: String::new() })
                 .await?
                 .into_inner();
-            if status.node_id != 0 && status.node_id == status.leader_id {
+            if status.is_from_leader() {
                 return Ok(status);
             }
             Err(not_leader(Some(status.leader_address.as_str()).filter(|address| !address.is_empty())))
         };
         self.leader.call(time_limit, probe).await.map_err(Error::request("find the leader"))
+    }
+
+    /// Returns the cluster's time, or `None` if its release does not report one.
+    pub async fn time(&self) -> Result<Option<Timestamp>> {
+        let request = || v1::StatusRequest { brief: true, tenant: self.tenant.to_string() };
+        let probe = |channel| async {
+            let status = ClusterClient::new(channel).status(request()).await?.into_inner();
+            if status.is_from_leader() && (status.cluster_time_ms > 0 || status.clock.is_none()) {
+                return Ok(status.cluster_time_ms);
+            }
+            Err(not_leader(Some(status.leader_address.as_str()).filter(|address| !address.is_empty())))
+        };
+        let time_ms = self.leader.call(self.dialer.timeout(REQUEST_TIMEOUT), probe).await;
+        Ok(Some(Timestamp(time_ms.map_err(Error::request("get the cluster's time"))?)).filter(|time| time.0 > 0))
     }
 
     /// Returns the full status, including worker sessions and the backlog. If the client is connected to a router,
@@ -276,9 +290,18 @@ impl Cluster {
 
     /// Streams the audit records of the log entries whose index is greater than `index`.
     pub async fn audit(&self, index: u64) -> Result<Streaming<v1::AuditRecord>> {
+        Ok(self.audit_with_cell(index).await?.1)
+    }
+
+    /// Like [`Cluster::audit`], but also returns the cell that a router has read from. Each cell has its own indexes.
+    pub async fn audit_with_cell(&self, index: u64) -> Result<(Option<String>, Streaming<v1::AuditRecord>)> {
         let request = v1::ListAuditRequest { tenant: String::new(), after_index: index };
-        self.call_leader("read the audit log", request, async |mut client, request| client.list_audit(request).await)
-            .await
+        self.call_leader("read the audit log", request, async |mut client, request| {
+            let response = client.list_audit(request).await?;
+            let cell = response.metadata().get(CELL_METADATA).and_then(|cell| cell.to_str().ok()).map(str::to_owned);
+            Ok(response.map(|records| (cell, records)))
+        })
+        .await
     }
 
     /// Returns a watch on the tenant's current hunts.

@@ -26,12 +26,14 @@ const WATCH_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct HuntWatch<'a> {
     cluster: &'a Cluster,
     stream: Option<Streaming<v1::ListHuntsResponse>>,
+    /// The member that serves `stream`.
+    address: String,
     has_connected: bool,
 }
 
 impl<'a> HuntWatch<'a> {
     pub(crate) fn new(cluster: &'a Cluster) -> Self {
-        Self { cluster, stream: None, has_connected: false }
+        Self { cluster, stream: None, address: String::new(), has_connected: false }
     }
 
     /// Returns an endless stream that yields the list of hunts whenever it changes.
@@ -47,7 +49,12 @@ impl<'a> HuntWatch<'a> {
         loop {
             if let Some(stream) = &mut self.stream {
                 // If the connection fails or the leader changes, reconnect.
-                let cause = match timeout(WATCH_IDLE_TIMEOUT, stream.message()).await {
+                let message = tokio::select! {
+                    biased;
+                    message = timeout(WATCH_IDLE_TIMEOUT, stream.message()) => message,
+                    _ = self.cluster.leader().wait_for_successor(&self.address) => Ok(Ok(None)),
+                };
+                let cause = match message {
                     Ok(Ok(Some(response))) => return Ok(response.hunts),
                     Ok(Err(status)) => Error::interrupted(status),
                     Ok(Ok(None)) | Err(_) => Error::Interrupted { source: None },
@@ -73,7 +80,10 @@ impl<'a> HuntWatch<'a> {
                 async |mut client, request| client.watch_hunts(request).await,
             );
             match watch.await {
-                Ok(stream) => (self.stream, self.has_connected) = (Some(stream), true),
+                Ok(stream) => {
+                    (self.stream, self.has_connected) = (Some(stream), true);
+                    self.address = self.cluster.leader().known_leader().await.unwrap_or_default();
+                }
                 Err(error)
                     if self.may_recover(&error)
                         && disconnected_at.is_some_and(|at| at.elapsed() < WATCH_RETRY_TIMEOUT) =>

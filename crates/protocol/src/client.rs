@@ -3,9 +3,13 @@
 //! The client starts with the addresses of some cluster members and tries the last known leader first. Other members
 //! respond with a redirect to the leader. The client pauses between rounds of attempts to avoid a retry storm during an
 //! election.
+//!
+//! A member that is frozen or cut off may never respond. While a call waits, the client therefore checks whether
+//! another member has become the leader.
 
 use std::{collections::BTreeMap, error::Error as _, future::Future, io, time::Duration};
 
+use futures::future::{BoxFuture, select_ok};
 use tokio::{
     sync::Mutex,
     time::{Instant, sleep, timeout},
@@ -15,12 +19,16 @@ use tonic::{Code, Status, metadata::MetadataValue};
 pub use crate::cells::{Moved, missing_cells, moved, moved_hint, moving, set_missing_cells};
 use crate::{
     CLUSTER_ID_METADATA, Channel, FAILING_METADATA, FAILING_PERSISTENT, LEADER_METADATA, NODE_ID_METADATA,
-    dialer::Dialer,
+    dialer::Dialer, probe::Probe,
 };
 
 const ROUND_BACKOFF: Duration = Duration::from_millis(150);
 /// Backoff after the leader reports that it is overloaded or failing.
 const BUSY_BACKOFF: Duration = Duration::from_secs(1);
+/// Time that a call waits before the client first checks its member. Later checks are further apart.
+const FIRST_PROBE_DELAY: Duration = Duration::from_millis(500);
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -130,6 +138,8 @@ pub struct LeaderClient {
 #[derive(Debug, Default)]
 struct Inner {
     leader: Option<String>,
+    /// Addresses of members that the client was not created with.
+    learned: Vec<String>,
     channels: BTreeMap<String, Channel>,
 }
 
@@ -160,6 +170,17 @@ impl LeaderClient {
         self.inner.lock().await.leader.clone()
     }
 
+    /// Makes the next call try `address` first.
+    pub async fn set_leader(&self, address: String) {
+        self.inner.lock().await.leader = Some(address);
+    }
+
+    /// Makes the client also try `members`, after its initial addresses. Replaces the members of an earlier call.
+    pub async fn set_members(&self, members: &[String]) {
+        let learned = members.iter().filter(|member| !self.addresses.contains(member)).cloned().collect();
+        self.inner.lock().await.learned = learned;
+    }
+
     pub fn addresses(&self) -> &[String] {
         &self.addresses
     }
@@ -186,7 +207,18 @@ impl LeaderClient {
                     break;
                 }
                 let channel = self.channel(&address).await?;
-                let response = timeout(remaining, call(channel)).await;
+                let (pending, mut is_replaced) = (call(channel), false);
+                let attempt = async {
+                    tokio::select! {
+                        biased;
+                        response = pending => response,
+                        leader = self.wait_for_successor(&address) => {
+                            is_replaced = true;
+                            Err(not_leader(Some(&leader)))
+                        }
+                    }
+                };
+                let response = timeout(remaining, attempt).await;
                 if response.is_err() && busy.is_some() {
                     break; // keep the leader's error, which is more useful than a timeout
                 }
@@ -219,7 +251,7 @@ impl LeaderClient {
                             was_listening = !is_connection_refused(&status);
                             last = status;
                         }
-                        if hint.is_some() && leader_changed {
+                        if hint.is_some() && (leader_changed || is_replaced) {
                             break; // start the next round at the leader
                         }
                     }
@@ -238,15 +270,71 @@ impl LeaderClient {
         }
     }
 
+    /// Waits until the member at `address` is silent or cut off and another member is the leader. Returns that leader's
+    /// address, which the next call tries first. Never completes while the member is merely slow.
+    pub fn wait_for_successor<'a>(&'a self, address: &'a str) -> BoxFuture<'a, String> {
+        Box::pin(async move {
+            let mut others = [self.addresses.clone(), self.inner.lock().await.learned.clone()].concat();
+            others.retain(|other| other != address);
+            if others.is_empty() {
+                return std::future::pending().await;
+            }
+            sleep(self.dialer.timeout(FIRST_PROBE_DELAY)).await;
+            loop {
+                let has_failed = match self.probe(address).await {
+                    Probe::Status(status) => status.isolated,
+                    Probe::Refused => false,
+                    Probe::Silent => true,
+                };
+                if !has_failed {
+                    sleep(PROBE_INTERVAL).await;
+                    continue;
+                }
+                let mut searches = Vec::new();
+                for other in &others {
+                    searches.push(self.leader_according_to(other, address));
+                }
+                if let Ok((leader, _)) = select_ok(searches).await {
+                    self.inner.lock().await.leader = Some(leader.clone());
+                    return leader;
+                }
+                sleep(ROUND_BACKOFF).await;
+            }
+        })
+    }
+
+    /// Asks the member at `address` for the leader, and returns the leader's address once the leader has confirmed it.
+    fn leader_according_to<'a>(&'a self, address: &'a str, except: &'a str) -> BoxFuture<'a, Result<String, ()>> {
+        Box::pin(async move {
+            let status = self.probe(address).await.into_status().ok_or(())?;
+            if status.is_from_leader() {
+                return Ok(address.to_owned());
+            }
+            let leader = status.leader_address;
+            if leader.is_empty() || leader == except || !self.may_follow(&leader) {
+                return Err(());
+            }
+            let status = self.probe(&leader).await.into_status().ok_or(())?;
+            if status.is_from_leader() { Ok(leader) } else { Err(()) }
+        })
+    }
+
+    async fn probe(&self, address: &str) -> Probe {
+        match self.channel(address).await {
+            Ok(channel) => Probe::send(channel, self.dialer.timeout(PROBE_TIMEOUT)).await,
+            Err(_) => Probe::Silent,
+        }
+    }
+
     fn may_follow(&self, leader: &str) -> bool {
         self.members.as_ref().is_none_or(|members| members.iter().chain(&self.addresses).any(|known| known == leader))
     }
 
     /// Returns the addresses to try, starting with the known leader.
     async fn candidates(&self) -> Vec<String> {
-        let leader = self.inner.lock().await.leader.clone();
-        let others = self.addresses.iter().filter(|address| Some(*address) != leader.as_ref()).cloned();
-        leader.clone().into_iter().chain(others).collect()
+        let Inner { leader, learned, .. } = &*self.inner.lock().await;
+        let others = self.addresses.iter().chain(learned).filter(|address| Some(*address) != leader.as_ref());
+        leader.iter().chain(others).cloned().collect()
     }
 
     async fn channel(&self, address: &str) -> Result<Channel, Error> {

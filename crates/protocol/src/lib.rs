@@ -15,6 +15,7 @@ mod convert_discovery;
 mod convert_feeds;
 pub mod dialer;
 pub mod files;
+pub mod probe;
 pub mod search;
 mod secret;
 
@@ -58,6 +59,13 @@ pub const MOVING: &str = "-";
 /// Request metadata key for the original caller's identity. A router or web server sets this key when it forwards a
 /// call.
 pub const CALLER_METADATA: &str = "dragnet-caller";
+
+/// Metadata key for the name of the cell that served a read through a router.
+pub const CELL_METADATA: &str = "dragnet-cell";
+
+/// Metadata key for the name of a tenant that the caller knows to exist. A cell that has never heard of the tenant
+/// rejects the call, instead of treating the tenant as empty.
+pub const EXISTING_TENANT_METADATA: &str = "dragnet-existing-tenant";
 
 /// Response metadata key for the cells that are missing from a merged response. The value is a comma-separated list of
 /// names.

@@ -1,18 +1,24 @@
-//! Cluster membership: the node's identity, bootstrap and joining, voter changes, the log format and readiness.
+//! Cluster membership: the node's identity, bootstrap and joining, voter changes, the log format, readiness and the
+//! monitoring of other members.
 
 pub(crate) mod bootstrap;
 pub(crate) mod identity;
 pub(crate) mod join;
 pub(crate) mod log_version;
 mod membership;
+pub(crate) mod monitor;
+mod observations;
 mod readiness;
+mod remote;
 mod replica;
 mod state_digest;
 mod transfer;
 
 pub(crate) use log_version::LogVersions;
 pub(crate) use membership::Membership;
+pub(crate) use observations::Observations;
 pub(crate) use readiness::Readiness;
+pub(crate) use remote::GrpcRemote;
 pub(crate) use replica::{Member, Replica};
 pub(crate) use state_digest::StateDigests;
 pub(crate) use transfer::transfer_leadership;

@@ -4,10 +4,17 @@ use std::{collections::BTreeSet, time::Duration};
 
 use openraft::{ReadPolicy, async_runtime::WatchReceiver};
 use protocol::{client::not_leader, dialer::Dialer};
-use tonic::Status;
+use tokio::time::timeout;
+use tonic::{Code, Status};
 
 use super::identity::Identity;
-use crate::raft::{Raft, log_store::LogStore, machine::StateView};
+use crate::{
+    leader,
+    raft::{Raft, log_store::LogStore, machine::StateView},
+};
+
+/// Maximum time that a call waits for a new leader to determine cluster time.
+const CLOCK_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// This node's Raft instance, with its log and applied state.
 pub(crate) struct Replica {
@@ -78,16 +85,41 @@ impl Replica {
         Some(openraft::Instant::elapsed(&**last_contact))
     }
 
+    /// Returns whether this node was elected leader but has lost contact with the majority.
+    pub(crate) fn is_isolated(&self) -> bool {
+        leader::is_isolated(&self.raft)
+    }
+
     /// Returns a status that redirects the caller to the known leader.
+    ///
+    /// An isolated leader cannot learn of its successor. It names the other voters in turn, because the caller may be
+    /// able to reach them without knowing their addresses.
     pub(crate) fn redirect(&self) -> Status {
+        if self.is_isolated() {
+            let mut others = self.members();
+            others.retain(|member| member.voter && member.id != self.identity.node_id);
+            let second = usize::try_from(self.view.clock().host.uptime_ms() / 1_000).unwrap_or_default();
+            let other = second.checked_rem(others.len()).map(|turn| others[turn].address.as_str());
+            let message = "this node has lost contact with the majority of its cluster";
+            return Status::with_metadata(Code::Unavailable, message, not_leader(other).metadata().clone());
+        }
         not_leader(self.leader().map(|(_, address)| address).as_deref())
     }
 
     /// Checks that this node holds the leader lease, so that reads of its state are linearizable.
     pub(crate) async fn ensure_leader(&self) -> Result<(), Status> {
         match self.raft.ensure_linearizable(ReadPolicy::LeaseRead).await {
-            Ok(_) => Ok(()),
+            Ok(_) => self.wait_for_clock().await,
             Err(_) => Err(self.redirect()),
         }
+    }
+
+    /// Waits until a new leader has determined cluster time. Returns at once on a follower.
+    pub(crate) async fn wait_for_clock(&self) -> Result<(), Status> {
+        if self.view.clock().now().is_some() || !self.raft.is_leader() {
+            return Ok(());
+        }
+        let known = timeout(CLOCK_TIMEOUT, self.view.clock().wait_until_known()).await;
+        known.map_err(|_| Status::unavailable("the leader is waiting for the other members to report their clocks"))
     }
 }

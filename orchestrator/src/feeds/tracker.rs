@@ -9,6 +9,8 @@ use ::feeds::{CachedDownload, PollStatus};
 use tokio::sync::OwnedMutexGuard;
 use types::{RulesetKey, Timestamp};
 
+use crate::raft::clock::TOLERANCE_MS;
+
 #[derive(Default)]
 pub(super) struct Tracker(Mutex<BTreeMap<RulesetKey, Entry>>);
 
@@ -52,7 +54,10 @@ impl Tracker {
     /// Returns the feeds that should be polled, the most overdue first.
     pub(super) fn due(&self, feeds: &[(RulesetKey, u64)], now: Timestamp) -> Vec<RulesetKey> {
         let statuses = feeds.iter().map(|(key, _)| (key, self.status(key)));
-        let due = statuses.filter(|(_, status)| status.is_due(now)).map(|(key, status)| (status.next_poll_at, key));
+        // A poll in the future shows that the log's time has been rewound since.
+        let is_due =
+            |it: &PollStatus| it.is_due(now) || (!it.is_polling && it.last_poll_at > Some(now.plus_ms(TOLERANCE_MS)));
+        let due = statuses.filter(|(_, status)| is_due(status)).map(|(key, status)| (status.next_poll_at, key));
         let mut due: Vec<_> = due.collect();
         due.sort();
         due.into_iter().map(|(_, key)| key.clone()).collect()

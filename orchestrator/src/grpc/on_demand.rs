@@ -163,7 +163,12 @@ impl on_demand_server::OnDemand for Service {
 
 async fn leadership_lost(node: &Node) {
     let mut metrics = node.replica.raft.server_metrics();
-    while node.replica.raft.is_leader() && metrics.changed().await.is_ok() {}
+    // Raft reports no change when a leader is cut off, so also check periodically.
+    while node.replica.raft.is_leader() && !node.replica.is_isolated() {
+        if matches!(tokio::time::timeout(crate::raft::HEARTBEAT * 5, metrics.changed()).await, Ok(Err(_))) {
+            return;
+        }
+    }
 }
 
 /// Returns the timeout for uploading or downloading a file of this size.

@@ -10,7 +10,7 @@ use protocol::{
     v1::{self, scan_server},
 };
 use scheduling::{Command, Event, Priority, RescanScope, RulesetState, location};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 use types::{CorpusKey, CorpusSelection, CorpusSpec, Name, RulesetKey, RulesetVersion, Timestamp};
 
@@ -33,6 +33,8 @@ const MAX_PATTERN_BYTES: usize = 256;
 const DEFAULT_LISTING_INTERVAL_MS: u64 = 5_000;
 const MIN_LISTING_INTERVAL_MS: u64 = 100;
 const DEFAULT_WATCH_INTERVAL: Duration = Duration::from_millis(250);
+/// Interval at which an idle watch checks that this node is still the leader.
+const WATCH_LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const DAY_MS: u64 = 86_400_000;
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
@@ -287,7 +289,11 @@ impl scan_server::Scan for Service {
             async move {
                 if !first {
                     sleep(interval).await;
-                    applied.changed().await.ok()?;
+                    // A leader that is cut off applies nothing more, so the watch must notice that by itself.
+                    while timeout(WATCH_LEADER_CHECK_INTERVAL, applied.changed()).await.is_err()
+                        && node.replica.raft.is_leader()
+                        && !node.replica.is_isolated()
+                    {}
                 }
                 applied.borrow_and_update();
                 let (index, state) = match gate::read_snapshot(&node, &tenant).await {

@@ -10,7 +10,7 @@ use tonic::{Request, Response, Status};
 use types::{Digest, Name, Tenant, Timestamp};
 
 use super::{approvals::parse_tenant, gate};
-use crate::{auth::admit, node::Node, raft::clock};
+use crate::{auth::admit, node::Node};
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
 
@@ -47,7 +47,8 @@ impl tokens_server::Tokens for Service {
         let (caller, v1::ListTokensRequest { tenant }) = admit(request)?;
         let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
         let tenant = parse_tenant(&tenant)?;
-        let tokens = managed_by(&caller, &state, &tenant).map(|(digest, token)| to_wire(&tenant, digest, token));
+        let tokens =
+            managed_by(&caller, &state, &tenant, self.now()).map(|(digest, token)| to_wire(&tenant, digest, token));
         let mut tokens: Vec<_> = tokens.collect();
         tokens.sort_by_key(|token| Reverse(token.created_at_ms));
         Ok(Response::new(v1::ListTokensResponse { tokens }))
@@ -61,7 +62,8 @@ impl tokens_server::Tokens for Service {
         let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
         let tenant = parse_tenant(&tenant)?;
         gate::check_write(&state, &tenant)?;
-        let digest = managed_by(&caller, &state, &tenant).map(|(digest, _)| *digest).find(|it| Token::id(it) == id);
+        let digest =
+            managed_by(&caller, &state, &tenant, self.now()).map(|(digest, _)| *digest).find(|it| Token::id(it) == id);
         // Omit the ID from the error, because the caller may have passed the secret token by mistake.
         let unknown = || Status::not_found("you have no valid token with this ID; `dragnet token list` shows the IDs");
         let digest = digest.ok_or_else(unknown)?;
@@ -77,12 +79,18 @@ impl tokens_server::Tokens for Service {
         let (_, v1::LookUpTokenRequest { tenant, sha256 }) = admit(request)?;
         let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
         let (tenant, digest) = (parse_tenant(&tenant)?, parse_digest(&sha256)?);
-        let token = state.token(&tenant, &digest).filter(|token| !token.is_expired(now(&state)));
+        let token = state.token(&tenant, &digest).filter(|token| !token.is_expired(self.now()));
         let expired = state.token(&tenant, &digest).filter(|_| token.is_none());
         Ok(Response::new(v1::LookUpTokenResponse {
             token: token.map(|token| to_wire(&tenant, &digest, token)),
             expired_role: expired.map(|token| token.role.to_string()).unwrap_or_default(),
         }))
+    }
+}
+
+impl Service {
+    fn now(&self) -> Timestamp {
+        self.0.replica.view.cluster_time()
     }
 }
 
@@ -113,19 +121,14 @@ fn managed_by<'a>(
     caller: &'a Caller,
     state: &'a State,
     tenant: &'a Tenant,
+    now: Timestamp,
 ) -> impl Iterator<Item = (&'a Digest, &'a Token)> {
-    let (is_admin, user, now) = (caller.role().is_none_or(|role| role == Role::Admin), caller.user_name(), now(state));
+    let (is_admin, user) = (caller.role().is_none_or(|role| role == Role::Admin), caller.user_name());
     state.tokens(tenant).filter(move |(digest, token)| {
         let is_own = token.owner == user && caller.token_id().is_none_or(|id| id == Token::id(digest));
         let is_outranked = token.role.as_str().parse::<Role>().ok() > caller.role();
         !token.is_expired(now) && (is_admin || (is_own && !is_outranked))
     })
-}
-
-/// Returns the current time. The timestamp in the replicated state is not enough, because it does not advance while the
-/// cluster is idle.
-fn now(state: &State) -> Timestamp {
-    state.now().max(clock::wall())
 }
 
 fn about_token(action: AuditAction, tenant: &Tenant, digest: &Digest) -> AuditAction {

@@ -63,6 +63,12 @@ pub(crate) async fn status(node: Arc<Node>, brief: bool, tenant: Option<Tenant>)
         storage_trouble: node.storage.health.last_error(),
         access: node.auth_mode.to_owned(),
         cell: state.site().map(|site| site.cell.to_string()).unwrap_or_default(),
+        cluster_time_ms: node.replica.view.clock().now().unwrap_or_default().0,
+        clock: Some(node.replica.view.clock().host.wall()),
+        log_ahead_ms: node.replica.view.log_ahead_ms(),
+        storage_clock_skew_ms: node.observations.storage_skew_ms(),
+        isolated: node.replica.is_isolated(),
+        has_stranded_workers: node.observations.has_stranded_workers(),
         ..v1::StatusResponse::default()
     };
     if !brief {
@@ -100,6 +106,7 @@ fn member_view(node: &Node, member: Member, leader_id: u64, is_leader: bool) -> 
         role: role.into(),
         leader: id == leader_id,
         silent_ms: since_contact.map(|since_contact| u64::try_from(since_contact.as_millis()).unwrap_or(u64::MAX)),
+        clock_skew_ms: node.observations.member_skew_ms(id),
     }
 }
 
@@ -113,6 +120,7 @@ fn session_view(node: &Node, id: SessionId, session: &Session) -> v1::SessionInf
         settled_files: throughput.files,
         settled_bytes: throughput.bytes,
         files_per_second: throughput.files_per_second,
+        clock_skew_ms: node.observations.worker_skew_ms(&session.worker),
         tenant: node.metrics.sessions.tenant(id).map(|tenant| tenant.to_string()).unwrap_or_default(),
     }
 }

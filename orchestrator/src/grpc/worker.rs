@@ -3,19 +3,23 @@
 use std::{
     pin::{Pin, pin},
     sync::Arc,
+    time::Duration,
 };
 
 use auth::identity::Identity;
-use futures::Stream;
-use protocol::v1::{self, worker_message, worker_server};
-use tokio::sync::mpsc;
-use tokio_stream::{StreamExt, wrappers::ReceiverStream};
+use futures::{Stream, StreamExt as _, stream};
+use protocol::v1::{self, leader_message, worker_message, worker_server};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, MissedTickBehavior, interval_at},
+};
 use tonic::{Extensions, Request, Response, Status, Streaming};
 use types::Tenant;
 
 use super::first_message;
 use crate::{
     auth::{Caller, RequestContext},
+    cluster::Replica,
     leader::Registration,
     node::Node,
 };
@@ -24,6 +28,7 @@ use crate::{
 /// plus responses and headroom.
 const QUEUE_CAPACITY: usize = 2048;
 const MAX_NAME_BYTES: usize = 253;
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
 
@@ -43,11 +48,23 @@ impl worker_server::Worker for Service {
         }
         let tenant;
         (hello.worker, tenant) = identify(&extensions, &hello.worker)?;
+        let (name, wants_ticks) = (hello.worker.clone(), hello.clock.is_some());
+        // A tenant must not be able to change the time of other tenants.
+        let may_vote = tenant.is_none();
+        node.observations.record_worker_contact();
+        if let Some(clock) = hello.clock {
+            node.observations.record_worker_clock(&name, clock, may_vote);
+        }
+        if node.replica.leader().is_some_and(|(_, leader)| hello.unreachable.contains(&leader)) {
+            node.observations.record_stranded_worker();
+        }
+        node.replica.wait_for_clock().await?;
         let worker = Registration { hello, tenant: tenant.clone() };
         let _ = node.storage.await_adoption().await; // without storage, the worker's jobs fail and are retried
         let (to_worker, from_driver) = mpsc::channel(QUEUE_CAPACITY);
         let attached =
             node.driver.attach(worker, to_worker).await.map_err(|error| node.proposer.driver_status(&error))?;
+        let responses = responses(Arc::clone(&node.replica), from_driver, wants_ticks);
         let stop = node.stop.clone();
         let tasks = node.tasks.clone();
         tasks.spawn(async move {
@@ -63,7 +80,12 @@ impl worker_server::Worker for Service {
                     return; // the stream ended, but the session remains until the worker resumes it or it expires
                 };
                 let Some(mut message) = message else { continue };
+                node.observations.record_worker_contact();
                 match &mut message {
+                    worker_message::Message::Clock(clock) => {
+                        node.observations.record_worker_clock(&name, *clock, may_vote);
+                        continue;
+                    }
                     worker_message::Message::SurveyedDatasets(surveyed) => warnings.replace(surveyed),
                     worker_message::Message::Settle(settle) => node.log_versions.downgrade_result(settle),
                     _ => {}
@@ -73,9 +95,38 @@ impl worker_server::Worker for Service {
                 }
             }
         });
-        // The stream ends when the driver drops its sender.
-        Ok(Response::new(Box::pin(ReceiverStream::new(from_driver).map(|message| Ok(*message)))))
+        Ok(Response::new(Box::pin(responses.map(Ok))))
     }
+}
+
+/// Returns the driver's messages to a worker, with ticks in between if `wants_ticks` is set. The stream ends when the
+/// driver drops its sender.
+fn responses(
+    replica: Arc<Replica>,
+    from_driver: mpsc::Receiver<Box<v1::LeaderMessage>>,
+    wants_ticks: bool,
+) -> impl Stream<Item = v1::LeaderMessage> + Send {
+    let mut ticks = interval_at(Instant::now() + TICK_INTERVAL, TICK_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    stream::unfold((replica, from_driver, ticks), move |(replica, mut from_driver, mut ticks)| async move {
+        let mut message = tokio::select! {
+            biased;
+            message = from_driver.recv() => *message?,
+            _ = ticks.tick(), if wants_ticks => {
+                let tick = v1::Tick { cluster_time_ms: replica.view.cluster_time().0, members: addresses(&replica) };
+                v1::LeaderMessage { message: Some(leader_message::Message::Tick(tick)) }
+            }
+        };
+        if let Some(leader_message::Message::Welcome(welcome)) = &mut message.message {
+            welcome.cluster_time_ms = replica.view.cluster_time().0;
+            welcome.members = addresses(&replica);
+        }
+        Some((message, (replica, from_driver, ticks)))
+    })
+}
+
+fn addresses(replica: &Replica) -> Vec<String> {
+    replica.members().into_iter().map(|member| member.address).collect()
 }
 
 /// Returns a worker's name in the cluster. If the worker's certificate is restricted to one tenant, also returns that

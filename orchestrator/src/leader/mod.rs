@@ -40,7 +40,7 @@ use openraft::{
     async_runtime::{AsyncRuntime as _, WatchReceiver},
 };
 use protocol::v1;
-use scheduling::{AuditAction, Command, Event};
+use scheduling::{AuditAction, Command, Event, RECOVERY_FORMAT};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use types::{CorpusId, SessionId, Tenant};
@@ -48,12 +48,12 @@ use types::{CorpusId, SessionId, Tenant};
 use crate::{
     cluster::log_version::NegotiatedVersion,
     metrics::Metrics,
-    raft::{Raft, Runtime, Term, machine::StateView},
+    raft::{AuditedCommand, LogEntry, Raft, Runtime, Term, machine::StateView},
 };
 use events::HintReply;
 pub(crate) use events::Notice;
 use hints::HintError;
-use proposal::{Completed, Origin};
+use proposal::{Completed, Origin, Proposal};
 pub(crate) use proposer::{Proposer, rejection_status};
 use state::LeaderState;
 
@@ -66,6 +66,8 @@ const MAX_INPUTS_PER_ITERATION: usize = 1024;
 /// busy. With a higher limit, each entry would batch fewer commands.
 const MAX_IN_FLIGHT: usize = 4;
 const TICK: Duration = Duration::from_millis(100);
+/// Time without contact to a majority after which a leader is isolated. The others have elected a successor by then.
+const ISOLATED_AFTER: Duration = Duration::from_secs(2);
 
 /// Configuration of the leader's event loop (the driver).
 #[derive(Clone, Debug)]
@@ -187,9 +189,8 @@ pub struct Driver {
     config: Config,
     inputs: mpsc::Receiver<Input>,
     leader_state: Option<LeaderState>,
-    /// The term in which Raft rejected a proposal from this leader, if any. It is cleared when the event loop resumes
-    /// proposing entries.
-    rejected_in: Option<Term>,
+    /// The term in which this leader has paused, if any. It is cleared when the event loop resumes proposing entries.
+    paused_in: Option<Term>,
     in_flight: FuturesUnordered<BoxFuture<'static, Completed>>,
     next_stream: u64,
     /// The latest Raft term that was stored on disk when this process started. The process never acts as leader in that
@@ -218,7 +219,7 @@ impl Driver {
             config,
             inputs,
             leader_state: None,
-            rejected_in: None,
+            paused_in: None,
             in_flight: FuturesUnordered::new(),
             next_stream: 0,
             startup_term,
@@ -248,6 +249,8 @@ impl Driver {
                 () = &mut tick => {
                     tick.set(Runtime::sleep(TICK));
                     self.sync_leadership();
+                    self.pause_if_isolated();
+                    self.rewind_if_ahead().await;
                     if let Some(leader_state) = &mut self.leader_state {
                         leader_state.tick(&self.config, quorum_is_fresh(&self.raft, crate::raft::HEARTBEAT * 4));
                         leader_state.split_jobs(&self.view);
@@ -278,16 +281,16 @@ impl Driver {
     /// previous leaders granted. Without this wait, a worker could resume its session just before a grant to that
     /// worker is applied. That lease would never complete.
     ///
-    /// For the same reason, if Raft rejects an entry, the leader pauses until no entries are in flight. This node never
-    /// acts as leader in a term that began before the process started.
+    /// For the same reason, a leader that has paused waits until no entries are in flight. This node never acts as
+    /// leader before it knows the cluster time, or in a term that began before the process started.
     fn sync_leadership(&mut self) {
         let term = self.raft.as_leader().ok().map(|leader| leader.to_committed_leader_id());
         let term = term.filter(|term| self.startup_term != Some(*term));
         let applied = self.view.last_applied().map(|id| id.leader_id);
-        let term = term.filter(|term| applied == Some(*term));
+        let term = term.filter(|term| applied == Some(*term) && self.view.clock().now().is_some());
         let may_start = |term: &Term| {
             let can_resume = || self.in_flight.is_empty() && quorum_is_fresh(&self.raft, crate::raft::HEARTBEAT * 4);
-            self.rejected_in != Some(*term) || can_resume()
+            self.paused_in != Some(*term) || can_resume()
         };
         let term = term.filter(may_start);
         let before = self.leader_state.as_ref().map(|leader_state| leader_state.term);
@@ -299,7 +302,7 @@ impl Driver {
             None => tracing::info!("no longer the leader"),
         }
         if term.is_some() {
-            self.rejected_in = None;
+            self.paused_in = None;
         }
         self.metrics.sessions.clear();
         let leader_state = |term| {
@@ -361,10 +364,54 @@ impl Driver {
         // The workers' requests in the entry are lost. Workers resend only on a new stream, so close all streams.
         tracing::warn!(%term, "Raft rejected a log entry; closing worker streams until a majority responds");
         origins.into_iter().for_each(Origin::interrupt);
-        self.rejected_in = Some(term);
+        self.pause(term);
+    }
+
+    /// Drops the leader's in-memory state, which closes all worker streams. [`Self::sync_leadership`] rebuilds it once
+    /// nothing is in flight and a majority responds.
+    fn pause(&mut self, term: Term) {
+        self.paused_in = Some(term);
         self.leader_state = None;
         self.metrics.sessions.clear();
     }
+
+    /// Sends the workers away if this leader is cut off from the majority. Raft does not depose such a leader.
+    fn pause_if_isolated(&mut self) {
+        if let Some(term) = self.leader_state.as_ref().map(|leader_state| leader_state.term)
+            && is_isolated(&self.raft)
+        {
+            tracing::warn!(%term, "lost contact with the majority; closing worker streams until it responds");
+            self.pause(term);
+        }
+    }
+
+    /// Sets the log's time back to cluster time if a wrong clock has advanced it.
+    ///
+    /// The leader pauses meanwhile. A later entry with the old time would undo the rewind, and the leader's in-memory
+    /// state holds such times too.
+    async fn rewind_if_ahead(&mut self) {
+        let Some(term) = self.leader_state.as_ref().map(|leader_state| leader_state.term) else { return };
+        let ahead_ms = self.view.log_ahead_ms();
+        let is_due = ahead_ms > 0 && self.view.clock().timekeeper().is_confirmed();
+        if !is_due || !self.view.read(|state| self.format.supports(state, RECOVERY_FORMAT)) {
+            return;
+        }
+        tracing::warn!(ahead_ms, "the log's time is ahead of cluster time; rewinding it");
+        self.pause(term);
+        let to = self.view.cluster_time();
+        let action = AuditAction::automatic("Cluster/Rewind").about_cluster("the log's time");
+        let action = action.with_change(format!("set back by {} s; earlier records may be misdated", ahead_ms / 1_000));
+        let commands = vec![Command::Rewind { from: to.plus_ms(ahead_ms), to }];
+        let entry = LogEntry { at: to, commands, actions: vec![AuditedCommand { command: 0, action }] };
+        let submitted = Proposal { term, entry, origins: vec![Origin::Driver] }.submit(&self.raft).await;
+        self.in_flight.push(submitted);
+    }
+}
+
+/// Returns whether this node was elected leader but has lost contact with the majority.
+pub(crate) fn is_isolated(raft: &Raft) -> bool {
+    let last_contact = raft.as_leader().ok().and_then(|leader| leader.last_quorum_acked());
+    last_contact.is_some() && !quorum_is_fresh(raft, ISOLATED_AFTER)
 }
 
 /// Returns whether a majority of voters responded within the last `limit`. With a `limit` below the minimum election

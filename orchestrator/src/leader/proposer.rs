@@ -48,6 +48,7 @@ impl Proposer {
     ) -> Result<Vec<Event>, Status> {
         let format = follow_ups.iter().map(Command::format).fold(command.format(), u32::max);
         self.log_versions.require_format(format).await?;
+        self.replica.wait_for_clock().await?;
         let action = match action {
             Some(action) => self.actions.prepare(action, &command).await?,
             None => None,

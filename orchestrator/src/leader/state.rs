@@ -165,6 +165,7 @@ impl LeaderState {
             session_ttl_ms: ms(config.session_ttl),
             storage_url: config.storage_url.clone(),
             storage_marker: config.storage_marker.clone(),
+            ..v1::Welcome::default() // the gRPC service adds the time and the members
         });
         self.work_stealing.attach(attached.session, hello.piece_format, tenant.clone());
         self.metrics.sessions.set_tenant(attached.session, tenant.clone());

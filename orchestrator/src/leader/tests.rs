@@ -4,7 +4,6 @@ use std::{sync::Arc, time::Duration};
 
 use openraft::async_runtime::AsyncRuntime as _;
 use scheduling::Command;
-use types::Timestamp;
 
 use super::{Config, state::LeaderState};
 use crate::{
@@ -21,7 +20,7 @@ fn leader_without_a_fresh_quorum_expires_no_session() {
     let dir = tempfile::tempdir().unwrap();
     let folder = SnapshotDir::open(dir.path().to_owned()).unwrap();
     folder.save(&SnapshotMeta::default(), &snapshot::pack(&state_with(&[])).unwrap()).unwrap();
-    let view = Machine::open_with(folder, Box::new(|| Timestamp(1))).unwrap().view();
+    let view = Machine::open(folder).unwrap().view();
     let session_ttl = Duration::from_secs(10);
     let config =
         Config { session_ttl, heartbeat: session_ttl / 5, storage_url: String::new(), storage_marker: String::new() };

@@ -34,6 +34,7 @@ pub(super) fn request(message: Message) -> Option<Request> {
         Message::Hello(_)
         | Message::Hints(_)
         | Message::WatchStatus(_)
+        | Message::Clock(_)
         | Message::Ask(_)
         | Message::Heartbeat(_)
         | Message::Goodbye(_)

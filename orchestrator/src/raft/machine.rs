@@ -3,19 +3,19 @@
 
 use std::{
     io,
-    sync::{Arc, Mutex, PoisonError, RwLock},
+    sync::{Arc, RwLock},
 };
 
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use openraft::{EntryPayload, RaftSnapshotBuilder, storage::EntryResponder, storage::RaftStateMachine};
-use scheduling::State;
+use scheduling::{Command, State};
 use tokio::sync::watch;
 use types::Timestamp;
 
 use super::{
     Applied, LogEntry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
-    clock::{self, Clock, WallClock},
+    clock::{Clock, Host, SystemHost, TOLERANCE_MS},
     shared::Shared,
     snapshot::{self, SnapshotDir},
 };
@@ -26,7 +26,7 @@ use crate::low_priority::spawn_low_priority;
 pub struct StateView {
     inner: Shared<RwLock<Inner>>,
     applied: watch::Sender<u64>,
-    clock: Arc<Mutex<Clock>>,
+    clock: Arc<Clock>,
 }
 
 #[derive(Debug, Default)]
@@ -37,11 +37,11 @@ struct Inner {
 }
 
 impl StateView {
-    fn new(wall: WallClock) -> Self {
+    fn new(host: Box<dyn Host>) -> Self {
         Self {
             inner: Shared::new(RwLock::default()),
             applied: watch::Sender::new(0),
-            clock: Arc::new(Mutex::new(Clock::new(wall))),
+            clock: Arc::new(Clock::new(host)),
         }
     }
 
@@ -50,10 +50,27 @@ impl StateView {
         read(&self.lock_for_reading().state)
     }
 
-    /// Returns the cluster time. Must not be called from within [`Self::read`].
+    /// Returns the log's current time, for comparison with the times in the state. It equals the cluster time unless
+    /// the log needs to be rewound. Must not be called from within [`Self::read`].
     pub(crate) fn time(&self) -> Timestamp {
-        let latest = self.read(State::now);
-        self.clock.lock().unwrap_or_else(PoisonError::into_inner).now(latest)
+        self.read(|state| self.clock.log_time(state.now()))
+    }
+
+    /// Returns the cluster time, or the log's time until the cluster time is known. Must not be called from within
+    /// [`Self::read`].
+    pub(crate) fn cluster_time(&self) -> Timestamp {
+        self.clock.now().unwrap_or_else(|| self.time())
+    }
+
+    /// Returns how far the log's time is ahead of cluster time, in milliseconds. Returns 0 for a difference that clocks
+    /// within the tolerance can cause.
+    pub(crate) fn log_ahead_ms(&self) -> u64 {
+        let ahead_ms = self.time().0.saturating_sub(self.cluster_time().0);
+        if ahead_ms > 2 * TOLERANCE_MS { ahead_ms } else { 0 }
+    }
+
+    pub(crate) fn clock(&self) -> &Clock {
+        &self.clock
     }
 
     /// Returns the last applied index and a copy of the state. The copy is cheap because it shares its large data
@@ -97,7 +114,11 @@ impl StateView {
                 Applied { index: log_id.index, events: Vec::new() }
             }
             EntryPayload::Normal(entry) => {
-                let events = entry.apply(log_id.index, &mut inner.state, |_, _| {});
+                let events = entry.apply(log_id.index, &mut inner.state, |_, command| {
+                    if matches!(command, Command::Rewind { .. }) {
+                        self.clock.reset_log_time();
+                    }
+                });
                 Applied { index: log_id.index, events }
             }
         }
@@ -106,6 +127,7 @@ impl StateView {
     fn replace(&self, meta: &SnapshotMeta, state: State) {
         let mut inner = self.lock_for_writing();
         *inner = Inner { state, last_applied: meta.last_log_id, membership: meta.last_membership.clone() };
+        self.clock.reset_log_time();
         drop(inner);
         self.applied.send_replace(meta.last_log_id.map_or(0, |id| id.index));
     }
@@ -121,11 +143,11 @@ pub struct Machine {
 impl Machine {
     /// Loads the newest intact snapshot. openraft replays the log from there.
     pub fn open(snapshots: SnapshotDir) -> io::Result<Self> {
-        Self::open_with(snapshots, Box::new(clock::wall))
+        Self::open_with(snapshots, Box::new(SystemHost))
     }
 
-    pub(crate) fn open_with(snapshots: SnapshotDir, wall: WallClock) -> io::Result<Self> {
-        let view = StateView::new(wall);
+    pub(crate) fn open_with(snapshots: SnapshotDir, host: Box<dyn Host>) -> io::Result<Self> {
+        let view = StateView::new(host);
         if let Some(Snapshot { meta, snapshot }) = snapshots.newest()? {
             view.replace(&meta, snapshot::unpack(&snapshot)?);
         }

@@ -50,6 +50,7 @@ impl Server {
         let authenticator = auth::authenticator(&config).map_err(|source| Error::Credentials { source })?;
         let identity = join::load_or_create_identity(&config, &authenticator, bootstrap_listener).await?;
         let store = store.requiring_marker(&store::keys::marker(&identity.cluster_id));
+        let last_write = startup::last_log_write(&config);
         let (replica, startup_term) = startup::start_replica(&config, identity, authenticator.dialer()).await?;
         let (node, driver) = Node::new(&config, replica, startup_term, store, &authenticator, stop.clone());
         let node = Arc::new(node);
@@ -58,6 +59,7 @@ impl Server {
         let serving = grpc::serve(Arc::clone(&node), authenticator, listener);
         tasks.spawn_fallible(serving.map_err(move |source| Error::Serve { address, source }));
         tasks.spawn(driver.run(stop));
+        tasks.spawn_monitor(&node, last_write);
         tasks.spawn_cluster_jobs(&node, &config);
         tasks.spawn_maintenance_jobs(&node, &config);
         tasks.spawn_outbound_jobs(&node);

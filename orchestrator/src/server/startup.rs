@@ -1,7 +1,7 @@
 //! Opens the resources of a member: its directory, port, object storage and Raft replica.
 
 use std::{
-    fs::{File, TryLockError},
+    fs::{DirEntry, File, TryLockError},
     io,
     net::SocketAddr,
 };
@@ -9,6 +9,7 @@ use std::{
 use protocol::dialer::Dialer;
 use store::Store;
 use tokio::net::TcpListener;
+use types::Timestamp;
 
 use super::Error;
 use crate::{
@@ -56,6 +57,16 @@ pub(super) fn open_store(config: &Config) -> Result<Store, Error> {
     open(&config.storage_url)
         .map(Store::requiring_conditional_writes)
         .map_err(|source| Error::Storage { url: config.storage_url.clone(), source })
+}
+
+/// Returns the time at which the Raft log was last written, by this machine's clock. Call this before opening the log.
+pub(super) fn last_log_write(config: &Config) -> Option<Timestamp> {
+    let files = std::fs::read_dir(identity::log_dir(&config.dir)).ok()?.flatten();
+    // The files are numbered. Older ones may have been written while the clock was ahead.
+    let newest =
+        files.filter(|file| file.path().extension().is_some_and(|it| it == "wal")).max_by_key(DirEntry::file_name)?;
+    let written = service::clock::since_epoch(newest.metadata().ok()?.modified().ok()?);
+    written.as_millis().try_into().ok().map(Timestamp)
 }
 
 /// Opens the snapshots and the log, and starts Raft. Also returns the last term that was on disk before Raft started.

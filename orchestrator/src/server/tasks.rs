@@ -5,9 +5,11 @@ use std::{sync::Arc, time::Duration};
 use futures::FutureExt as _;
 use openraft::async_runtime::WatchReceiver;
 use tokio::{task::JoinSet, time::sleep};
+use types::Timestamp;
 
 use super::Error;
 use crate::{
+    cluster::{GrpcRemote, Replica, monitor::Monitor},
     config::Config,
     maintenance::retention,
     node::Node,
@@ -41,6 +43,17 @@ impl Tasks {
         let (stop, job) = (node.stop.clone(), job(Arc::clone(node)));
         self.spawn(async move {
             stop.run_until_cancelled(job).await;
+        });
+    }
+
+    /// Spawns the job that keeps cluster time and hands over leadership. `last_write` is the time at which the previous
+    /// process last wrote to the log.
+    pub(super) fn spawn_monitor(&mut self, node: &Arc<Node>, last_write: Option<Timestamp>) {
+        self.spawn_job(node, |node| {
+            let Replica { identity, raft, view, .. } = &*node.replica;
+            let remote = Box::new(GrpcRemote::new(Arc::clone(&node.replica), Arc::clone(&node.storage)));
+            let observations = Arc::clone(&node.observations);
+            Monitor::new(identity.node_id, raft.clone(), view.clone(), observations, remote, last_write).run()
         });
     }
 

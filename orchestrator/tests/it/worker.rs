@@ -91,9 +91,8 @@ async fn run_stream(
         resume: *session,
         holding: unacknowledged.values().map(|(_, job)| job.lease).collect(),
         program_version: "test".to_owned(),
-        piece_format: String::new(),
         unpacker: script.unpacker,
-        capabilities: None,
+        ..v1::Hello::default()
     });
     send(&to_leader, hello).await;
     let mut client = WorkerClient::new(channel(address).unwrap());
@@ -156,6 +155,7 @@ async fn run_stream(
             | leader_message::Message::Piece(_)
             | leader_message::Message::PieceDone(_)
             | leader_message::Message::DropPiece(_)
+            | leader_message::Message::Tick(_)
             | leader_message::Message::Watches(_)) => {
                 panic!("a worker without capabilities got this message: {other:?}")
             }

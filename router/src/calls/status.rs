@@ -62,8 +62,16 @@ impl Call {
     /// has its own log.
     fn own_status(&self) -> v1::StatusResponse {
         let (address, role) = (self.address.clone(), v1::MemberRole::Voter.into());
-        let member =
-            v1::Member { node_id: NODE_ID, address, voter: true, lag: Some(0), role, leader: true, silent_ms: Some(0) };
+        let member = v1::Member {
+            node_id: NODE_ID,
+            address,
+            voter: true,
+            lag: Some(0),
+            role,
+            leader: true,
+            silent_ms: Some(0),
+            clock_skew_ms: None,
+        };
         v1::StatusResponse {
             router: true,
             cluster_id: "site".to_owned(),
@@ -90,6 +98,8 @@ fn add(site: &mut v1::StatusResponse, name: &Name, cell: v1::StatusResponse) {
     site.listings_due += cell.listings_due;
     site.damaged_objects += cell.damaged_objects;
     site.log_format = if site.log_format == 0 { cell.log_format } else { site.log_format.min(cell.log_format) };
+    site.cluster_time_ms = site.cluster_time_ms.max(cell.cluster_time_ms);
+    site.log_ahead_ms = site.log_ahead_ms.max(cell.log_ahead_ms);
     site.backlog.extend(cell.backlog);
     for session in cell.open_sessions {
         site.open_sessions.push(v1::SessionInfo { worker: format!("{name}/{}", session.worker), ..session });

@@ -46,6 +46,7 @@ async fn probe(cell: &Cell, address: &str) -> Option<String> {
             format!("{address} belongs to cell {}; correct the site file", status.cell)
         }
         Ok(status) if status.leader_id == 0 => "it has no leader".to_owned(),
+        Ok(status) if status.isolated => format!("{address} has lost contact with the majority of the cell"),
         Ok(status) if status.leader_id != status.node_id => return Some(status.leader_address),
         Ok(status) => {
             cell.profile.send_replace(Some(Profile { has_joined: !status.cell.is_empty(), access: status.access }));

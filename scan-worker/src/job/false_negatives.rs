@@ -84,7 +84,7 @@ pub async fn sync(
     parts: &[(&RulesetKey, Arc<AnalyzedRules>)],
 ) -> Result<(), Error> {
     let detected_locally: BTreeSet<Digest> = parts.iter().flat_map(|(_, part)| part.units.false_negatives()).collect();
-    let found_at_ms = service::clock::unix_millis();
+    let found_at_ms = crate::leader::cluster_time().0;
     let stored = update(store, |units| {
         for unit in &detected_locally {
             units.entry(*unit).or_insert_with(|| FalseNegative { found_at_ms, rescanned: BTreeSet::new() });

@@ -171,7 +171,7 @@ impl ScannedSegment {
             source: &self.files.source,
             lookups: &self.lookups,
             unpack: self.files.unpack_settings(),
-            now: findings::now(),
+            now: crate::leader::cluster_time(),
         };
         let merge_one = |prepared: PreparedTarget| {
             (prepared.target.clone(), merge_target(&segment, prepared, &self.passes, &mut self.result))

@@ -47,7 +47,7 @@ impl Ledger {
     }
 
     /// Builds the first message of a stream.
-    pub(super) fn hello(&self, unpacker: Option<Unpacker>) -> Message {
+    pub(super) fn hello(&self, unpacker: Option<Unpacker>, unreachable: Vec<String>) -> Message {
         Message::Hello(v1::Hello {
             worker: self.worker.clone(),
             resume: self.session.map(Into::into),
@@ -55,6 +55,8 @@ impl Ledger {
             program_version: telemetry::build_info().to_owned(),
             piece_format: self.piece_format.clone(),
             unpacker: unpacker.map(Into::into),
+            clock: Some(super::clock::reading()),
+            unreachable,
             capabilities: Some(v1::Capabilities {
                 incremental: true,
                 watches: true,
@@ -195,7 +197,7 @@ mod tests {
         assert!(ledger.on_grant(lease(10)) && ledger.on_grant(lease(11)));
         let (_, sent) = settle(&mut ledger, 10);
 
-        let Message::Hello(hello) = ledger.hello(None) else { panic!() };
+        let Message::Hello(hello) = ledger.hello(None, Vec::new()) else { panic!() };
         assert_eq!((hello.resume, hello.holding.len()), (Some(FIRST.into()), 2));
         let (is_new, messages) = ledger.welcome(FIRST);
         assert!(!is_new);

@@ -9,8 +9,10 @@
 //! requests are resent unchanged on the next stream; the lease makes them idempotent. Work-stealing messages and hints
 //! are sent at most once, and watches end with their stream.
 
+mod clock;
 mod connect;
 mod ledger;
 mod session;
 
+pub use clock::cluster_time;
 pub use session::{Config, Event, Handle, RequestOutcome, Session, StealEvent};

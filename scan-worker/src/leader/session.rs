@@ -1,13 +1,15 @@
 //! The session task: finds the leader, sends heartbeats, and relays requests and events.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     ops::ControlFlow,
+    pin::pin,
     sync::Arc,
     time::Duration,
 };
 
 use protocol::{
+    client::LeaderClient,
     dialer::Dialer,
     v1::{self, WorkerMessage, leader_message, worker_message::Message},
 };
@@ -24,12 +26,15 @@ use crate::{
 };
 
 use super::{
-    connect::{Stream, connect},
+    clock,
+    connect::{Stream, connect, wait_until_silent},
     ledger::{Ledger, Request},
 };
 
 /// Delay between rounds of connection attempts. An election takes a few hundred milliseconds.
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
+/// Time without a message after which the worker checks that the leader is alive. The leader sends one every second.
+const MAX_SILENCE: Duration = Duration::from_millis(2_500);
 /// Timeout for sending a message, after which the stream is considered broken.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the leader to close the stream after `Goodbye`.
@@ -46,6 +51,10 @@ pub struct Config {
     pub addresses: Vec<String>,
     /// Opens connections to the members.
     pub dialer: Dialer,
+    /// The client for the worker's other calls. The session tells it the leader and the members.
+    pub client: Arc<LeaderClient>,
+    /// Receives the leader's address after each handshake.
+    pub connected_to: watch::Sender<String>,
     pub worker: String,
     /// Version of the work-stealing format. Empty if work stealing is disabled.
     pub piece_format: String,
@@ -222,7 +231,13 @@ impl Handle {
 pub struct Session {
     addresses: Vec<String>,
     dialer: Dialer,
+    client: Arc<LeaderClient>,
+    connected_to: watch::Sender<String>,
     leader: Option<String>,
+    /// The members' addresses according to the last leader.
+    members: Vec<String>,
+    /// The addresses that could not be reached since the last handshake.
+    unreachable: BTreeSet<String>,
     ledger: Ledger,
     waiting: BTreeMap<u64, oneshot::Sender<RequestOutcome>>,
     commands: mpsc::Receiver<Command>,
@@ -248,7 +263,18 @@ impl Session {
     /// Creates a session. Its event queue has room for one event per running job, plus two events about the session
     /// itself.
     pub fn new(config: Config) -> (Self, Handle, mpsc::Receiver<Event>) {
-        let Config { addresses, dialer, worker, piece_format, capacity, metrics, dataset_report, passwords } = config;
+        let Config {
+            addresses,
+            dialer,
+            client,
+            connected_to,
+            worker,
+            piece_format,
+            capacity,
+            metrics,
+            dataset_report,
+            passwords,
+        } = config;
         let (command_tx, commands) = mpsc::channel(COMMAND_QUEUE_CAPACITY);
         let (events, event_rx) = mpsc::channel(capacity as usize + 2);
         let ledger = Ledger::new(worker, piece_format, capacity);
@@ -256,7 +282,11 @@ impl Session {
         let session = Self {
             addresses,
             dialer,
+            client,
+            connected_to,
             leader: None,
+            members: Vec::new(),
+            unreachable: BTreeSet::new(),
             ledger,
             waiting,
             commands,
@@ -306,20 +336,29 @@ impl Session {
     async fn connect(&mut self) -> ControlFlow<(), Stream> {
         let mut has_warned = false;
         loop {
-            let mut candidates: VecDeque<String> = self.leader.take().into_iter().collect();
-            candidates.extend(self.addresses.iter().cloned());
+            let mut candidates = self.candidates();
             let mut hints = 0;
             let mut last_error = None;
             while let Some(address) = candidates.pop_front() {
                 self.announced = self.unpacker().await;
-                match connect(&self.dialer, &address, self.ledger.hello(self.announced)).await {
+                let hello = self.ledger.hello(self.announced, self.unreachable.iter().cloned().collect());
+                let is_hurried = !self.members.is_empty() && !self.unreachable.is_empty();
+                match connect(&self.dialer, &address, hello, is_hurried).await {
                     Ok(stream) => {
                         info!(leader = address, "connected");
+                        self.client.set_leader(address.clone()).await;
+                        self.connected_to.send_replace(address.clone());
                         self.leader = Some(address);
+                        self.unreachable.clear();
                         return ControlFlow::Continue(stream);
                     }
                     Err(error) => {
                         debug!(address, %error, "not the leader");
+                        if error.is_unreachable() {
+                            self.unreachable.insert(address);
+                        } else {
+                            self.unreachable.remove(&address);
+                        }
                         // Limit redirects, so that the other members are still tried if two members redirect to each
                         // other.
                         if let Some(hint) = error.leader_hint().filter(|_| hints < 2) {
@@ -336,6 +375,20 @@ impl Session {
             }
             self.wait_to_reconnect().await?;
         }
+    }
+
+    /// Returns the addresses for one round of connection attempts. Those that were unreachable come last.
+    fn candidates(&mut self) -> VecDeque<String> {
+        let learned = self.members.iter().filter(|member| !self.addresses.contains(member));
+        let known = self.addresses.iter().chain(learned).cloned();
+        let mut candidates: Vec<String> = self.leader.take().into_iter().chain(known).collect();
+        candidates.sort_by_key(|address| self.unreachable.contains(address));
+        candidates.into()
+    }
+
+    async fn set_members(&mut self, members: Vec<String>) {
+        self.client.set_members(&members).await;
+        self.members = members;
     }
 
     /// Waits for the next round of connection attempts. Keeps accepting commands, so that jobs do not block.
@@ -365,8 +418,11 @@ impl Session {
     }
 
     async fn serve(&mut self, stream: Stream) -> Disconnect {
-        let Stream { welcome, outbox, mut inbox } = stream;
-        let v1::Welcome { session, heartbeat_ms, session_ttl_ms: _, storage_url, storage_marker } = welcome;
+        let Stream { welcome, outbox, mut inbox, channel } = stream;
+        let v1::Welcome { session, heartbeat_ms, storage_url, storage_marker, cluster_time_ms, members, .. } = welcome;
+        let sends_ticks = cluster_time_ms > 0;
+        clock::set(cluster_time_ms);
+        self.set_members(members).await;
         let session = session.expect("checked by connect").into();
         let (is_new, messages) = self.ledger.welcome(session);
         if is_new {
@@ -389,13 +445,19 @@ impl Session {
         self.dataset_report.mark_changed(); // resend it on each new stream
         let mut heartbeat = interval(Duration::from_millis(heartbeat_ms.max(10)));
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut silence = pin!(wait_until_silent(&channel, MAX_SILENCE));
         loop {
             let sent = tokio::select! {
+                () = &mut silence, if sends_ticks => {
+                    self.unreachable.extend(self.leader.take());
+                    Err(Disconnect::Broken("the leader does not respond".to_owned()))
+                }
                 message = inbox.message() => match message {
-                    Ok(Some(message)) => match self.handle_message(message).await {
-                        ControlFlow::Continue(()) => Ok(()),
-                        ControlFlow::Break(disconnect) => Err(disconnect),
-                    },
+                    Ok(Some(message)) => {
+                        let handled = self.handle_message(message, &outbox).await;
+                        silence.set(wait_until_silent(&channel, MAX_SILENCE));
+                        handled
+                    }
                     Ok(None) => Err(Disconnect::Broken("the leader closed the stream".to_owned())),
                     Err(status) => {
                         if let Some(hint) = protocol::client::leader_hint(&status) {
@@ -463,8 +525,17 @@ impl Session {
         (self.announced.replace(unpacker) != Some(unpacker)).then(|| Message::Unpacker(unpacker.into()))
     }
 
-    async fn handle_message(&mut self, message: v1::LeaderMessage) -> ControlFlow<Disconnect> {
+    async fn handle_message(
+        &mut self,
+        message: v1::LeaderMessage,
+        outbox: &mpsc::Sender<WorkerMessage>,
+    ) -> Result<(), Disconnect> {
         match message.message {
+            Some(leader_message::Message::Tick(v1::Tick { cluster_time_ms, members })) => {
+                clock::set(cluster_time_ms);
+                self.set_members(members).await;
+                send(outbox, Message::Clock(clock::reading())).await?;
+            }
             Some(leader_message::Message::Grant(grant)) => self.handle_grant(grant).await,
             Some(leader_message::Message::Answer(v1::Answer { request, refusal: reason })) => {
                 if self.ledger.on_response(request)
@@ -487,10 +558,10 @@ impl Session {
             Some(leader_message::Message::Watches(v1::Watches { watches })) => {
                 let _ = self.events.send(Event::Watches(watches)).await;
             }
-            Some(leader_message::Message::SessionEnded(_)) => return ControlFlow::Break(Disconnect::SessionEnded),
+            Some(leader_message::Message::SessionEnded(_)) => return Err(Disconnect::SessionEnded),
             Some(leader_message::Message::Welcome(_)) | None => debug!("ignoring unexpected message from the leader"),
         }
-        ControlFlow::Continue(())
+        Ok(())
     }
 
     async fn forward(&mut self, event: StealEvent) {

@@ -25,7 +25,7 @@ use scanner::Launcher;
 use store::Store;
 use telemetry::chain;
 use tokio::{
-    sync::{Semaphore, mpsc},
+    sync::{Semaphore, mpsc, watch},
     task::JoinSet,
     time::{Instant, sleep},
 };
@@ -62,6 +62,8 @@ const MAX_UPLOAD_BYTES: u64 = 512 << 20;
 
 pub(crate) struct Server {
     pub(crate) leader: Arc<LeaderClient>,
+    /// The address of the leader that the worker's session is attached to.
+    pub(crate) session_leader: watch::Receiver<String>,
     pub(crate) worker: String,
     /// A pool with one scanner, which is reserved for on-demand requests.
     pub(crate) pool: pool::Handle,
@@ -107,7 +109,11 @@ impl Server {
         loop {
             let delay = match self.connect().await {
                 Ok((reports, orders)) => {
-                    self.serve(reports, orders, &mut cached).await;
+                    tokio::select! {
+                        biased;
+                        () = self.wait_for_another_leader() => {}
+                        () = self.serve(reports, orders, &mut cached) => {}
+                    }
                     RECONNECT_DELAY
                 }
                 Err(client::Error::Rejected(status)) if status.code() == Code::Unimplemented => UNSUPPORTED_RETRY_DELAY,
@@ -117,6 +123,17 @@ impl Server {
                 }
             };
             sleep(delay).await;
+        }
+    }
+
+    /// Waits until the session moves to another leader than the current one. A frozen leader does not end its streams.
+    async fn wait_for_another_leader(&self) {
+        let (current, mut session_leader) = (self.leader.known_leader().await, self.session_leader.clone());
+        // The two streams may reach the same leader at different addresses, so only a change counts.
+        let before = session_leader.wait_for(|now| !now.is_empty()).await.map(|now| now.clone()).unwrap_or_default();
+        let has_ended = session_leader.wait_for(|now| *now != before && Some(now) != current.as_ref()).await.is_err();
+        if has_ended {
+            std::future::pending::<()>().await;
         }
     }
 

@@ -188,6 +188,7 @@ impl State {
             other @ (from_worker::Message::SettleJob(_)
             | from_worker::Message::Hints(_)
             | from_worker::Message::WatchStatus(_)) => panic!("no such job or watch was assigned: {other:?}"),
+            from_worker::Message::Clock(_) => panic!("no tick was sent"),
             from_worker::Message::Heartbeat(_) => self.heartbeats += 1,
             from_worker::Message::SurveyedDatasets(survey) => self.dataset_report = Some(survey),
             from_worker::Message::Unpacker(unpacker) => self.unpackers.push(unpacker),
@@ -231,7 +232,7 @@ impl worker_server::Worker for FakeLeader {
                 heartbeat_ms: 50,
                 session_ttl_ms: 1000,
                 storage_url,
-                storage_marker: String::new(),
+                ..v1::Welcome::default()
             }));
         }
         let leader = self.clone();

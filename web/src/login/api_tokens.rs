@@ -38,7 +38,7 @@ impl ApiTokens {
         }
         let token = self.look_up(state, &secret).await?.ok_or_else(refuse)?;
         let Time(expires_at) = Time::from_ms(token.expires_at.0);
-        let role = UserRole::from_role(token.role).filter(|_| Timestamp::now() < expires_at).ok_or_else(refuse)?;
+        let role = UserRole::from_role(token.role).ok_or_else(refuse)?;
         Ok(Authenticated {
             name: auth::user_name::of_account(&token.owner),
             grants: vec![Grant { tenant: Some(token.tenant.clone()), role }],
@@ -51,7 +51,11 @@ impl ApiTokens {
     /// Returns the token, or `None` if the cluster does not know it.
     pub(super) async fn look_up(&self, state: &AppState, secret: &TokenSecret) -> Result<Option<Arc<Token>>, ApiError> {
         let (digest, started) = (secret.digest(), Instant::now());
-        if let Some((_, token)) = self.cache().get(&digest).filter(|(at, _)| at.elapsed() < CACHE_TTL) {
+        // Only the cluster decides that a token has expired, because this machine's clock may be wrong.
+        let is_fresh = |(at, token): &&(Instant, Arc<Token>)| {
+            at.elapsed() < CACHE_TTL && Timestamp::now() < Time::from_ms(token.expires_at.0).0
+        };
+        if let Some((_, token)) = self.cache().get(&digest).filter(is_fresh) {
             return Ok(Some(Arc::clone(token)));
         }
         let token = state.clusters.own().look_up_token(secret).await?.map(Arc::new);

@@ -92,7 +92,7 @@ impl Authenticated {
 
     /// Completes when the session or the token has expired or was revoked.
     pub(crate) async fn invalidated(&self, state: &AppState) {
-        while Timestamp::now() < self.expires_at {
+        while self.token_id().is_some() || Timestamp::now() < self.expires_at {
             tokio::time::sleep(RECHECK_INTERVAL).await;
             let is_revoked = match &self.credential {
                 Credential::Session(id) => state.login.sessions.is_revoked(*id, self.expires_at),

@@ -41,7 +41,7 @@ impl<'a, 'p> IncrementalPrinter<'a, 'p> {
         printer: &'a mut Printer<'p>,
         out: &'a mut Out,
     ) -> Result<Self> {
-        let since = args.since.map(|since| since.0);
+        let since = args.since.map(|since| since.at);
         let cursor = match &args.cursor {
             Some(path) => Cursor::open(path, since)?,
             None => Cursor::in_memory(since),

@@ -122,7 +122,7 @@ fn parse_rule(text: &str) -> Result<Glob, String> {
 impl Args {
     fn filter(&self) -> Filter {
         let (ruleset, corpus, rule) = (self.ruleset.clone(), self.corpus.clone(), self.rule.clone());
-        let since = self.since.map(|since| since.0);
+        let since = self.since.map(|since| since.at);
         Filter { ruleset, corpus, rule, since, gone: self.gone, min_severity: self.min_severity, id: None }
     }
 
@@ -147,7 +147,7 @@ impl Args {
     }
 }
 
-pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
+pub async fn run(mut args: Args, ctx: &mut Context) -> Result<()> {
     let Context { cluster, out } = ctx;
     let format = Format::resolve(args.format, out)?;
     let is_incremental = args.follow || args.cursor.is_some();
@@ -157,6 +157,9 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     }
     if let Some(id) = args.id {
         return Box::pin(by_id::print(id, &args, cluster, Printer::new(&args, format), out)).await;
+    }
+    if let Some(since) = &mut args.since {
+        since.resolve(cluster).await?;
     }
     let (ruleset, corpus) = (args.ruleset.as_ref(), args.corpus.as_ref());
     names::ensure_exists(cluster, ruleset, corpus).await?;

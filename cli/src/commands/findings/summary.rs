@@ -45,7 +45,7 @@ fn no_findings(args: &Args, unfinished: Option<&str>) -> String {
         format!("no matching findings in state {}{pending}", states.join(" or "))
     } else if let Some(level) = args.min_severity {
         format!("no matching findings of severity {level} or higher{pending}")
-    } else if let Some(Since(since)) = args.since {
+    } else if let Some(Since { at: since, .. }) = args.since {
         format!("no new findings since {}{pending}", utc(since.0))
     } else if pending.is_empty() {
         "no findings; `dragnet receipt` shows what was scanned".to_owned()

@@ -1,5 +1,6 @@
 //! `dragnet status`: shows the members, the leader and the backlog, even while some members are unreachable.
 
+mod clocks;
 mod survey;
 
 use std::{
@@ -46,6 +47,8 @@ struct Row {
     lag: Option<u64>,
     version: Option<String>,
     state_digest: Option<String>,
+    /// The member's clock minus cluster time.
+    clock_skew_ms: Option<i64>,
 }
 
 /// The cluster's status as the leader reports it. If no leader responds, the most up-to-date member's report is used.
@@ -82,6 +85,14 @@ struct Summary<'a> {
     owed_segments: u64,
     leased_segments: u64,
     listings: u64,
+    /// Cluster time. `None` if the cluster's release does not report it.
+    time_ms: Option<u64>,
+    /// How far the log's timestamps are ahead of cluster time until the leader has rewound them.
+    log_ahead_ms: u64,
+    /// This machine's clock minus cluster time.
+    client_clock_skew_ms: Option<i64>,
+    /// The object storage's clock minus cluster time. The leader reads it only while other clocks disagree.
+    storage_clock_skew_ms: Option<i64>,
     sessions: Vec<Session<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     without_some_rules: Option<RuleFailures<'a>>,
@@ -92,10 +103,14 @@ struct Session<'a> {
     worker: &'a str,
     leases: u32,
     opened_at_ms: u64,
+    /// The worker's clock minus cluster time.
+    clock_skew_ms: Option<i64>,
 }
 
 pub(super) async fn run(ctx: &mut Context) -> Result<()> {
+    let started_ms = service::clock::unix_millis();
     let Survey { responses, reachable_by_leader, missing_cells } = survey::run(&ctx.cluster).await;
+    let surveyed_ms = started_ms..=service::clock::unix_millis();
     let Some(reference) = most_recent_status(&responses) else {
         let mut errors = responses.values().filter_map(|response| response.as_ref().err());
         let is_denied = |error: &&anyhow::Error| matches!(error.downcast_ref(), Some(client::Error::AccessDenied(_)));
@@ -112,7 +127,9 @@ pub(super) async fn run(ctx: &mut Context) -> Result<()> {
         );
     };
     let rows = rows(&responses, reference, &reachable_by_leader);
-    let summary = Summary { missing_cells, ..summary(reference, &rows) };
+    let summary = summary(reference, &rows);
+    let client_clock_skew_ms = summary.time_ms.map(|time_ms| clocks::client_skew_ms(&surveyed_ms, time_ms));
+    let summary = Summary { missing_cells, client_clock_skew_ms, ..summary };
     let destinations = if summary.leader_answers { destinations(ctx).await } else { Vec::new() };
     if ctx.out.is_json() {
         let mut cluster = serde_json::json!({ "cluster": &summary });
@@ -198,6 +215,7 @@ fn row_from_leader(member: &v1::Member, leader: &v1::StatusResponse, is_up: bool
         error: (!is_up).then_some(silence),
         last_log_index: member.lag.map(|lag| leader.last_log_index.saturating_sub(lag)),
         lag: member.lag,
+        clock_skew_ms: member.clock_skew_ms,
         ..Row::default()
     }
 }
@@ -235,6 +253,7 @@ fn row(
         lag: member.and_then(|member| member.lag),
         version: status.map(|status| status.program_version.clone()),
         state_digest: digest.map(|digest| digest.to_string()),
+        clock_skew_ms: status.and_then(clocks::own_skew_ms).or(member.and_then(|member| member.clock_skew_ms)),
     }
 }
 
@@ -246,6 +265,7 @@ fn summary<'a>(reference: &'a v1::StatusResponse, rows: &[Row]) -> Summary<'a> {
         worker: &session.worker,
         leases: session.leases,
         opened_at_ms: session.opened_at_ms,
+        clock_skew_ms: session.clock_skew_ms,
     };
     Summary {
         cluster_id: &reference.cluster_id,
@@ -266,6 +286,10 @@ fn summary<'a>(reference: &'a v1::StatusResponse, rows: &[Row]) -> Summary<'a> {
         owed_segments: reference.owed_segments,
         leased_segments: reference.leased_segments,
         listings: reference.listings,
+        time_ms: Some(reference.cluster_time_ms).filter(|ms| *ms > 0),
+        log_ahead_ms: reference.log_ahead_ms,
+        client_clock_skew_ms: None,
+        storage_clock_skew_ms: reference.storage_clock_skew_ms,
         sessions: reference.open_sessions.iter().map(session).collect(),
         without_some_rules: RuleFailures::from_proto(reference.gaps.as_ref()),
     }
@@ -309,6 +333,9 @@ fn show(summary: &Summary<'_>, destinations: &[Destination], rows: &[Row], out: 
     if summary.damaged_objects > 0 {
         out.line(format!("storage  {}: dragnet cluster storage", plural(summary.damaged_objects, "damaged object")))?;
     }
+    for warning in clocks::warnings(summary, rows) {
+        out.line(format!("clock    {warning}"))?;
+    }
     match summary.access {
         "open" => {
             out.line("access   open: clients are not authenticated and have full access; see --access or spec.access")?
@@ -338,7 +365,7 @@ fn show(summary: &Summary<'_>, destinations: &[Destination], rows: &[Row], out: 
                     "worker   {}, {}{}",
                     one_line(session.worker),
                     plural(session.leases.into(), "job"),
-                    age(session)
+                    age(session, summary.time_ms)
                 ))?;
             }
         }
@@ -404,8 +431,8 @@ fn diverged(rows: &[Row]) -> bool {
     by_index.values().any(|digests| digests.len() > 1)
 }
 
-fn age(session: &Session<'_>) -> String {
-    let now = service::clock::unix_time();
+fn age(session: &Session<'_>, cluster_time_ms: Option<u64>) -> String {
+    let now = cluster_time_ms.map_or_else(service::clock::unix_time, Duration::from_millis);
     let opened = Duration::from_millis(session.opened_at_ms);
     now.checked_sub(opened).map_or(String::new(), |age| format!(", connected for {}", elapsed(age)))
 }
@@ -468,6 +495,35 @@ mod tests {
         let reference = most_recent_status(&responses).unwrap();
         let summary = summary(reference, &rows(&responses, reference));
         assert_eq!((summary.leader_id, summary.leader_answers), (Some(2), false));
+    }
+
+    #[test]
+    fn wrong_clocks_are_named() {
+        const NOW: u64 = 1_800_000_000_000;
+        let with_clock = |node_id, now_ms| {
+            let clock = Some(v1::ClockReading { now_ms, machine: 0 });
+            v1::StatusResponse { clock, cluster_time_ms: NOW, ..status(node_id, 2, 80) }
+        };
+        let mut leader = with_clock(2, NOW + 300);
+        leader.members[2].clock_skew_ms = Some(-30_000);
+        let worker = v1::SessionInfo { worker: "w".to_owned(), clock_skew_ms: Some(20_000), ..Default::default() };
+        leader.open_sessions.push(worker);
+        let responses =
+            Responses::from([("h:1".to_owned(), Ok(with_clock(1, NOW + 40_000))), ("h:2".to_owned(), Ok(leader))]);
+        let reference = most_recent_status(&responses).unwrap();
+        let rows = rows(&responses, reference);
+        let client_clock_skew_ms = Some(clocks::client_skew_ms(&(NOW - 12_000..=NOW - 10_000), NOW));
+        let warnings = clocks::warnings(&Summary { client_clock_skew_ms, ..summary(reference, &rows) }, &rows);
+        let expected = [
+            ("node 1", 40, "ahead of"),
+            ("node 3", 30, "behind"),
+            ("worker w", 20, "ahead of"),
+            ("this machine", 10, "behind"),
+        ];
+        let expected = expected.map(|(name, seconds, side)| {
+            format!("{name} is {} {side} cluster time; synchronize its clock", elapsed(Duration::from_secs(seconds)))
+        });
+        assert_eq!(warnings, expected);
     }
 
     #[test]

@@ -124,7 +124,7 @@ impl BackupRunner {
                 if let Err(error) = self.storage.store.put(&mark, Vec::new().into()).await {
                     tracing::warn!(%error, "failed to record the backup in the object storage");
                 }
-                let taken_at = Timestamp::now();
+                let taken_at = self.now();
                 let header = Header {
                     format: Header::format(),
                     cluster_id: self.replica.identity.cluster_id.clone(),
@@ -160,6 +160,13 @@ impl BackupRunner {
         result?;
         let removed = removed.into_iter().map(|backup| backup.url.clone()).collect();
         Ok((newest, removed))
+    }
+
+    /// Returns the cluster time, or this machine's time on a member that has not learned it.
+    fn now(&self) -> Timestamp {
+        let time =
+            self.replica.view.clock().now().and_then(|now| Timestamp::from_millisecond(now.0.cast_signed()).ok());
+        time.unwrap_or_else(Timestamp::now)
     }
 
     /// Makes the next scheduled backup due now. Has no effect without a schedule.
@@ -228,7 +235,7 @@ impl BackupRunner {
         };
         let backups = listed.unwrap_or_default(); // the following backup attempt reports the error
         let newest = backups.iter().find(|backup| backup.cluster_id == self.replica.identity.cluster_id);
-        let age = newest.and_then(|backup| Duration::try_from(Timestamp::now().duration_since(backup.taken_at)).ok());
+        let age = newest.and_then(|backup| Duration::try_from(self.now().duration_since(backup.taken_at)).ok());
         age.map_or(Duration::ZERO, |age| period.saturating_sub(age))
     }
 }

@@ -42,7 +42,8 @@ pub(crate) struct GarbageCollector<'a> {
     pub(crate) index: u64,
     pub(crate) state: &'a State,
     pub(crate) now: Timestamp,
-    /// Clock skew to subtract from times in the state. See [`super::storage_heartbeat`].
+    /// How far `now` and the times in the state are ahead of the storage's clock. See
+    /// [`super::storage_heartbeat`].
     pub(crate) skew_ms: u64,
     pub(crate) retention_ms: u64,
 }
@@ -153,8 +154,8 @@ impl GarbageCollector<'_> {
                     continue;
                 }
                 // Rewriting an object restarts its retention period.
-                let since = marks.get(&object.key).copied().filter(|since| object.written_at_ms <= since.0);
-                let since = since.unwrap_or(self.now);
+                let since = marks.get(&object.key).copied().filter(|since| self.written_at(&object) <= *since);
+                let since = since.map_or(self.now, |since| since.min(self.now));
                 let is_overdue = !is_paused && since.plus_ms(retention_ms) <= self.now;
                 let usage = if is_overdue { &mut stats.removed } else { &mut stats.waiting };
                 usage.objects += 1;
@@ -221,8 +222,13 @@ impl GarbageCollector<'_> {
     /// Returns the start time of the oldest running job that writes manifests, or the current time if there is none.
     fn first_listing(&self) -> Timestamp {
         let jobs = self.state.leases().filter(|(_, it)| !matches!(it.work, Work::Scan { .. } | Work::Index { .. }));
-        let started = jobs.map(|(_, lease)| Timestamp(lease.granted_at.0.saturating_sub(self.skew_ms)));
-        started.min().unwrap_or(self.now)
+        let started = jobs.map(|(_, lease)| lease.granted_at);
+        Timestamp(started.min().unwrap_or(self.now).0.saturating_sub(self.skew_ms))
+    }
+
+    /// Returns the time at which an object was written, in cluster time.
+    fn written_at(&self, object: &ObjectInfo) -> Timestamp {
+        Timestamp(object.written_at_ms).plus_ms(self.skew_ms)
     }
 
     /// Deletes the objects whose retention period has ended. For the other unreferenced objects, records when they were

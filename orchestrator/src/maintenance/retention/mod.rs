@@ -28,7 +28,7 @@ use crate::{
     storage::Storage,
 };
 use gc::GcStats;
-pub(crate) use storage_heartbeat::heartbeat_loop;
+pub(crate) use storage_heartbeat::{heartbeat_loop, storage_time};
 
 /// Minimum and maximum interval between automatic collections.
 const INTERVAL_RANGE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(3600));
@@ -91,12 +91,11 @@ impl Retention {
             .map_err(failed)?;
         let skew_ms = users.skew_ms(self.replica.view.time());
         if skew_ms > 0 {
-            tracing::warn!(
-                skew_ms,
-                "cluster time is ahead of the object storage's clock; using the storage's clock for retention"
-            );
+            tracing::warn!(skew_ms, "cluster time is ahead of the object storage's clock; extending the retention");
         }
-        let time = || Timestamp(self.replica.view.time().0.saturating_sub(skew_ms));
+        // Time that may not have passed does not count towards the retention period.
+        let retention_ms = retention_ms.saturating_add(skew_ms.max(self.replica.view.clock().recent_jump_ms()));
+        let time = || self.replica.view.time();
         let mut response = v1::ForgetResponse::default();
         let (mut index, mut copy) = self.replica.view.clone_state();
         let already_ended: BTreeSet<_> = copy.ended().map(|(hunt, _)| hunt).collect();

@@ -54,11 +54,12 @@ impl Retention {
         if !users.others.is_empty() {
             return Ok(());
         }
-        let (time, (index, state)) = (self.replica.view.time(), self.replica.view.clone_state());
-        let skew_ms = users.skew_ms(time);
-        let now = Timestamp(time.0.saturating_sub(skew_ms));
+        let (now, (index, state)) = (self.replica.view.time(), self.replica.view.clone_state());
+        let skew_ms = users.skew_ms(now);
         let collector = GarbageCollector { index, state: &state, now, skew_ms, retention_ms: 0 };
-        let plan = collector.plan_replaced(store, users.at).await?;
+        // Neither a fast storage clock nor a recent step of cluster time may end the grace period early.
+        let trusted = Timestamp(now.0.saturating_sub(self.replica.view.clock().recent_jump_ms()));
+        let plan = collector.plan_replaced(store, users.at.min(trusted)).await?;
         if plan.stats.removed.objects > 0 {
             let action = AuditAction::automatic("Retention/Forget").about_cluster("replaced objects".to_owned());
             self.audit.record(action.with_change(plan.describe())).await?;

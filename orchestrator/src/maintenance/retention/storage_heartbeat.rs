@@ -3,8 +3,8 @@
 //! A cluster would treat another cluster's objects as garbage. Each leader therefore writes a heartbeat object
 //! periodically, and no objects are deleted while another cluster has a recent heartbeat.
 //!
-//! Heartbeat times come from the storage's clock. Comparing them with the leader's clock keeps a leader with a fast
-//! clock from expiring data early.
+//! Heartbeat times come from the storage's clock. Comparing them with cluster time keeps data from expiring early if
+//! cluster time is ahead.
 
 use std::time::Duration;
 
@@ -48,6 +48,12 @@ pub(super) async fn write_heartbeat(store: &Store, cluster_id: &str) -> Result<S
         .filter(|heartbeat| heartbeat.key != own && heartbeat.written_at_ms.saturating_add(HEARTBEAT_TTL_MS) > at);
     let name = |heartbeat: &ObjectInfo| heartbeat.key.rsplit('/').next().unwrap_or_default().to_owned();
     Ok(StorageUsers { at: Timestamp(at), others: others.map(name).collect() })
+}
+
+/// Reads the storage's clock by writing a heartbeat. Returns `None` if the storage is unavailable.
+pub(crate) async fn storage_time(storage: &Storage, cluster_id: &str) -> Option<Timestamp> {
+    storage.await_adoption().await.ok()?;
+    write_heartbeat(&storage.store, cluster_id).await.ok().map(|users| users.at).filter(|at| at.0 > 0)
 }
 
 /// Writes heartbeats while this node is the leader, even if garbage collection is disabled.

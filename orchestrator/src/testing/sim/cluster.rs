@@ -2,14 +2,14 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicI64, Ordering},
-    },
+    sync::{Arc, Mutex, atomic::AtomicI64},
     time::Duration,
 };
 
-use openraft::{BasicNode, Instant as _, async_runtime::AsyncRuntime as _};
+use openraft::{
+    BasicNode, Instant as _,
+    async_runtime::{AsyncRuntime as _, WatchReceiver as _},
+};
 use scheduling::{Command, State};
 use tempfile::TempDir;
 use testkit::Rng;
@@ -19,13 +19,14 @@ use types::{LeaseId, Timestamp};
 use super::{
     disk::{Disk, Flaw},
     lock,
+    monitor::{Clocks, Peers},
     network::{Connector, Network},
     reference::{Observer, Reference},
     runtime::{Runtime, abort_tasks, spawn_for},
     snapshot_dir::FaultyDir,
 };
 use crate::{
-    cluster::log_version::NegotiatedVersion,
+    cluster::{Observations, log_version::NegotiatedVersion, monitor::Monitor},
     leader::{self, Driver},
     metrics::Metrics,
     raft::{
@@ -51,6 +52,14 @@ pub(super) struct Process {
     pub(super) view: StateView,
     pub(super) raft: Raft,
     pub(super) format: Arc<NegotiatedVersion>,
+    pub(super) observations: Arc<Observations>,
+}
+
+impl Process {
+    /// Returns the leader that this member knows.
+    pub(super) fn leader(&self) -> Option<u64> {
+        self.raft.server_metrics().borrow_watched().current_leader
+    }
 }
 
 /// The parts of a member that outlive its process.
@@ -94,6 +103,15 @@ impl Cluster {
 
     pub(super) fn processes(&self) -> BTreeMap<u64, Process> {
         lock(&self.processes).clone()
+    }
+
+    pub(super) fn process(&self, member: u64) -> Option<Process> {
+        lock(&self.processes).get(&member).cloned()
+    }
+
+    /// Returns the number of committed scan results.
+    pub(super) fn scans(&self) -> usize {
+        lock(&self.reference).scans
     }
 
     pub(super) fn handle(&self, member: u64) -> Option<leader::Handle> {
@@ -170,9 +188,8 @@ impl Cluster {
     /// Runs a member as `server` does, but without the gRPC services.
     async fn run_member(self: Arc<Self>, id: u64, on_start: impl FnOnce(&Process)) {
         let (started, host) = (Instant::now(), &self.hosts[&id]);
-        let skew = Arc::clone(&host.skew);
-        let wall = move || Timestamp(wall_clock().0.saturating_add_signed(skew.load(Ordering::Relaxed)));
-        let machine = Machine::open_with(Arc::clone(&host.snapshots).open(), Box::new(wall)).unwrap();
+        let clocks = Box::new(Clocks { member: id, skew: Arc::clone(&host.skew) });
+        let machine = Machine::open_with(Arc::clone(&host.snapshots).open(), clocks).unwrap();
         let (view, startup_term) = (machine.view(), host.disk.last_term());
         let connector = Connector { network: self.network.clone(), from: id };
         let config = raft::config("simulation", RETAINED_ENTRIES).unwrap();
@@ -191,7 +208,10 @@ impl Cluster {
         let (driver, handle) =
             Driver::new(raft.clone(), view.clone(), driver_config, startup_term, Arc::clone(&format), metrics);
         self.network.join(id, raft.clone());
-        let process = Process { handle, view, raft: raft.clone(), format };
+        let observations = Arc::new(Observations::new(view.clone()));
+        let peers = Box::new(Peers { cluster: Arc::clone(&self), from: id });
+        spawn_for(id, Monitor::new(id, raft.clone(), view.clone(), Arc::clone(&observations), peers, None).run());
+        let process = Process { handle, view, raft: raft.clone(), format, observations };
         on_start(&process);
         lock(&self.processes).insert(id, process);
         // Raft may already have stopped on a full disk.

@@ -12,7 +12,8 @@
 //! covered. The seed determines the whole run: reproduce one with `cargo xtask sim --seed N`.
 //!
 //! Every fourth seed adds a corpus from the `incremental` module. That corpus needs the newest log format from the
-//! start. The `cells` module builds a site from two simulated clusters.
+//! start. The `cells` module builds a site from two simulated clusters. The `progress` module checks that scanning
+//! continues while a fault lasts.
 
 mod cells;
 mod cluster;
@@ -20,8 +21,10 @@ mod disk;
 mod incremental;
 mod lost_objects;
 mod maintenance;
+mod monitor;
 mod mounts;
 mod network;
+mod progress;
 mod random_jobs;
 mod reference;
 mod runtime;

@@ -62,6 +62,11 @@ impl Network {
         self.lock().cut.insert((from, to));
     }
 
+    pub(super) fn is_connected(&self, one: u64, other: u64) -> bool {
+        let inner = self.lock();
+        !inner.cut.contains(&(one, other)) && !inner.cut.contains(&(other, one))
+    }
+
     pub(super) fn degrade(&self, loss_permille: u64, max_latency_ms: u64) {
         let mut inner = self.lock();
         (inner.loss_permille, inner.max_latency_ms) = (loss_permille, max_latency_ms);

@@ -30,6 +30,8 @@ pub(super) struct Reference {
     last_checked: BTreeMap<u64, Option<LogId>>,
     /// Leases whose result has been committed.
     settled: BTreeSet<LeaseId>,
+    /// Number of committed scan results.
+    pub(super) scans: usize,
     /// A running hash of the trace.
     pub(super) trace: u64,
 }
@@ -102,6 +104,7 @@ impl Reference {
         {
             assert!(self.settled.insert(*lease), "the result of {lease} was committed twice");
         }
+        self.scans += events.iter().filter(|event| matches!(event, Event::SegmentDone { .. })).count();
         events.iter().for_each(maintenance::count);
         self.mix(events.len() as u64);
         events

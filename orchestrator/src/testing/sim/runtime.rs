@@ -107,6 +107,10 @@ pub(super) fn freeze(owner: u64) {
     });
 }
 
+pub(super) fn is_frozen(owner: u64) -> bool {
+    with(|executor| executor.frozen.contains_key(&owner))
+}
+
 /// Resumes the tasks of `owner`.
 pub(super) fn thaw(owner: u64) {
     let (parked, ready) = with(|executor| (executor.frozen.remove(&owner), Arc::clone(&executor.ready)));

@@ -77,6 +77,7 @@ impl WorkStealing {
             | LeaderMessage::Answer(_)
             | LeaderMessage::Revoke(_)
             | LeaderMessage::Watches(_)
+            | LeaderMessage::Tick(_)
             | LeaderMessage::SessionEnded(_) => {
                 unreachable!("the worker handles these itself")
             }

@@ -14,7 +14,7 @@ use types::{LeaseId, SessionId};
 
 use super::{
     cluster::Cluster,
-    runtime::Runtime,
+    runtime::{Runtime, is_frozen},
     stream::{self, Inbox, Stream},
     work_stealing::WorkStealing,
 };
@@ -23,7 +23,10 @@ use crate::{leader::Attached, raft::Instant};
 const CAPACITY: u32 = 3;
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 const WELCOME_TIMEOUT: Duration = Duration::from_secs(5);
-const SEND_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time within which a real worker that has lost its leader gives up on a silent member.
+const HURRIED_TIMEOUT: Duration = Duration::from_millis(2_200);
+/// Time within which a real worker notices that its leader is silent.
+const SILENCE_TIMEOUT: Duration = Duration::from_millis(4_500);
 
 /// Supplies the durations and results of simulated jobs.
 pub(super) trait Workload: Send + Sync {
@@ -69,6 +72,8 @@ pub(super) struct Worker {
     running: BTreeMap<(Instant, u64), (LeaseId, Vec<Message>)>,
     heartbeat: Duration,
     work_stealing: WorkStealing,
+    /// The members that could not be reached since the last handshake.
+    unreachable: BTreeSet<u64>,
 }
 
 impl Worker {
@@ -85,23 +90,41 @@ impl Worker {
             running: BTreeMap::new(),
             heartbeat: Duration::from_secs(1),
             work_stealing: WorkStealing::new(number),
+            unreachable: BTreeSet::new(),
         }
     }
 
     pub(super) async fn run(mut self) {
         loop {
-            for member in self.cluster.members() {
-                if let Some((attached, welcome, inbox)) = self.attach(member).await {
+            let mut members = self.cluster.members();
+            members.sort_by_key(|member| self.unreachable.contains(member));
+            for member in members {
+                let attached = self.attach(member).await;
+                let was_attached = attached.is_some();
+                if let Some((attached, welcome, inbox)) = attached {
+                    self.unreachable.clear();
                     self.serve(member, attached, welcome, inbox).await;
+                }
+                if self.can_reach(member) {
+                    self.unreachable.remove(&member);
+                } else {
+                    self.unreachable.insert(member);
+                }
+                if was_attached {
+                    break;
                 }
             }
             Runtime::sleep(RECONNECT_DELAY).await;
         }
     }
 
+    fn can_reach(&self, member: u64) -> bool {
+        self.cluster.network.is_connected(self.number, member) && !is_frozen(member)
+    }
+
     /// Opens a stream and waits for `Welcome`, which tells the worker whether its session was resumed.
     async fn attach(&mut self, member: u64) -> Option<(Attached, v1::Welcome, Inbox)> {
-        let handle = self.cluster.handle(member)?;
+        let process = self.cluster.process(member)?;
         let (to_worker, sent) = mpsc::channel(stream::BUFFER_SIZE);
         let stream =
             Stream { network: self.cluster.network.clone(), member, worker: self.number, rng: self.rng.fork() };
@@ -115,13 +138,19 @@ impl Worker {
         };
         let hello = async {
             self.cluster.network.transmit(self.number, member).await;
-            let attached = handle.attach(crate::leader::Registration { hello, tenant: None }, to_worker).await.ok()?;
+            process.observations.record_worker_contact();
+            if process.leader().is_some_and(|leader| self.unreachable.contains(&leader)) {
+                process.observations.record_stranded_worker();
+            }
+            let registration = crate::leader::Registration { hello, tenant: None };
+            let attached = process.handle.attach(registration, to_worker).await.ok()?;
             let mut inbox = stream.open(sent);
             let first = inbox.recv().await?;
             let Some(LeaderMessage::Welcome(welcome)) = first.message else { return None };
             Some((attached, welcome, inbox))
         };
-        Runtime::timeout(WELCOME_TIMEOUT, hello).await.ok()?
+        let is_hurried = !self.unreachable.is_empty() && !self.can_reach(member);
+        Runtime::timeout(if is_hurried { HURRIED_TIMEOUT } else { WELCOME_TIMEOUT }, hello).await.ok()?
     }
 
     /// Handles messages until the stream breaks or the session ends.
@@ -133,8 +162,14 @@ impl Worker {
             }
         }
         let mut beat = Instant::now() + self.heartbeat;
+        let mut give_up_at = Instant::now() + SILENCE_TIMEOUT;
         loop {
-            let next = self.running.keys().next().map_or(beat, |(at, _)| beat.min(*at));
+            if self.can_reach(member) {
+                give_up_at = Instant::now() + SILENCE_TIMEOUT;
+            } else if Instant::now() >= give_up_at {
+                return;
+            }
+            let next = self.running.keys().next().map_or(beat, |(at, _)| beat.min(*at)).min(give_up_at);
             let message = tokio::select! {
                 biased;
                 () = Runtime::sleep_until(next) => None,
@@ -178,12 +213,13 @@ impl Worker {
 
     /// Sends a message. Returns false if the stream is broken.
     async fn send(&mut self, member: u64, attached: Attached, message: Message) -> bool {
-        let Some(handle) = self.cluster.handle(member) else { return false };
+        let Some(process) = self.cluster.process(member) else { return false };
         let sent = async {
             self.cluster.network.transmit(self.number, member).await;
-            handle.send_worker_message(attached, message).await.is_ok()
+            process.observations.record_worker_contact();
+            process.handle.send_worker_message(attached, message).await.is_ok()
         };
-        Runtime::timeout(SEND_TIMEOUT, sent).await.unwrap_or(false) && !self.rng.one_in(400)
+        Runtime::timeout(SILENCE_TIMEOUT, sent).await.unwrap_or(false) && !self.rng.one_in(400)
     }
 
     /// Handles the leader's `Welcome` as a real worker does: resends unacknowledged requests, and requests jobs for the
@@ -214,7 +250,7 @@ impl Worker {
                 self.on_response(&response);
                 Vec::new()
             }
-            LeaderMessage::SessionEnded(_) => Vec::new(),
+            LeaderMessage::SessionEnded(_) | LeaderMessage::Tick(_) => Vec::new(),
             LeaderMessage::Watches(_) => panic!("worker {} runs no watches", self.number),
             LeaderMessage::Revoke(revoke) => self.revoke(revoke.lease.unwrap().into()),
             message @ (LeaderMessage::AskForPiece(_)

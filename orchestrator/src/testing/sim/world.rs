@@ -23,10 +23,10 @@ use super::{
 };
 use crate::raft::Instant;
 
-const MEMBERS: [u64; 3] = [1, 2, 3];
+pub(super) const MEMBERS: [u64; 3] = [1, 2, 3];
 /// Network IDs of the workers, distinct from those of members.
-const WORKERS: [u64; 3] = [11, 12, 13];
-const CLIENT: u64 = 10;
+pub(super) const WORKERS: [u64; 3] = [11, 12, 13];
+pub(super) const CLIENT: u64 = 10;
 /// Timeout for convergence after the faults stop. Covers the longest backoffs.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(900);
 
@@ -99,11 +99,11 @@ impl World {
         self.cluster.with_state(|state| self.shared.mounts().check(state));
     }
 
-    fn start(&self, member: u64) {
+    pub(super) fn start(&self, member: u64) {
         self.cluster.start(member, |_| {});
     }
 
-    fn start_worker(&mut self, worker: u64) {
+    pub(super) fn start_worker(&mut self, worker: u64) {
         let (cluster, shared) = (Arc::clone(&self.cluster), Arc::clone(&self.shared));
         spawn_for(worker, Worker::new(worker, cluster, shared, self.rng.fork()).run());
     }

@@ -1,0 +1,58 @@
+//! Connects the monitor to the other members and to the object storage.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use futures::future::BoxFuture;
+use protocol::{
+    Channel,
+    v1::{self, cluster_client::ClusterClient},
+};
+
+use super::{Replica, monitor::Remote};
+use crate::{maintenance::retention::storage_time, storage::Storage};
+
+pub(crate) struct GrpcRemote {
+    replica: Arc<Replica>,
+    storage: Arc<Storage>,
+    /// The connections whose last request succeeded, by member.
+    channels: Mutex<BTreeMap<u64, Channel>>,
+}
+
+impl GrpcRemote {
+    pub(crate) fn new(replica: Arc<Replica>, storage: Arc<Storage>) -> Self {
+        Self { replica, storage, channels: Mutex::default() }
+    }
+
+    fn channels(&self) -> MutexGuard<'_, BTreeMap<u64, Channel>> {
+        self.channels.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Remote for GrpcRemote {
+    fn status(&self, member: u64) -> BoxFuture<'_, Option<v1::StatusResponse>> {
+        Box::pin(async move {
+            let known = self.channels().remove(&member);
+            let channel = known.or_else(|| self.replica.dialer.channel(&self.replica.member(member)?.address).ok())?;
+            let request = v1::StatusRequest { brief: true, tenant: String::new() };
+            let status = ClusterClient::new(channel.clone()).status(request).await.ok()?.into_inner();
+            if (status.node_id, &status.cluster_id) != (member, &self.replica.identity.cluster_id) {
+                return None; // another node has taken over the address
+            }
+            let mut channels = self.channels();
+            channels.retain(|member, _| self.replica.member(*member).is_some());
+            channels.insert(member, channel);
+            Some(status)
+        })
+    }
+
+    fn storage_clock(&self) -> BoxFuture<'_, Option<v1::ClockReading>> {
+        Box::pin(async move {
+            let now = storage_time(&self.storage, &self.replica.identity.cluster_id).await?;
+            let is_local = self.storage.store.url().starts_with("file:");
+            Some(v1::ClockReading { now_ms: now.0, machine: if is_local { service::clock::machine_id() } else { 0 } })
+        })
+    }
+}

@@ -3,7 +3,7 @@
 //! Cells enforce ownership themselves, so an outdated entry costs only a redirect.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
     time::Duration,
 };
@@ -38,6 +38,8 @@ pub(crate) struct Directory {
 #[derive(Default)]
 struct Cache {
     placed: BTreeMap<Tenant, Owner>,
+    /// The placed tenants that no cell has served yet.
+    new: BTreeSet<Tenant>,
     /// Tenant locations that cells have reported and that are newer than the stored placement. Each entry includes the
     /// time of the report.
     reported: BTreeMap<Tenant, (Owner, Instant)>,
@@ -54,6 +56,12 @@ impl Directory {
 
     pub(crate) fn owner(&self, tenant: &Tenant) -> Option<Owner> {
         self.read().owner(tenant).cloned()
+    }
+
+    /// Returns whether a cell has served the tenant, so that it must not be treated as empty.
+    pub(crate) fn has_state(&self, tenant: &Tenant) -> bool {
+        let cache = self.read();
+        cache.reported.contains_key(tenant) || (cache.placed.contains_key(tenant) && !cache.new.contains(tenant))
     }
 
     /// Records that a cell has reported `owner` as the tenant's location. Ignores the report if a newer location is
@@ -121,6 +129,10 @@ impl Directory {
         cache.error = read.as_ref().err().map(|status| status.message().to_owned());
         match read.map_err(|status| failing(status.message()))? {
             Some(placement) => {
+                if cache.read_at.is_none_or(|newest| newest <= started) {
+                    let new = placement.tenants.iter().filter(|(_, placed)| !placed.has_state());
+                    cache.new = new.map(|(tenant, _)| tenant.clone()).collect();
+                }
                 cache.replace(owners(&placement), started);
                 Ok(())
             }

@@ -68,6 +68,7 @@ pub(crate) enum SiteCall {
     MoveTenant,
     AbortMove,
     PinTenant,
+    ResetTenant,
 }
 
 /// Functions that read and set the tenant field of an encoded request.
@@ -172,6 +173,7 @@ static ROUTES: &[Route] = routes! {
     "Site/MoveTenant" => Rule::Site(SiteCall::MoveTenant),
     "Site/AbortMove" => Rule::Site(SiteCall::AbortMove),
     "Site/PinTenant" => Rule::Site(SiteCall::PinTenant),
+    "Site/ResetTenant" => Rule::Site(SiteCall::ResetTenant),
 };
 
 /// Returns the routing rule for the gRPC method at `path`.

@@ -7,6 +7,7 @@ use protocol::{
     client::{Moved, failing},
     v1::{self, TenancyPhase},
 };
+use site::{has_copy, lost_message};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 use types::{Name, Tenant};
@@ -59,6 +60,11 @@ impl<'a> CellLookup<'a> {
         self.owner.as_ref().map(|owner| cells.get(&owner.cell)).transpose()
     }
 
+    /// Returns the tenant if a cell has served it before.
+    pub(crate) fn existing_tenant(&self) -> Option<&'a Tenant> {
+        self.router.directory.has_state(self.tenant).then_some(self.tenant)
+    }
+
     /// Handles a redirect, in which `cell` reports that it does not serve the tenant. Fails once the call has reached
     /// its maximum waiting time.
     pub(crate) async fn follow(&mut self, cell: &Name, moved: Moved) -> Result<(), Error> {
@@ -79,11 +85,16 @@ impl<'a> CellLookup<'a> {
             if is_first {
                 return Ok(());
             }
-        } else if self.checked_at.elapsed() >= RECHECK_INTERVAL {
+        }
+        if self.checked_at.elapsed() >= RECHECK_INTERVAL {
             // Ask all cells, because this cell may still be importing the tenant from its owner. If no cell has the
             // tenant, place it again: a router may have stopped after updating the placement but before the cell
             // claimed the tenant.
-            if !self.survey().await.found && self.effect != Effect::Read {
+            let survey = self.survey().await;
+            if survey.is_without_copy && self.existing_tenant().is_some() {
+                return Err(Error::Unavailable { cell: cell.clone(), message: lost_message(self.tenant) });
+            }
+            if !survey.found && self.effect != Effect::Read {
                 let _ = self.place(SURVEY_TIMEOUT).await;
             }
             self.checked_at = Instant::now();
@@ -140,14 +151,15 @@ impl<'a> CellLookup<'a> {
     async fn survey(&self) -> Survey {
         let cells = self.router.cells.all();
         let requests: Vec<_> = cells.iter().map(|cell| self.tenancy_at(cell)).collect();
-        let mut survey = Survey { found: false, is_absent: true };
+        let mut survey = Survey { found: false, is_absent: true, is_without_copy: true };
         for (cell, response) in cells.iter().zip(join_all(requests).await) {
             let Ok(tenancy) = response else {
-                survey.is_absent = false;
+                (survey.is_absent, survey.is_without_copy) = (false, false);
                 continue;
             };
             let Some(tenancy) = tenancy else { continue };
             survey.is_absent = false;
+            survey.is_without_copy &= !has_copy(&tenancy);
             if is_served(&tenancy) {
                 self.router.directory.report(self.tenant, Owner { cell: cell.name.clone(), epoch: tenancy.epoch });
                 survey.found = true;
@@ -169,6 +181,8 @@ struct Survey {
     found: bool,
     /// Every cell has responded, and none knows the tenant.
     is_absent: bool,
+    /// Every cell has responded, and none has the tenant's state.
+    is_without_copy: bool,
 }
 
 fn is_served(tenancy: &v1::Tenancy) -> bool {

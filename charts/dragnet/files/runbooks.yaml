@@ -567,8 +567,9 @@ DragnetTenantUnavailable: |
   1. Bring back every unreachable cell. The controller needs both cells to finish a move, and the other cells to confirm
      the tenants of a restored one.
   2. If the tenant is moving, continue with DragnetTenantNotActivated.
-  3. If its cell was restored from a backup that predates the tenant's arrival, restore a newer backup. If there is
-     none, restore the tenant's previous cell from a backup that was taken before the move.
+  3. If the tenant is lost, restore a newer backup of its cell. If there is none,
+     restore the tenant's previous cell from a backup that was taken before the move. If no backup has the tenant, start
+     over with `dragnet tenant reset`.
 DragnetVolumeFillingUp: |
   What to look at
 

@@ -106,7 +106,8 @@ by_tenant!(
     ListTenantsRequest,
     MoveTenantRequest,
     AbortMoveRequest,
-    PinTenantRequest
+    PinTenantRequest,
+    ResetTenantRequest
 );
 
 /// Implements `TenantScoped` for cluster-wide requests.

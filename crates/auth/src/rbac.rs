@@ -98,6 +98,7 @@ pub const RPC_RULES: &[RpcRule] = &[
     cluster_scoped("Site/MoveTenant", &[Admin]),
     cluster_scoped("Site/AbortMove", &[Admin]),
     cluster_scoped("Site/PinTenant", &[Admin]),
+    cluster_scoped("Site/ResetTenant", &[Admin]),
     cluster_scoped("Tenancies/ListTenancies", &[Admin, Router]),
     cluster_scoped("Tenancies/ClaimTenant", &[Admin, Router]),
     cluster_scoped("Tenancies/JoinSite", &[Admin]),

@@ -25,15 +25,16 @@ impl Site {
             placement = self.update(|placement| placement.place(&file, tenant, &files)).await?;
         }
         let placed = placement.tenants.get(tenant).ok_or_else(|| no_such_tenant(tenant))?;
-        // Claim only a tenant that has never moved. If a tenant moved to this cell and the cell lacks it, its data was
-        // lost, and a claim would replace it with an empty tenant.
-        if placed.epoch == FIRST_EPOCH {
-            match self.claim(tenant, &placed.cell).await {
+        // Claim only a new tenant. A claim would replace a lost tenant with an empty one.
+        if !placed.has_state() {
+            match self.claim(tenant, &placed.cell, FIRST_EPOCH).await {
                 // The cell already has a record of the tenant. It will either serve the caller's request or redirect
                 // it.
                 Err(status) if is_race(&status) => {}
                 result => result?,
             }
+            let record = |placement: &mut Placement| placement.tenant_mut(tenant).map(|it| it.was_served = true);
+            self.update(record).await?;
         }
         Ok(placed.cell.clone())
     }
@@ -56,9 +57,9 @@ impl Site {
         Ok(files.collect())
     }
 
-    pub(crate) async fn claim(&self, tenant: &Tenant, cell: &Name) -> Result<(), Status> {
+    pub(crate) async fn claim(&self, tenant: &Tenant, cell: &Name, epoch: u64) -> Result<(), Status> {
         let allowed_prefixes = self.file().allowed_prefixes(tenant);
-        let request = v1::ClaimTenantRequest { tenant: tenant.to_string(), epoch: FIRST_EPOCH, allowed_prefixes };
+        let request = v1::ClaimTenantRequest { tenant: tenant.to_string(), epoch, allowed_prefixes };
         self.cells.cell(cell)?.claim_tenant(request).await
     }
 
@@ -84,12 +85,14 @@ impl Site {
             }
             let files = survey.tenancies(tenant).into_iter().find(|(_, tenancy)| has_tenant(tenancy));
             let files = files.map(|(_, tenancy)| tenancy.files);
+            let lost = placed.open_move.is_none() && survey.has_lost(tenant, placed);
             response.tenants.push(v1::PlacedTenant {
                 tenant: tenant.to_string(),
                 cell: placed.cell.to_string(),
                 epoch: placed.epoch,
                 pinned_to: placed.pinned_to.as_ref().map(ToString::to_string).unwrap_or_default(),
-                files: files.or_else(|| survey.cells.contains_key(&placed.cell).then_some(0)),
+                files: files.or_else(|| (!lost && survey.cells.contains_key(&placed.cell)).then_some(0)),
+                lost,
                 r#move: self.describe_move(tenant, placed).await,
             });
         }
@@ -160,7 +163,7 @@ impl Site {
     }
 }
 
-fn parse<T: FromStr<Err = NameError>>(name: &str) -> Result<T, Status> {
+pub(crate) fn parse<T: FromStr<Err = NameError>>(name: &str) -> Result<T, Status> {
     name.parse().map_err(|error: NameError| Status::invalid_argument(error.to_string()))
 }
 

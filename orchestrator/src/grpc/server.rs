@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use protocol::{
-    ADDRESSEE_METADATA, MAX_MESSAGE_BYTES,
+    ADDRESSEE_METADATA, EXISTING_TENANT_METADATA, MAX_MESSAGE_BYTES,
     v1::{
         alerts_server::AlertsServer, approvals_server::ApprovalsServer, batch_server::BatchServer,
         cluster_server::ClusterServer, discovery_server::DiscoveryServer, feeds_server::FeedsServer,
@@ -14,15 +14,18 @@ use protocol::{
         triage_server::TriageServer, worker_server::WorkerServer,
     },
 };
+use scheduling::Phase;
 use tokio::net::TcpListener;
 use tonic::{
     Request, Status,
     service::{Routes, interceptor::InterceptedService},
 };
+use types::Tenant;
 
 use crate::{
     audit,
     auth::{self, Authenticator},
+    cluster::Replica,
     node::Node,
 };
 
@@ -50,7 +53,12 @@ fn routes(node: &Arc<Node>) -> Routes {
     }
     let tenancies = service!(TenanciesServer, tenancies).max_decoding_message_size(super::tenancies::MAX_REQUEST_BYTES);
     let search = service!(SearchServer, super::search::Service::new(Arc::clone(node)));
-    let addressee = || check_addressee(node.replica.advertise.clone());
+    let addressee = || {
+        let (check_addressee, replica) = (check_addressee(node.replica.advertise.clone()), Arc::clone(&node.replica));
+        move |request: Request<()>| {
+            check_addressee(request).and_then(|request| check_existing_tenant(&replica, request))
+        }
+    };
     Routes::new(service!(RaftServer, raft))
         .add_service(service!(ClusterServer, cluster))
         .add_service(InterceptedService::new(service!(ScanServer, scan), addressee()))
@@ -84,6 +92,20 @@ fn check_addressee(address: String) -> impl Fn(Request<()>) -> Result<Request<()
         let refused =
             || Status::unavailable(format!("{address} belongs to a different cluster than the client requested"));
         if is_addressee { Ok(request) } else { Err(refused()) }
+    }
+}
+
+/// Rejects a call if its metadata names a tenant that the caller knows to exist, but that this cell has never heard of.
+/// The cell has then lost the tenant, which must not look empty.
+fn check_existing_tenant(replica: &Replica, request: Request<()>) -> Result<Request<()>, Status> {
+    let named: Option<Tenant> =
+        request.metadata().get(EXISTING_TENANT_METADATA).and_then(|name| name.to_str().ok()?.parse().ok());
+    let is_known =
+        |tenant: &Tenant| replica.view.read(|it| it.tenancy(tenant).is_some_and(|it| it.phase != Phase::Absent));
+    match named.filter(|tenant| !is_known(tenant)) {
+        None => Ok(request),
+        Some(tenant) if replica.raft.is_leader() => Err(protocol::client::moving(tenant.0.as_str())),
+        Some(_) => Err(replica.redirect()),
     }
 }
 

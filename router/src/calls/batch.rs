@@ -99,7 +99,10 @@ impl Call {
             };
             let writes = pending.iter().map(|(_, write)| write.clone()).collect();
             let source = Source::Message(encode(&v1::BatchWriteRequest { writes }));
-            let moved = match cell.call(self.route.path, self.forwarded.as_ref(), &source).await {
+            let moved = match cell
+                .call_about(search.existing_tenant(), self.route.path, self.forwarded.as_ref(), &source)
+                .await
+            {
                 Ok(reply) => take_results(decode(&reply.single().await?)?, pending, results)?,
                 Err(Error::Rejected(status)) => Some(moved_hint(&status).ok_or(status)?),
                 Err(error) => return Err(error),

@@ -1,4 +1,4 @@
-//! Handles the calls of the `Site` gRPC service, which list, move and pin tenants.
+//! Handles the calls of the `Site` gRPC service, which list, move, pin and reset tenants.
 
 use bytes::Bytes;
 use protocol::v1;
@@ -27,6 +27,7 @@ impl Call {
             SiteCall::MoveTenant => encode(&site.move_tenant(decode(request)?, &user).await?),
             SiteCall::AbortMove => encode(&site.abort_move(decode(request)?, &user).await?),
             SiteCall::PinTenant => encode(&site.pin_tenant(decode(request)?, &user).await?),
+            SiteCall::ResetTenant => encode(&site.reset_tenant(decode(request)?, &user).await?),
         })
     }
 }

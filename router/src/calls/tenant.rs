@@ -5,6 +5,7 @@ use std::{future::ready, time::Duration};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use protocol::{
+    CELL_METADATA,
     client::moved_hint,
     v1::{self, scan_file_request::Part},
 };
@@ -47,7 +48,15 @@ impl Call {
 
     pub(super) async fn read(&self, field: TenantField, without_tenant: WithoutTenant, request: Bytes) -> Outcome {
         match self.scope((field.get)(&request)?, &request).await? {
-            Scope::One(tenant) => Ok(Response::new(self.read_tenant(&tenant, request).await?.boxed())),
+            Scope::One(tenant) => {
+                let reply = self.read_tenant(&tenant, request).await?;
+                let cell = reply.cell.name.as_str().parse();
+                let mut response = Response::new(reply.boxed());
+                if let Ok(cell) = cell {
+                    response.metadata_mut().insert(CELL_METADATA, cell);
+                }
+                Ok(response)
+            }
             Scope::All => self.read_all(field, without_tenant, request).await,
             Scope::Invalid => self.forward_to_any_cell(&Source::Message(request)).await,
         }
@@ -125,7 +134,7 @@ impl Call {
         loop {
             // If the tenant does not exist, any cell can respond, because cells treat an unknown tenant as empty.
             let cell = search.cell().await?.map_or_else(|| self.router.cells.any(), Ok)?;
-            match cell.call(path, self.forwarded.as_ref(), source).await {
+            match cell.call_about(search.existing_tenant(), path, self.forwarded.as_ref(), source).await {
                 Err(Error::Rejected(status)) => search.follow(&cell.name, moved_hint(&status).ok_or(status)?).await?,
                 other => return other,
             }

@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use protocol::{
-    CALLER_METADATA, FAILING_METADATA, MAX_MESSAGE_BYTES,
+    CALLER_METADATA, EXISTING_TENANT_METADATA, FAILING_METADATA, MAX_MESSAGE_BYTES,
     client::{is_retryable, is_transport_error, leader_hint},
 };
 use site::Connections;
@@ -19,7 +19,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 use tonic::{Code, Request, Status, Streaming, client::Grpc, metadata::AsciiMetadataValue};
-use types::Name;
+use types::{Name, Tenant};
 
 use super::{
     leader::{DOWN_AFTER, Leader},
@@ -93,6 +93,17 @@ impl Cell {
         caller: Option<&AsciiMetadataValue>,
         source: &Source,
     ) -> Result<Reply, Error> {
+        self.call_about(None, path, caller, source).await
+    }
+
+    /// Like [`Self::call`], but the cell rejects the call if it has never heard of the tenant `existing`.
+    pub(crate) async fn call_about(
+        self: &Arc<Self>,
+        existing: Option<&Tenant>,
+        path: &'static str,
+        caller: Option<&AsciiMetadataValue>,
+        source: &Source,
+    ) -> Result<Reply, Error> {
         let (permits, time_limit) = match source {
             Source::Message(_) if path == "/dragnet.v1.Feeds/PollFeed" => (&self.calls, POLL_TIMEOUT),
             Source::Message(message) => {
@@ -114,6 +125,9 @@ impl Cell {
             let mut request = Request::new(messages);
             if let Some(caller) = caller {
                 request.metadata_mut().insert(CALLER_METADATA, caller.clone());
+            }
+            if let Some(tenant) = existing.and_then(|tenant| tenant.0.as_str().parse().ok()) {
+                request.metadata_mut().insert(EXISTING_TENANT_METADATA, tenant);
             }
             let sent = tokio::select! {
                 biased;

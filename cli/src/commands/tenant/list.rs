@@ -19,7 +19,7 @@ pub(super) async fn run(ctx: &mut Context) -> Result<()> {
         return tenants.iter().try_for_each(|placed| {
             ctx.out.object(&json!({ "tenant": {
                 "name": placed.tenant, "cell": placed.cell, "epoch": placed.epoch,
-                "pinned_to": row::non_empty(&placed.pinned_to), "files": placed.files,
+                "pinned_to": row::non_empty(&placed.pinned_to), "files": placed.files, "lost": placed.lost,
                 "move": placed.r#move.as_ref().map(row::json),
             }}))
         });
@@ -49,7 +49,7 @@ fn tenant_table(tenants: &[v1::PlacedTenant]) -> Table {
         table.row([
             placed.tenant.clone(),
             placed.cell.clone(),
-            placed.files.map_or("?".to_owned(), count),
+            placed.files.map_or(if placed.lost { "lost" } else { "?" }.to_owned(), count),
             row::non_empty(&placed.pinned_to).unwrap_or("-").to_owned(),
             placed.r#move.as_ref().map_or("-".to_owned(), |it| format!("{} to {}: {}", it.from, it.to, row::text(it))),
         ]);

@@ -1,4 +1,4 @@
-//! `dragnet tenant`: lists, moves and pins the tenants of a site, and restricts their corpora.
+//! `dragnet tenant`: lists, moves, pins and resets the tenants of a site, and restricts their corpora.
 
 mod list;
 mod moves;
@@ -60,6 +60,18 @@ Example:
         /// Name of the tenant
         name: Tenant,
     },
+    /// Replace a lost tenant with an empty one
+    #[command(after_help = "\
+Requires an admin of all tenants. A tenant is lost if no cell has its state, for example because its cell was restored \
+from a backup that predates the tenant. Use this command only if no backup has the tenant: afterwards, a restored copy \
+is discarded. It refuses to change a tenant that is not lost.
+
+Example:
+  dragnet tenant reset red")]
+    Reset {
+        /// Name of the tenant
+        name: Tenant,
+    },
     /// Restrict a tenant's corpora to the given directories or bucket prefixes
     #[command(after_help = "\
 Requires an admin of all tenants. Connect to a cluster, or to the tenant's cell. The list replaces the previous one. \
@@ -87,6 +99,7 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
         Command::Move(args) => moves::run(args, ctx).await,
         Command::Pin { name, cell } => pin(&name, Some(&cell), ctx).await,
         Command::Unpin { name } => pin(&name, None, ctx).await,
+        Command::Reset { name } => reset(&name, ctx).await,
         Command::Restrict { name, prefixes, anywhere } => {
             restrict::run(&name, (!anywhere).then_some(prefixes.as_slice()), ctx).await
         }
@@ -107,6 +120,16 @@ async fn pin(tenant: &Tenant, cell: Option<&Name>, ctx: &mut Context) -> Result<
         ctx.out.line(format!("it is moving there; follow it with: dragnet tenant move {tenant} --to {cell}"))?;
     }
     Ok(())
+}
+
+async fn reset(tenant: &Tenant, ctx: &mut Context) -> Result<()> {
+    let request = v1::ResetTenantRequest { tenant: tenant.to_string() };
+    let response = call(ctx, request, async |mut client, request| client.reset_tenant(request).await).await;
+    let cell = response.with_context(|| format!("failed to reset tenant {tenant}"))?.cell;
+    if ctx.out.is_json() {
+        return ctx.out.object(&json!({ "tenant": tenant, "cell": cell }));
+    }
+    ctx.out.line(format!("tenant {tenant} is now empty on cell {cell}; add its corpora and rules again"))
 }
 
 async fn fetch_tenants(ctx: &Context, tenant: String) -> Result<v1::ListTenantsResponse> {

@@ -16,7 +16,7 @@ use super::{
     records::{Observations, record},
     recovery::{Correction, corrections},
 };
-use crate::{Placement, Site, cell::is_race, survey::Survey};
+use crate::{Placement, Site, cell::is_race, placement::FIRST_EPOCH, survey::Survey};
 
 /// Maximum number of corrective requests to send to cells in one reconciliation pass. The requests are sent
 /// concurrently, and the next pass follows soon.
@@ -164,7 +164,7 @@ async fn correct(site: &Site, cell: &Name, tenant: &Tenant, correction: &Correct
         })
     };
     match correction {
-        Correction::Claim => site.claim(tenant, cell).await?,
+        Correction::Claim => site.claim(tenant, cell, FIRST_EPOCH).await?,
         Correction::Restrict(prefixes) => {
             let allowed_prefixes = Some(prefixes.clone());
             client

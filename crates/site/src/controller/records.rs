@@ -67,6 +67,7 @@ pub(super) fn record(placement: &mut Placement, observations: &Observations<'_>,
         let Some(mut placed) = placement.tenants.get(tenant).cloned().or_else(|| adopt(&tenancies)) else { continue };
         let epochs = tenancies.iter().flat_map(|(_, it)| [it.epoch, it.move_epoch, it.aborted_through]);
         placed.last_epoch = epochs.fold(placed.last_epoch, u64::max);
+        placed.was_served |= tenancies.iter().any(|(cell, tenancy)| **cell == placed.cell && has_tenant(tenancy));
         if placed.open_move.is_none() {
             if let [(cell, tenancy)] = observations.servers(tenant)[..]
                 && (tenancy.epoch > placed.epoch || (observations.is_complete() && observations.is_stable(tenant)))

@@ -14,7 +14,7 @@ use super::{health::Diagnosis, records::Observations};
 use crate::{
     SiteFile,
     cell::{has_tenant, is_staging},
-    placement::FIRST_EPOCH,
+    lost_message,
 };
 
 /// A request to one cell about one tenant.
@@ -45,10 +45,11 @@ pub(super) fn corrections(
             diagnosis.problems.insert(format!(
                 "tenant {tenant} is on cell {cell}, which is no longer listed; add that cell to the site file again"
             ));
-        } else if is_reachable && is_unknown && placed.epoch == FIRST_EPOCH {
+        } else if is_reachable && is_unknown && !placed.has_state() {
             corrections.push((placed.cell.clone(), Correction::Claim));
         } else if is_reachable && servers.is_empty() && observations.is_stable(tenant) {
             diagnosis.unavailable.insert(tenant.clone());
+            diagnosis.problems.extend(observations.survey.has_lost(tenant, placed).then(|| lost_message(tenant)));
         }
     }
     if let Some(wanted) = file.allowed_prefixes(tenant) {

@@ -46,6 +46,9 @@ pub struct PlacedTenant {
     pub epoch: u64,
     /// The highest epoch that any attempt to move the tenant has used.
     pub last_epoch: u64,
+    /// Whether a cell has served the tenant.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_served: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pinned_to: Option<Name>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -56,7 +59,12 @@ pub struct PlacedTenant {
 
 impl PlacedTenant {
     pub(crate) fn new(cell: Name, epoch: u64) -> Self {
-        Self { cell, epoch, last_epoch: epoch, pinned_to: None, open_move: None, last_move: None }
+        Self { cell, epoch, last_epoch: epoch, was_served: false, pinned_to: None, open_move: None, last_move: None }
+    }
+
+    /// Returns whether the tenant may have state. If no cell has such a tenant, it is lost rather than new.
+    pub fn has_state(&self) -> bool {
+        self.was_served || self.epoch != FIRST_EPOCH
     }
 
     /// Returns whether the tenant is on the cell or moving to it.
@@ -166,7 +174,7 @@ impl Placement {
     }
 
     /// Checks that a tenant may be put on a cell.
-    fn check_destination(&self, file: &SiteFile, tenant: &Tenant, cell: &Name) -> Result<(), Status> {
+    pub(crate) fn check_destination(&self, file: &SiteFile, tenant: &Tenant, cell: &Name) -> Result<(), Status> {
         let Some(config) = file.cells.get(cell) else {
             let names: Vec<_> = file.cells.keys().map(Name::as_str).collect();
             return Err(Status::not_found(format!("there is no cell {cell}; the site has {}", names.join(", "))));
@@ -183,7 +191,7 @@ impl Placement {
         }
     }
 
-    fn tenant_mut(&mut self, tenant: &Tenant) -> Result<&mut PlacedTenant, Status> {
+    pub(crate) fn tenant_mut(&mut self, tenant: &Tenant) -> Result<&mut PlacedTenant, Status> {
         self.tenants.get_mut(tenant).ok_or_else(|| no_such_tenant(tenant))
     }
 }

@@ -2,6 +2,8 @@
 
 mod clients;
 mod failover;
+mod frozen;
 mod hunt;
+mod lost;
 mod moves;
 mod site;

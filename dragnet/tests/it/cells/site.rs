@@ -8,6 +8,7 @@ use std::{
     process::{Child, Output, Stdio},
 };
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -99,6 +100,22 @@ impl Site {
     pub(super) fn restart_killed(&mut self) {
         self.start_stopped();
         self.await_voters();
+    }
+
+    /// Replaces the only member of a cell with one that is restored from the backups at `url`.
+    pub(super) fn restore(&mut self, cell: &str, url: &str) {
+        let name = format!("member-{}", self.cells[cell][0]);
+        self.kill(&name);
+        fs::remove_dir_all(self.path(&name)).unwrap();
+        let args = &mut self.programs.get_mut(&name).unwrap().args;
+        args.retain(|arg| arg != "--bootstrap");
+        args.extend(["--restore".to_owned(), url.to_owned()]);
+        self.restart_killed();
+    }
+
+    /// Sends a signal to a program.
+    pub(super) fn signal(&self, name: &str, signal: Signal) {
+        kill_process(Pid::from_child(self.programs[name].child.as_ref().unwrap()), signal).unwrap();
     }
 
     fn await_voters(&self) {

@@ -9,7 +9,7 @@ use super::{survey, without};
 use crate::{
     controller::{
         health::Diagnosis,
-        records::Observations,
+        records::{Observations, record},
         recovery::{Correction, corrections},
     },
     survey::Survey,
@@ -33,6 +33,17 @@ fn only_a_tenant_that_never_moved_is_created_empty() {
     assert_eq!(plan_red("a", 1, &empty), [(name("a"), Correction::Claim)]);
     let (corrections, diagnosis) = plan(("red", "a", 2), &empty, &empty);
     assert_eq!((corrections, diagnosis.unavailable), (vec![], [tenant("red")].into()));
+}
+
+#[test]
+fn tenant_that_a_cell_has_served_is_lost_rather_than_created_again() {
+    let (mut placed, served, empty) = (placement(&[("red", "a", 1)]), survey([("a", serving(1))]), survey([]));
+    let before = placed.clone();
+    record(&mut placed, &Observations { placement: &before, survey: &served, previous: &served }, 0);
+    let (observations, mut diagnosis) =
+        (Observations { placement: &placed, survey: &empty, previous: &empty }, Diagnosis::default());
+    assert_eq!(corrections(&file(), &observations, &tenant("red"), &mut diagnosis), []);
+    assert_eq!(diagnosis.problems, [crate::lost_message(&tenant("red"))].into());
 }
 
 #[test]

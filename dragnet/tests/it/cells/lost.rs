@@ -1,0 +1,51 @@
+//! Tests tenants whose cell is restored from a backup that does not have them.
+
+use std::fs;
+
+use super::site::Site;
+use crate::cluster::{stderr, stdout};
+
+#[test]
+fn lost_tenant_is_unavailable_until_it_is_restored_or_reset() {
+    let mut site = Site::start(1, "", "");
+    let back_up = |site: &Site, cell: &str| {
+        let dir = site.path(&format!("backups-{cell}"));
+        fs::create_dir(&dir).unwrap();
+        let url = format!("file://{}", dir.display());
+        assert!(site.run_in(cell, &["cluster", "backup", "--to", &url]).status.success());
+        url
+    };
+    let add = |site: &Site, tenant| site.run(&["corpus", "add", "files", "files", "--tenant", tenant]);
+    let list = |site: &Site, tenant| site.run(&["corpus", "list", "--json", "--tenant", tenant]);
+    fs::create_dir(site.path("files")).unwrap();
+    site.place("moved", "a");
+    assert!(add(&site, "moved").status.success());
+    site.place("kept", "b");
+    assert!(add(&site, "kept").status.success());
+    let (backup_a, backup_b) = (back_up(&site, "a"), back_up(&site, "b"));
+    site.place("new", "b");
+    assert!(add(&site, "new").status.success());
+    site.objects(&["tenant", "move", "moved", "--to", "b"]);
+    assert!(stderr(&site.run(&["tenant", "reset", "new"])).contains("is not lost"));
+
+    site.restore("b", &backup_b);
+    std::thread::scope(|scope| {
+        let site = &site;
+        let calls =
+            ["moved", "new"].map(|it| (it, [scope.spawn(move || list(site, it)), scope.spawn(move || add(site, it))]));
+        for (tenant, calls) in calls {
+            for output in calls.map(|call| call.join().unwrap()) {
+                let advice = format!("dragnet tenant reset {tenant}");
+                assert!(!output.status.success() && stderr(&output).contains(&advice), "{output:?}");
+            }
+        }
+    });
+    assert_eq!(["moved", "new", "kept"].map(|tenant| site.tenant(tenant)["lost"] == true), [true, true, false]);
+
+    site.objects(&["tenant", "reset", "new"]);
+    assert_eq!(site.objects(&["corpus", "list", "--tenant", "new"]).len(), 0);
+    assert!(add(&site, "new").status.success());
+
+    site.restore("a", &backup_a);
+    site.wait_for("the tenant is back", || stdout(&list(&site, "moved")).contains("files").then_some(()));
+}

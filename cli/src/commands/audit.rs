@@ -72,11 +72,15 @@ enum BatchOutcome {
     ArchiveUnreadable(String),
     /// The request failed. It can be retried without skipping a record or printing one twice.
     Failed(client::Error),
+    /// The tenant has moved to a cell with another audit log. The string is the error message.
+    Moved(String),
 }
 
 struct Printer {
     /// The log index up to which all records have been printed.
     after: u64,
+    /// The cell whose log `after` refers to, if the records come through a router.
+    cell: Option<String>,
     follow: bool,
     table: Table,
     has_rows: bool,
@@ -102,6 +106,7 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
                 }
                 (last_response, is_waiting) = (Some(Instant::now()), true);
             }
+            BatchOutcome::Moved(message) => bail!(message),
             BatchOutcome::Failed(error) if error.is_rejected() => return Err(error.into()),
             BatchOutcome::Failed(_) if last_response.is_some_and(|at| at.elapsed() < RECONNECT_TIMEOUT) => {}
             BatchOutcome::Failed(error) => return Err(error.into()),
@@ -121,16 +126,20 @@ impl Printer {
             ("ABOUT", Align::Left),
             ("RESULT", Align::Left),
         ]);
-        Self { after, follow, table, has_rows: false }
+        Self { after, cell: None, follow, table, has_rows: false }
     }
 
     /// Requests and prints new audit records. A failed request is returned as `BatchOutcome::Failed`, so an `Err`
     /// always means that printing failed.
     async fn print_new_records(&mut self, ctx: &mut Context) -> Result<BatchOutcome> {
-        let mut stream = match ctx.cluster.audit(self.after).await {
-            Ok(stream) => stream,
+        let (cell, mut stream) = match ctx.cluster.audit_with_cell(self.after).await {
+            Ok(response) => response,
             Err(error) => return Ok(BatchOutcome::Failed(error)),
         };
+        if let Some(moved) = moved_message(self.cell.as_deref(), cell.as_deref(), self.after) {
+            return Ok(BatchOutcome::Moved(moved));
+        }
+        self.cell = cell.or(self.cell.take());
         let mut outcome = BatchOutcome::Complete;
         // A request can resume only after a whole log entry, so the records of one entry are printed together.
         let mut entry: Vec<v1::AuditRecord> = Vec::new();
@@ -179,6 +188,15 @@ impl Printer {
         }
         out.flush()
     }
+}
+
+/// Returns an error message if records now come from another cell. Continuing at the same index would skip records.
+fn moved_message(before: Option<&str>, now: Option<&str>, after: u64) -> Option<String> {
+    let (before, now) = before.zip(now).filter(|(before, now)| before != now)?;
+    Some(format!(
+        "the tenant has moved from cell {before} to cell {now}, which has its own audit log; run the command again \
+         without --after, and ask an admin for the records of cell {before} after index {after}"
+    ))
 }
 
 fn table_row(record: &v1::AuditRecord) -> [String; 7] {
@@ -236,5 +254,13 @@ mod tests {
         let gap = v1::AuditRecord { about: "3 records are missing".to_owned(), gap, ..v1::AuditRecord::default() };
         assert_eq!(serde_json::to_value(to_json(&gap)).unwrap()["gap"]["records"], 3);
         assert_eq!(result(gap), "gap: 3 records are missing");
+    }
+
+    #[test]
+    fn following_stops_when_the_cell_changes() {
+        for (before, now) in [(None, None), (None, Some("a")), (Some("a"), Some("a")), (Some("a"), None)] {
+            assert_eq!(moved_message(before, now, 7), None);
+        }
+        assert!(moved_message(Some("a"), Some("b"), 7).unwrap().ends_with("cell a after index 7"));
     }
 }

@@ -40,7 +40,7 @@ pub struct Finding {
     pub engine: String,
     pub engine_version: String,
     pub matches: Vec<Match>,
-    /// Whether some matches were dropped. If a segment's findings are very large, tags and metadata may be dropped too.
+    /// Whether some matches were dropped. If a segment's findings are very large, most metadata may be dropped too.
     pub matches_truncated: bool,
     /// The ruleset version whose scan produced the finding. This is less than `version` if the finding was reused from
     /// an earlier version without rescanning.

@@ -29,4 +29,4 @@ pub use id::{FindingId, FindingIdError};
 pub use parquet_file::{Error, decode, encode};
 pub use rule_failure::RuleFailureRecord;
 pub use selection::{Selection, decode_rules};
-pub use severity::{severity, severity_level, severity_of_word};
+pub use severity::{severity, severity_level, severity_of_word, states_severity};

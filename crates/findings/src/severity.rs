@@ -54,6 +54,11 @@ pub fn severity_level(finding: &Finding) -> Option<Severity> {
     from_metadata(false).or_else(from_tags).or_else(|| from_metadata(true))
 }
 
+/// Returns whether a metadata entry with this name can state a severity.
+pub fn states_severity(name: &str) -> bool {
+    NAMES.iter().any(|(known, _)| name.eq_ignore_ascii_case(known))
+}
+
 /// Returns the level that a word such as `High` or `moderate` names.
 pub fn severity_of_word(word: &str) -> Option<Severity> {
     Some(match word.trim().to_ascii_lowercase().replace(['_', '-'], " ").as_str() {

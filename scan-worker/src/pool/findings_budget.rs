@@ -12,6 +12,9 @@ const MATCH_BYTES: usize = 64 << 20;
 /// Memory budget for the tags and metadata of a segment's findings. It fits the full metadata of about 24 matching
 /// rules per file.
 const RULE_BYTES: usize = 128 << 20;
+/// Memory that each finding may use for its severity and tags once `RULE_BYTES` is spent, because filters and alerts
+/// depend on them. It fits about 7 entries, and adds at most 256 MiB for [`MAX_HITS`] findings.
+const ESSENTIAL_BYTES: usize = 512;
 /// Fixed overhead of a match, tag or metadata entry.
 const ENTRY_BYTES: usize = 64;
 /// Maximum number of findings that one job may produce for a segment: 128 per file in a full segment. That many
@@ -28,8 +31,8 @@ const MEMBER_BYTES: usize = 192 << 20;
 /// A budget is needed because file content can cause any number of matches, and a worker that runs out of memory loses
 /// all its results.
 ///
-/// Once the budget is spent, new findings are truncated to their first match, and eventually to just their rule name.
-/// Findings are never silently dropped. If there are still too many, the ruleset with the most findings fails, and the
+/// Once the budget is spent, new findings are truncated to their first match, and eventually lose all metadata except
+/// their severity. Findings are never silently dropped. If there are still too many, the ruleset with the most findings fails, and the
 /// other rulesets keep their results.
 ///
 /// Findings in archive members have a separate, smaller budget, so that a few archives cannot make a ruleset fail. Once
@@ -109,14 +112,23 @@ impl FindingsBudget {
             hit.truncated = true;
         }
         let tags = hit.tags.iter().map(String::len);
-        let metadata = hit.metadata.iter().map(|(name, value)| match value {
-            MetadataValue::Text(text) => name.len() + text.len(),
-            MetadataValue::Integer(_) | MetadataValue::Boolean(_) => name.len(),
-        });
+        let metadata = hit.metadata.iter().map(entry_bytes);
         if !take(&mut self.rules, tags.chain(metadata)) {
-            (hit.tags, hit.metadata) = (Vec::new(), Vec::new());
+            let mut allowance = ESSENTIAL_BYTES;
+            let mut fits = |bytes: usize| take(&mut allowance, [bytes].into_iter());
+            hit.metadata.retain(|entry| findings::states_severity(&entry.0) && fits(entry_bytes(entry)));
+            hit.tags.retain(|tag| fits(tag.len()));
+            hit.metadata.shrink_to_fit();
+            hit.tags.shrink_to_fit();
             hit.truncated = true;
         }
+    }
+}
+
+fn entry_bytes((name, value): &(String, MetadataValue)) -> usize {
+    match value {
+        MetadataValue::Text(text) => name.len() + text.len(),
+        MetadataValue::Integer(_) | MetadataValue::Boolean(_) => name.len(),
     }
 }
 
@@ -190,6 +202,14 @@ mod tests {
     }
 
     #[test]
+    fn hit_over_budget_keeps_its_severity_and_tags() {
+        let (mut found, score) = (hit(1), ("Score".to_owned(), MetadataValue::Integer(90)));
+        found.metadata.push(score.clone());
+        FindingsBudget { rules: 0, ..FindingsBudget::default() }.fit(&mut found);
+        assert!(found.truncated && found.metadata == [score] && found.tags == ["t"]);
+    }
+
+    #[test]
     fn hit_over_budget_loses_matches_and_then_metadata() {
         let mut budget = FindingsBudget::default();
         let mut fit = |matches| {
@@ -199,6 +219,6 @@ mod tests {
         };
         assert_eq!([fit(40), fit(40), fit(20)], [(40, 2, false), (1, 2, true), (20, 2, false)]);
         let later: Vec<_> = (0..300).map(|_| fit(0)).collect();
-        assert_eq!((later[0], later[299]), ((0, 2, false), (0, 0, true)));
+        assert_eq!((later[0], later[299]), ((0, 2, false), (0, 1, true)));
     }
 }

@@ -5,7 +5,7 @@
 //! | events may have been lost | at once, and then at most 20% of the time |
 //! | the last listing took far longer than expected, as during an outage | after the usual interval |
 //!
-//! This is leader policy and is not replicated. A new leader assumes that webhook events were lost, so it also covers
+//! This is leader policy and is not replicated. A new leader assumes that events were lost, so it also covers
 //! the listings that its predecessor still meant to request.
 
 use std::collections::BTreeMap;
@@ -48,9 +48,9 @@ struct Tracker {
 impl Relists {
     /// Creates the tracker for a new leader.
     pub fn new(state: &State) -> Self {
-        // A queue has kept its events, but webhooks were refused or dropped.
+        // Webhooks were refused or dropped. A queue has kept its events, except those whose look-up was postponed.
         let tracker = |id, corpus| {
-            let source = accepted_source(state, id, corpus).filter(|source| **source != EventSource::Webhook);
+            let source = accepted_source(state, id, corpus).filter(|source| **source == EventSource::Inotify);
             Tracker { source: source.cloned(), ..Tracker::default() }
         };
         Self { corpora: state.corpora().map(|(id, it)| (id, tracker(id, it))).collect(), checked_at: state.now() }

@@ -10,7 +10,18 @@ use crate::{
 /// Sets up a listed corpus with an adaptive interval of at least 5 s.
 fn listed(events: Option<EventSource>) -> (Scenario, CorpusId) {
     let mut scenario = Scenario::new();
-    let corpus = scenario.put_corpus_listed_every("files", 5_000);
+    let spec = CorpusSpec {
+        url: "s3://files".to_owned(),
+        max_file_bytes: 1 << 20,
+        listing_interval_ms: 5_000,
+        ..CorpusSpec::default()
+    };
+    let corpus = if matches!(events, Some(EventSource::Sqs { .. })) {
+        scenario.commit(Command::PutCorpus { key: corpus_key("files"), spec });
+        scenario.state.corpus_id(&corpus_key("files")).unwrap()
+    } else {
+        scenario.put_corpus_listed_every("files", 5_000)
+    };
     set_events(&mut scenario, corpus, events);
     scenario.list(corpus, &[1]);
     (scenario, corpus)
@@ -32,8 +43,11 @@ fn is_requested_after(ms: u64, relists: &mut Relists, scenario: &mut Scenario) -
 }
 
 #[test]
-fn new_leader_lists_only_corpora_with_webhooks() {
-    for (events, expected) in [(Some(EventSource::Webhook), true), (Some(EventSource::Inotify), false), (None, false)] {
+fn new_leader_lists_corpora_with_webhooks_or_queues() {
+    let queue = EventSource::Sqs { queue_url: "https://sqs.test/1/q".to_owned() };
+    for (events, expected) in
+        [(Some(EventSource::Webhook), true), (Some(queue), true), (Some(EventSource::Inotify), false), (None, false)]
+    {
         let (mut scenario, _) = listed(events);
         let mut relists = Relists::new(&scenario.state);
         assert_eq!(is_requested_after(0, &mut relists, &mut scenario), expected);

@@ -48,7 +48,9 @@ impl RetryTimers {
                     None => hunt.started_at.plus_ms(delay_ms),
                     Some(None) => first_retry_at,
                     Some(Some(timer)) => {
-                        let due_at = if timer.retries == retries { timer.due_at } else { now.plus_ms(delay_ms) };
+                        // A timer is later than `latest` only if the log's time has been rewound.
+                        let latest = now.plus_ms(delay_ms);
+                        let due_at = if timer.retries == retries { timer.due_at.min(latest) } else { latest };
                         if files > timer.files { due_at.min(first_retry_at) } else { due_at }
                     }
                 };

@@ -11,7 +11,7 @@ use crate::cluster::stdout;
 fn frozen_leader_is_left_before_the_workers_session_expires() {
     let site = Site::start(3, "", "");
     fs::create_dir(site.path("files")).unwrap();
-    fs::write(site.path("rules.yar"), "rule any { condition: true }").unwrap();
+    fs::write(site.path("rules.yar"), "rule every_file { condition: true }").unwrap();
     fs::write(site.path("files/first"), "1").unwrap();
     site.place("default", "a");
     site.objects(&["corpus", "add", "files", "files", "--list-every", "200ms"]);

@@ -207,7 +207,7 @@ impl LeaderClient {
                     break;
                 }
                 let channel = self.channel(&address).await?;
-                let (pending, mut is_replaced) = (call(channel), false);
+                let (pending, mut is_replaced) = (Box::pin(call(channel)), false);
                 let attempt = async {
                     tokio::select! {
                         biased;

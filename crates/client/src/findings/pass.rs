@@ -125,8 +125,8 @@ impl<'a> Pass<'a> {
         loop {
             if let Some((key, object)) = self.objects.get(self.next) {
                 self.next += 1;
-                let is_relevant = !(self.is_reading_gone && object.gone.is_empty()) && !self.skipped.contains(key);
-                if is_relevant && self.done.insert(key.clone()) {
+                let is_skipped = (self.is_reading_gone && object.gone.is_empty()) || self.skipped.contains(key);
+                if !is_skipped && self.done.insert(key.clone()) {
                     return Ok(Some((key.clone(), object.clone())));
                 }
             } else if !self.lost.is_empty() {

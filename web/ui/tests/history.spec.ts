@@ -25,3 +25,18 @@ test("a link explains that the finding's rule was removed", async ({ page, clust
   await expect(pane).toContainText("Triaged by analyst");
   await checkAccessibility();
 });
+
+test("a browser with a fast clock still shows the findings of the last hour", async ({ page, cluster, signIn }) => {
+  const tenant = newTenant();
+  cluster.addCorpus(tenant, "files", { "note.txt": "a needle" });
+  writeFiles(join(cluster.dir, tenant), { "words.yar": 'rule needle { strings: $a = "needle" condition: $a }' });
+  cluster.run("--tenant", tenant, "rules", "push", join(cluster.dir, tenant, "words.yar"));
+  cluster.waitForHunts(tenant);
+  await page.clock.setSystemTime(Date.now() + 86_400_000);
+  await signIn({ role: "analyst", tenant, path: "/findings" });
+  await expect(page.getByRole("link", { name: "needle" })).toBeVisible();
+  await page.getByRole("button", { name: "Time" }).click();
+  await page.getByRole("menuitem", { name: "Last hour" }).click();
+  await expect(page).toHaveURL(/since=/);
+  expect(Date.parse(new URL(page.url()).searchParams.get("since") ?? "")).toBeLessThan(Date.now());
+});

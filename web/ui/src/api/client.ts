@@ -19,6 +19,21 @@ const MAX_RETRIES = 4;
 // The server rejects changes that lack this header, which other sites cannot make a browser send.
 export const api = createClient<paths>({ baseUrl: API_ROOT, headers: { "X-Requested-With": "dragnet" } });
 
+/** How far this browser's clock was ahead of the server's at the last response. */
+let clockLeadMs = 0;
+
+api.use({
+  onResponse({ response }) {
+    const serverTime = Date.parse(response.headers.get("Date") ?? "");
+    if (!Number.isNaN(serverTime)) clockLeadMs = Math.max(0, Date.now() - serverTime);
+  },
+});
+
+/** Returns the earlier of the browser's and the server's time, so that one fast clock cannot hide recent findings. */
+export function earliestNow(): number {
+  return Date.now() - clockLeadMs;
+}
+
 export const queryClient = new QueryClient({
   defaultOptions: {
     // The server may be on this machine, so requests are sent even if the browser is offline.

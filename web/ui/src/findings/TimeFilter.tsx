@@ -3,6 +3,7 @@
 import { Clock } from "lucide-react";
 import { useState } from "react";
 
+import { earliestNow } from "../api/client";
 import { useUrlParams } from "../lib/url";
 import { Button, Dialog, Field, Menu } from "../ui";
 
@@ -13,7 +14,7 @@ export function TimeFilter() {
   const [range, setRange] = useState<{ since: string; until: string }>();
   const presets = Object.entries(PRESET_HOURS).map(([label, hours]) => ({
     label,
-    onSelect: () => update({ since: new Date(Date.now() - hours * 3_600_000).toISOString(), until: null }),
+    onSelect: () => update({ since: new Date(earliestNow() - hours * 3_600_000).toISOString(), until: null }),
   }));
   const toUtc = (local: string) => local && new Date(local).toISOString();
 

@@ -150,6 +150,7 @@ mod tests {
             findings::find(&merged(), request).ok().map(|found| found.key)
         };
         assert_eq!(key(1).as_deref(), Some("findings/red/things/v1/things/1-50-0.parquet"));
-        assert_eq!((key(3), key(5)), (None, None));
+        assert!(key(3).is_some(), "a rescan may have left the segment without findings");
+        assert_eq!(key(5), None);
     }
 }

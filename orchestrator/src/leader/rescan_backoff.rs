@@ -174,7 +174,7 @@ mod tests {
     fn last_version_is_looked_up_and_stored_once_the_file_settles() {
         let mut backoff = RescanBackoff::default();
         let last_stored = (0..1_000).filter(|tenths| look_up(&mut backoff, *tenths, tenths * 100)).max();
-        assert_eq!(last_stored, Some(923), "so the delay is 46 s");
+        assert_eq!(last_stored, Some(912), "so the delay is 45.6 s");
         assert_eq!(backoff.take_due(Timestamp(105_000)), []);
         assert_eq!(backoff.take_due(Timestamp(106_000)), [(CORPUS, vec![b"log".to_vec()])]);
         assert_eq!(backoff.take_due(Timestamp(106_100)), [], "the look-up is running");

@@ -50,7 +50,9 @@ fn assert_receipts(state: &State, recorded: &str) {
 fn assert_audit_and_failed_rules(state: &State, release: &Path) {
     let Ok(audit) = fs::read_to_string(release.join("audit.ndjson")) else { return };
     let objects = |text: &str| text.lines().map(|line| serde_json::from_str(line).unwrap()).collect::<Vec<Value>>();
-    let records = state.audit_after(0).map(|AuditRecord { index, at, action, refused }| {
+    // A restore adds a record of its own.
+    let records = state.audit_after(0).filter(|record| record.action.call != "Cluster/Restore");
+    let records = records.map(|AuditRecord { index, at, action, refused }| {
         json!({
             "index": index, "at_ms": at.0, "caller": action.caller, "tenant": action.tenant, "call": action.call,
             "about": action.about, "digest": action.digest, "refused": refused,

@@ -132,8 +132,8 @@ async fn backups_of_all_releases_restore_and_compact() {
     }
 }
 
-/// Asserts that compaction leaves all receipts unchanged. Adds a scanned segment to each corpus that has never been
-/// compacted, and then runs every possible merge.
+/// Asserts that compaction leaves all receipts unchanged. Adds a scanned segment to each corpus that has no merges or
+/// expired files, and then runs every possible merge.
 fn assert_compacts(mut state: State) {
     let (mut index, stored) = (1_000, state.clone());
     let mut commit = |state: &mut State, command| {
@@ -148,7 +148,8 @@ fn assert_compacts(mut state: State) {
         report(state, lease).into_iter().for_each(|command| drop(commit(state, command)));
     };
     let mut merged = 0;
-    for (corpus, old) in stored.corpora().filter(|(_, corpus)| corpus.compaction.merges == 0) {
+    let is_plain = |it: &scheduling::Corpus| it.compaction.merges == 0 && it.unexpired_gone_files() == it.gone_files;
+    for (corpus, old) in stored.corpora().filter(|(_, corpus)| is_plain(corpus)) {
         run(&mut state, Work::List { corpus }, &|_, lease| {
             let segments = vec![SegmentDescriptor { manifest: Digest::of(b"new"), files: 1, bytes: 1 }];
             let result = ListingResult::Done { skipped: old.listing.skipped };

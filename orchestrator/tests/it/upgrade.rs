@@ -30,6 +30,7 @@ async fn members_of_two_releases_read_one_log_and_hold_one_state() {
     cluster.set_program(&previous);
     cluster.start_all().await;
     cluster.put_corpus("files").await;
+    let was_off = cluster.corpora().await.iter().all(|corpus| corpus.archives.is_none());
     let ledger = Arc::default();
     let _workers: Vec<_> = ["a", "b"].map(|name| FakeWorker::start(script(&cluster, name, &ledger))).into();
 
@@ -39,7 +40,7 @@ async fn members_of_two_releases_read_one_log_and_hold_one_state() {
         check_complete(&cluster, &ledger, number + 1).await;
         let result = try_new_commands(&cluster).await;
         let is_off = cluster.corpora().await.iter().all(|corpus| corpus.archives.is_none());
-        assert!(is_off, "a corpus from before the upgrade keeps its behaviour");
+        assert_eq!(is_off, was_off, "a corpus from before the upgrade keeps its behaviour");
         cluster.check_replicas_agree().await;
         let Some(next) = usize::try_from(number).ok().filter(|next| *next < 3) else {
             return assert_eq!(result, [true; 4], "every member now supports the new commands");

@@ -56,7 +56,7 @@ pub(crate) struct Monitor {
     view: StateView,
     observations: Arc<Observations>,
     remote: Box<dyn Remote>,
-    /// What this machine's clock showed when the previous process last wrote to the log.
+    /// This machine's clock reading at the previous process's last write to the log.
     last_write: Option<Offset>,
     leading_since: Option<Instant>,
     last_worker_contact: Instant,

@@ -15,7 +15,7 @@ use crate::render::{
     findings::{RuleSummary, format_finding, print_ndjson_with},
 };
 
-/// What has happened to the file and the rule of a finding since it was found.
+/// The current status of a finding's file and rule.
 #[derive(Clone, Copy, Default, Serialize)]
 pub(super) struct Standing {
     /// Whether the file has since been deleted or changed.

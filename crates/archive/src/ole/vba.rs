@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{File, names, vba_compression::Decompressor};
+use super::{File, names, vba_compression::decompress};
 use crate::{
     error::{Fault, Result},
     source::{clamp, le16, le32},
@@ -20,8 +20,7 @@ const RECORD_HEADER_BYTES: usize = 6;
 /// Scans the modules of the VBA project at `storage`. `dir` is the project's compressed directory stream, which lists
 /// the modules.
 pub(super) fn unpack(file: &mut File<'_>, storage: &Path, dir: &[u8], walker: &mut Walker<'_>) -> Result {
-    let decompressor = Decompressor::new()?;
-    let dir = decompressor.decompress(dir, walker)?;
+    let dir = decompress(dir, walker)?;
     let prefix = names::prefix(storage);
     let mut stream = String::new();
     let mut rest = dir.bytes();
@@ -42,7 +41,7 @@ pub(super) fn unpack(file: &mut File<'_>, storage: &Path, dir: &[u8], walker: &m
                 match module.fault.clone() {
                     Some(fault) => walker.unreadable(&name, fault)?,
                     None => {
-                        let source = decompressor.decompress(clamp(module.bytes(), offset.into(), u64::MAX), walker)?;
+                        let source = decompress(clamp(module.bytes(), offset.into(), u64::MAX), walker)?;
                         walker.emit(&name, source)?;
                     }
                 }

@@ -5,7 +5,6 @@
 #![expect(clippy::disallowed_types, reason = "benchmarks wait in real time")]
 
 use std::fs::File;
-use std::net::{Ipv4Addr, TcpListener};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -18,6 +17,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use service::clock::unix_millis;
 use tempfile::TempDir;
+use testkit::free_address;
 
 use crate::machine::version_of;
 use crate::measure::{Cpu, Process, exited_children, peak_memory, process_tree};
@@ -111,7 +111,7 @@ impl Cluster {
     ) -> Result<Self> {
         let programs = binary_dir()?;
         let dir = tempfile::tempdir().context("failed to create a directory for the cluster")?;
-        let address = free_address()?;
+        let address = free_address();
         let storage = storage.map_or_else(|| format!("file://{}", dir.path().join("objects").display()), str::to_owned);
 
         let mut orchestrator = Command::new(programs.join("orchestrator"));
@@ -389,10 +389,4 @@ pub(crate) fn binary_dir() -> Result<PathBuf> {
         ensure!(dir.join(program).is_file(), "{program} is not in {}; run `make build`", dir.display());
     }
     Ok(dir)
-}
-
-/// Returns a loopback address whose port is currently free.
-pub(crate) fn free_address() -> Result<String> {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("failed to find a free port")?;
-    Ok(listener.local_addr().context("failed to find a free port")?.to_string())
 }

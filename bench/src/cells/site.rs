@@ -15,10 +15,11 @@ use protocol::{
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use testkit::free_address;
 use tokio::{runtime::Runtime, task::spawn_blocking, time::sleep};
 
 use crate::{
-    cluster::{ChildProcess, binary_dir, dragnet, free_address},
+    cluster::{ChildProcess, binary_dir, dragnet},
     scheduler::{control, members::Members},
 };
 
@@ -85,7 +86,7 @@ impl Site {
             command.args(arguments).arg("--site").arg(&file);
             ChildProcess::start(command, &dir.path().join(log))
         };
-        let router_address = free_address()?;
+        let router_address = free_address();
         let controller = start("controller.log", &["site", "control"])?;
         let router = start("router.log", &["router", "--listen", &router_address])?;
         Ok(Self { router_address, _router: router, controller, cells, programs, _dir: dir })

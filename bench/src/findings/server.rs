@@ -12,8 +12,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
+use testkit::free_address;
 
-use crate::cluster::{ChildProcess, binary_dir, free_address};
+use crate::cluster::{ChildProcess, binary_dir};
 use crate::measure::peak_memory;
 
 const FINDINGS: &str = "/tenants/default/findings";
@@ -30,7 +31,7 @@ pub(super) struct Server {
 impl Server {
     /// Starts `dragnet web` with an empty state directory, and logs in.
     pub(super) fn start(cluster: &str, dir: &Path) -> Result<Self> {
-        let (program, address) = (binary_dir()?.join("dragnet"), free_address()?);
+        let (program, address) = (binary_dir()?.join("dragnet"), free_address());
         let mut command = Command::new(&program);
         command.args(["web", "--listen", &address, "--cluster", cluster, "--state-dir"]).arg(dir);
         command.env("DRAGNET_WEB_RATE_LIMIT", "10000");

@@ -4,7 +4,7 @@
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
@@ -41,7 +41,7 @@ pub(crate) struct Memory {
 
 impl Server {
     pub(crate) fn redis(dir: &Path) -> Result<Self> {
-        let address = free_address()?;
+        let address = free_address();
         Self::start(redis(address, dir), address, &dir.join("redis.log"))
     }
 
@@ -51,7 +51,7 @@ impl Server {
 
     /// Starts kv-server with default settings for the dataset at `url`.
     pub(crate) fn kv_server(program: &Path, url: &str, dir: &Path) -> Result<Self> {
-        let (address, admin) = (free_address()?, free_address()?);
+        let (address, admin) = (free_address(), free_address());
         let mut command = Command::new(program);
         command.args(["--dataset", url, "--listen", &address.to_string(), "--admin-listen", &admin.to_string()]);
         command.arg("--data-dir").arg(dir.join("served"));
@@ -61,7 +61,7 @@ impl Server {
     /// Starts `dragnet shadow` for the dataset `facts`. `file` configures the percentages of requests that go to
     /// `candidate`.
     pub(crate) fn shadow(dragnet: &Path, current: SocketAddr, candidate: SocketAddr, file: &Path) -> Result<Self> {
-        let address = free_address()?;
+        let address = free_address();
         let mut command = Command::new(dragnet);
         command.args(["shadow", "--listen", &address.to_string()]);
         command.args([
@@ -102,7 +102,7 @@ impl Server {
     /// Starts an empty Redis and waits until its port is open. The usual readiness check reads a key, and this server
     /// has no keys.
     pub(crate) fn empty_redis(dir: &Path) -> Result<Self> {
-        let address = free_address()?;
+        let address = free_address();
         let mut command = redis(address, dir);
         command.stdin(Stdio::null()).stdout(Stdio::null());
         let child = command.spawn().context("failed to start redis-server; `make setup` installs it")?;
@@ -201,9 +201,8 @@ fn terminate(child: &Child) {
     }
 }
 
-fn free_address() -> Result<SocketAddr> {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("failed to find a free port")?;
-    listener.local_addr().context("failed to find a free port")
+fn free_address() -> SocketAddr {
+    (Ipv4Addr::LOCALHOST, testkit::free_port()).into()
 }
 
 fn tail(log: &Path) -> String {

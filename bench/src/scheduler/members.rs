@@ -11,11 +11,12 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use tempfile::TempDir;
+use testkit::free_address;
 use tokio::runtime::Runtime;
 
 use super::control;
 use crate::{
-    cluster::{ChildProcess, binary_dir, free_address},
+    cluster::{ChildProcess, binary_dir},
     measure::{Cpu, process_tree},
 };
 
@@ -38,7 +39,7 @@ impl Members {
             None => binary_dir()?.join("orchestrator"),
         };
         let dir = tempfile::tempdir().context("failed to create a directory for the cluster")?;
-        let addresses = (0..3).map(|_| free_address()).collect::<Result<_>>()?;
+        let addresses = (0..3).map(|_| free_address()).collect();
         let mut members = Self { program, addresses, running: Vec::new(), dir, identity };
         for number in 0..3 {
             let member = members.spawn(number)?;

@@ -11,9 +11,9 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use tempfile::TempDir;
+use testkit::free_address;
 
 use super::load::quantile;
-use crate::cluster::free_address;
 
 /// Number of rows in the job table, more than any run claims.
 const JOBS: u32 = 500_000;
@@ -63,7 +63,7 @@ impl Postgres {
     pub(super) fn start() -> Result<Option<Self>> {
         let Some(programs) = programs() else { return Ok(None) };
         let dir = tempfile::tempdir().context("failed to create a directory for PostgreSQL")?;
-        let address = free_address()?;
+        let address = free_address();
         let (host, port) = address.rsplit_once(':').context("the address has no port")?;
         let mut server = Self { programs, address: (host.to_owned(), port.to_owned()), dir, version: String::new() };
         if rustix::process::geteuid().is_root() {

@@ -1,13 +1,14 @@
 //! A real S3 server for one test.
 
 use std::fs;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use tempfile::TempDir;
+use testkit::free_address;
 
 use crate::fixtures::{S3_ACCESS_KEY, S3_SECRET_KEY};
 use crate::{Checkout, Deadline, eventually, skip};
@@ -38,7 +39,7 @@ impl S3Server {
         let dir = tempfile::tempdir()?;
         let bucket = dir.path().join(bucket);
         fs::create_dir(&bucket)?;
-        let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
+        let address = free_address();
         let mut command = Command::new(program);
         command
             .args(["--port", &address, "--access", S3_ACCESS_KEY, "--secret", S3_SECRET_KEY, "posix"])

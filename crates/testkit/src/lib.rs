@@ -4,5 +4,5 @@ pub mod metrics;
 mod ports;
 mod rng;
 
-pub use ports::free_port;
+pub use ports::{free_address, free_port, free_ports};
 pub use rng::Rng;

@@ -9,8 +9,9 @@ use std::{
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use testkit::free_address;
 
-use crate::cluster::{dragnet, free_port, stderr, stdout, wait_for};
+use crate::cluster::{dragnet, stderr, stdout, wait_for};
 
 /// An orchestrator, and certificates for `boss` (admin), `cora` and `anna` (curator and analyst of tenant `red`) and
 /// `bert` (curator of tenant `blue`).
@@ -24,7 +25,7 @@ struct SecuredCluster {
 impl SecuredCluster {
     fn start(access: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let (root, address) = (dir.path().canonicalize().unwrap(), format!("127.0.0.1:{}", free_port(1)));
+        let (root, address) = (dir.path().canonicalize().unwrap(), free_address());
         let mut cluster = Self { _dir: dir, root, address, processes: Vec::new() };
         cluster.ok("identity ca ca");
         for subject in ["member one", "admin boss", "curator cora --tenant red", "analyst anna --tenant red"] {

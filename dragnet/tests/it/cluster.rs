@@ -2,10 +2,8 @@
 
 use std::{
     fs::{self, File},
-    net::TcpListener,
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Output, Stdio},
-    sync::atomic::{AtomicU16, Ordering},
     thread::sleep,
     time::{Duration, SystemTime},
 };
@@ -13,9 +11,13 @@ use std::{
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
+use testkit::free_ports;
 
 /// Timeout for waits. Long enough for a busy 2-core machine, and reached only on failure.
 const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Number of consecutive ports that `up` needs if it runs KV servers or cells.
+pub(crate) const ALL_PORTS: u16 = 60;
 
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_dragnet");
 
@@ -39,7 +41,8 @@ impl Cluster {
 
     /// Starts a cluster after calling `prepare` with the test directory, which is also the working directory of `up`.
     pub(crate) fn start_in(flags: &[&str], prepare: impl FnOnce(&Path)) -> Self {
-        let mut cluster = Self::unstarted(free_port(3));
+        let ports = if flags.contains(&"--dataset") { ALL_PORTS } else { 3 };
+        let mut cluster = Self::unstarted(free_ports(ports));
         prepare(cluster.dir.path());
         let port = cluster.port.to_string();
         cluster.up(&[&["--port", &port, "--scanners", "1"], flags].concat());
@@ -177,19 +180,6 @@ pub(crate) fn poll_until(mut condition: impl FnMut() -> bool) -> bool {
         sleep(Duration::from_millis(50));
     }
     true
-}
-
-/// Returns the first of `members` consecutive free ports. Each call in this process gets a different range.
-pub(crate) fn free_port(members: u16) -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    loop {
-        // Stay below the kernel's ephemeral port range.
-        let own = u16::try_from(std::process::id() % 300).unwrap() * 40;
-        let first = 18_000 + (own + NEXT.fetch_add(4, Ordering::Relaxed)) % 12_000;
-        if (first..first + members).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok()) {
-            return first;
-        }
-    }
 }
 
 /// Returns whether a process exists and is not a zombie.

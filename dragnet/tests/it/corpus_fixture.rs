@@ -8,8 +8,9 @@ use std::{
 
 use serde_json::Value;
 use tempfile::TempDir;
+use testkit::free_address;
 
-use crate::cluster::{PROGRAM, dragnet, free_port, poll_until, stderr, stdout, wait_for};
+use crate::cluster::{PROGRAM, dragnet, poll_until, stderr, stdout, wait_for};
 
 pub(crate) struct ChildGuard(Child);
 
@@ -30,7 +31,7 @@ pub(crate) struct CorpusFixture {
 impl CorpusFixture {
     pub(crate) fn start() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let address = format!("127.0.0.1:{}", free_port(1));
+        let address = free_address();
         let storage = format!("file://{}/objects", dir.path().display());
         let mut command =
             dragnet(&["orchestrator", "--bootstrap", "--dir", "node", "--listen", &address, "--storage", &storage]);

@@ -11,6 +11,7 @@ use std::{
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
+use testkit::free_port;
 
 use crate::cluster::{dragnet, stderr, stdout, wait_for};
 
@@ -349,8 +350,7 @@ fn show_distinguishes_missing_from_unannounced_datasets() {
 fn show_reports_storage_state_if_the_server_is_unreachable() {
     let fixture = Fixture::new();
     fixture.build("key,value\na,1\n", &[]);
-    // The listener is dropped at once, so nothing listens on this port.
-    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = free_port();
     let output = fixture.run("show", &["--server", &format!("127.0.0.1:{port}")]);
     assert!(output.status.success(), "{}", stderr(&output));
     let text = stdout(&output);

@@ -7,8 +7,9 @@ use std::{
 
 use serde_json::Value;
 use tempfile::TempDir;
+use testkit::free_ports;
 
-use crate::cluster::{dragnet, free_port, stderr, stdout, wait_for};
+use crate::cluster::{dragnet, stderr, stdout, wait_for};
 
 struct Nodes {
     dir: TempDir,
@@ -19,7 +20,7 @@ struct Nodes {
 impl Nodes {
     /// Starts nodes with `--await-bootstrap`.
     fn start(count: u16) -> Self {
-        let mut nodes = Self { dir: tempfile::tempdir().unwrap(), port: free_port(count), processes: Vec::new() };
+        let mut nodes = Self { dir: tempfile::tempdir().unwrap(), port: free_ports(count), processes: Vec::new() };
         for number in 0..count {
             let log = File::create(nodes.dir.path().join(format!("n{number}.log"))).unwrap();
             let process = dragnet(&["orchestrator"])

@@ -10,8 +10,9 @@ use std::{
 use serde_json::Value;
 use tempfile::TempDir;
 use testcluster::S3Server;
+use testkit::free_address;
 
-use crate::cluster::{dragnet, free_port, stderr, stdout, wait_for};
+use crate::cluster::{dragnet, stderr, stdout, wait_for};
 
 /// Processes that run in a temporary folder until the test ends.
 struct Programs {
@@ -22,7 +23,7 @@ struct Programs {
 
 impl Programs {
     fn new() -> Self {
-        Self { dir: tempfile::tempdir().unwrap(), children: Vec::new(), address: format!("127.0.0.1:{}", free_port(1)) }
+        Self { dir: tempfile::tempdir().unwrap(), children: Vec::new(), address: free_address() }
     }
 
     /// Builds a command from `line`, split at spaces.
@@ -174,8 +175,7 @@ fn untrusted_certificate_fails_commands_before_their_timeouts() {
 #[test]
 fn status_shows_the_leaders_view_of_an_unreachable_member() {
     let mut programs = Programs::new();
-    let (first, second, storage) =
-        (programs.address.clone(), format!("127.0.0.1:{}", free_port(1)), programs.local_storage_url());
+    let (first, second, storage) = (programs.address.clone(), free_address(), programs.local_storage_url());
     // Only the first member trusts the client's CA, so the client cannot talk to the second.
     for line in [
         "identity ca ca",

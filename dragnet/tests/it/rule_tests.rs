@@ -8,8 +8,9 @@ use std::{
 };
 
 use serde_json::{Value, json};
+use testkit::free_ports;
 
-use crate::cluster::{Cluster, free_port, stderr, stdout, wait_for};
+use crate::cluster::{Cluster, stderr, stdout, wait_for};
 
 const RULES: &str = r#"rule needle { strings: $a = "needle" condition: $a }
     rule hay { strings: $a = "haystack" condition: $a }
@@ -111,7 +112,7 @@ fn test_reports_matches_and_false_positives_and_stores_nothing() {
 
 #[test]
 fn large_corpus_is_sampled_and_a_slow_rule_does_not_block_the_worker() {
-    let mut cluster = Cluster::unstarted(free_port(3));
+    let mut cluster = Cluster::unstarted(free_ports(3));
     // With this long file timeout, only the rule test's own time limit can stop a slow rule.
     cluster.env.push(("DRAGNET_FILE_TIMEOUT", "1h"));
     cluster.up(&["--port", &cluster.port.to_string(), "--scanners", "1"]);

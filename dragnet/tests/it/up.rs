@@ -9,8 +9,9 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use testkit::free_ports;
 
-use crate::cluster::{Cluster, dragnet, free_port, is_alive, processes_using, stderr, wait_for};
+use crate::cluster::{Cluster, dragnet, is_alive, processes_using, stderr, wait_for};
 
 #[test]
 fn rejects_a_second_up_in_the_same_directory() {
@@ -24,7 +25,7 @@ fn rejects_a_second_up_in_the_same_directory() {
 
 #[test]
 fn reports_a_port_conflict_before_starting() {
-    let port = free_port(3);
+    let port = free_ports(3);
     let taken = TcpListener::bind(("127.0.0.1", port + 1)).unwrap();
     let dir = tempfile::tempdir().unwrap();
     let args = ["up", "--dir", dir.path().to_str().unwrap(), "--port", &port.to_string()];

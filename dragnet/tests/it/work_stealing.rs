@@ -8,8 +8,9 @@ use std::{
 };
 
 use serde_json::Value;
+use testkit::free_ports;
 
-use crate::cluster::{dragnet, free_port, stderr, stdout, wait_for};
+use crate::cluster::{dragnet, stderr, stdout, wait_for};
 
 /// Rules that take a few milliseconds per file, so that one segment takes seconds.
 const SLOW: &str = r#"rule seven { strings: $a = "7" condition: $a }
@@ -36,7 +37,7 @@ fn lent_files(metrics: &str) -> u64 {
 fn idle_worker_steals_work_from_the_only_segment() {
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let port = free_port(3);
+    let port = free_ports(3);
     let [leader, first, second] = [0, 1, 2].map(|number| format!("127.0.0.1:{}", port + number));
     let start = |args: &[&str]| ChildGuard(dragnet(args).stdin(Stdio::null()).spawn().unwrap());
     let storage = format!("file://{}", path("objects"));

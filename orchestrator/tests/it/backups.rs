@@ -9,10 +9,11 @@ use std::{
 use protocol::v1;
 use tempfile::TempDir;
 use testcluster::{Checkout, must_not_skip};
+use testkit::free_address;
 use tonic::Code;
 
 use crate::{
-    cluster::{Cluster, eventually, free_addresses},
+    cluster::{Cluster, eventually},
     faults::{SEGMENTS, accepted_count, check_complete, script},
     worker::{FakeWorker, Ledger},
 };
@@ -278,7 +279,7 @@ impl S3 {
         };
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir(dir.path().join("backups")).unwrap();
-        let address = free_addresses(1).remove(0);
+        let address = free_address();
         let mut command = Command::new(program);
         command.args(["--port", &address, "--access", "keeper", "--secret", "kept-secret", "posix"]);
         let process = command.arg(dir.path()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();

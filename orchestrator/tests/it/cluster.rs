@@ -3,10 +3,8 @@
 use std::{
     ffi::OsStr,
     fs::{self, File},
-    net::TcpListener,
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
-    sync::atomic::{AtomicU16, Ordering},
     time::Duration,
 };
 
@@ -17,6 +15,7 @@ use protocol::{
     v1::{self, cluster_client::ClusterClient, scan_client::ScanClient},
 };
 use tempfile::TempDir;
+use testkit::free_address;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -81,11 +80,11 @@ impl Cluster {
 
     /// Allocates addresses and directories without starting any process.
     pub(crate) fn not_started(size: usize, flags: &[&str]) -> Self {
-        let mut addresses = free_addresses(size * 2);
+        let addresses = || (0..size).map(|_| free_address()).collect();
         let mut cluster = Self {
             dir: tempfile::tempdir().unwrap(),
-            http: addresses.split_off(size),
-            addresses,
+            http: addresses(),
+            addresses: addresses(),
             processes: Vec::new(),
             flags: flags.iter().map(ToString::to_string).collect(),
             hosts: None,
@@ -457,12 +456,4 @@ pub(crate) fn artifact(text: &str) -> Vec<u8> {
     let source = types::RulesetSource { namespace: "rules".to_owned(), text: text.to_owned() };
     let artifact = rules::split(vec![source]);
     serde_json::to_vec(&artifact).unwrap()
-}
-
-/// Returns distinct addresses that are currently free. The ports are below the ephemeral range, so that the kernel does
-/// not assign them before the members bind them.
-pub(crate) fn free_addresses(count: usize) -> Vec<String> {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let next = || format!("127.0.0.1:{}", 22_000 + NEXT.fetch_add(1, Ordering::Relaxed) % 10_000);
-    std::iter::repeat_with(next).filter(|address| TcpListener::bind(address).is_ok()).take(count).collect()
 }

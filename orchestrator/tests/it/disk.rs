@@ -14,9 +14,10 @@ use protocol::{
     v1,
     v1::scan_client::ScanClient,
 };
+use testkit::free_address;
 use tokio::time::Duration;
 
-use crate::cluster::{Cluster, TIMEOUT, artifact, eventually, free_addresses, key, status_of};
+use crate::cluster::{Cluster, TIMEOUT, artifact, eventually, key, status_of};
 
 /// Runs the orchestrator on a small tmpfs in its own mount namespace. After it fails, deletes a filler file and
 /// restarts it.
@@ -49,7 +50,7 @@ async fn full_disk_exits_with_a_clear_error_and_keeps_acknowledged_writes() {
     let (disk, logs) = (dir.path().join("disk"), dir.path().join("logs"));
     fs::create_dir(&disk).unwrap();
     fs::create_dir(&logs).unwrap();
-    let address = free_addresses(1).remove(0);
+    let address = free_address();
     let mut child = Command::new("unshare")
         .args(["-Urm", "--kill-child", "sh", "-c", SCRIPT])
         .env("DISK", &disk)

@@ -4,9 +4,10 @@ use protocol::{
     client::{channel, leader_hint},
     v1::{self, cluster_client::ClusterClient, scan_client::ScanClient},
 };
+use testkit::free_address;
 use tonic::Code;
 
-use crate::cluster::{Cluster, eventually, free_addresses};
+use crate::cluster::{Cluster, eventually};
 
 #[tokio::test]
 async fn follower_redirects_clients_to_the_leader() {
@@ -134,7 +135,7 @@ async fn empty_directory_without_bootstrap_or_join_fails_with_a_hint() {
     let output = std::process::Command::new(env!("CARGO_BIN_EXE_orchestrator"))
         .arg("--dir")
         .arg(cluster.dir.path().join("fresh"))
-        .args(["--listen", &free_addresses(1)[0], "--storage", &cluster.storage_url()])
+        .args(["--listen", &free_address(), "--storage", &cluster.storage_url()])
         .output()
         .unwrap();
 
@@ -149,7 +150,7 @@ async fn a_second_process_in_one_directory_is_refused() {
     let output = std::process::Command::new(env!("CARGO_BIN_EXE_orchestrator"))
         .arg("--dir")
         .arg(cluster.member_dir(0))
-        .args(["--listen", &free_addresses(1)[0], "--storage", &cluster.storage_url()])
+        .args(["--listen", &free_address(), "--storage", &cluster.storage_url()])
         .output()
         .unwrap();
 

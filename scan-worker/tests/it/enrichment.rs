@@ -3,7 +3,6 @@
 use std::{
     ffi::OsStr,
     fs,
-    net::TcpListener,
     os::unix::ffi::OsStrExt as _,
     path::Path,
     process::{Child, Command, Stdio},
@@ -13,7 +12,7 @@ use std::{
 use auth::authority::Authority;
 use findings::{Enrichment, LookupResult};
 use protocol::v1;
-use testkit::metrics::assert_documented;
+use testkit::{free_address, free_port, metrics::assert_documented};
 
 use crate::{
     archives,
@@ -31,7 +30,7 @@ struct Kv {
 
 impl Kv {
     async fn start() -> Self {
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let port = free_port();
         let process = Command::new("redis-server")
             .args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"])
             .stdout(Stdio::null())
@@ -420,7 +419,7 @@ async fn wrong_candidate_is_counted_but_does_not_change_findings() {
     candidate.set(b"unknown", GOOD);
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "packages: {compare: 100}").unwrap();
-    let metrics = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let metrics = free_address();
     let sources = ["--kv", &current.flag(), "--kv-candidate", &candidate.flag()];
     let flags = ["--dark-reads", file.path().to_str().unwrap(), "--metrics-listen", &metrics];
     let fixture = Fixture::new(&[sources, flags].concat()).await;
@@ -441,7 +440,7 @@ async fn wrong_candidate_is_counted_but_does_not_change_findings() {
 async fn lookups_are_counted_in_metrics() {
     let kv = Kv::start().await;
     kv.set(b"evil", GOOD);
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = free_port();
     let metrics = format!("127.0.0.1:{port}");
     let fixture = Fixture::new(&["--kv", &kv.flag(), "--metrics-listen", &metrics]).await;
     fixture.write("a", "evil");

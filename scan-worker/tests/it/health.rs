@@ -1,8 +1,8 @@
 //! Tests of the health and metrics endpoints.
 
-use std::{collections::BTreeMap, net::TcpListener as Std};
+use std::collections::BTreeMap;
 
-use testkit::metrics::assert_documented;
+use testkit::{free_address, metrics::assert_documented};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -33,10 +33,6 @@ async fn eventually<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) ->
         assert!(tokio::time::Instant::now() < deadline, "timed out waiting until {what}");
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
-}
-
-fn free_address() -> String {
-    Std::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
 }
 
 fn samples(text: &str) -> BTreeMap<String, f64> {

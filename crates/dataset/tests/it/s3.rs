@@ -3,7 +3,7 @@
 use std::{
     env, fs,
     future::pending,
-    net::{Ipv4Addr, TcpListener, TcpStream},
+    net::{Ipv4Addr, TcpStream},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     time::Duration,
@@ -16,6 +16,7 @@ use dataset::{
 use futures::TryStreamExt as _;
 use store::{Read, Store};
 use tempfile::TempDir;
+use testkit::free_port;
 use tokio::{task::JoinSet, time::Instant};
 
 use crate::{
@@ -54,7 +55,7 @@ impl Server {
     fn start(gateway: &Path) -> (Self, u16) {
         let dir = TempDir::new().unwrap();
         fs::create_dir(dir.path().join("bucket")).unwrap();
-        let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap().port();
+        let port = free_port();
         let process = Command::new(gateway)
             .args(["--access", "tester", "--secret", "testing-secret", "--port", &format!("127.0.0.1:{port}"), "posix"])
             .arg(dir.path())

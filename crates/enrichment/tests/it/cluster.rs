@@ -22,12 +22,11 @@ struct Cluster {
 
 impl Cluster {
     async fn start() -> Self {
-        let flags =
-            ["--cluster-enabled", "yes", "--cluster-node-timeout", "60000", "--cluster-require-full-coverage", "no"];
-        let nodes = [Server::start(&flags).await, Server::start(&flags).await];
+        let flags = ["--cluster-require-full-coverage", "no"];
+        let nodes = [Server::start_node(&flags).await, Server::start_node(&flags).await];
         let () = nodes[0].command(&["CLUSTER", "ADDSLOTSRANGE", "0", "8191"]).await;
         let () = nodes[1].command(&["CLUSTER", "ADDSLOTSRANGE", "8192", "16383"]).await;
-        let () = nodes[0].command(&["CLUSTER", "MEET", "127.0.0.1", &nodes[1].port.to_string()]).await;
+        nodes[0].meet(&nodes[1]).await;
         let start = Instant::now();
         for node in &nodes {
             loop {
@@ -44,10 +43,9 @@ impl Cluster {
 
     /// Starts a replica of the second node that keeps serving reads after that node fails.
     async fn start_replica(&self) -> Server {
-        let flags =
-            ["--cluster-enabled", "yes", "--cluster-node-timeout", "60000", "--cluster-allow-reads-when-down", "yes"];
-        let replica = Server::start(&flags).await;
-        let () = replica.command(&["CLUSTER", "MEET", "127.0.0.1", &self.nodes[0].port.to_string()]).await;
+        let flags = ["--cluster-allow-reads-when-down", "yes"];
+        let replica = Server::start_node(&flags).await;
+        replica.meet(&self.nodes[0]).await;
         let id: String = self.nodes[1].command(&["CLUSTER", "MYID"]).await;
         let start = Instant::now();
         let eventually = async |message: &str, node: &Server, command: &[&str], expected: &str| loop {

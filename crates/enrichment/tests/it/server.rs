@@ -8,6 +8,7 @@ use std::{
 use enrichment::{Datasets, Limits, Lookup, Options, Source};
 use redis::{FromRedisValue, aio::MultiplexedConnection};
 pub(crate) use testkit::free_port;
+use testkit::free_ports;
 use tokio::time::{Instant, sleep};
 use types::Name;
 
@@ -28,6 +29,20 @@ pub(crate) fn connection_config() -> redis::AsyncConnectionConfig {
 impl Server {
     pub(crate) async fn start(flags: &[&str]) -> Self {
         Self::start_at(free_port(), flags).await
+    }
+
+    /// Starts a cluster node. Its cluster bus uses the next port.
+    pub(crate) async fn start_node(flags: &[&str]) -> Self {
+        let port = free_ports(2);
+        let bus = (port + 1).to_string();
+        let cluster = ["--cluster-enabled", "yes", "--cluster-port", &bus, "--cluster-node-timeout", "60000"];
+        Self::start_at(port, &[&cluster, flags].concat()).await
+    }
+
+    /// Joins the cluster of another node.
+    pub(crate) async fn meet(&self, other: &Self) {
+        let [port, bus] = [other.port, other.port + 1].map(|port| port.to_string());
+        let () = self.command(&["CLUSTER", "MEET", "127.0.0.1", &port, &bus]).await;
     }
 
     pub(crate) async fn start_at(port: u16, flags: &[&str]) -> Self {

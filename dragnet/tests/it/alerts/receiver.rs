@@ -15,10 +15,10 @@ use axum::{
 };
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use serde_json::Value;
+use testkit::free_port;
 use tokio::{net::TcpListener, runtime::Runtime};
 
 use super::text;
-use crate::cluster::free_port;
 
 pub(super) struct Receiver {
     port: u16,
@@ -54,7 +54,7 @@ pub(super) struct Request {
 
 impl Receiver {
     pub(super) fn start() -> Self {
-        let mut receiver = Self { port: free_port(1), state: Arc::default(), runtime: None };
+        let mut receiver = Self { port: free_port(), state: Arc::default(), runtime: None };
         receiver.restart();
         receiver
     }

@@ -6,11 +6,13 @@ use std::{
     path::Path,
 };
 
+use testkit::free_ports;
+
 use super::{
     Fixture, NEEDLE,
     receiver::{Behaviour, Receiver},
 };
-use crate::cluster::{Cluster, free_port, stdout, wait_for};
+use crate::cluster::{Cluster, stdout, wait_for};
 
 const URL_PATH: &str = "/hooks/path-secret";
 const URL_QUERY: &str = "key=query-secret";
@@ -36,7 +38,7 @@ fn contents(dir: &Path) -> Vec<(String, String)> {
 
 #[test]
 fn secrets_reach_only_the_receiver() {
-    let mut cluster = Cluster::unstarted(free_port(3));
+    let mut cluster = Cluster::unstarted(free_ports(3));
     cluster.env.push(("DRAGNET_LOG", "debug"));
     cluster.up(&["--port", &cluster.port.to_string(), "--orchestrators", "1", "--scanners", "1", "--no-web"]);
     let (mut fixture, mut receiver) = (Fixture::of(cluster), Receiver::start());

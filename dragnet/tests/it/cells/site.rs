@@ -11,8 +11,9 @@ use std::{
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
+use testkit::{free_address, free_ports};
 
-use crate::cluster::{dragnet, free_port, poll_until, stderr, stdout};
+use crate::cluster::{dragnet, poll_until, stderr, stdout};
 
 pub(super) struct Site {
     programs: BTreeMap<String, Program>,
@@ -31,7 +32,7 @@ impl Site {
     /// Starts the cells `a` and `b`. `settings` holds extra lines for the site file, and `b_settings` holds extra
     /// fields for cell `b`.
     pub(super) fn start(members: u16, settings: &str, b_settings: &str) -> Self {
-        let (dir, router) = (tempfile::tempdir().unwrap(), format!("127.0.0.1:{}", free_port(1)));
+        let (dir, router) = (tempfile::tempdir().unwrap(), free_address());
         let mut site = Self { programs: BTreeMap::new(), cells: BTreeMap::new(), router, dir };
         fs::create_dir(site.path("site")).unwrap();
         let mut file = format!("storage: file://{}\n{settings}\ncells:\n", site.path("site").display());
@@ -49,7 +50,7 @@ impl Site {
     }
 
     fn start_cell(&mut self, cell: &'static str, members: u16) {
-        let port = free_port(members);
+        let port = free_ports(members);
         let addresses: Vec<_> = (port..port + members).map(|port| format!("127.0.0.1:{port}")).collect();
         let (all, storage) = (addresses.join(","), format!("file://{}", self.path(cell).display()));
         for address in &addresses {

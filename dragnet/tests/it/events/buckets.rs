@@ -2,14 +2,16 @@
 
 use std::{
     env,
-    net::{TcpListener, TcpStream},
+    net::TcpStream,
     path::PathBuf,
     process::{Child, Command, Stdio},
 };
 
+use testkit::{free_address, free_ports};
+
 use super::{add_corpus, create_token, push_rule, wait_for_counts, wait_for_finding, wait_until_listed};
 use crate::{
-    cluster::{Cluster, free_port, stderr, stdout, wait_for},
+    cluster::{Cluster, stderr, stdout, wait_for},
     web::Web,
 };
 
@@ -24,7 +26,7 @@ struct Server {
 
 impl Server {
     fn reserve() -> Self {
-        Self { address: TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string(), process: None }
+        Self { address: free_address(), process: None }
     }
 
     fn start(&mut self, command: &mut Command) {
@@ -35,7 +37,7 @@ impl Server {
     /// Starts a cluster whose S3 and SQS clients use this server.
     fn start_cluster(&self, flags: &[&str]) -> Cluster {
         let endpoint = &*format!("http://{}", self.address).leak();
-        let mut cluster = Cluster::unstarted(free_port(3));
+        let mut cluster = Cluster::unstarted(free_ports(3));
         cluster.env = vec![
             ("AWS_ENDPOINT", endpoint),
             ("AWS_ENDPOINT_URL_SQS", endpoint),

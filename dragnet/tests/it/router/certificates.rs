@@ -12,10 +12,11 @@ use protocol::{
     v1::{self, scan_client::ScanClient},
 };
 use tempfile::TempDir;
+use testkit::free_ports;
 use tonic::{Code, Request};
 
 use super::RULE;
-use crate::cluster::{dragnet, free_port, stderr, stdout, wait_for};
+use crate::cluster::{dragnet, stderr, stdout, wait_for};
 
 /// A router, a controller, and two cells without workers.
 pub(crate) struct SecuredSite {
@@ -26,7 +27,7 @@ pub(crate) struct SecuredSite {
 
 impl SecuredSite {
     pub(crate) fn start() -> Self {
-        let port = free_port(3);
+        let port = free_ports(3);
         let [router, a, b] = [0, 1, 2].map(|offset| format!("127.0.0.1:{}", port + offset));
         let mut site = Self { dir: tempfile::tempdir().unwrap(), router: router.clone(), processes: Vec::new() };
         let root = site.dir.path().to_owned();
@@ -150,7 +151,7 @@ fn callers_have_exactly_their_own_rights() {
 #[test]
 fn misconfigured_router_grants_nothing_and_loses_nothing() {
     let mut site = SecuredSite::start();
-    let port = free_port(2);
+    let port = free_ports(2);
     site.spawn(&format!("router --site site.yaml --listen 127.0.0.1:{port} --cell-identities routers"));
     for command in ["tenant pin pink a", "tenant list", "approval add s3://samples --tenant pink"] {
         let line = format!("{command} --cluster 127.0.0.1:{port}");

@@ -7,36 +7,21 @@ mod outages;
 mod triage;
 mod up;
 
-use std::{
-    collections::BTreeMap,
-    net::TcpListener,
-    sync::atomic::{AtomicU16, Ordering},
-};
+use std::collections::BTreeMap;
 
 use serde_json::Value;
+use testkit::free_ports;
 
-use crate::cluster::{Cluster, wait_for};
+use crate::cluster::{ALL_PORTS, Cluster, wait_for};
 
 const RULE: &str = r#"rule needle { strings: $a = "needle" condition: $a }"#;
 
 /// Starts a site with the cells `a` and `b`.
 pub(crate) fn start_site() -> Cluster {
-    let mut site = Cluster::unstarted(free_site_port());
+    let mut site = Cluster::unstarted(free_ports(ALL_PORTS));
     let port = site.port.to_string();
     site.up(&["--cells", "2", "--port", &port, "--scanners", "1"]);
     site
-}
-
-/// Returns the first of 60 free ports, which a site needs. They are below those of `free_port`.
-pub(crate) fn free_site_port() -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    loop {
-        let own = u16::try_from(std::process::id() % 16).unwrap() * 8;
-        let first = 10_000 + (own + NEXT.fetch_add(1, Ordering::Relaxed)) % 128 * 60;
-        if (first..first + 60).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok()) {
-            return first;
-        }
-    }
 }
 
 /// Creates a tenant on a cell, with a completed hunt whose only finding is the file `TENANT.txt`.

@@ -10,8 +10,9 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
+use testkit::{free_port, free_ports};
 
-use crate::cluster::{dragnet, free_port, stderr, wait_for};
+use crate::cluster::{dragnet, stderr, wait_for};
 
 /// A server on a loopback port. It is killed on drop.
 pub(super) struct Server {
@@ -35,7 +36,7 @@ impl Server {
 
     /// Starts Redis and runs `commands`, which are inline commands with one-line replies.
     pub(super) fn redis(commands: &[&str]) -> Self {
-        let port = free_port(1);
+        let port = free_port();
         let mut command = Command::new("redis-server");
         command.args(["--bind", "127.0.0.1", "--save", "", "--enable-debug-command", "yes", "--port"]);
         command.arg(port.to_string());
@@ -50,7 +51,7 @@ impl Server {
 
     /// Starts kv-server with the dataset `facts`. Each of `rows` is `KEY,VALUE`.
     pub(super) fn kv(rows: &[&str]) -> Self {
-        let (dir, port) = (TempDir::new().unwrap(), free_port(2));
+        let (dir, port) = (TempDir::new().unwrap(), free_ports(2));
         fs::write(dir.path().join("rows.csv"), format!("key,value\n{}\n", rows.join("\n"))).unwrap();
         let url = format!("file://{}/facts", dir.path().display());
         let build = ["dataset", "build", "--from", "rows.csv", "--key", "key", "--value", "value", "--to", &url];
@@ -108,7 +109,7 @@ impl Proxy {
     }
 
     pub(super) fn start_with(current: &str, candidate: &str, percentages: &str, flags: &[&str]) -> Self {
-        let (dir, port) = (TempDir::new().unwrap(), free_port(2));
+        let (dir, port) = (TempDir::new().unwrap(), free_ports(2));
         fs::write(dir.path().join("dark.yaml"), format!("facts: {{{percentages}}}")).unwrap();
         let mut command = dragnet(&["shadow", "--current", current, "--dark-reads", "dark.yaml"]);
         command.arg(format!("--candidate=facts={candidate}")).args(flags);

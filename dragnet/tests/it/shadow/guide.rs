@@ -9,8 +9,9 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
+use testkit::free_port;
 
-use crate::cluster::{PROGRAM, free_port, poll_until, stderr, stdout};
+use crate::cluster::{PROGRAM, poll_until, stderr, stdout};
 
 const PAGE: &str = "../docs/guides/dark-reads.md";
 const SECTION: &str = "## Migrate from Redis to kv-server";
@@ -43,7 +44,7 @@ fn migration_guide_works() {
     for port in PORTS {
         // Match the preceding character too, so that these digits are not found inside a port number that was
         // substituted earlier.
-        let free = free_port(1);
+        let free = free_port();
         for before in [':', ' '] {
             section = section.replace(&format!("{before}{port}"), &format!("{before}{free}"));
         }

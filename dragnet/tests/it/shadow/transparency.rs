@@ -3,9 +3,10 @@
 use std::{net::Shutdown, process::Command};
 
 use rustix::process::Signal;
+use testkit::free_port;
 
 use super::fixture::{Proxy, Server, encode};
-use crate::cluster::{free_port, stderr, wait_for};
+use crate::cluster::{stderr, wait_for};
 
 /// Pipelines that each run on a new connection.
 fn scripts() -> Vec<String> {
@@ -86,7 +87,7 @@ fn current_server_may_use_tls() {
         -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=critical,CA:FALSE";
     let created = Command::new("openssl").args(request.split_whitespace()).current_dir(&dir).output().unwrap();
     assert!(created.status.success(), "{}", stderr(&created));
-    let (dir, port) = (dir.path().display(), free_port(1));
+    let (dir, port) = (dir.path().display(), free_port());
     let tls = format!("CONFIG SET tls-cert-file {dir}/cert tls-key-file {dir}/key tls-auth-clients no tls-port {port}");
     let redis = Server::redis(&[&tls]);
     let proxy = Proxy::start(&format!("rediss://127.0.0.1:{port}?ca_file={dir}/cert"), &redis.url(), "compare: 100");

@@ -7,14 +7,12 @@ use std::{
 };
 
 use serde_json::{Value, json};
+use testkit::{free_address, free_ports};
 use types::Digest;
 use url::form_urlencoded::byte_serialize;
 
 use super::{Client, Web};
-use crate::{
-    cluster::{Cluster, free_port, stderr, stdout, wait_for},
-    router::free_site_port,
-};
+use crate::cluster::{ALL_PORTS, Cluster, stderr, stdout, wait_for};
 
 const RULE: &str = r#"rule needle { meta: severity = "High" strings: $a = "needle" condition: $a }"#;
 const T: &str = "/tenants/red";
@@ -248,7 +246,7 @@ impl Drop for Server {
 
 /// Starts a second server, which has a size limit and no storage for uploads.
 fn assert_server_options_apply(web: &Web) {
-    let (cluster, listen) = (format!("127.0.0.1:{}", web.cluster.port), format!("127.0.0.1:{}", free_port(1)));
+    let (cluster, listen) = (format!("127.0.0.1:{}", web.cluster.port), free_address());
     let state = absolute(web, "second");
     let args = ["web", "--cluster", &cluster, "--listen", &listen, "--state-dir", &state, "--max-upload-size", "1KiB"];
     let _server = Server(web.cluster.command(&args).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
@@ -262,7 +260,7 @@ fn assert_server_options_apply(web: &Web) {
 
 #[test]
 fn files_pass_through_a_router() {
-    let mut site = Cluster::unstarted(free_site_port());
+    let mut site = Cluster::unstarted(free_ports(ALL_PORTS));
     site.up(&["--cells", "2", "--port", &site.port.to_string(), "--scanners", "1", "--web-port", "0"]);
     let web = Web::of(site);
     push_rules(&web);

@@ -1,12 +1,10 @@
 //! Tests the overview and the audit log, in front of a cluster and of a router.
 
 use serde_json::{Value, json};
+use testkit::free_ports;
 
 use super::{Client, Web, hunts::start_hunt};
-use crate::{
-    cluster::{Cluster, wait_for},
-    router::free_site_port,
-};
+use crate::cluster::{ALL_PORTS, Cluster, wait_for};
 
 const AUDIT: &str = "/tenants/red/audit";
 
@@ -68,7 +66,7 @@ fn cluster_shows_its_members_and_its_audit_log() {
 
 #[test]
 fn site_shows_its_cells_and_each_tenants_audit_log() {
-    let mut site = Cluster::unstarted(free_site_port());
+    let mut site = Cluster::unstarted(free_ports(ALL_PORTS));
     site.up(&["--cells", "2", "--port", &site.port.to_string(), "--scanners", "1", "--web-port", "0"]);
     let web = Web::of(site);
     start_hunt(&web, &web.login("curator", Some("red")));

@@ -4,12 +4,10 @@ use std::{fs, time::SystemTime};
 
 use auth::authority::Authority;
 use serde_json::json;
+use testkit::free_ports;
 
 use super::Client;
-use crate::{
-    cluster::{free_port, wait_for},
-    router::certificates::SecuredSite,
-};
+use crate::{cluster::wait_for, router::certificates::SecuredSite};
 
 /// Writes a certificate for the web server, and returns a client that trusts only its new CA.
 fn renew_certificate(site: &SecuredSite, url: &str) -> Client {
@@ -24,7 +22,7 @@ fn renew_certificate(site: &SecuredSite, url: &str) -> Client {
 #[test]
 fn users_reach_a_secured_site_with_their_own_rights() {
     let mut site = SecuredSite::start();
-    let port = free_port(2);
+    let port = free_ports(2);
     let url = format!("https://127.0.0.1:{port}");
     let anonymous = renew_certificate(&site, &url);
     site.issue("router web", "web");
@@ -71,7 +69,7 @@ fn users_reach_a_secured_site_with_their_own_rights() {
 #[test]
 fn router_without_certificates_does_not_open_a_secured_site() {
     let mut site = SecuredSite::start();
-    let port = free_port(2);
+    let port = free_ports(2);
     let router = format!("127.0.0.1:{}", port + 1);
     site.spawn(&format!("router --site site.yaml --listen {router} --cell-identities routers"));
     site.spawn(&format!("web --cluster {router} --state-dir state --listen 127.0.0.1:{port}"));

@@ -14,6 +14,8 @@ use std::{
     time::Duration,
 };
 
+use testkit::free_port;
+
 use super::fixture::{Fixture, Process, Server};
 
 const USER: &str = "dragnet-test";
@@ -163,7 +165,7 @@ impl Scenario {
         let (root, internal) = (fixture.dir.path().join("buckets"), fixture.dir.path().join("versions"));
         fs::create_dir_all(root.join("bucket")).unwrap();
         fs::create_dir_all(&internal).unwrap();
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let port = free_port();
         let address = format!("127.0.0.1:{port}");
         let mut command = Command::new(program);
         command.args(["--access", USER, "--secret", SECRET, "--port", &address, "posix"]).arg(&root);

@@ -7,6 +7,7 @@ use std::{
 
 use protocol::v1;
 use tempfile::TempDir;
+use testkit::free_address;
 use types::RulesetSource;
 
 use super::{endpoints_at, tenant_key, with_timeout};
@@ -36,7 +37,7 @@ impl Orchestrator {
             std::fs::create_dir(dir.path().join(name)).unwrap();
             dir.path().join(name).display().to_string()
         };
-        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+        let address = free_address();
         let keyring = at("keyring");
         std::fs::write(format!("{keyring}/current.key"), crate::pki::random_token().unwrap()).unwrap();
         let process = Command::new(program)

@@ -6,8 +6,6 @@ use clap::{Parser, ValueEnum};
 use service::MetricsAuth;
 use types::parse;
 
-use crate::maintenance::backup;
-
 const MIN_SESSION_TTL: Duration = Duration::from_millis(500);
 /// Lower bound for the intervals between backups, snapshots and consistency checks.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
@@ -185,6 +183,16 @@ pub(crate) enum Start {
     Rejoin,
 }
 
+/// Location and frequency of the leader's scheduled backups.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct BackupSchedule {
+    pub(crate) url: String,
+    pub(crate) interval: Duration,
+    pub(crate) log_bytes: u64,
+    /// Number of backups to keep. 0 keeps all.
+    pub(crate) keep: u32,
+}
+
 /// The validated configuration of the process.
 #[derive(Clone, Debug)]
 pub(crate) struct Config {
@@ -205,7 +213,7 @@ pub(crate) struct Config {
     pub(crate) keyring: Option<PathBuf>,
     /// The web UI's URL, without a trailing slash.
     pub(crate) web_url: Option<String>,
-    pub(crate) backup: Option<backup::Schedule>,
+    pub(crate) backup: Option<BackupSchedule>,
     /// Location of on-demand backups that specify no URL.
     pub(crate) backup_default_url: Option<String>,
     pub(crate) session_ttl: Duration,
@@ -298,7 +306,7 @@ impl Config {
             None => Start::Join(others),
         };
         let backup_default_url = backup_default_url.or_else(|| backup_url.clone());
-        let backup = backup_url.map(|url| backup::Schedule {
+        let backup = backup_url.map(|url| BackupSchedule {
             url,
             interval: backup_interval.max(MIN_INTERVAL),
             log_bytes: backup_log_mib.max(1) << 20,

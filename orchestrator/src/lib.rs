@@ -21,6 +21,7 @@
 mod alerts;
 mod audit;
 mod auth;
+mod backup;
 mod cell;
 mod cluster;
 pub mod config;

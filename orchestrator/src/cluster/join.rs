@@ -12,12 +12,12 @@ use tonic::Code;
 
 use crate::{
     auth::Authenticator,
+    backup,
     cluster::{
         bootstrap,
         identity::{self, Identity, Origin},
     },
     config::{Config, Start},
-    maintenance::backup,
 };
 
 /// Timeout for reserving a node ID, long enough for an election or catch-up. On timeout, the process exits.

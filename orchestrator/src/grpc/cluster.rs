@@ -13,11 +13,12 @@ use types::Tenant;
 use super::views;
 use crate::{
     auth::admit,
+    backup,
     cluster::{
         bootstrap::{self, BootstrapCommand, waiting},
         transfer_leadership,
     },
-    maintenance::backup,
+    maintenance::backup::AUDIT_CALL,
     node::Node,
 };
 
@@ -169,7 +170,7 @@ impl cluster_server::Cluster for Service {
         let url = Some(url).filter(|url| !url.is_empty()).or_else(|| self.0.backups.default_url.clone());
         let url = url.ok_or_else(|| failed(backup::Error::NoLocation))?;
         // Run in a separate task so that the backup completes even if the caller disconnects. A retry then finds it.
-        let (node, action) = (Arc::clone(&self.0), caller.audit_action(backup::AUDIT_CALL));
+        let (node, action) = (Arc::clone(&self.0), caller.audit_action(AUDIT_CALL));
         let result = self.0.tasks.spawn(async move { node.backups.back_up(&url, keep, action).await });
         let result = result.await.map_err(|error| Status::internal(error.to_string()))?;
         let (backup, removed) = result.map_err(failed)?;

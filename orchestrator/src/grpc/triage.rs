@@ -21,7 +21,7 @@ use tonic::{Request, Response, Status};
 use types::{Digest, Tenant};
 
 use super::{approvals::parse_tenant, gate};
-use crate::{auth::admit, maintenance::backup::first_index_since_restore, node::Node};
+use crate::{auth::admit, backup::first_index_since_restore, node::Node};
 
 /// Target size of each message in a response stream. Further data goes into the next message.
 const MESSAGE_BYTES: usize = 256 << 10;

@@ -19,7 +19,6 @@ use prometheus_client::{
 };
 use scheduling::Event;
 
-use crate::maintenance::backup::Backup;
 pub(crate) use discovery::{EventStatus, EventStatuses, Received};
 pub(crate) use exposition::register as register_node;
 pub(crate) use sessions::{Sessions, WorkerFeature};
@@ -205,12 +204,13 @@ impl Metrics {
         self.check_interval.set(i64::try_from(interval.as_secs()).unwrap_or(i64::MAX));
     }
 
-    pub(crate) fn record_backup(&self, backup: Option<&Backup>) {
-        let outcome = if backup.is_some() { "succeeded" } else { "failed" };
-        self.backups.get_or_create(&Outcome { outcome }).inc();
-        if let Some(backup) = backup {
-            self.last_backup.set(backup.taken_at.as_second());
-            self.last_backup_bytes.set(i64::try_from(backup.bytes).unwrap_or(i64::MAX));
-        }
+    pub(crate) fn record_backup(&self, taken_at: jiff::Timestamp, bytes: u64) {
+        self.backups.get_or_create(&Outcome { outcome: "succeeded" }).inc();
+        self.last_backup.set(taken_at.as_second());
+        self.last_backup_bytes.set(i64::try_from(bytes).unwrap_or(i64::MAX));
+    }
+
+    pub(crate) fn record_failed_backup(&self) {
+        self.backups.get_or_create(&Outcome { outcome: "failed" }).inc();
     }
 }

@@ -11,11 +11,9 @@ use serde_json::{Value, json};
 use types::{Digest, LeaseId, SegmentDescriptor};
 
 use crate::{
+    backup::{self, RestoreOptions},
     cluster::identity,
-    maintenance::{
-        backup::{self, RestoreOptions},
-        consistency_check::{ReplayStart, replay},
-    },
+    maintenance::consistency_check::{ReplayStart, replay},
     raft::{codec, log_store::LogStore, machine::Machine, snapshot::SnapshotDir},
 };
 

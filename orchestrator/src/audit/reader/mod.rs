@@ -16,7 +16,7 @@ use tonic::Status;
 use types::Tenant;
 
 use super::{archive, gaps::GapDetector, long_changes};
-use crate::maintenance::backup::first_index_since_restore;
+use crate::backup::first_index_since_restore;
 
 const STOPPING: &str = "the orchestrator is stopping";
 

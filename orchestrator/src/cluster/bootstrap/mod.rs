@@ -28,12 +28,12 @@ use tonic::{Status, service::Routes};
 
 use crate::{
     auth::{self, Authenticator},
+    backup::{self, Backup},
     cluster::{
         identity::{self, Identity, Origin},
         join,
     },
     config::Config,
-    maintenance::backup::{self, Backup},
 };
 
 /// Capacity of the queue of bootstrap, join and restore requests. A client that retries after a timeout may have

@@ -5,7 +5,10 @@ use tokio::sync::{mpsc, oneshot};
 use tonic::{Request, Response, Status};
 
 use super::{BootstrapCommand, PendingCommand, backup_status};
-use crate::{config::Config, maintenance::backup::BackupLocation};
+use crate::{
+    backup::{self, Backup, BackupLocation},
+    config::Config,
+};
 
 pub(crate) const WAITING: &str = "waiting for bootstrap";
 
@@ -135,8 +138,8 @@ pub(crate) async fn list_backups(
 ) -> Result<Response<v1::ListBackupsResponse>, Status> {
     let url = if url.is_empty() { default_url } else { Some(url) };
     let failed = |error| backup_status(&error);
-    let url = url.ok_or_else(|| failed(crate::maintenance::backup::Error::NoLocation))?;
+    let url = url.ok_or_else(|| failed(backup::Error::NoLocation))?;
     let backups = BackupLocation::open(url).map_err(failed)?.list().await.map_err(failed)?;
-    let backups = backups.iter().map(crate::maintenance::backup::Backup::to_wire).collect();
+    let backups = backups.iter().map(Backup::to_wire).collect();
     Ok(Response::new(v1::ListBackupsResponse { backups }))
 }

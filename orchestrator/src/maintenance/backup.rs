@@ -15,27 +15,24 @@ use telemetry::chain;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    Backup, BackupLocation, Error,
-    file::{self, Header},
+use crate::{
+    audit::AuditLog,
+    backup::{
+        Backup, BackupLocation, Error,
+        file::{self, Header},
+    },
+    cluster::Replica,
+    config::BackupSchedule,
+    low_priority::spawn_low_priority,
+    metrics::Metrics,
+    storage::Storage,
 };
-use crate::{audit::AuditLog, cluster::Replica, low_priority::spawn_low_priority, metrics::Metrics, storage::Storage};
 
 /// The call name that the audit log records when old backups are deleted.
 pub(crate) const AUDIT_CALL: &str = "Cluster/Backup";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Retry delay after a failed backup. Recovers quickly without overloading storage that is down.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
-
-/// Location and frequency of the leader's scheduled backups.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Schedule {
-    pub(crate) url: String,
-    pub(crate) interval: Duration,
-    pub(crate) log_bytes: u64,
-    /// Number of backups to keep. 0 keeps all.
-    pub(crate) keep: u32,
-}
 
 #[derive(Clone, Debug)]
 pub(crate) struct LastBackup {
@@ -98,7 +95,10 @@ impl BackupRunner {
     ) -> Result<(Backup, Vec<String>), Error> {
         let _running = self.running.lock().await;
         let result = self.write_backup(url, keep, action).await;
-        self.metrics.record_backup(result.as_ref().map(|(backup, _)| backup).ok());
+        match &result {
+            Ok((backup, _)) => self.metrics.record_backup(backup.taken_at, backup.bytes),
+            Err(_) => self.metrics.record_failed_backup(),
+        }
         self.record(result.as_ref().map(|(backup, _)| backup.clone()).map_err(|error| chain(error)));
         result
     }
@@ -187,8 +187,8 @@ impl BackupRunner {
     ///
     /// A backup is due when the interval elapses or the log has grown enough. The interval counts from the newest
     /// backup, even if a previous leader wrote that backup. Returns once `stop` is cancelled and no backup is running.
-    pub(crate) async fn backup_loop(&self, schedule: Schedule, stop: &CancellationToken) {
-        let Schedule { url, interval: period, log_bytes, keep } = schedule;
+    pub(crate) async fn backup_loop(&self, schedule: BackupSchedule, stop: &CancellationToken) {
+        let BackupSchedule { url, interval: period, log_bytes, keep } = schedule;
         let mut tick = interval(POLL_INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut due: Option<Instant> = None;

@@ -19,26 +19,26 @@ const DIGEST_BYTES: usize = 32;
 
 /// Human-readable metadata of a backup, including the log position needed to restore it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Header {
-    pub(super) format: u32,
-    pub(super) cluster_id: String,
+pub(crate) struct Header {
+    pub(crate) format: u32,
+    pub(crate) cluster_id: String,
     /// The member that wrote the backup.
-    pub(super) node_id: u64,
+    pub(crate) node_id: u64,
     /// Index of the last log entry in the state.
-    pub(super) index: u64,
-    pub(super) term: u64,
-    pub(super) taken_at: String,
-    pub(super) program_version: String,
-    pub(super) storage_url: String,
+    pub(crate) index: u64,
+    pub(crate) term: u64,
+    pub(crate) taken_at: String,
+    pub(crate) program_version: String,
+    pub(crate) storage_url: String,
 }
 
 impl Header {
-    pub(super) fn format() -> u32 {
+    pub(crate) fn format() -> u32 {
         FORMAT
     }
 }
 
-pub(super) fn pack(header: &Header, state: &State) -> io::Result<Bytes> {
+pub(crate) fn pack(header: &Header, state: &State) -> io::Result<Bytes> {
     let header = serde_json::to_vec(header).map_err(io::Error::other)?;
     let header_length = u32::try_from(header.len()).map_err(io::Error::other)?;
     let body = snapshot::pack(state)?;

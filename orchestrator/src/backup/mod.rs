@@ -1,4 +1,5 @@
-//! Backs up the replicated state to object storage, and restores it as a new cluster.
+//! Stores backups of the replicated state in object storage, and restores one as a new cluster. `maintenance` decides
+//! when to take them.
 //!
 //! ```text
 //! cloned state ──► file (header, zstd state, SHA-256) ──► <url>/<UTC time>-<cluster id>-<log index>.backup
@@ -7,14 +8,12 @@
 //! A backup is one object, written atomically and verified by checksum when read. Manifests and findings in the
 //! cluster's own object storage are not copied: they are immutable, and the state references them.
 
-mod file;
+pub(crate) mod file;
 mod location;
 mod restore;
-mod schedule;
 
 pub(crate) use location::{Backup, BackupLocation};
 pub(crate) use restore::{RestoreOptions, first_index_since_restore, restore};
-pub(crate) use schedule::{AUDIT_CALL, BackupRunner, Schedule};
 
 use std::io;
 

@@ -16,7 +16,7 @@ use types::{CorpusId, CorpusSelection, RuleFailures, RulesetId, SegmentOrdinal, 
 use super::gate::is_listed;
 use crate::{
     cluster::Member,
-    leader::job,
+    leader::{job, watches::event_error},
     metrics::{Sessions, WorkerFeature},
     node::Node,
 };
@@ -187,7 +187,7 @@ fn discovery(node: &Node, state: &State, id: CorpusId, corpus: &Corpus) -> v1::D
         files_missed_by_events: corpus.discovery.files_missed_by_events,
         queued_keys: status.as_ref().map_or(0, |status| status.queued_keys),
         watched_by: watcher.map(|session| session.worker.clone()).unwrap_or_default(),
-        events_error: status.as_ref().and_then(|status| status.error(corpus)).unwrap_or_default().to_owned(),
+        events_error: status.as_ref().and_then(|status| event_error(status, corpus)).unwrap_or_default().to_owned(),
         last_event_at_ms: status.as_ref().and_then(|status| status.received.last_event_at).map_or(0, |at| at.0),
         token_expires_at_ms: status.as_ref().and_then(|status| status.received.token_expires_at).map_or(0, |at| at.0),
     }

@@ -7,6 +7,7 @@ use scheduling::{Corpus, State};
 use types::{CorpusId, EventSource, SessionId, Tenant, Timestamp};
 
 use super::job;
+use crate::metrics::EventStatus;
 
 /// How long a watch may keep failing before it is reassigned to another worker. The time doubles with each
 /// reassignment, up to 68 minutes.
@@ -134,8 +135,18 @@ impl Watches {
     }
 }
 
+/// Returns the reason why the events of `corpus` are not being processed, if one is known.
+pub(crate) fn event_error<'a>(status: &'a EventStatus, corpus: &'a Corpus) -> Option<&'a str> {
+    let source = corpus.spec.events.as_ref()?;
+    match &status.watch {
+        None if needs_watch(source) => Some("no worker is watching for events; connect a worker of this release"),
+        Some((_, error)) if !error.is_empty() => Some(error),
+        Some(_) | None => status.received.refusal.as_deref().or(corpus.discovery.look_up_error.as_deref()),
+    }
+}
+
 /// Returns whether this kind of event source needs a worker to watch it.
-pub(crate) fn needs_watch(source: &EventSource) -> bool {
+fn needs_watch(source: &EventSource) -> bool {
     match source {
         EventSource::Sqs { .. } | EventSource::Inotify => true,
         EventSource::Webhook => false,

@@ -1,14 +1,8 @@
-//! Prometheus metrics.
-//!
-//! Metrics of the replicated state and of Raft are read at scrape time. All members export these metrics, but the
-//! leader's values are the most current.
+//! Prometheus metrics that are updated as events occur. `server` reads those of the replicated state and of Raft at
+//! scrape time.
 
-mod alerts;
-mod discovery;
-mod exposition;
-mod feeds;
+mod events;
 mod sessions;
-mod tenancies;
 
 use std::time::Duration;
 
@@ -19,8 +13,7 @@ use prometheus_client::{
 };
 use scheduling::Event;
 
-pub(crate) use discovery::{EventStatus, EventStatuses, Received};
-pub(crate) use exposition::register as register_node;
+pub(crate) use events::{EventStatus, EventStatuses, Received};
 pub(crate) use sessions::{Sessions, WorkerFeature};
 
 /// Histogram buckets for proposal and grant latency. They cover everything from a commit on a fast disk to a commit

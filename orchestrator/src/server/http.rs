@@ -11,7 +11,8 @@ use axum::Router;
 use prometheus_client::{encoding::text::encode, registry::Registry};
 use service::routes;
 
-use crate::{cluster::bootstrap::waiting::WAITING, metrics, node::Node};
+use super::metrics;
+use crate::{cluster::bootstrap::waiting::WAITING, node::Node};
 
 /// State of the HTTP endpoints. Empty until the node has an identity.
 #[derive(Clone, Default)]
@@ -26,7 +27,7 @@ impl Health {
     pub(super) fn set_node(&self, node: &Arc<Node>) {
         let mut registry = Registry::default();
         node.metrics.register(registry.sub_registry_with_prefix("dragnet_orchestrator"));
-        metrics::register_node(Arc::clone(node), &mut registry);
+        metrics::register(Arc::clone(node), &mut registry);
         let started = self.0.set(Running { node: Arc::clone(node), registry });
         assert!(started.is_ok(), "a process must start only one node");
     }

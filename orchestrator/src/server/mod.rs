@@ -2,6 +2,7 @@
 
 mod error;
 mod http;
+mod metrics;
 mod startup;
 mod tasks;
 

@@ -6,7 +6,7 @@ use ::alerts::Status;
 use scheduling::State;
 use types::Timestamp;
 
-use super::exposition::{MetricWriter, limit_names};
+use super::{MetricWriter, limit_names};
 use crate::node::Node;
 
 /// The metric values of one destination, or the combined values of all destinations labelled `other`.

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt};
 
 use scheduling::State;
 
-use super::exposition::{MetricWriter, limit_names};
+use super::{MetricWriter, limit_names};
 use crate::node::Node;
 
 /// The metric values of one feed. Feeds beyond the label cardinality limit share one sample, labelled `other`, which

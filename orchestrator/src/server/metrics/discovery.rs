@@ -1,67 +1,11 @@
 //! Metrics for file discovery, compaction and content indexes.
 
-use std::{
-    collections::BTreeMap,
-    fmt,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, fmt};
 
 use scheduling::{Corpus, State};
-use types::{CorpusId, SessionId, Timestamp};
 
-use super::exposition::{MetricWriter, limit_names};
-use crate::{leader::watches::needs_watch, node::Node};
-
-/// The status of change event processing, for each corpus with an event source. The leader's event loop replaces the
-/// map on every tick.
-#[derive(Debug, Default)]
-pub(crate) struct EventStatuses(Mutex<BTreeMap<CorpusId, EventStatus>>);
-
-#[derive(Clone, Debug, Default)]
-pub(crate) struct EventStatus {
-    /// Number of changed files that are waiting for a look-up job or are being looked up.
-    pub(crate) queued_keys: u64,
-    /// The session ID and last error of the worker that watches the corpus for changes. The error is empty if the watch
-    /// is healthy.
-    pub(crate) watch: Option<(SessionId, String)>,
-    pub(crate) received: Received,
-}
-
-/// The last event of a corpus that this leader received.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Received {
-    pub(crate) last_event_at: Option<Timestamp>,
-    /// The expiry of the API token that sent the event.
-    pub(crate) token_expires_at: Option<Timestamp>,
-    /// The reason why a web server has refused an event since then.
-    pub(crate) refusal: Option<String>,
-}
-
-impl EventStatus {
-    /// Returns the reason why the events of `corpus` are not being processed, if one is known.
-    pub(crate) fn error<'a>(&'a self, corpus: &'a Corpus) -> Option<&'a str> {
-        let source = corpus.spec.events.as_ref()?;
-        match &self.watch {
-            None if needs_watch(source) => Some("no worker is watching for events; connect a worker of this release"),
-            Some((_, error)) if !error.is_empty() => Some(error),
-            Some(_) | None => self.received.refusal.as_deref().or(corpus.discovery.look_up_error.as_deref()),
-        }
-    }
-}
-
-impl EventStatuses {
-    pub(crate) fn replace(&self, statuses: BTreeMap<CorpusId, EventStatus>) {
-        *self.lock() = statuses;
-    }
-
-    pub(crate) fn get(&self, corpus: CorpusId) -> Option<EventStatus> {
-        self.lock().get(&corpus).cloned()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<CorpusId, EventStatus>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
+use super::{MetricWriter, limit_names};
+use crate::{leader::watches::event_error, node::Node};
 
 /// Writes the totals of all corpora.
 pub(super) fn encode_totals(state: &State, out: &mut MetricWriter<'_>) -> fmt::Result {
@@ -94,7 +38,7 @@ pub(super) fn encode_events(node: &Node, state: &State, out: &mut MetricWriter<'
         *found += corpus.discovery.files_from_events;
         *missed += corpus.discovery.files_missed_by_events;
         *queued += status.queued_keys;
-        *failing |= u64::from(status.error(corpus).is_some());
+        *failing |= u64::from(event_error(&status, corpus).is_some());
     }
     for (column, (name, help)) in EVENT_FAMILIES.into_iter().enumerate() {
         let series: Vec<_> = samples

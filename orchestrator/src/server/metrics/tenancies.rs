@@ -4,7 +4,7 @@ use std::fmt;
 
 use scheduling::{Phase, State, Tenancy};
 
-use super::exposition::MetricWriter;
+use super::MetricWriter;
 
 /// The phase label for a tenant that is suspended after a restore. Reported in place of the tenant's actual phase.
 const SUSPENDED: &str = "suspended";

@@ -1,4 +1,11 @@
 //! Collects metrics from the state and from Raft at scrape time.
+//!
+//! All members export these metrics, but the leader's values are the most current.
+
+mod alerts;
+mod discovery;
+mod feeds;
+mod tenancies;
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
@@ -23,7 +30,7 @@ const MAX_NAMED: usize = 500;
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(5);
 
 /// Registers the node's collector with `registry`.
-pub(crate) fn register(node: Arc<Node>, registry: &mut Registry) {
+pub(super) fn register(node: Arc<Node>, registry: &mut Registry) {
     registry.register_collector(Box::new(NodeCollector(node)));
 }
 
@@ -111,12 +118,12 @@ fn state(node: &Node, out: &mut MetricWriter<'_>) -> fmt::Result {
         node.storage.damage.found_total(),
     )?;
     archives(&state, out)?;
-    super::discovery::encode_totals(&state, out)?;
-    super::tenancies::encode(&state, out)?;
+    discovery::encode_totals(&state, out)?;
+    tenancies::encode(&state, out)?;
     if node.replica.raft.is_leader() {
-        super::alerts::encode(node, &state, out)?;
-        super::feeds::encode(node, &state, out)?;
-        super::discovery::encode_events(node, &state, out)?;
+        alerts::encode(node, &state, out)?;
+        feeds::encode(node, &state, out)?;
+        discovery::encode_events(node, &state, out)?;
     }
     let pending = limit_tenants(state.pending_work());
     let mut family = |name: &str, help: &str, value: fn(&PendingWork) -> u64| {
@@ -160,11 +167,11 @@ fn limit_tenants(
 
 /// Returns the tenant and name labels of the destination, feed or corpus at `index`. All objects after the first
 /// [`MAX_NAMED`] are labelled `other`.
-pub(super) fn limit_names(index: usize, tenant: &types::Tenant, name: &types::Name) -> (String, String) {
+fn limit_names(index: usize, tenant: &types::Tenant, name: &types::Name) -> (String, String) {
     if index < MAX_NAMED { (tenant.to_string(), name.to_string()) } else { ("other".to_owned(), "other".to_owned()) }
 }
 
-pub(super) struct MetricWriter<'a>(DescriptorEncoder<'a>);
+struct MetricWriter<'a>(DescriptorEncoder<'a>);
 
 impl MetricWriter<'_> {
     fn counter(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
@@ -172,17 +179,12 @@ impl MetricWriter<'_> {
         ConstCounter::new(value).encode(self.0.encode_descriptor(&name, help, None, MetricType::Counter)?)
     }
 
-    pub(super) fn gauge(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
+    fn gauge(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
         let name = format!("{PREFIX}{name}");
         ConstGauge::new(signed(value)).encode(self.0.encode_descriptor(&name, help, None, MetricType::Gauge)?)
     }
 
-    pub(super) fn family<const N: usize>(
-        &mut self,
-        name: &str,
-        help: &str,
-        series: &[([(&str, &str); N], u64)],
-    ) -> fmt::Result {
+    fn family<const N: usize>(&mut self, name: &str, help: &str, series: &[([(&str, &str); N], u64)]) -> fmt::Result {
         let name = format!("{PREFIX}{name}");
         let mut family = self.0.encode_descriptor(&name, help, None, MetricType::Gauge)?;
         for (labels, value) in series {

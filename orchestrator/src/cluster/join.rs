@@ -1,83 +1,24 @@
-//! Obtains the node's identity and joins the cluster.
+//! Joins a cluster: reserves a node ID, and requests membership and promotion.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use protocol::{
     client::LeaderClient,
     v1::{self, cluster_client::ClusterClient},
 };
-use tokio::{net::TcpListener, time::sleep};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
-use crate::{
-    auth::Authenticator,
-    backup,
-    cluster::{
-        bootstrap,
-        identity::{self, Identity, Origin},
-    },
-    config::{Config, Start},
-};
+use super::identity::{Identity, Origin};
 
-/// Timeout for reserving a node ID, long enough for an election or catch-up. On timeout, the process exits.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 const ADD_MEMBER_TIMEOUT: Duration = Duration::from_secs(90);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Error {
-    #[error(transparent)]
-    Identity(#[from] identity::Error),
-    #[error(
-        "{dir} does not belong to a cluster yet; start the first node with --bootstrap, and the \
-         others with --join HOST:PORT of a running member"
-    )]
-    NoCluster { dir: std::path::PathBuf },
-    #[error("failed to join the cluster")]
-    Join { source: protocol::client::Error },
-    #[error("failed to restore a cluster from {url}")]
-    Restore { url: String, source: backup::Error },
-    #[error("failed to serve gRPC while waiting for bootstrap")]
-    Await { source: tonic::transport::Error },
-}
-
-/// Loads the node's identity or creates it as configured. With `--await-bootstrap`, serves `listener` while waiting.
-pub(crate) async fn load_or_create_identity(
-    config: &Config,
-    authenticator: &Arc<Authenticator>,
-    listener: TcpListener,
-) -> Result<Identity, Error> {
-    if let Some(identity) = Identity::load(&config.dir)? {
-        return Ok(identity);
-    }
-    let identity = match &config.start {
-        Start::Bootstrap => Identity::new(identity::random_cluster_id()?, 1, Origin::Bootstrapped),
-        Start::Join(members) => {
-            allocate_identity(
-                &LeaderClient::new(members.clone()).with_dialer(authenticator.dialer()),
-                &config.advertise,
-                "",
-                JOIN_TIMEOUT,
-            )
-            .await?
-        }
-        Start::AwaitBootstrap => {
-            return bootstrap::wait_for_bootstrap(config, authenticator, listener)
-                .await
-                .map_err(|source| Error::Await { source });
-        }
-        Start::Restore(url) => {
-            let options = backup::RestoreOptions { url, from_cluster_id: "", cluster_id: "" };
-            let restored = backup::restore(&config.dir, &config.advertise, options).await;
-            let restored = restored.map_err(|source| Error::Restore { url: url.clone(), source });
-            return restored.map(|(identity, _)| identity);
-        }
-        Start::Rejoin => return Err(Error::NoCluster { dir: config.dir.clone() }),
-    };
-    identity.save(&config.dir)?;
-    tracing::info!(node_id = identity.node_id, cluster_id = identity.cluster_id, "identity created");
-    Ok(identity)
+#[error("failed to join the cluster")]
+pub(crate) struct Error {
+    pub(crate) source: protocol::client::Error,
 }
 
 /// Reserves a node ID in the cluster that `client` connects to. If `cluster_id` is not empty, the cluster must have
@@ -92,7 +33,7 @@ pub(crate) async fn allocate_identity(
         let request = v1::AllocateNodeRequest { address: address.to_owned(), cluster_id: cluster_id.to_owned() };
         ClusterClient::new(channel).allocate_node(request).await
     };
-    let response = client.call(timeout, allocate).await.map_err(|source| Error::Join { source })?.into_inner();
+    let response = client.call(timeout, allocate).await.map_err(|source| Error { source })?.into_inner();
     Ok(Identity::new(response.cluster_id, response.node_id, Origin::Joined))
 }
 

@@ -1,7 +1,6 @@
-//! Cluster membership: the node's identity, bootstrap and joining, voter changes, the log format, readiness and the
+//! Cluster membership: the node's identity, joining, voter changes, the log format, readiness and the
 //! monitoring of other members.
 
-pub(crate) mod bootstrap;
 pub(crate) mod identity;
 pub(crate) mod join;
 pub(crate) mod log_version;
@@ -9,7 +8,6 @@ mod membership;
 pub(crate) mod monitor;
 mod observations;
 mod readiness;
-mod remote;
 mod replica;
 mod state_digest;
 mod transfer;
@@ -18,7 +16,6 @@ pub(crate) use log_version::LogVersions;
 pub(crate) use membership::Membership;
 pub(crate) use observations::Observations;
 pub(crate) use readiness::Readiness;
-pub(crate) use remote::GrpcRemote;
 pub(crate) use replica::{Member, Replica};
 pub(crate) use state_digest::StateDigests;
 pub(crate) use transfer::transfer_leadership;

@@ -11,7 +11,7 @@ use protocol::v1::MemberRole;
 use tokio::time::Instant;
 
 use super::Replica;
-use crate::{leader, raft::HEARTBEAT};
+use crate::raft::{HEARTBEAT, quorum};
 
 /// Maximum number of committed entries that a member may have left to apply and still be ready. This much lag is
 /// normal, because a busy leader has about this many entries in flight between two heartbeats.
@@ -95,7 +95,7 @@ impl Readiness {
             }
         }
         if self.replica.raft.is_leader() {
-            if !leader::quorum_is_fresh(&self.replica.raft, HEARTBEAT * 8) {
+            if !quorum::quorum_is_fresh(&self.replica.raft, HEARTBEAT * 8) {
                 return Err("this node is the leader but cannot reach a majority".to_owned());
             }
         } else {

@@ -8,10 +8,7 @@ use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use super::identity::Identity;
-use crate::{
-    leader,
-    raft::{Raft, log_store::LogStore, machine::StateView},
-};
+use crate::raft::{Raft, log_store::LogStore, machine::StateView, quorum};
 
 /// Maximum time that a call waits for a new leader to determine cluster time.
 const CLOCK_TIMEOUT: Duration = Duration::from_secs(4);
@@ -87,7 +84,7 @@ impl Replica {
 
     /// Returns whether this node was elected leader but has lost contact with the majority.
     pub(crate) fn is_isolated(&self) -> bool {
-        leader::is_isolated(&self.raft)
+        quorum::is_isolated(&self.raft)
     }
 
     /// Returns a status that redirects the caller to the known leader.

@@ -10,17 +10,11 @@ use scheduling::{Command, Event, Share};
 use tonic::{Request, Response, Status};
 use types::Tenant;
 
-use super::views;
-use crate::{
-    auth::admit,
-    backup,
-    cluster::{
-        bootstrap::{self, BootstrapCommand, waiting},
-        transfer_leadership,
-    },
-    maintenance::backup::AUDIT_CALL,
-    node::Node,
+use super::{
+    bootstrap::{self, BootstrapCommand, waiting},
+    views,
 };
+use crate::{auth::admit, backup, cluster::transfer_leadership, maintenance::backup::AUDIT_CALL, node::Node};
 
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(120);

@@ -5,6 +5,7 @@ mod alerts;
 mod approvals;
 mod archive_setting;
 mod batch;
+pub(crate) mod bootstrap;
 mod cluster;
 mod corpus_features;
 mod discovery;

@@ -35,10 +35,7 @@ use std::{pin::pin, sync::Arc, time::Duration};
 
 use ::alerts::Replacements;
 use futures::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
-use openraft::{
-    Instant as _,
-    async_runtime::{AsyncRuntime as _, WatchReceiver},
-};
+use openraft::async_runtime::{AsyncRuntime as _, WatchReceiver};
 use protocol::v1;
 use scheduling::{AuditAction, Command, Event, RECOVERY_FORMAT};
 use tokio::sync::{mpsc, oneshot};
@@ -48,7 +45,11 @@ use types::{CorpusId, SessionId, Tenant};
 use crate::{
     cluster::log_version::NegotiatedVersion,
     metrics::Metrics,
-    raft::{AuditedCommand, LogEntry, Raft, Runtime, Term, machine::StateView},
+    raft::{
+        AuditedCommand, LogEntry, Raft, Runtime, Term,
+        machine::StateView,
+        quorum::{is_isolated, quorum_is_fresh},
+    },
 };
 use events::HintReply;
 pub(crate) use events::Notice;
@@ -66,8 +67,6 @@ const MAX_INPUTS_PER_ITERATION: usize = 1024;
 /// busy. With a higher limit, each entry would batch fewer commands.
 const MAX_IN_FLIGHT: usize = 4;
 const TICK: Duration = Duration::from_millis(100);
-/// Time without contact to a majority after which a leader is isolated. The others have elected a successor by then.
-const ISOLATED_AFTER: Duration = Duration::from_secs(2);
 
 /// Configuration of the leader's event loop (the driver).
 #[derive(Clone, Debug)]
@@ -406,24 +405,6 @@ impl Driver {
         let submitted = Proposal { term, entry, origins: vec![Origin::Driver] }.submit(&self.raft).await;
         self.in_flight.push(submitted);
     }
-}
-
-/// Returns whether this node was elected leader but has lost contact with the majority.
-pub(crate) fn is_isolated(raft: &Raft) -> bool {
-    let last_contact = raft.as_leader().ok().and_then(|leader| leader.last_quorum_acked());
-    last_contact.is_some() && !quorum_is_fresh(raft, ISOLATED_AFTER)
-}
-
-/// Returns whether a majority of voters responded within the last `limit`. With a `limit` below the minimum election
-/// timeout, `true` means that no other leader can exist.
-pub(crate) fn quorum_is_fresh(raft: &Raft, limit: Duration) -> bool {
-    let Ok(leader) = raft.as_leader() else {
-        return false;
-    };
-    if raft.voter_ids().nth(1).is_none() {
-        return true; // a single voter is its own majority and receives no acknowledgements while idle
-    }
-    leader.last_quorum_acked().is_some_and(|acked| acked.elapsed() < limit)
 }
 
 fn reject(input: Input) {

@@ -5,6 +5,7 @@ pub(crate) mod consistency_check;
 pub(crate) mod prefilter_misses;
 pub(crate) mod rescan;
 pub(crate) mod retention;
+pub(crate) mod snapshot_policy;
 pub(crate) mod too_large;
 
 pub(crate) use backup::BackupRunner;

@@ -5,9 +5,9 @@ pub(crate) mod codec;
 pub mod log_store;
 pub mod machine;
 pub(crate) mod network;
+pub(crate) mod quorum;
 mod shared;
 pub mod snapshot;
-pub(crate) mod snapshot_policy;
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -126,7 +126,7 @@ pub fn config(cluster_id: &str, keep_log_entries: u64) -> Result<Arc<openraft::C
         heartbeat_min_interval: Some(ms(HEARTBEAT_AFTER_ENTRIES)),
         election_timeout_min: ms(ELECTION_TIMEOUT.0),
         election_timeout_max: ms(ELECTION_TIMEOUT.1),
-        // Snapshots are triggered by log bytes and time, see `crate::raft::snapshot_policy`.
+        // Snapshots are triggered by log bytes and time, see `crate::maintenance::snapshot_policy`.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: keep_log_entries,
         // A follower that lags further gets a snapshot. The threshold is at least the number of retained entries, so

@@ -2,7 +2,10 @@
 
 use std::{fmt::Display, io, net::SocketAddr, path::PathBuf};
 
-use crate::cluster::join;
+use crate::{
+    backup,
+    cluster::{identity, join},
+};
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
@@ -17,7 +20,18 @@ pub(crate) enum Error {
     #[error("failed to open the object storage {url}")]
     Storage { url: String, source: store::Error },
     #[error(transparent)]
+    Identity(#[from] identity::Error),
+    #[error(
+        "{dir} does not belong to a cluster yet; start the first node with --bootstrap, and the \
+         others with --join HOST:PORT of a running member"
+    )]
+    NoCluster { dir: PathBuf },
+    #[error(transparent)]
     Join(#[from] join::Error),
+    #[error("failed to restore a cluster from {url}")]
+    Restore { url: String, source: backup::Error },
+    #[error("failed to serve gRPC while waiting for bootstrap")]
+    Await { source: tonic::transport::Error },
     #[error("failed to open the Raft log in {dir}")]
     Log { dir: PathBuf, source: io::Error },
     #[error("failed to open the snapshots in {dir}")]

@@ -12,7 +12,7 @@ use prometheus_client::{encoding::text::encode, registry::Registry};
 use service::routes;
 
 use super::metrics;
-use crate::{cluster::bootstrap::waiting::WAITING, node::Node};
+use crate::{grpc::bootstrap::waiting::WAITING, node::Node};
 
 /// State of the HTTP endpoints. Empty until the node has an identity.
 #[derive(Clone, Default)]

@@ -3,6 +3,7 @@
 mod error;
 mod http;
 mod metrics;
+mod remote;
 mod startup;
 mod tasks;
 
@@ -49,7 +50,7 @@ impl Server {
         let store = startup::open_store(&config)?;
         let (listener, bootstrap_listener) = startup::duplicate_listener(listener).map_err(listen_error)?;
         let authenticator = auth::authenticator(&config).map_err(|source| Error::Credentials { source })?;
-        let identity = join::load_or_create_identity(&config, &authenticator, bootstrap_listener).await?;
+        let identity = startup::load_or_create_identity(&config, &authenticator, bootstrap_listener).await?;
         let store = store.requiring_marker(&store::keys::marker(&identity.cluster_id));
         let last_write = startup::last_log_write(&config);
         let (replica, startup_term) = startup::start_replica(&config, identity, authenticator.dialer()).await?;
@@ -98,7 +99,7 @@ impl Server {
             }
             // The client that called `Join` also calls `AddMember`.
             (Start::AwaitBootstrap | Start::Rejoin | Start::Bootstrap | Start::Restore(_), Origin::Joined) => Ok(()),
-            (_, Origin::Unknown | Origin::Restored) => Err(join::Error::NoCluster { dir: config.dir.clone() }.into()),
+            (_, Origin::Unknown | Origin::Restored) => Err(Error::NoCluster { dir: config.dir.clone() }),
         }
     }
 

@@ -1,29 +1,37 @@
-//! Opens the resources of a member: its directory, port, object storage and Raft replica.
+//! Opens the resources of a member: its directory, port, object storage, identity and Raft replica.
 
 use std::{
     fs::{DirEntry, File, TryLockError},
     io,
     net::SocketAddr,
+    sync::Arc,
+    time::Duration,
 };
 
-use protocol::dialer::Dialer;
+use protocol::{client::LeaderClient, dialer::Dialer};
 use store::Store;
 use tokio::net::TcpListener;
 use types::Timestamp;
 
 use super::Error;
 use crate::{
+    auth::Authenticator,
+    backup,
     cluster::{
         Replica,
-        identity::{self, Identity},
+        identity::{self, Identity, Origin},
+        join,
     },
-    config::Config,
+    config::{Config, Start},
+    grpc::bootstrap,
     raft::{self, Raft, Term, log_store::LogStore, machine::Machine, network::Network, snapshot::SnapshotDir},
 };
 
 /// TCP listen backlog. It has room for a whole fleet to reconnect at once, because a connection attempt that does not
 /// fit is delayed by 1 s. The kernel caps it at `net.core.somaxconn`.
 const BACKLOG: i32 = 16_384;
+/// Timeout for reserving a node ID, long enough for an election or catch-up. On timeout, the process exits.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Creates the directory and locks it exclusively. Two processes would corrupt the log.
 pub(super) fn lock_dir(config: &Config) -> Result<File, Error> {
@@ -57,6 +65,44 @@ pub(super) fn open_store(config: &Config) -> Result<Store, Error> {
     open(&config.storage_url)
         .map(Store::requiring_conditional_writes)
         .map_err(|source| Error::Storage { url: config.storage_url.clone(), source })
+}
+
+/// Loads the node's identity or creates it as configured. With `--await-bootstrap`, serves `listener` while waiting.
+pub(super) async fn load_or_create_identity(
+    config: &Config,
+    authenticator: &Arc<Authenticator>,
+    listener: TcpListener,
+) -> Result<Identity, Error> {
+    if let Some(identity) = Identity::load(&config.dir)? {
+        return Ok(identity);
+    }
+    let identity = match &config.start {
+        Start::Bootstrap => Identity::new(identity::random_cluster_id()?, 1, Origin::Bootstrapped),
+        Start::Join(members) => {
+            join::allocate_identity(
+                &LeaderClient::new(members.clone()).with_dialer(authenticator.dialer()),
+                &config.advertise,
+                "",
+                JOIN_TIMEOUT,
+            )
+            .await?
+        }
+        Start::AwaitBootstrap => {
+            return bootstrap::wait_for_bootstrap(config, authenticator, listener)
+                .await
+                .map_err(|source| Error::Await { source });
+        }
+        Start::Restore(url) => {
+            let options = backup::RestoreOptions { url, from_cluster_id: "", cluster_id: "" };
+            let restored = backup::restore(&config.dir, &config.advertise, options).await;
+            let restored = restored.map_err(|source| Error::Restore { url: url.clone(), source });
+            return restored.map(|(identity, _)| identity);
+        }
+        Start::Rejoin => return Err(Error::NoCluster { dir: config.dir.clone() }),
+    };
+    identity.save(&config.dir)?;
+    tracing::info!(node_id = identity.node_id, cluster_id = identity.cluster_id, "identity created");
+    Ok(identity)
 }
 
 /// Returns the time at which the Raft log was last written, by this machine's clock. Call this before opening the log.

@@ -7,13 +7,13 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::{task::JoinSet, time::sleep};
 use types::Timestamp;
 
-use super::Error;
+use super::{Error, remote::GrpcRemote};
 use crate::{
-    cluster::{GrpcRemote, Replica, monitor::Monitor},
+    cluster::{Replica, monitor::Monitor},
     config::Config,
-    maintenance::retention,
+    maintenance::{retention, snapshot_policy},
     node::Node,
-    raft::{Raft, snapshot_policy},
+    raft::Raft,
     storage,
 };
 

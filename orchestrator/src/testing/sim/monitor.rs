@@ -15,8 +15,7 @@ use super::{
 };
 use crate::{
     cluster::monitor::Remote,
-    leader,
-    raft::{Instant, clock::Host},
+    raft::{Instant, clock::Host, quorum},
 };
 
 pub(super) struct Clocks {
@@ -50,7 +49,7 @@ impl Remote for Peers {
             let status = self.cluster.process(member).map(|process| v1::StatusResponse {
                 node_id: member,
                 leader_id: process.leader().unwrap_or_default(),
-                isolated: leader::is_isolated(&process.raft),
+                isolated: quorum::is_isolated(&process.raft),
                 cluster_time_ms: process.view.clock().now().unwrap_or_default().0,
                 clock: Some(process.view.clock().host.wall()),
                 has_stranded_workers: process.observations.has_stranded_workers(),

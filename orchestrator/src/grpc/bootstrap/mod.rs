@@ -133,7 +133,7 @@ async fn execute(
             let client = LeaderClient::new(addresses).with_dialer(dialer.clone());
             let identity = join::allocate_identity(&client, &config.advertise, &cluster_id, JOIN_TIMEOUT).await;
             let identity = identity.map_err(|error| match error {
-                join::Error::Join { source: protocol::client::Error::Rejected(status) } => *status,
+                join::Error { source: protocol::client::Error::Rejected(status) } => *status,
                 error => Status::unavailable(chain(&error)),
             })?;
             save(config, identity).map(|identity| (identity, None))

@@ -13,10 +13,10 @@ use openraft::errors::Fatal;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use types::Timestamp;
 
-use super::TypeConfig;
 use crate::{
     cluster::{Replica, identity},
     config::Config,
+    raft::TypeConfig,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -11,10 +11,13 @@ use protocol::{
     v1::{self, cluster_client::ClusterClient},
 };
 
-use super::{Replica, monitor::Remote};
-use crate::{maintenance::retention::storage_time, storage::Storage};
+use crate::{
+    cluster::{Replica, monitor::Remote},
+    maintenance::retention::storage_time,
+    storage::Storage,
+};
 
-pub(crate) struct GrpcRemote {
+pub(super) struct GrpcRemote {
     replica: Arc<Replica>,
     storage: Arc<Storage>,
     /// The connections whose last request succeeded, by member.
@@ -22,7 +25,7 @@ pub(crate) struct GrpcRemote {
 }
 
 impl GrpcRemote {
-    pub(crate) fn new(replica: Arc<Replica>, storage: Arc<Storage>) -> Self {
+    pub(super) fn new(replica: Arc<Replica>, storage: Arc<Storage>) -> Self {
         Self { replica, storage, channels: Mutex::default() }
     }
 

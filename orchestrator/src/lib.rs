@@ -33,6 +33,7 @@ mod maintenance;
 mod metrics;
 mod node;
 pub mod program;
+mod proposer;
 pub mod raft;
 mod server;
 mod storage;

@@ -8,7 +8,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     alerts::Alerts,
-    audit::{ActionPreparer, AuditLog, ReadAudit},
+    audit::{AuditLog, ReadAudit},
     auth::{Approvals, Authenticator},
     cell::Cell,
     cluster::{
@@ -16,9 +16,10 @@ use crate::{
     },
     config::Config,
     feeds::Feeds,
-    leader::{self, Driver, Proposer, dataset_warnings::DatasetWarnings, on_demand::Dispatcher},
+    leader::{self, Driver, dataset_warnings::DatasetWarnings, on_demand::Dispatcher},
     maintenance::{BackupRunner, ConsistencyCheck, Rescans, Retention},
     metrics::Metrics,
+    proposer::{Proposer, actions::ActionPreparer},
     raft::Term,
     storage::{Storage, artifacts::Artifacts},
 };

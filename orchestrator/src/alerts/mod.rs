@@ -9,7 +9,7 @@ use scheduling::{AlertCommand, Command, Progress, State};
 use tokio::sync::watch;
 use types::{DestinationKey, Timestamp};
 
-use crate::{cluster::Replica, leader::Proposer, storage::Storage};
+use crate::{cluster::Replica, proposer::Proposer, storage::Storage};
 
 /// Delivers alerts while this node is the leader.
 pub(crate) struct Alerts {

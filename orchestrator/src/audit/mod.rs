@@ -9,12 +9,8 @@
 
 mod archive;
 mod backlog;
-mod changes;
 mod denials;
 mod gaps;
-mod long_changes;
-mod outbound;
-mod prepare;
 mod reader;
 mod reads;
 
@@ -35,17 +31,16 @@ use tonic::Status;
 
 use crate::{
     cluster::{LogVersions, Replica},
-    leader::Proposer,
+    proposer::{Proposer, actions::log},
     raft::codec,
 };
 use backlog::Backlog;
 pub(crate) use denials::record_denials;
-pub(crate) use prepare::ActionPreparer;
 pub(crate) use reader::{read, until_stopped};
 pub(crate) use reads::ReadAudit;
 
-/// Timeout for checking which Raft log formats the cluster's members can read. Kept short because a caller is waiting.
-const FORMAT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for sending the queued audit records at shutdown.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between attempts to send queued audit records to the leader.
 const DELIVERY_INTERVAL: Duration = Duration::from_secs(1);
@@ -56,7 +51,7 @@ pub(crate) struct AuditLog {
     replica: Arc<Replica>,
     proposer: Arc<Proposer>,
     log_versions: Arc<LogVersions>,
-    /// The log index up to which this process has archived audit records. Shared with the [`ActionPreparer`].
+    /// The log index up to which this process has archived audit records. Shared with the `ActionPreparer`.
     archived_through: Arc<AtomicU64>,
     /// Records that are not delivered to the leader yet.
     backlog: Mutex<Backlog>,
@@ -149,7 +144,7 @@ impl AuditLog {
     pub(crate) async fn flush(&self) {
         self.backlog().close_all_windows();
         // A failure is tolerable, because the records were already written to this process's log output.
-        let _ = timeout(FORMAT_TIMEOUT, self.deliver_backlog()).await;
+        let _ = timeout(FLUSH_TIMEOUT, self.deliver_backlog()).await;
     }
 
     /// Sends this member's queued audit records to the leader. While this member is the leader, also archives records
@@ -172,9 +167,4 @@ impl AuditLog {
     fn backlog(&self) -> MutexGuard<'_, Backlog> {
         self.backlog.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-fn log(action: &AuditAction, event: &str) {
-    let AuditAction { caller, call, about, change, .. } = action;
-    tracing::info!(caller, call, about, change, "{event}");
 }

@@ -16,7 +16,6 @@ mod deletions;
 mod objects;
 mod probe;
 mod staging;
-mod stalls;
 mod steps;
 mod tenancies;
 mod verify;
@@ -31,13 +30,12 @@ use types::{Digest, Name, Tenant};
 
 use crate::{
     cluster::{LogVersions, Replica},
-    leader::{Proposer, rejection_status},
     maintenance::{Rescans, prefilter_misses::MissTracker},
+    proposer::{Proposer, rejection_status},
 };
 pub(crate) use deletions::Deletions;
 use probe::ProbedSegments;
 pub(crate) use probe::WorkerProbe;
-pub(crate) use stalls::StalledMoves;
 
 /// Implements the `Tenancies` service. Every call works only on the leader.
 pub(crate) struct Cell {

@@ -16,7 +16,7 @@ use tonic::Status;
 use types::Digest;
 
 use super::{Cell, MoveId, blocking, parse_digest};
-use crate::leader::rejection_status;
+use crate::proposer::rejection_status;
 
 impl Cell {
     /// Streams the tenant's current state: first a manifest that lists the state's chunks, then each chunk that the

@@ -5,6 +5,7 @@ use scheduling::{AuditAction, CellCommand, MoveStep};
 use tonic::Status;
 
 use super::{Cell, MoveId, parse_digest, parse_name};
+use crate::leader::moves::describe_step;
 
 impl Cell {
     pub(crate) async fn advance(
@@ -14,7 +15,7 @@ impl Cell {
     ) -> Result<v1::TenancyResponse, Status> {
         let step = parse_step(&request)?;
         let MoveId { tenant, epoch } = MoveId::parse(request.id)?;
-        let mut change = describe(&step, epoch);
+        let mut change = describe_step(&step, epoch);
         if !request.requested_by.is_empty() {
             change += &format!("; requested by {}", request.requested_by);
         }
@@ -41,22 +42,4 @@ fn parse_step(request: &v1::AdvanceRequest) -> Result<MoveStep, ConvertError> {
         v1::MoveStep::Confirm => MoveStep::Confirm,
         v1::MoveStep::Relinquish => MoveStep::Relinquish { peer: peer()? },
     })
-}
-
-/// Describes a step for its audit record.
-pub(super) fn describe(step: &MoveStep, epoch: u64) -> String {
-    let detail = match step {
-        MoveStep::BeginImport { peer } => format!("; from cell {peer}"),
-        MoveStep::BeginExport { peer } | MoveStep::Relinquish { peer } => format!("; to cell {peer}"),
-        MoveStep::Prepare { digest } | MoveStep::Handoff { digest } | MoveStep::Activate { digest, .. } => {
-            format!("; state {}", digest.short())
-        }
-        MoveStep::Drain
-        | MoveStep::Revoke
-        | MoveStep::Freeze
-        | MoveStep::Abort
-        | MoveStep::Discard
-        | MoveStep::Confirm => String::new(),
-    };
-    format!("{} at epoch {epoch}{detail}", step.name())
 }

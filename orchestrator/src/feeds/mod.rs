@@ -25,7 +25,7 @@ use self::{
     tracker::Tracker,
     update::{Poll, Trigger},
 };
-use crate::{leader::rejection_status, node::Node};
+use crate::{node::Node, proposer::rejection_status};
 
 const TICK: Duration = Duration::from_millis(500);
 /// Timeout for one poll of a feed, including the time spent queued behind other polls.

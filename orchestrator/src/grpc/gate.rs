@@ -7,7 +7,7 @@ use scheduling::State;
 use tonic::Status;
 use types::Tenant;
 
-use crate::{leader::rejection_status, node::Node};
+use crate::{node::Node, proposer::rejection_status};
 
 /// Returns the leader's current state and its log index. Fails unless this cell serves reads for `tenant`.
 pub(super) async fn read_snapshot(node: &Node, tenant: &str) -> Result<(u64, State), Status> {

@@ -18,10 +18,10 @@ mod events;
 pub(crate) mod hints;
 pub(crate) mod job;
 mod listing;
+pub(crate) mod moves;
 pub(crate) mod on_demand;
 mod planning;
 mod proposal;
-mod proposer;
 mod rescan_backoff;
 mod sessions;
 mod state;
@@ -55,7 +55,6 @@ use events::HintReply;
 pub(crate) use events::Notice;
 use hints::HintError;
 use proposal::{Completed, Origin, Proposal};
-pub(crate) use proposer::{Proposer, rejection_status};
 use state::LeaderState;
 
 /// Capacity of the event loop's input queue. This is enough for thousands of gRPC streams, because each has only a few

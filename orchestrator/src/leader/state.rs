@@ -18,6 +18,7 @@ use super::{
     events::{Events, HintReply, Notice, Sender},
     hints::{Changes, HintError},
     job,
+    moves::StalledMoves,
     planning::Planning,
     proposal::{Batch, Origin, Proposal},
     sessions::Sessions,
@@ -25,7 +26,6 @@ use super::{
     work_stealing::StealCoordinator,
 };
 use crate::{
-    cell::StalledMoves,
     cluster::log_version::NegotiatedVersion,
     metrics::{Metrics, WorkerFeature},
     raft::{Applied, Instant, LogEntry, Term, machine::StateView},

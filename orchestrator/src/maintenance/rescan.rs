@@ -9,7 +9,7 @@ use types::{CorpusId, CorpusKey, Exception, RulesetId, RulesetKey};
 
 use crate::{
     cluster::{LogVersions, Replica},
-    leader::Proposer,
+    proposer::Proposer,
 };
 
 /// Maximum interval between checks for files that are due for a retry.

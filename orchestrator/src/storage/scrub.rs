@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use types::{CorpusId, RulesetArtifact, SegmentOrdinal};
 
 use super::{Storage, damage::Problem, object::Object, repair};
-use crate::leader::Proposer;
+use crate::proposer::Proposer;
 
 const TICK: Duration = Duration::from_secs(1);
 /// Minimum interval between the starts of two verification passes over the whole storage.

@@ -15,8 +15,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use types::Tenant;
 
-use super::{archive, gaps::GapDetector, long_changes};
-use crate::backup::first_index_since_restore;
+use super::{archive, gaps::GapDetector};
+use crate::{backup::first_index_since_restore, proposer::actions::long_changes};
 
 const STOPPING: &str = "the orchestrator is stopping";
 

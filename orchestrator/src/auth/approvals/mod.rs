@@ -16,7 +16,7 @@ use types::{CorpusKey, CorpusSpec};
 use super::Caller;
 use crate::{
     cluster::{LogVersions, Replica},
-    leader::{Proposer, rejection_status},
+    proposer::{Proposer, rejection_status},
 };
 
 /// Authorizes the creation, update and deletion of corpora.

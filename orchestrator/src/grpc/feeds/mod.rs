@@ -15,7 +15,7 @@ use super::{
     gate,
     outbound::{approves, lock_for_put, parse_key, parse_mode, sees_details, with_keyring, writable_state},
 };
-use crate::{auth::admit, leader::rejection_status, node::Node};
+use crate::{auth::admit, node::Node, proposer::rejection_status};
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
 

@@ -23,8 +23,8 @@ use crate::{
     audit::AuditLog,
     cell::Cell,
     cluster::Replica,
-    leader::Proposer,
     metrics::{Metrics, WorkerFeature},
+    proposer::Proposer,
     storage::Storage,
 };
 use gc::GcStats;

@@ -17,13 +17,12 @@ use types::Name;
 
 use super::bucket::Bucket;
 use crate::{
-    audit::ActionPreparer,
     cluster::{
         LogVersions, Replica,
         identity::{Identity, Origin},
     },
-    leader::Proposer,
     maintenance::retention::gc::GarbageCollector,
+    proposer::{Proposer, actions::ActionPreparer},
     raft::log_store::LogStore,
     testing::sim::{
         cluster::{Cluster, Process, wall_clock},

@@ -16,7 +16,7 @@ use types::{CorpusKey, CorpusSelection, CorpusSpec, Digest, Name, RulesetKey, Ru
 
 use super::cell::{Cell, Services};
 use crate::{
-    leader::rejection_status,
+    proposer::rejection_status,
     testing::sim::{lock, runtime::Runtime, tally},
 };
 

@@ -1,8 +1,15 @@
 //! Completes a command's audit record before the command is proposed to Raft.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
+mod changes;
+pub(crate) mod long_changes;
+mod outbound;
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
 };
 
 use scheduling::{AUDIT_ARCHIVE_FORMAT, AUDIT_FORMAT, AuditAction, Command, State};
@@ -10,8 +17,10 @@ use store::Store;
 use tokio::time::timeout;
 use tonic::Status;
 
-use super::{FORMAT_TIMEOUT, changes, log, long_changes};
 use crate::cluster::{LogVersions, Replica};
+
+/// Timeout for checking which Raft log formats the cluster's members can read. Kept short because a caller is waiting.
+const FORMAT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Prepares audit records for the Raft log, in a format that every member can read.
 ///
@@ -68,4 +77,10 @@ impl ActionPreparer {
     async fn all_members_support(&self, format: u32) -> bool {
         matches!(timeout(FORMAT_TIMEOUT, self.log_versions.require_format(format)).await, Ok(Ok(())))
     }
+}
+
+/// Writes an audit record to this process's log output, because the audit log does not have all of it.
+pub(crate) fn log(action: &AuditAction, event: &str) {
+    let AuditAction { caller, call, about, change, .. } = action;
+    tracing::info!(caller, call, about, change, "{event}");
 }

@@ -1,16 +1,18 @@
 //! Proposes commands on behalf of services and background jobs, and converts failures to gRPC statuses.
 
+pub(crate) mod actions;
+
 use std::sync::Arc;
 
 use protocol::client;
 use scheduling::{AuditAction, Command, Event, Rejection};
 use tonic::Status;
 
-use super::{Error, Handle};
 use crate::{
-    audit::ActionPreparer,
     cluster::{LogVersions, Replica},
+    leader::{Error, Handle},
 };
+use actions::ActionPreparer;
 
 /// Proposes commands to Raft, after checking that every member can read their log format.
 pub(crate) struct Proposer {

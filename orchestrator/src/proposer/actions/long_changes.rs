@@ -31,7 +31,7 @@ pub(super) async fn attach(store: &Store, action: AuditAction, change: &str) -> 
 }
 
 /// Replaces a shortened description with the whole text. It stays shortened, and says so, if its object cannot be read.
-pub(super) async fn restore(store: &Store, action: &mut AuditAction) {
+pub(crate) async fn restore(store: &Store, action: &mut AuditAction) {
     let reference = action.change.strip_prefix(REFERENCE).and_then(|rest| rest.split_once(':'));
     let Some(digest) = reference.and_then(|(digest, _)| digest.parse::<Digest>().ok()) else { return };
     let key = keys::audit_change(action.tenant.as_ref(), &digest);

@@ -19,6 +19,7 @@
 //! The replicated state holds only digests and counts, not file contents, rules or findings.
 
 mod alerts;
+mod artifacts;
 mod audit;
 mod auth;
 mod backup;

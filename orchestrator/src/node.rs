@@ -8,6 +8,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     alerts::Alerts,
+    artifacts::Artifacts,
     audit::{AuditLog, ReadAudit},
     auth::{Approvals, Authenticator},
     cell::Cell,
@@ -21,7 +22,7 @@ use crate::{
     metrics::Metrics,
     proposer::{Proposer, actions::ActionPreparer},
     raft::Term,
-    storage::{Storage, artifacts::Artifacts},
+    storage::Storage,
 };
 
 /// The components of a running member, for use by its services and background tasks.
@@ -132,7 +133,7 @@ impl Node {
                 proposer.clone(),
                 audit.clone(),
                 storage.clone(),
-                cell.clone(),
+                cell.deletions.clone(),
                 metrics.clone(),
             ),
             feeds: Feeds::new(keyring.clone()),

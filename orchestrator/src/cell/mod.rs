@@ -12,7 +12,6 @@
 //! `scheduling` decides which steps are valid in the tenant's current state. This module converts requests to commands
 //! and does the I/O. Apart from `probe`, it uses neither sockets nor timers, so the simulator runs it unchanged.
 
-mod deletions;
 mod objects;
 mod probe;
 mod staging;
@@ -30,10 +29,9 @@ use types::{Digest, Name, Tenant};
 
 use crate::{
     cluster::{LogVersions, Replica},
-    maintenance::{Rescans, prefilter_misses::MissTracker},
+    maintenance::{Rescans, prefilter_misses::MissTracker, retention::Deletions},
     proposer::{Proposer, rejection_status},
 };
-pub(crate) use deletions::Deletions;
 use probe::ProbedSegments;
 pub(crate) use probe::WorkerProbe;
 
@@ -44,7 +42,7 @@ pub(crate) struct Cell {
     log_versions: Arc<LogVersions>,
     store: Store,
     write_budget: objects::WriteBudget,
-    pub(crate) deletions: Deletions,
+    pub(crate) deletions: Arc<Deletions>,
     pub(crate) prefilter_misses: MissTracker,
     pub(crate) probed_segments: ProbedSegments,
 }
@@ -59,7 +57,7 @@ impl Cell {
         let rescans = Rescans::new(replica.clone(), proposer.clone(), log_versions.clone());
         Self {
             write_budget: objects::WriteBudget::default(),
-            deletions: Deletions::new(replica.clone()),
+            deletions: Arc::new(Deletions::new(replica.clone())),
             prefilter_misses: MissTracker::new(replica.clone(), store.clone(), rescans),
             probed_segments: ProbedSegments::default(),
             replica,

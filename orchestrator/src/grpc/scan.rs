@@ -16,11 +16,10 @@ use types::{CorpusKey, CorpusSelection, CorpusSpec, Name, RulesetKey, RulesetVer
 
 use super::{archive_setting, corpus_features, findings, gate, replaced_findings, ruleset, segments, views};
 use crate::{
-    audit,
+    artifacts, audit,
     auth::{Caller, admit},
     maintenance::rescan,
     node::Node,
-    storage::artifacts,
 };
 
 /// Default limit on the size of each file in a corpus. Larger files get the outcome `too_large`.

@@ -11,7 +11,7 @@ use super::{Error, remote::GrpcRemote};
 use crate::{
     cluster::{Replica, monitor::Monitor},
     config::Config,
-    maintenance::{retention, snapshot_policy},
+    maintenance::{retention, scrub, snapshot_policy, too_large},
     node::Node,
     raft::Raft,
     storage,
@@ -79,11 +79,11 @@ impl Tasks {
     pub(super) fn spawn_maintenance_jobs(&mut self, node: &Arc<Node>, config: &Config) {
         let rate = config.verify_objects_per_s;
         self.spawn_job(node, |node| async move { storage::probe_loop(&node.storage).await });
-        self.spawn_job(node, move |node| async move { storage::scrub_loop(&node.storage, &node.proposer, rate).await });
+        self.spawn_job(node, move |node| async move { scrub::scrub_loop(&node.storage, &node.proposer, rate).await });
         self.spawn_job(node, |node| async move { retention::heartbeat_loop(&node.replica, &node.storage).await });
         self.spawn_job(node, |node| async move { node.cell.prefilter_misses.poll_loop().await });
         self.spawn_job(node, |node| async move {
-            crate::maintenance::too_large::poll_loop(&node.replica, &node.storage.store, &node.rescans).await
+            too_large::poll_loop(&node.replica, &node.storage.store, &node.rescans).await
         });
         if let Some(delay) = config.retry_failed_after {
             self.spawn_job(node, move |node| async move { node.rescans.retry_failed_files(delay).await });

@@ -24,7 +24,7 @@ const FIRST_RETRY: Duration = Duration::from_secs(2);
 const MAX_DOUBLINGS: u32 = 11;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Problem {
+pub(crate) enum Problem {
     Missing,
     Corrupt,
 }
@@ -65,7 +65,7 @@ impl Damage {
         }
     }
 
-    pub(super) fn next_suspect(&self) -> Option<(CorpusId, SegmentOrdinal)> {
+    pub(crate) fn next_suspect(&self) -> Option<(CorpusId, SegmentOrdinal)> {
         self.lock().suspects.pop_first()
     }
 
@@ -73,12 +73,12 @@ impl Damage {
         self.lock().restart_round = true;
     }
 
-    pub(super) fn take_restart(&self) -> bool {
+    pub(crate) fn take_restart(&self) -> bool {
         std::mem::take(&mut self.lock().restart_round)
     }
 
     /// Records the result of verifying an object.
-    pub(super) fn record(&self, object: Object, key: &str, problem: Option<Problem>) {
+    pub(crate) fn record(&self, object: Object, key: &str, problem: Option<Problem>) {
         let mut inner = self.lock();
         let Some(problem) = problem else {
             if inner.found.remove(&object).is_some() {
@@ -94,7 +94,7 @@ impl Damage {
     }
 
     /// Returns up to `limit` damaged objects that are due for a repair attempt, and schedules their next attempt.
-    pub(super) fn take_due(&self, limit: usize) -> Vec<Object> {
+    pub(crate) fn take_due(&self, limit: usize) -> Vec<Object> {
         let (now, mut inner) = (Instant::now(), self.lock());
         let due = inner.found.iter_mut().filter(|(_, found)| found.repair_at <= now).take(limit);
         due.map(|(object, found)| {
@@ -106,13 +106,13 @@ impl Damage {
     }
 
     /// Removes an object from the list of damaged objects, because the state no longer needs the object.
-    pub(super) fn remove(&self, object: Object) {
+    pub(crate) fn remove(&self, object: Object) {
         if self.lock().found.remove(&object).is_some() {
             tracing::info!(?object, "damaged object replaced or no longer needed");
         }
     }
 
-    pub(super) fn clear(&self) {
+    pub(crate) fn clear(&self) {
         let mut inner = self.lock();
         inner.found.clear();
         inner.suspects.clear();

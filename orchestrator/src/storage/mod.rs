@@ -6,16 +6,14 @@
 //! scrub    ──► reads each object in turn ──► damage: missing or corrupt ──► repair: list or scan again
 //! ```
 //!
-//! The Raft log records repairs but not damage, so a new leader must detect the damage again.
+//! `maintenance` runs the scrub. The Raft log records repairs but not damage, so a new leader must detect the damage
+//! again.
 
 mod adoption;
-pub(crate) mod artifacts;
-mod damage;
+pub(crate) mod damage;
 mod health;
 pub(crate) mod object;
 pub(crate) mod repair;
-mod scrub;
-mod splitter;
 
 use std::{path::Path, sync::Arc, time::Duration};
 
@@ -27,14 +25,13 @@ use adoption::Adoption;
 use damage::Damage;
 use health::StorageHealth;
 pub(crate) use health::probe_loop;
-pub(crate) use scrub::scrub_loop;
 
 /// Maximum time that a call waits for the cluster's marker object to be written to the storage.
 const ADOPTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The cluster's object storage, with its health and known damage.
 pub(crate) struct Storage {
-    replica: Arc<Replica>,
+    pub(crate) replica: Arc<Replica>,
     adoption: Adoption,
     pub(crate) store: Store,
     pub(crate) health: StorageHealth,

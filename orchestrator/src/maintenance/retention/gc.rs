@@ -24,8 +24,10 @@ use store::{ObjectInfo, Store, keys};
 use tonic::Status;
 use types::{Digest, LeaseId, Name, Tenant, Timestamp};
 
-use super::merges::{self, DueMerges};
-use crate::cell::Deletions;
+use super::{
+    Deletions,
+    merges::{self, DueMerges},
+};
 
 /// Maximum number of concurrent storage requests.
 const MAX_CONCURRENT_REQUESTS: usize = 16;

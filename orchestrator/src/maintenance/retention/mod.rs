@@ -3,6 +3,7 @@
 //! Expired data is removed from the state, and its stored objects are then garbage-collected. A dry run works on a copy
 //! of the state and only counts the objects.
 
+mod deletions;
 pub(crate) mod gc;
 mod merges;
 mod replaced;
@@ -21,12 +22,12 @@ use types::{CorpusId, RulesetId, Timestamp};
 
 use crate::{
     audit::AuditLog,
-    cell::Cell,
     cluster::Replica,
     metrics::{Metrics, WorkerFeature},
     proposer::Proposer,
     storage::Storage,
 };
+pub(crate) use deletions::Deletions;
 use gc::GcStats;
 pub(crate) use storage_heartbeat::{heartbeat_loop, storage_time};
 
@@ -44,7 +45,7 @@ pub(crate) struct Retention {
     proposer: Arc<Proposer>,
     audit: Arc<AuditLog>,
     storage: Arc<Storage>,
-    cell: Arc<Cell>,
+    deletions: Arc<Deletions>,
     metrics: Arc<Metrics>,
     /// Allows one garbage collection run at a time, because each run lists the whole object storage.
     permit: Semaphore,
@@ -56,10 +57,10 @@ impl Retention {
         proposer: Arc<Proposer>,
         audit: Arc<AuditLog>,
         storage: Arc<Storage>,
-        cell: Arc<Cell>,
+        deletions: Arc<Deletions>,
         metrics: Arc<Metrics>,
     ) -> Self {
-        Self { replica, proposer, audit, storage, cell, metrics, permit: Semaphore::new(1) }
+        Self { replica, proposer, audit, storage, deletions, metrics, permit: Semaphore::new(1) }
     }
 
     /// Runs garbage collection. Leader only.
@@ -143,7 +144,7 @@ impl Retention {
             if removed.objects > 0 {
                 self.audit.record(action.with_change(plan.describe())).await?;
             }
-            collector.sweep(&self.storage.store, plan, &self.cell.deletions).await.map_err(|error| match error {
+            collector.sweep(&self.storage.store, plan, &self.deletions).await.map_err(|error| match error {
                 gc::SweepError::Storage(error) => failed(error),
                 gc::SweepError::Interrupted(status) => status,
             })?;

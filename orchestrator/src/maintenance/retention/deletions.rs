@@ -20,7 +20,7 @@ pub(crate) struct Deletions {
 }
 
 impl Deletions {
-    pub(super) fn new(replica: Arc<Replica>) -> Self {
+    pub(crate) fn new(replica: Arc<Replica>) -> Self {
         Self { replica, batch: Mutex::default() }
     }
 
@@ -47,7 +47,7 @@ impl Deletions {
 
     /// Waits for any batch of deletions that garbage collection started before the tenant import. Once this returns, no
     /// object is deleted until the import ends.
-    pub(super) async fn wait_for_batch(&self) {
+    pub(crate) async fn wait_for_batch(&self) {
         drop(self.batch.lock().await);
     }
 }

@@ -14,8 +14,10 @@ use store::{Error, Store, keys};
 use tokio::time::{Instant, sleep};
 use types::{CorpusId, RulesetArtifact, SegmentOrdinal};
 
-use super::{Storage, damage::Problem, object::Object, repair};
-use crate::proposer::Proposer;
+use crate::{
+    proposer::Proposer,
+    storage::{Storage, damage::Problem, object::Object, repair},
+};
 
 const TICK: Duration = Duration::from_secs(1);
 /// Minimum interval between the starts of two verification passes over the whole storage.

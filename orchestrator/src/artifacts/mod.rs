@@ -4,6 +4,8 @@
 //! identifies the ruleset. The leader and each worker recompute the units, in the sandbox. Otherwise a client could
 //! push public rules with forged units, and so control the findings of other users who run the same rules.
 
+mod splitter;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,11 +18,12 @@ use types::{
     CorpusId, Digest, FileTypeConstraint, RulesetArtifact, RulesetId, SkippedSource, Tenant, Timestamp, UnitSource,
 };
 
-use super::{Storage, splitter::Splitter};
 use crate::{
     cluster::{LogVersions, Replica},
     maintenance::Rescans,
+    storage::Storage,
 };
+use splitter::Splitter;
 
 /// Size limit of a ruleset's sources in the releases before [`RECOVERY_FORMAT`]. They treat a larger stored ruleset as
 /// corrupt.

@@ -38,7 +38,7 @@ pub(crate) struct Node {
 
     pub(crate) driver: leader::Handle,
     pub(crate) proposer: Arc<Proposer>,
-    pub(crate) on_demand: Dispatcher,
+    pub(crate) on_demand: Arc<Dispatcher>,
     pub(crate) dataset_warnings: DatasetWarnings,
 
     /// Name of the authentication mode.
@@ -48,10 +48,7 @@ pub(crate) struct Node {
     pub(crate) read_audit: ReadAudit,
 
     pub(crate) storage: Arc<Storage>,
-    pub(crate) artifacts: Artifacts,
-    /// Makes conditional ruleset saves atomic. A save holds the write lock from checking its base version until the new
-    /// version is committed. Unconditional pushes hold the read lock.
-    pub(crate) ruleset_saves: tokio::sync::RwLock<()>,
+    pub(crate) artifacts: Arc<Artifacts>,
 
     pub(crate) cell: Arc<Cell>,
 
@@ -112,6 +109,17 @@ impl Node {
         let (keyring, web_url) = (Keyring::new(config.keyring.clone()), config.web_url.clone());
         let replacements = handle.replacements.clone();
         let alerts = Alerts::new(replica.clone(), proposer.clone(), replacements, &storage, keyring.clone(), web_url);
+        let on_demand = Arc::<Dispatcher>::default();
+        let artifacts =
+            Arc::new(Artifacts::new(replica.clone(), storage.clone(), rescans.clone(), log_versions.clone()));
+        let feeds = Feeds::new(
+            replica.clone(),
+            proposer.clone(),
+            on_demand.clone(),
+            artifacts.clone(),
+            storage.store.clone(),
+            keyring.clone(),
+        );
 
         let node = Self {
             membership: Membership::new(replica.clone(), log_versions.clone(), tasks.clone(), stop.clone()),
@@ -119,13 +127,12 @@ impl Node {
             digests: StateDigests::default(),
             observations: Arc::new(Observations::new(replica.view.clone())),
             driver: handle,
-            on_demand: Dispatcher::default(),
+            on_demand,
             dataset_warnings: DatasetWarnings::default(),
             auth_mode: authenticator.mode_name(),
             approvals: Approvals::new(replica.clone(), proposer.clone(), log_versions.clone(), has_certificates),
             read_audit: ReadAudit::new(audit.clone()),
-            artifacts: Artifacts::new(replica.clone(), storage.clone(), rescans.clone(), log_versions.clone()),
-            ruleset_saves: tokio::sync::RwLock::default(),
+            artifacts,
             backups: BackupRunner::new(replica.clone(), storage.clone(), audit.clone(), metrics.clone(), backup_url),
             consistency_check: ConsistencyCheck::new(replica.clone(), metrics.clone()),
             retention: Retention::new(
@@ -136,7 +143,7 @@ impl Node {
                 cell.deletions.clone(),
                 metrics.clone(),
             ),
-            feeds: Feeds::new(keyring.clone()),
+            feeds,
             outbound_writes: tokio::sync::Mutex::default(),
             alerts,
             keyring,

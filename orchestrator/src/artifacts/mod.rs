@@ -12,7 +12,7 @@ use bytes::Bytes;
 use protocol::{client, v1};
 use scheduling::{RECOVERY_FORMAT, RescanScope, State};
 use store::{Store, keys};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, RwLock};
 use tonic::Status;
 use types::{
     CorpusId, Digest, FileTypeConstraint, RulesetArtifact, RulesetId, SkippedSource, Tenant, Timestamp, UnitSource,
@@ -39,6 +39,9 @@ pub(crate) struct Artifacts {
     /// Striped locks that serialize pushes of identical rule sources, so that a later push reuses the units stored by
     /// the first. Indexed by the digest of the sources.
     locks: [Mutex<()>; 16],
+    /// Makes conditional ruleset saves atomic. A save holds the write lock from checking its base version until the new
+    /// version is committed. Unconditional pushes hold the read lock.
+    pub(crate) ruleset_saves: RwLock<()>,
 }
 
 impl Artifacts {
@@ -48,7 +51,15 @@ impl Artifacts {
         rescans: Arc<Rescans>,
         log_versions: Arc<LogVersions>,
     ) -> Self {
-        Self { replica, storage, rescans, log_versions, splitter: Splitter::default(), locks: Default::default() }
+        Self {
+            replica,
+            storage,
+            rescans,
+            log_versions,
+            splitter: Splitter::default(),
+            locks: Default::default(),
+            ruleset_saves: RwLock::default(),
+        }
     }
 
     /// Parses an artifact that `tenant` sent, and recomputes its units from the sources.

@@ -7,12 +7,13 @@ mod tracker;
 mod update;
 mod worker;
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use ::feeds::{PollOutcome, PollStatus};
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use outbound::Keyring;
 use scheduling::{AuditAction, Feed, Rejection, State};
+use store::Store;
 use tokio::{
     sync::Semaphore,
     time::{MissedTickBehavior, interval, timeout},
@@ -25,7 +26,12 @@ use self::{
     tracker::Tracker,
     update::{Poll, Trigger},
 };
-use crate::{node::Node, proposer::rejection_status};
+use crate::{
+    artifacts::Artifacts,
+    cluster::Replica,
+    leader::on_demand::Dispatcher,
+    proposer::{Proposer, rejection_status},
+};
 
 const TICK: Duration = Duration::from_millis(500);
 /// Timeout for one poll of a feed, including the time spent queued behind other polls.
@@ -39,92 +45,114 @@ const MAX_POLLS_PER_TENANT: usize = 2;
 
 /// The leader's in-memory state for polling rule feeds.
 pub(crate) struct Feeds {
+    replica: Arc<Replica>,
+    proposer: Arc<Proposer>,
+    dispatcher: Arc<Dispatcher>,
+    artifacts: Arc<Artifacts>,
+    store: Store,
     keyring: Keyring,
     tracker: Tracker,
     requested_polls: Semaphore,
 }
 
 impl Feeds {
-    pub(crate) fn new(keyring: Keyring) -> Self {
-        Self { keyring, tracker: Tracker::default(), requested_polls: Semaphore::new(MAX_POLLS) }
+    pub(crate) fn new(
+        replica: Arc<Replica>,
+        proposer: Arc<Proposer>,
+        dispatcher: Arc<Dispatcher>,
+        artifacts: Arc<Artifacts>,
+        store: Store,
+        keyring: Keyring,
+    ) -> Self {
+        Self {
+            replica,
+            proposer,
+            dispatcher,
+            artifacts,
+            store,
+            keyring,
+            tracker: Tracker::default(),
+            requested_polls: Semaphore::new(MAX_POLLS),
+        }
     }
 
     /// Returns a feed's polling status. The status is empty unless this node is the leader.
     pub(crate) fn status(&self, key: &RulesetKey) -> PollStatus {
         self.tracker.status(key)
     }
-}
 
-/// Polls each approved feed at its interval while this node is the leader. Never returns.
-pub(crate) async fn run(node: &Node) {
-    let mut tick = interval(TICK);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut polls, mut running) = (FuturesUnordered::new(), Vec::<RulesetKey>::new());
-    loop {
-        tokio::select! {
-            _ = tick.tick() => {}
-            Some(key) = polls.next() => {
-                running.retain(|other| *other != key);
-                continue; // a poll that could not start is still due, and must wait for the next tick
+    /// Polls each approved feed at its interval while this node is the leader. Never returns.
+    pub(crate) async fn run(&self) {
+        let mut tick = interval(TICK);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut polls, mut running) = (FuturesUnordered::new(), Vec::<RulesetKey>::new());
+        loop {
+            tokio::select! {
+                _ = tick.tick() => {}
+                Some(key) = polls.next() => {
+                    running.retain(|other| *other != key);
+                    continue; // a poll that could not start is still due, and must wait for the next tick
+                }
             }
-        }
-        if !node.replica.raft.is_leader() {
-            polls.clear();
-            running.clear();
-            node.feeds.tracker.retain(&[]);
-            continue;
-        }
-        let feeds = node.replica.view.read(pollable);
-        node.feeds.tracker.retain(&feeds);
-        for key in node.feeds.tracker.due(&feeds, node.replica.view.time()) {
-            let of_tenant = running.iter().filter(|other| other.tenant == key.tenant).count();
-            if running.len() < MAX_POLLS && of_tenant < MAX_POLLS_PER_TENANT && !running.contains(&key) {
-                running.push(key.clone());
-                polls.push(poll_once(node, key.clone(), Trigger::Schedule).map(move |_| key));
+            if !self.replica.raft.is_leader() {
+                polls.clear();
+                running.clear();
+                self.tracker.retain(&[]);
+                continue;
+            }
+            let feeds = self.replica.view.read(pollable);
+            self.tracker.retain(&feeds);
+            for key in self.tracker.due(&feeds, self.replica.view.time()) {
+                let of_tenant = running.iter().filter(|other| other.tenant == key.tenant).count();
+                if running.len() < MAX_POLLS && of_tenant < MAX_POLLS_PER_TENANT && !running.contains(&key) {
+                    running.push(key.clone());
+                    polls.push(self.poll_once(key.clone(), Trigger::Schedule).map(move |_| key));
+                }
             }
         }
     }
-}
 
-/// Polls a feed immediately, at a user's request.
-///
-/// `accept` names a revision that was held for review and should now be applied. `action` is the audit record to write
-/// if the poll changes anything.
-pub(crate) async fn poll(
-    node: &Node,
-    key: &RulesetKey,
-    accept: Option<String>,
-    action: AuditAction,
-) -> Result<PollOutcome, Status> {
-    let trigger = Trigger::Request { accept, action: Box::new(action), at: node.replica.view.time() };
-    poll_once(node, key.clone(), trigger).await
-}
-
-fn poll_once(node: &Node, key: RulesetKey, trigger: Trigger) -> BoxFuture<'_, Result<PollOutcome, Status>> {
-    let timed_out = || Status::failed_precondition("timed out polling the feed; try again later");
-    let poll = async move { timeout(POLL_TIMEOUT, lock_and_poll(node, &key, trigger)).await.map_err(|_| timed_out())? };
-    poll.boxed()
-}
-
-/// Polls a feed and records the result. First waits for any other poll of the same feed to finish.
-async fn lock_and_poll(node: &Node, key: &RulesetKey, trigger: Trigger) -> Result<PollOutcome, Status> {
-    let Feeds { keyring, tracker, requested_polls } = &node.feeds;
-    let _permit = match trigger {
-        Trigger::Schedule => None,
-        Trigger::Request { .. } => requested_polls.acquire().await.ok(),
-    };
-    let turn = tracker.turn(key).await;
-    node.replica.ensure_leader().await?;
-    let feed = node.replica.view.read(|state| find(state, key).cloned())?;
-    let poll = Poll::new(node, key, &feed, trigger)?;
-    let mut cached = turn.start(feed.generation);
-    let outcome = poll.run(keyring, &mut cached).boxed().await;
-    let error = outcome.as_ref().err().map(|status| status.message().to_owned());
-    if let Some(error) = error.as_deref().filter(|error| tracker.status(key).error.as_deref() != Some(*error)) {
-        warn!(ruleset = %key, error, "feed poll failed");
+    /// Polls a feed immediately, at a user's request.
+    ///
+    /// `accept` names a revision that was held for review and should now be applied. `action` is the audit record to write
+    /// if the poll changes anything.
+    pub(crate) async fn poll(
+        &self,
+        key: &RulesetKey,
+        accept: Option<String>,
+        action: AuditAction,
+    ) -> Result<PollOutcome, Status> {
+        let trigger = Trigger::Request { accept, action: Box::new(action), at: self.replica.view.time() };
+        self.poll_once(key.clone(), trigger).await
     }
-    turn.finish(node.replica.view.time(), feed.spec.interval_ms, error, cached);
-    outcome
+
+    fn poll_once(&self, key: RulesetKey, trigger: Trigger) -> BoxFuture<'_, Result<PollOutcome, Status>> {
+        let timed_out = || Status::failed_precondition("timed out polling the feed; try again later");
+        let poll =
+            async move { timeout(POLL_TIMEOUT, self.lock_and_poll(&key, trigger)).await.map_err(|_| timed_out())? };
+        poll.boxed()
+    }
+
+    /// Polls a feed and records the result. First waits for any other poll of the same feed to finish.
+    async fn lock_and_poll(&self, key: &RulesetKey, trigger: Trigger) -> Result<PollOutcome, Status> {
+        let Feeds { keyring, tracker, requested_polls, .. } = self;
+        let _permit = match trigger {
+            Trigger::Schedule => None,
+            Trigger::Request { .. } => requested_polls.acquire().await.ok(),
+        };
+        let turn = tracker.turn(key).await;
+        self.replica.ensure_leader().await?;
+        let feed = self.replica.view.read(|state| find(state, key).cloned())?;
+        let poll = Poll::new(self, key, &feed, trigger)?;
+        let mut cached = turn.start(feed.generation);
+        let outcome = poll.run(keyring, &mut cached).boxed().await;
+        let error = outcome.as_ref().err().map(|status| status.message().to_owned());
+        if let Some(error) = error.as_deref().filter(|error| tracker.status(key).error.as_deref() != Some(*error)) {
+            warn!(ruleset = %key, error, "feed poll failed");
+        }
+        turn.finish(self.replica.view.time(), feed.spec.interval_ms, error, cached);
+        outcome
+    }
 }
 
 /// Returns the feed to poll. Fails unless the feed is approved and its tenant is writable.

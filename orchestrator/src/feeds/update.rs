@@ -16,8 +16,7 @@ use tonic::Status;
 use tracing::{info, warn};
 use types::{Digest, RulesetArtifact, RulesetKey, Timestamp};
 
-use super::worker;
-use crate::node::Node;
+use super::{Feeds, worker};
 
 /// The cause of a poll.
 pub(super) enum Trigger {
@@ -33,7 +32,7 @@ pub(super) enum Trigger {
 
 /// One poll of an approved feed.
 pub(super) struct Poll<'a> {
-    node: &'a Node,
+    feeds: &'a Feeds,
     key: &'a RulesetKey,
     feed: &'a Feed,
     /// The feed's last applied revision, if any, which this poll can skip. Set to `None` to force recompilation.
@@ -51,8 +50,8 @@ impl<'a> Poll<'a> {
     ///
     /// Unlike a scheduled poll, one requested by a user rechecks any rejected or held revision. It also reapplies the
     /// feed's current revision over any rules pushed since the last update.
-    pub(super) fn new(node: &'a Node, key: &'a RulesetKey, feed: &'a Feed, trigger: Trigger) -> Result<Self, Status> {
-        let current = node.replica.view.read(|state| Some(state.ruleset(state.ruleset_id(key)?)?.current().number));
+    pub(super) fn new(feeds: &'a Feeds, key: &'a RulesetKey, feed: &'a Feed, trigger: Trigger) -> Result<Self, Status> {
+        let current = feeds.replica.view.read(|state| Some(state.ruleset(state.ruleset_id(key)?)?.current().number));
         // If the feed's settings changed, compile the applied revision again, because it may now yield different rules.
         // Skip that if a user has pushed a version since, so that the push is not undone.
         let mut applied = feed
@@ -70,7 +69,7 @@ impl<'a> Poll<'a> {
             }
         };
         let applied = applied.map(|applied| applied.revision.as_str());
-        Ok(Self { node, key, feed, applied, blocked, accepted, action })
+        Ok(Self { feeds, key, feed, applied, blocked, accepted, action })
     }
 
     pub(super) async fn run(
@@ -86,11 +85,14 @@ impl<'a> Poll<'a> {
             Content::Files { rules, includes } => worker::files_order(rules, includes),
             Content::Zip(zip) => v1::CompileFeedOrder { zip, ..v1::CompileFeedOrder::default() },
         };
-        let json = match worker::compile(self.node, &self.key.tenant, &self.feed.spec, order).boxed().await? {
+        let json = match worker::compile(&self.feeds.dispatcher, &self.key.tenant, &self.feed.spec, order)
+            .boxed()
+            .await?
+        {
             compiled_feed::Result::Artifact(json) => Bytes::from(json),
             compiled_feed::Result::Error(reason) => return self.block(revision, BlockKind::Rejected, &reason).await,
         };
-        let artifact = self.node.artifacts.parse_and_recompute(&self.key.tenant, json.clone()).await?;
+        let artifact = self.feeds.artifacts.parse_and_recompute(&self.key.tenant, json.clone()).await?;
         if self.accepted != Some(revision.as_str())
             && let Some(reason) = self.reason_to_hold(&artifact, json).boxed().await?
         {
@@ -137,14 +139,14 @@ impl<'a> Poll<'a> {
         }
         let changed = ChangedRules::new(update, &units);
         let Some(corpus) = self.feed.spec.known_good.as_ref().filter(|_| !changed.is_empty()) else { return Ok(None) };
-        let matches = worker::matches(self.node, &self.key.tenant, corpus, json.into()).await?;
+        let matches = worker::matches(self.feeds, &self.key.tenant, corpus, json.into()).await?;
         Ok(changed.false_positives(corpus.as_str(), matches))
     }
 
     /// Returns the rule count and unit digests of the ruleset's current version, which a feed update would replace.
     fn current_rules(&self) -> (usize, Vec<Digest>) {
         let applied = self.feed.applied.as_ref();
-        let current = self.node.replica.view.read(|state| {
+        let current = self.feeds.replica.view.read(|state| {
             let ruleset = state.ruleset(state.ruleset_id(self.key)?)?;
             // The state has no rule count for a version that a user pushed. Use its number of units, because nearly
             // every unit is one rule.
@@ -170,7 +172,7 @@ impl<'a> Poll<'a> {
 
     async fn apply(&self, revision: String, artifact: RulesetArtifact) -> Result<PollOutcome, Status> {
         // Store the sources before the log references them.
-        let artifact = self.node.artifacts.store(&self.key.tenant, artifact).await?;
+        let artifact = self.feeds.artifacts.store(&self.key.tenant, artifact).await?;
         let update = FeedUpdate {
             key: self.key.clone(),
             generation: self.feed.generation,
@@ -181,7 +183,7 @@ impl<'a> Poll<'a> {
             rules: rule_count(&artifact).try_into().unwrap_or(u32::MAX),
         };
         let action = self.action.clone().with_digest(update.digest);
-        let _push = self.node.ruleset_saves.read().await;
+        let _push = self.feeds.artifacts.ruleset_saves.read().await;
         let created =
             self.propose(FeedCommand::Update(update), action).await?.into_iter().find_map(|event| match event {
                 Event::RulesetPut { version, created: true, .. } => Some(version.0),
@@ -193,7 +195,7 @@ impl<'a> Poll<'a> {
     }
 
     async fn propose(&self, command: FeedCommand, action: AuditAction) -> Result<Vec<Event>, Status> {
-        self.node.proposer.propose(Command::Feeds(command), Some(action)).boxed().await
+        self.feeds.proposer.propose(Command::Feeds(command), Some(action)).boxed().await
     }
 }
 

@@ -5,11 +5,12 @@ use std::{collections::BTreeMap, time::Duration};
 use ::feeds::policy::RuleMatches;
 use protocol::v1::{self, compiled_feed, scan_done_report, scan_order};
 use tonic::Status;
-use types::{FeedSpec, Name, Tenant};
+use types::{CorpusId, FeedSpec, Name, Tenant};
 
+use super::Feeds;
 use crate::{
-    grpc::{orders, rules::test_known_good},
-    node::Node,
+    leader::{on_demand::Dispatcher, orders},
+    rule_test::{self, Selection},
 };
 
 const COMPILE_TIME_LIMIT: Duration = Duration::from_secs(120);
@@ -31,7 +32,7 @@ pub(super) fn files_order(
 
 /// Asks a worker to compile the rule files in `order` with the feed's options.
 pub(super) async fn compile(
-    node: &Node,
+    dispatcher: &Dispatcher,
     tenant: &Tenant,
     spec: &FeedSpec,
     order: v1::CompileFeedOrder,
@@ -43,7 +44,7 @@ pub(super) async fn compile(
         ..order
     });
     let failed = |status: Status| Status::failed_precondition(format!("failed to compile: {}", status.message()));
-    match orders::run(node, tenant, v1::OrderKind::CompileFeed, order, COMPILE_TIMEOUT).await.map_err(failed)? {
+    match orders::run(dispatcher, tenant, v1::OrderKind::CompileFeed, order, COMPILE_TIMEOUT).await.map_err(failed)? {
         (_, scan_done_report::Result::Compiled(v1::CompiledFeed { result: Some(result) })) => Ok(result),
         (worker, _) => Err(orders::unexpected_result(&worker)),
     }
@@ -51,7 +52,7 @@ pub(super) async fn compile(
 
 /// Scans a sample of the known-good corpus, and returns the rules that match. Fails if the sample cannot be scanned.
 pub(super) async fn matches(
-    node: &Node,
+    feeds: &Feeds,
     tenant: &Tenant,
     corpus: &Name,
     artifact: Vec<u8>,
@@ -59,7 +60,7 @@ pub(super) async fn matches(
     let failed = |reason: &str| {
         Status::failed_precondition(format!("failed to test the rules on the known-good corpus {corpus}: {reason}"))
     };
-    let result = test_known_good(node, tenant, corpus, artifact, TEST_SECONDS).await;
+    let result = test_known_good(feeds, tenant, corpus, artifact).await;
     let result = result.map_err(|status| failed(status.message()))?;
     if !result.error.is_empty() {
         return Err(failed(&result.error));
@@ -69,4 +70,22 @@ pub(super) async fn matches(
     }
     let convert = |v1::RuleFindings { namespace, rule, findings }| RuleMatches { namespace, rule, findings };
     Ok(result.findings.into_iter().map(convert).collect())
+}
+
+/// Tests rules on a sample of a known-good corpus, without sampling any other corpus.
+async fn test_known_good(
+    feeds: &Feeds,
+    tenant: &Tenant,
+    corpus: &Name,
+    artifact: Vec<u8>,
+) -> Result<v1::SampleResult, Status> {
+    const SEED: u32 = 0;
+    let (_, state) = feeds.replica.view.clone_state();
+    let id = CorpusId(orders::corpus(&state, tenant, corpus.as_str())?.id);
+    let selection = Selection { hunted: Vec::new(), known_good: Some((id, corpus.clone())) };
+    let (samples, _) = selection.sample(&state, TEST_SECONDS, SEED);
+    drop(state);
+    let mut response =
+        rule_test::run(&feeds.dispatcher, &feeds.store, tenant, artifact, samples, TEST_SECONDS, SEED).await?;
+    response.samples.pop().ok_or_else(|| Status::internal("the worker sent no result for the corpus"))
 }

@@ -16,8 +16,12 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 use types::{Digest, Tenant};
 
-use super::{gate, on_demand::transfer_timeout, orders};
-use crate::{auth::admit, leader::on_demand::DOWNLOAD_CREDITS, node::Node};
+use super::{gate, on_demand::transfer_timeout};
+use crate::{
+    auth::admit,
+    leader::{on_demand::DOWNLOAD_CREDITS, orders},
+    node::Node,
+};
 
 /// Timeout for a worker's next message. This timeout plus the wait for a free worker must stay below the router's
 /// timeout of 120 s.
@@ -43,7 +47,7 @@ impl files_server::Files for Service {
         inspection.validate()?;
         let action = caller.audit_action("Files/Inspect");
         let read = Read::prepare(&self.0, action, &tenant, file, Action::Inspect(inspection)).await?;
-        match orders::run(&self.0, &read.tenant, OrderKind::ReadFile, read.order, WORKER_TIMEOUT).await? {
+        match orders::run(&self.0.on_demand, &read.tenant, OrderKind::ReadFile, read.order, WORKER_TIMEOUT).await? {
             (_, scan_done_report::Result::Inspected(response)) => {
                 self.0.read_audit.record_inspection(read.action).await?;
                 Ok(Response::new(response))
@@ -137,7 +141,7 @@ pub(super) fn file_action(
 /// The worker may send one more chunk for each chunk that the client consumes. A slow client therefore neither fills
 /// the leader's memory nor blocks the worker's connection.
 async fn relay(node: &Node, tenant: &Tenant, order: Part, client: &ChunkSender) -> Result<(), Status> {
-    let (assignment, result) = orders::assign(node, tenant, OrderKind::ReadFile).await?;
+    let (assignment, result) = orders::assign(&node.on_demand, tenant, OrderKind::ReadFile).await?;
     let (worker, mut chunks) = (&assignment.worker, assignment.receive_chunks());
     assignment.send(order).await.map_err(|()| orders::disconnected(worker))?;
     let stalled = |_| orders::timed_out(worker, WORKER_TIMEOUT);

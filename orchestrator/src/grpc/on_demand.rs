@@ -15,12 +15,13 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use types::{ArchiveLimits, Digest, Name, Tenant};
 
-use super::{files::file_action, first_message, gate, orders, worker::identify};
+use super::{files::file_action, first_message, gate, worker::identify};
 use crate::{
     auth::admit,
     leader::{
         job,
         on_demand::{Assignment, NoWorker},
+        orders,
     },
     node::Node,
 };

@@ -395,14 +395,14 @@ impl Service {
         // Pushes run concurrently, but none may be in flight between a save's check and its commit.
         let _guards = match base_version {
             Some(base_version) => {
-                let guard = self.0.ruleset_saves.write().await;
+                let guard = self.0.artifacts.ruleset_saves.write().await;
                 self.0.replica.view.read(|state| {
                     gate::check_write(state, &key.tenant)?;
                     ruleset::check_base_version(state, &key, base_version, digest)
                 })?;
                 (Some(guard), None)
             }
-            None => (None, Some(self.0.ruleset_saves.read().await)),
+            None => (None, Some(self.0.artifacts.ruleset_saves.read().await)),
         };
         let tenant = key.tenant.clone();
         let command = Command::PutRuleset { key, digest, units, corpora, source_bytes, priority };

@@ -20,6 +20,7 @@ pub(crate) mod job;
 mod listing;
 pub(crate) mod moves;
 pub(crate) mod on_demand;
+pub(crate) mod orders;
 mod planning;
 mod proposal;
 mod rescan_backoff;

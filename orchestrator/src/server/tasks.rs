@@ -105,7 +105,7 @@ impl Tasks {
     /// Spawns the jobs that deliver alerts and poll feeds. Both are idle unless the node is the leader.
     pub(super) fn spawn_outbound_jobs(&mut self, node: &Arc<Node>) {
         self.spawn_job(node, |node| async move { Box::pin(node.alerts.run()).await });
-        self.spawn_job(node, |node| async move { Box::pin(crate::feeds::run(&node)).await });
+        self.spawn_job(node, |node| async move { Box::pin(node.feeds.run()).await });
     }
 
     /// Waits until a task fails or panics, and returns its error.

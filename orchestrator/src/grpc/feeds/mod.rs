@@ -97,7 +97,7 @@ impl feeds_server::Feeds for Service {
         let key = parse_key(key)?;
         self.stored(&key).await?;
         let (accept, action) = (protocol::non_empty(accept_revision), about(&caller, "Feeds/PollFeed", &key));
-        let outcome = view::outcome(&Box::pin(crate::feeds::poll(&self.0, &key, accept, action)).await?);
+        let outcome = view::outcome(&Box::pin(self.0.feeds.poll(&key, accept, action)).await?);
         Ok(Response::new(v1::PollFeedResponse { outcome: outcome.into(), feed: Some(self.current(&key)?) }))
     }
 }

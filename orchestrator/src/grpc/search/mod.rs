@@ -17,8 +17,8 @@ use self::{
     page::{Cursor, Origin, Page},
     snapshots::Snapshots,
 };
-use super::{gate, orders};
-use crate::{auth::admit, node::Node};
+use super::gate;
+use crate::{auth::admit, leader::orders, node::Node};
 
 const MAX_CORPORA: usize = 64;
 /// Time budget for one page of a search. Once it is spent, the worker does not begin scanning any more files. This lets
@@ -82,7 +82,7 @@ async fn search(
         segments: std::mem::take(&mut page.segments),
         time_limit_ms: PAGE_TIME_MS,
     });
-    match orders::run(node, tenant, v1::OrderKind::Search, order, WORKER_TIMEOUT).await? {
+    match orders::run(&node.on_demand, tenant, v1::OrderKind::Search, order, WORKER_TIMEOUT).await? {
         (_, scan_done_report::Result::Searched(report)) => {
             Ok(v1::SearchResponse { unindexed_corpus, ..page.finish(report) })
         }

@@ -11,37 +11,34 @@ use tokio::time::timeout;
 use tonic::Status;
 use types::Tenant;
 
-use crate::{
-    leader::{
-        job,
-        on_demand::{Assignment, NoWorker, ResultReceiver},
-    },
-    node::Node,
+use super::{
+    job,
+    on_demand::{Assignment, Dispatcher, NoWorker, ResultReceiver},
 };
 
 /// Runs an order (an on-demand request) on a worker that supports `kind`. Dropping the future cancels the order.
 ///
 /// Returns the worker's name and its report. `Report::Missing` and `Report::Hindered` are converted to errors.
 pub(crate) async fn run(
-    node: &Node,
+    dispatcher: &Dispatcher,
     tenant: &Tenant,
     kind: OrderKind,
     order: Part,
     time_limit: Duration,
 ) -> Result<(String, Report), Status> {
-    let (assignment, result) = assign(node, tenant, kind).await?;
+    let (assignment, result) = assign(dispatcher, tenant, kind).await?;
     assignment.send(order).await.map_err(|()| disconnected(&assignment.worker))?;
     Ok((assignment.worker.clone(), wait(&assignment.worker, result, time_limit).await?))
 }
 
 /// Reserves a worker that supports this kind of on-demand request.
-pub(super) async fn assign<'n>(
-    node: &'n Node,
+pub(crate) async fn assign<'n>(
+    dispatcher: &'n Dispatcher,
     tenant: &Tenant,
     kind: OrderKind,
 ) -> Result<(Assignment<'n>, ResultReceiver), Status> {
-    node.on_demand.assign_order(tenant, kind).await.map_err(|none| match none {
-        NoWorker::Missing if node.on_demand.has_workers(tenant) => Status::failed_precondition(
+    dispatcher.assign_order(tenant, kind).await.map_err(|none| match none {
+        NoWorker::Missing if dispatcher.has_workers(tenant) => Status::failed_precondition(
             "the connected workers run an older release that does not support this request; upgrade the workers",
         ),
         NoWorker::Missing => {
@@ -55,7 +52,7 @@ pub(super) async fn assign<'n>(
 ///
 /// The error is retryable only if the worker disconnected. Timeouts and other failures are final, because a user is
 /// waiting to see the reason.
-pub(super) async fn wait(worker: &str, result: ResultReceiver, time_limit: Duration) -> Result<Report, Status> {
+pub(crate) async fn wait(worker: &str, result: ResultReceiver, time_limit: Duration) -> Result<Report, Status> {
     match timeout(time_limit, result).await {
         Ok(Ok(Report::Missing(message))) => Err(Status::not_found(message)),
         Ok(Ok(Report::Hindered(message))) => Err(client::failing_persistently(format!("worker {worker}: {message}"))),
@@ -65,11 +62,11 @@ pub(super) async fn wait(worker: &str, result: ResultReceiver, time_limit: Durat
     }
 }
 
-pub(super) fn disconnected(worker: &str) -> Status {
+pub(crate) fn disconnected(worker: &str) -> Status {
     client::failing(format!("worker {worker} disconnected; try again"))
 }
 
-pub(super) fn timed_out(worker: &str, time_limit: Duration) -> Status {
+pub(crate) fn timed_out(worker: &str, time_limit: Duration) -> Status {
     client::failing_persistently(format!("worker {worker} did not respond within {time_limit:?}"))
 }
 
@@ -78,13 +75,13 @@ pub(crate) fn unexpected_result(worker: &str) -> Status {
 }
 
 /// Returns the tenant's corpora that workers may read.
-pub(super) fn corpora(state: &State, tenant: &Tenant) -> Vec<v1::CorpusRef> {
+pub(crate) fn corpora(state: &State, tenant: &Tenant) -> Vec<v1::CorpusRef> {
     let own = state.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant);
     own.filter_map(|(id, _)| job::corpus_ref(state, id)).collect()
 }
 
 /// Returns one corpus of the tenant, if workers may read it.
-pub(super) fn corpus(state: &State, tenant: &Tenant, name: &str) -> Result<v1::CorpusRef, Status> {
+pub(crate) fn corpus(state: &State, tenant: &Tenant, name: &str) -> Result<v1::CorpusRef, Status> {
     let key = v1::Key { tenant: tenant.to_string(), name: name.to_owned() }.try_into()?;
     let id = state.corpus_id(&key).ok_or_else(|| Status::not_found(format!("there is no corpus {name}")))?;
     job::corpus_ref(state, id).ok_or_else(|| {

@@ -1,0 +1,93 @@
+//! The `Rules` service: tests draft rules on a worker, and saves drafts. A save fails if the ruleset has changed in the
+//! meantime.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use bytes::Bytes;
+use protocol::v1::{self, rules_server};
+use scheduling::{AuditAction, State};
+use tonic::{Request, Response, Status};
+use types::{CorpusId, Name, Tenant};
+
+use super::{gate, scan};
+use crate::{
+    auth::admit,
+    leader::orders,
+    node::Node,
+    rule_test::{self, Selection},
+};
+
+const DEFAULT_SECONDS: u32 = 5;
+const MAX_SECONDS: u32 = 60;
+const MAX_CORPORA: usize = 64;
+
+pub(crate) struct Service(pub(crate) Arc<Node>);
+
+#[tonic::async_trait]
+impl rules_server::Rules for Service {
+    async fn test(&self, request: Request<v1::TestRulesRequest>) -> Result<Response<v1::TestRulesResponse>, Status> {
+        let (caller, request) = admit(request)?;
+        let v1::TestRulesRequest { tenant, artifact, corpora, known_good, time_limit_seconds, seed } = request;
+        let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
+        let tenant = Tenant(parse_name(&tenant)?);
+        let seconds = time_limit(time_limit_seconds)?;
+        let selection = select(&state, &tenant, corpora, &known_good)?;
+        let (samples, suspended) = selection.sample(&state, seconds, seed);
+        drop(state); // the test may take a minute
+
+        let digest = self.0.artifacts.parse_and_recompute(&tenant, Bytes::copy_from_slice(&artifact)).await?.digest();
+        let action = caller.audit_action("Rules/Test").about_cluster(selection.describe()).with_digest(digest);
+        self.0.audit.record(AuditAction { tenant: Some(tenant.clone()), ..action }).await?;
+
+        let (dispatcher, store) = (&self.0.on_demand, &self.0.storage.store);
+        let mut response = rule_test::run(dispatcher, store, &tenant, artifact, samples, seconds, seed).await?;
+        response.samples.extend(suspended);
+        response.samples.sort_by(|a, b| a.corpus.cmp(&b.corpus));
+        response.workers = self.0.on_demand.worker_count(&tenant);
+        Ok(Response::new(response))
+    }
+
+    async fn save(&self, request: Request<v1::SaveRulesetRequest>) -> Result<Response<v1::PutRulesetResponse>, Status> {
+        let (caller, v1::SaveRulesetRequest { key, artifact, corpora, priority, base_version }) = admit(request)?;
+        let request = v1::PutRulesetRequest { key, artifact, corpora, priority };
+        scan::Service(Arc::clone(&self.0)).put(&caller, request, Some(base_version)).await
+    }
+}
+
+fn parse_name(name: &str) -> Result<Name, Status> {
+    Name::new(name).map_err(|error| Status::invalid_argument(error.to_string()))
+}
+
+fn time_limit(seconds: u32) -> Result<u32, Status> {
+    match seconds {
+        0 => Ok(DEFAULT_SECONDS),
+        1..=MAX_SECONDS => Ok(seconds),
+        _ => Err(Status::invalid_argument(format!("the time limit of a test must be at most {MAX_SECONDS} s"))),
+    }
+}
+
+/// Resolves the corpora that a request names. If it names none to hunt in, selects all of the tenant's.
+fn select(state: &State, tenant: &Tenant, corpora: Vec<String>, known_good: &str) -> Result<Selection, Status> {
+    let find = |name: &str| {
+        let name = parse_name(name)?;
+        Ok::<_, Status>((CorpusId(orders::corpus(state, tenant, name.as_str())?.id), name))
+    };
+    let known_good = Some(known_good).filter(|name| !name.is_empty()).map(find).transpose()?;
+    let mut hunted: Vec<_> = if corpora.is_empty() {
+        let own = state.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant);
+        own.map(|(id, corpus)| (id, corpus.key.name.clone())).collect()
+    } else {
+        corpora.iter().collect::<BTreeSet<_>>().into_iter().map(|name| find(name)).collect::<Result<_, _>>()?
+    };
+    hunted.retain(|corpus| Some(corpus) != known_good.as_ref());
+    if hunted.is_empty() && known_good.is_none() {
+        return Err(Status::failed_precondition("there is no corpus to test on; add one first"));
+    }
+    if hunted.len() > MAX_CORPORA {
+        return Err(Status::invalid_argument(format!(
+            "a test can sample at most {MAX_CORPORA} corpora, not {}; specify which corpora to sample",
+            hunted.len()
+        )));
+    }
+    Ok(Selection { hunted, known_good })
+}

@@ -1,0 +1,94 @@
+//! Tests rules on a worker, on a sample of the files of some corpora. Drafts and feed updates are tested this way.
+
+mod sample;
+
+use std::time::Duration;
+
+use protocol::v1::{self, scan_done_report, scan_order};
+use scheduling::State;
+use store::Store;
+use tonic::Status;
+use types::{CorpusId, Name, Tenant};
+
+use crate::leader::{job, on_demand::Dispatcher, orders};
+use sample::SampleSize;
+
+/// Limits on the sample size of a rule test, per second that the test may run.
+const FILES_PER_SECOND: u32 = 5_000;
+const SMALL_SEGMENTS_PER_SECOND: u32 = 400;
+const BYTES_PER_SECOND: u64 = 1 << 30;
+/// Extra time that is added to a rule test's time limit. It lets the worker compile thousands of rules and finish
+/// scanning its last files.
+const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Scans `samples` with the rules in `artifact` for at most `seconds`.
+pub(crate) async fn run(
+    dispatcher: &Dispatcher,
+    store: &Store,
+    tenant: &Tenant,
+    artifact: Vec<u8>,
+    samples: Vec<v1::CorpusSample>,
+    seconds: u32,
+    seed: u32,
+) -> Result<v1::TestRulesResponse, Status> {
+    let timeout = Duration::from_secs(seconds.into()) + SETUP_TIMEOUT + protocol::ruleset_allowance(artifact.len());
+    let order = scan_order::Part::TestRules(v1::TestRulesOrder {
+        storage_url: store.url().to_owned(),
+        storage_marker: store.marker().unwrap_or_default().to_owned(),
+        tenant: tenant.to_string(),
+        artifact,
+        samples,
+        time_limit_ms: u64::from(seconds) * 1000,
+        max_bytes: u64::from(seconds) * BYTES_PER_SECOND,
+        seed,
+    });
+    let (worker, result) = orders::run(dispatcher, tenant, v1::OrderKind::TestRules, order, timeout).await?;
+    let scan_done_report::Result::Tested(response) = result else {
+        return Err(orders::unexpected_result(&worker));
+    };
+    if !response.rules_error.is_empty() {
+        return Err(Status::invalid_argument(format!("worker {worker}: {}", response.rules_error)));
+    }
+    Ok(response)
+}
+
+/// The corpora selected for a rule test.
+pub(crate) struct Selection {
+    pub(crate) hunted: Vec<(CorpusId, Name)>,
+    pub(crate) known_good: Option<(CorpusId, Name)>,
+}
+
+impl Selection {
+    pub(crate) fn describe(&self) -> String {
+        let hunted = self.hunted.iter().map(|(_, name)| format!("corpus {name}"));
+        let known_good = self.known_good.iter().map(|(_, name)| format!("known-good corpus {name}"));
+        known_good.chain(hunted).collect::<Vec<_>>().join(", ")
+    }
+
+    /// Samples the files of the selected corpora. Returns a sample for each readable corpus, and an error result for
+    /// each suspended corpus.
+    pub(crate) fn sample(
+        &self,
+        state: &State,
+        seconds: u32,
+        seed: u32,
+    ) -> (Vec<v1::CorpusSample>, Vec<v1::SampleResult>) {
+        let (mut samples, mut suspended) = (Vec::new(), Vec::new());
+        let hunted = self.hunted.iter().map(|corpus| (corpus, false));
+        for ((id, name), known_good) in hunted.chain(self.known_good.iter().map(|corpus| (corpus, true))) {
+            let (Some(corpus), Some(reference)) = (state.corpus(*id), job::corpus_ref(state, *id)) else {
+                let (corpus, error) = (name.to_string(), "the corpus is suspended, so no hunt scans it".to_owned());
+                suspended.push(v1::SampleResult { corpus, error, ..v1::SampleResult::default() });
+                continue;
+            };
+            let sharing = if known_good { 1.0 } else { self.hunted.len() as f64 };
+            let size = SampleSize {
+                files: f64::from(seconds * FILES_PER_SECOND) / sharing,
+                small_segments: f64::from(seconds * SMALL_SEGMENTS_PER_SECOND) / sharing,
+                large_segments: (256.0 / sharing).clamp(8.0, 64.0),
+            };
+            samples.push(v1::CorpusSample { corpus: Some(reference), known_good, ..sample::of(corpus, size, seed) });
+        }
+        (samples, suspended)
+    }
+}

@@ -14,7 +14,7 @@
 //! `server` starts the process, and `node` assembles its components. `cluster` manages membership, `storage` verifies
 //! the object storage, `audit` records actions, and `maintenance` runs backups, garbage collection and rescans. In a
 //! site, `cell` moves tenants to and from other clusters. On the leader, `alerts` delivers findings to receivers, and
-//! `feeds` pulls rules from their sources.
+//! `feeds` pulls rules from their sources. `ARCHITECTURE.md` orders the modules in layers.
 //!
 //! The replicated state holds only digests and counts, not file contents, rules or findings.
 

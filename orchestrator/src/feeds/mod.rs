@@ -114,8 +114,8 @@ impl Feeds {
 
     /// Polls a feed immediately, at a user's request.
     ///
-    /// `accept` names a revision that was held for review and should now be applied. `action` is the audit record to write
-    /// if the poll changes anything.
+    /// `accept` names a revision that was held for review and should now be applied. `action` is the audit record to
+    /// write if the poll changes anything.
     pub(crate) async fn poll(
         &self,
         key: &RulesetKey,

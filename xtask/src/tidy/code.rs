@@ -31,6 +31,20 @@ pub(super) fn without_comments_and_literals(source: &str) -> String {
     code
 }
 
+/// Splits `code` into words, including any `r#` prefix, and single punctuation characters.
+pub(super) fn tokens(code: &str) -> Vec<&str> {
+    let is_word = |c: char| c.is_alphanumeric() || c == '_' || c == '#';
+    let mut tokens = Vec::new();
+    let mut rest = code.trim_start();
+    while let Some(first) = rest.chars().next() {
+        let length = if is_word(first) { rest.find(|c| !is_word(c)).unwrap_or(rest.len()) } else { first.len_utf8() };
+        let (token, after) = rest.split_at(length);
+        tokens.push(token);
+        rest = after.trim_start();
+    }
+    tokens
+}
+
 fn skip_line(rest: &mut Peekable<Chars>) {
     while rest.next_if(|c| *c != '\n').is_some() {}
 }

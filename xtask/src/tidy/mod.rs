@@ -4,6 +4,7 @@ mod architecture;
 mod code;
 mod crate_table;
 mod features;
+mod layers;
 mod lints;
 mod log_fields;
 mod machine_specific;
@@ -22,6 +23,7 @@ type Check = fn(&Workspace) -> Result<Vec<String>>;
 const CHECKS: &[(&str, Check)] = &[
     ("every .rs file is part of a build", orphans::check),
     ("crates have only allowed dependencies", crate_table::check),
+    ("imports between the orchestrator's modules go one way", layers::check),
     ("the demo and the tests use the same dependency features", features::check),
     ("every crate inherits the workspace's lints", lints::check),
     ("ARCHITECTURE.md lists every crate", architecture::check),

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 
 use crate::fuzz;
-use crate::tidy::code::without_comments_and_literals;
+use crate::tidy::code::{tokens, without_comments_and_literals};
 use crate::workspace::Workspace;
 
 pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>> {
@@ -79,20 +79,6 @@ fn declared_modules(source: &str) -> Vec<Vec<String>> {
 
 fn path(open: &[Option<&str>], name: &str) -> Vec<String> {
     open.iter().flatten().chain([&name]).map(|part| part.trim_start_matches("r#").to_owned()).collect()
-}
-
-/// Splits `code` into words, including any `r#` prefix, and single punctuation characters.
-fn tokens(code: &str) -> Vec<&str> {
-    let is_word = |c: char| c.is_alphanumeric() || c == '_' || c == '#';
-    let mut tokens = Vec::new();
-    let mut rest = code.trim_start();
-    while let Some(first) = rest.chars().next() {
-        let length = if is_word(first) { rest.find(|c| !is_word(c)).unwrap_or(rest.len()) } else { first.len_utf8() };
-        let (token, after) = rest.split_at(length);
-        tokens.push(token);
-        rest = after.trim_start();
-    }
-    tokens
 }
 
 #[cfg(test)]

@@ -65,7 +65,7 @@ pub(crate) async fn restore(
     if state.audit_archive().is_some() {
         let change = format!(
             "restored from a backup at log index {}; later records of the lost cluster are missing unless it had \
-             archived them; backup {}",
+             archived them; all API tokens and approved locations were revoked; backup {}",
             header.index, backup.url
         );
         let action = AuditAction::automatic("Cluster/Restore").about_cluster(&*header.cluster_id).with_change(change);
@@ -105,7 +105,8 @@ async fn fetch(options: &RestoreOptions<'_>) -> Result<(Backup, bytes::Bytes), E
 }
 
 /// Prepares a restored state for the new cluster. Ends all sessions and their leases, and allocates a node ID that was
-/// unused at the time of the backup. Corpora with events are listed again.
+/// unused at the time of the backup. Corpora with events are listed again. API tokens and approved locations are
+/// revoked.
 ///
 /// If the cluster is a cell, also suspends all tenants, which may have moved to other cells since the backup.
 fn reset_for_new_cluster(mut state: State, index: u64) -> (State, u64) {
@@ -114,6 +115,7 @@ fn reset_for_new_cluster(mut state: State, index: u64) -> (State, u64) {
     let sessions = state.sessions().map(|(id, _)| id).collect();
     state.apply(stamp, Command::EndSessions { sessions });
     state.invalidate_listings();
+    state.revoke_restored_access();
     let allocated = state.apply(stamp, Command::AllocateNode);
     let node = allocated.iter().find_map(|event| match event {
         Event::NodeAllocated { node } => Some(node.0),

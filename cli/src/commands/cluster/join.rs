@@ -37,7 +37,8 @@ pub(super) async fn restore(ctx: &mut Context, node: &str, request: v1::RestoreR
             backups::format_time(&backup)
         ))?;
     }
-    ctx.out.line(format!("restored as cluster {cluster_id}; {node} is node {node_id}"))
+    ctx.out.line(format!("restored as cluster {cluster_id}; {node} is node {node_id}"))?;
+    ctx.out.line("next, grant access again with `dragnet token create` and `dragnet approval add`")
 }
 
 /// Assigns the node an ID, then asks the leader to add the node. Safe to repeat after a partial attempt.

@@ -187,6 +187,8 @@ The node must have been started with --await-bootstrap (--await-role before rele
 name and one voter. Workers reconnect, and unfinished jobs run again. Nodes of the old cluster cannot join the new \
 one with their old directories.
 
+The restore revokes all API tokens and approved locations, because some may have been revoked after the backup.
+
 Examples:
   dragnet cluster restore 10.0.0.5:7601 --from s3://bucket/backups
   dragnet cluster restore 10.0.0.5:7601 --from s3://bucket/backups/20261122T201500Z-blue-8123.backup --name green")]

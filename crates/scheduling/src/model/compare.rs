@@ -82,12 +82,13 @@ impl Model {
     }
 
     fn compare_tenancies(&self, state: &State, differences: &mut Differences) {
-        let CellRows { site, tenancies, manifests, chunks, lease_offset } = CellRows::from_state(state);
+        let CellRows { site, tenancies, manifests, chunks, restored, lease_offset } = CellRows::from_state(state);
         differences.compare("site", &site, &self.cell.site);
         differences.compare("lease offset", &lease_offset, &self.cell.lease_offset);
         differences.compare_all("tenancy", tenancies.iter(), self.cell.tenancies.iter());
         differences.compare_all("staged manifest", manifests.iter(), self.cell.manifests.iter());
         differences.compare_all("staged chunk", chunks.iter(), self.cell.chunks.iter());
+        differences.compare("restored copies", &restored, &self.cell.restored);
         let prefixes = state.tenants().into_iter().filter_map(|it| Some((it, state.allowed_prefixes(it)?)));
         let rows = self.prefixes.iter().map(|(tenant, prefixes)| (tenant, prefixes.as_slice()));
         differences.compare_all("allowed prefixes", prefixes, rows);

@@ -19,6 +19,7 @@ mod outbox;
 mod prefixes;
 mod repair;
 mod rescan;
+mod restore;
 mod retention;
 mod rewind;
 mod settle;

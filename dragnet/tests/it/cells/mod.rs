@@ -6,4 +6,5 @@ mod frozen;
 mod hunt;
 mod lost;
 mod moves;
+mod restored_access;
 mod site;

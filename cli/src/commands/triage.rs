@@ -1,10 +1,17 @@
 //! `dragnet triage`: the states and notes of findings.
 
-use std::io::{self, BufRead, Read as _};
+use std::{
+    collections::HashSet,
+    io::{self, BufRead, Read as _},
+};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Subcommand;
-use client::triage::{MAX_FINDINGS_PER_CALL, MAX_NOTE_CHARS, MAX_TRIAGED_FINDINGS, TriageState};
+use client::{
+    Cluster,
+    findings::{Filter, ObjectReader, Pass, incomplete},
+    triage::{Decision, MAX_FINDINGS_PER_CALL, MAX_NOTE_CHARS, MAX_TRIAGED_FINDINGS, TriageState},
+};
 use findings::FindingId;
 use serde_json::json;
 
@@ -46,12 +53,27 @@ Examples:
         #[arg(long)]
         state: Option<TriageState>,
     },
+    /// Remove the triage of findings that no longer exist
+    #[command(after_help = "\
+Requires the analyst role or a higher one. Removes the state and the note of each finding that `dragnet findings \
+--gone` does not list, such as those of a removed corpus or rule. Findings of deleted files keep their triage. Removes \
+nothing if a hunt has not caught up, or if some findings cannot be read.
+
+Examples:
+  dragnet triage prune --dry-run
+  dragnet triage prune")]
+    Prune {
+        /// List the triage that would be removed, and change nothing
+        #[arg(long)]
+        dry_run: bool,
+    },
 }
 
 pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
     match command {
         Command::Set { state, ids, note } => set(state, &ids, note.as_deref(), ctx).await,
         Command::List { state } => list(state, ctx).await,
+        Command::Prune { dry_run } => prune(dry_run, ctx).await,
     }
 }
 
@@ -68,18 +90,30 @@ async fn set(state: TriageState, ids: &[String], note: Option<&str>, ctx: &mut C
     };
     findings.sort_unstable();
     findings.dedup();
+    set_in_batches(&ctx.cluster, &findings, state, note).await?;
+    let total = findings.len() as u64;
+    if ctx.out.is_json() {
+        return ctx.out.object(&json!({ "state": state, "findings": total }));
+    }
+    ctx.out.line(format!("set {} to {state}", plural(total, "finding")))
+}
+
+/// Like [`Cluster::set_triage`], but an error says how many findings were changed before it.
+async fn set_in_batches(
+    cluster: &Cluster,
+    findings: &[FindingId],
+    state: TriageState,
+    note: Option<&str>,
+) -> Result<()> {
     let total = findings.len() as u64;
     for (number, batch) in findings.chunks(MAX_FINDINGS_PER_CALL).enumerate() {
-        let result = ctx.cluster.set_triage(batch, state, note).await;
+        let result = cluster.set_triage(batch, state, note).await;
         match (number * MAX_FINDINGS_PER_CALL) as u64 {
             0 => result?,
             done => result.with_context(|| format!("stopped after {} of {}", count(done), plural(total, "finding")))?,
         }
     }
-    if ctx.out.is_json() {
-        return ctx.out.object(&json!({ "state": state, "findings": total }));
-    }
-    ctx.out.line(format!("set {} to {state}", plural(total, "finding")))
+    Ok(())
 }
 
 /// Reads one ID per line. Ignores a byte order mark, blank lines, and comments that start with `#`.
@@ -113,20 +147,73 @@ fn parse_id(text: &str) -> Result<FindingId> {
 }
 
 async fn list(state: Option<TriageState>, ctx: &mut Context) -> Result<()> {
-    let mut decisions = ctx.cluster.triage_changes("").await?.decisions;
-    decisions.retain(|(it, _)| it.state != TriageState::New || !it.note.is_empty());
+    let mut decisions = read_decisions(&ctx.cluster).await?;
     decisions.retain(|(it, _)| state.is_none_or(|state| it.state == state));
+    if decisions.is_empty() && !ctx.out.is_json() {
+        return ctx.out.line(match state {
+            Some(state) => format!("no finding has been set to {state}"),
+            None => "no triaged findings; set a state with `dragnet triage set`".to_owned(),
+        });
+    }
+    print(&decisions, ctx)
+}
+
+async fn prune(dry_run: bool, ctx: &mut Context) -> Result<()> {
+    // Read the triage first, so that a finding that appears and is triaged meanwhile is not taken for obsolete.
+    let mut decisions = read_decisions(&ctx.cluster).await?;
+    let triaged = decisions.iter().flat_map(|(_, ids)| ids).copied().collect();
+    let obsolete = Box::pin(unlisted(&ctx.cluster, triaged)).await.context("removed no triage")?;
+    let total = obsolete.len() as u64;
+    if dry_run {
+        decisions.iter_mut().for_each(|(_, ids)| ids.retain(|id| obsolete.contains(id)));
+        if total > 0 {
+            print(&decisions, ctx)?;
+        }
+        return match ctx.out.is_json() {
+            true => Ok(()),
+            false => ctx.out.line(format!("would remove the triage of {}", plural(total, "finding"))),
+        };
+    }
+    set_in_batches(&ctx.cluster, &Vec::from_iter(obsolete), TriageState::New, Some("")).await?;
+    if ctx.out.is_json() {
+        return ctx.out.object(&json!({ "removed": total }));
+    }
+    ctx.out.line(format!("removed the triage of {}", plural(total, "finding")))
+}
+
+/// Returns the IDs among `ids` that belong to no finding, not even of a gone file. Fails if findings may be missing.
+async fn unlisted(cluster: &Cluster, mut ids: HashSet<FindingId>) -> Result<HashSet<FindingId>> {
+    let unfinished = incomplete::reasons(&incomplete::relevant_hunts(cluster.hunts(false).await?, None, None));
+    ensure!(
+        unfinished.is_empty(),
+        "the findings may be incomplete: {}; try again when all hunts have caught up",
+        one_line(&unfinished.join("; "))
+    );
+    let (filter, mut reader) = (Filter { gone: true, ..Filter::default() }, ObjectReader::new(cluster));
+    let mut pass = Pass::start(cluster, &filter).await?;
+    while let Some(batch) = pass.next(&mut reader).await? {
+        for finding in batch.findings {
+            ids.remove(&finding.id());
+        }
+    }
+    pass.finish(false).skipped.check()?;
+    Ok(ids)
+}
+
+/// Returns the tenant's decisions with their findings, oldest first. Omits findings that were reset.
+async fn read_decisions(cluster: &Cluster) -> Result<Vec<(Decision, Vec<FindingId>)>> {
+    let mut decisions = cluster.triage_changes("").await?.decisions;
+    decisions.retain(|(it, _)| it.state != TriageState::New || !it.note.is_empty());
+    Ok(decisions)
+}
+
+/// Prints one row per finding, most recently changed first.
+fn print(decisions: &[(Decision, Vec<FindingId>)], ctx: &mut Context) -> Result<()> {
     let mut rows = decisions.iter().rev().flat_map(|(decision, ids)| ids.iter().map(move |id| (id, decision)));
     if ctx.out.is_json() {
         return rows.try_for_each(|(id, it)| {
             let id = id.to_string();
             ctx.out.object(&json!({ "id": id, "state": it.state, "note": it.note, "user": it.user, "at_ms": it.at.0 }))
-        });
-    }
-    if decisions.is_empty() {
-        return ctx.out.line(match state {
-            Some(state) => format!("no finding has been set to {state}"),
-            None => "no triaged findings; set a state with `dragnet triage set`".to_owned(),
         });
     }
     let mut table = Table::new(&["finding", "state", "user", "changed", "note"].map(|title| (title, Align::Left)));

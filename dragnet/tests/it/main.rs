@@ -42,6 +42,7 @@ mod shadow;
 mod sql;
 mod storage;
 mod systemd;
+mod triage_prune;
 mod up;
 mod web;
 mod without_cluster;

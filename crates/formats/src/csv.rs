@@ -1,6 +1,6 @@
 //! Renders findings as CSV that is safe to open in a spreadsheet or print on a terminal.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, ops::RangeInclusive};
 
 use findings::{Finding, FindingId};
 use types::{Digest, Member, Severity, Timestamp};
@@ -36,6 +36,16 @@ const COLUMNS: [&str; 20] = [
     "gone",
     "severity_level",
 ];
+/// The positions in [`COLUMNS`] from `state` to `gone`.
+const STATE_TO_GONE: RangeInclusive<usize> = 13..=18;
+
+/// The order of the columns. The command line and the web server were released with different orders.
+#[derive(Clone, Copy, Debug)]
+pub enum CsvOrder {
+    CommandLine,
+    /// Like `CommandLine`, but `gone` precedes `state`.
+    Web,
+}
 
 /// Escapes a cell with a leading apostrophe if a spreadsheet would otherwise evaluate it as a formula.
 fn spreadsheet_text(cell: Cow<'_, str>) -> Cow<'_, str> {
@@ -68,10 +78,10 @@ pub struct CsvRow<'a> {
 
 impl CsvRow<'_> {
     /// Returns the row as one line, with its newline.
-    pub fn line(&self) -> String {
+    pub fn line(&self, order: CsvOrder) -> String {
         let (member, decision) = (self.member, self.decision);
         let member_path = member.map(|member| member.path.join(types::MEMBER_SEPARATOR)).unwrap_or_default();
-        record([
+        let cells = [
             self.id.to_string().into(),
             self.first_found.map(rfc3339).unwrap_or_default().into(),
             self.ruleset.into(),
@@ -92,13 +102,14 @@ impl CsvRow<'_> {
             self.matches.into(),
             self.is_gone.to_string().into(),
             self.severity_level.map_or("", Severity::as_str).into(),
-        ])
+        ];
+        record(cells, order)
     }
 }
 
 /// Returns the line with the names of the columns.
-pub fn csv_header() -> String {
-    record(COLUMNS.map(Cow::Borrowed))
+pub fn csv_header(order: CsvOrder) -> String {
+    record(COLUMNS.map(Cow::Borrowed), order)
 }
 
 /// Returns the text of a finding's `matches` cell without the matched bytes.
@@ -125,7 +136,7 @@ pub(crate) fn row(event: &Event<'_>, finding: &Finding) -> String {
         matches: &matches(finding, event.include_matches),
         is_gone: event.is_gone,
     }
-    .line()
+    .line(CsvOrder::CommandLine)
 }
 
 /// Formats matches as `$a@0x10; $b@0x20`, or with their bytes as `$a@0x10="text"`.
@@ -140,6 +151,27 @@ fn matches(finding: &Finding, include_bytes: bool) -> String {
 
 /// Formats one CSV line. Every cell is quoted, so the line is safe even in spreadsheets that treat semicolons as
 /// separators.
-fn record(cells: [Cow<'_, str>; COLUMNS.len()]) -> String {
+fn record(mut cells: [Cow<'_, str>; COLUMNS.len()], order: CsvOrder) -> String {
+    match order {
+        CsvOrder::CommandLine => {}
+        CsvOrder::Web => cells[STATE_TO_GONE].rotate_right(1),
+    }
     cells.map(|cell| format!("\"{}\"", spreadsheet_text(printable(&cell)).replace('"', "\"\""))).join(",") + "\n"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn released_columns_keep_their_positions() {
+        let first =
+            "id,first_found,ruleset,namespace,rule,severity,tags,corpus,path,sha256,size,member_path,member_sha256";
+        for (order, rest) in [
+            (CsvOrder::CommandLine, "state,note,triaged_by,triaged_at,matches,gone,severity_level"),
+            (CsvOrder::Web, "gone,state,note,triaged_by,triaged_at,matches,severity_level"),
+        ] {
+            assert_eq!(csv_header(order).replace('"', ""), format!("{first},{rest}\n"));
+        }
+    }
 }

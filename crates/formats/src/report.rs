@@ -85,7 +85,7 @@ impl Report {
             return String::new();
         }
         match self.format {
-            ReportFormat::Csv => csv::csv_header(),
+            ReportFormat::Csv => csv::csv_header(csv::CsvOrder::CommandLine),
             ReportFormat::Ocsf | ReportFormat::Ecs => String::new(),
             ReportFormat::Sarif => sarif::header(),
         }

@@ -262,7 +262,12 @@ fn filters_facets_and_exports_share_one_severity_scale() {
     assert_eq!(rows, [json!({"rule": "ransomware"}), json!({"rule": "tagged"})]);
 
     run(&web, &["triage", "set", "resolved", scored["id"].as_str().unwrap(), "--note", "two\nlines"]);
-    let sorted = |csv: String| csv.lines().map(str::to_owned).collect::<BTreeSet<_>>();
+    // The columns are in different orders, so compare each cell under its column's name.
+    let sorted = |csv: String| {
+        let rows: Vec<Vec<_>> = csv.lines().map(|line| line[1..line.len() - 1].split("\",\"").collect()).collect();
+        let named = |row: &Vec<&str>| rows[0].iter().zip(row).map(|(name, cell)| format!("{name}={cell}")).collect();
+        rows.iter().map(named).collect::<BTreeSet<BTreeSet<String>>>()
+    };
     let exported = sorted(analyst.get(&format!("{FINDINGS}/export?format=csv")).text());
     assert_eq!(exported, sorted(web.cluster.ok(&["findings", "--tenant", "red", "--format", "csv"])));
     assert_eq!(exported.len(), 6);

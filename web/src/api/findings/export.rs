@@ -9,7 +9,7 @@ use axum::{
 };
 use client::triage::TriageState;
 use findings_index::{Cursor, Entry, Filter, Hit, Page};
-use formats::CsvRow;
+use formats::{CsvOrder, CsvRow};
 use futures::stream;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -31,8 +31,8 @@ const MIN_PASS_FINDINGS: u64 = 10_000;
 /// Export findings
 ///
 /// Streams all findings that match a filter, newest first. CSV has the same columns as `dragnet findings --format csv`,
-/// and cells that look like spreadsheet formulas are prefixed with an apostrophe. If some findings cannot be read from
-/// object storage, the file is named `findings-incomplete`.
+/// but `gone` precedes `state`. Cells that look like spreadsheet formulas are prefixed with an apostrophe. If some
+/// findings cannot be read from object storage, the file is named `findings-incomplete`.
 #[utoipa::path(
     get,
     path = "/tenants/{tenant}/findings/export",
@@ -122,7 +122,7 @@ impl Export {
     }
 
     fn csv(&self, findings: &[Entry]) -> Vec<u8> {
-        let header = (!self.is_started).then(formats::csv_header);
+        let header = (!self.is_started).then(|| formats::csv_header(CsvOrder::Web));
         header
             .into_iter()
             .chain(findings.iter().map(|entry| csv_line(entry, &self.view)))
@@ -181,5 +181,5 @@ fn csv_line(entry: &Entry, view: &View) -> String {
         matches: &entry.match_positions,
         is_gone: entry.gone,
     };
-    row.line()
+    row.line(CsvOrder::Web)
 }

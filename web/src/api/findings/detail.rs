@@ -42,9 +42,13 @@ pub(crate) struct Loaded {
 pub(super) async fn get_finding(scope: Scope, Path(path): Path<FindingPath>) -> Result<Json<FindingDetail>, ApiError> {
     let loaded = load(&scope, &path.id).await?;
     let cache = scope.state().features.findings.tenant(scope.tenant());
+    let status = Box::pin(cache.history.rule_status(&scope, &loaded.finding)).await;
     // The finding is worth showing even if its ruleset cannot be read.
-    let status = Box::pin(cache.history.rule_status(&scope, &loaded.finding)).await.ok();
-    Ok(Json(FindingDetail::new(loaded, status)))
+    if let Err(error) = &status {
+        let (tenant, ruleset) = (scope.tenant(), &loaded.finding.ruleset);
+        tracing::warn!(%tenant, %ruleset, %error, "failed to read the ruleset; omitting the finding's rule status");
+    }
+    Ok(Json(FindingDetail::new(loaded, status.ok())))
 }
 
 /// Returns the finding with the ID `id`. Reads the findings object through the leader, on behalf of the user.

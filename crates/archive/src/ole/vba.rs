@@ -2,9 +2,13 @@
 
 use std::path::Path;
 
-use super::{File, names, vba_compression::decompress};
+use super::{
+    File, names,
+    vba_compression::{self, Defect},
+};
 use crate::{
-    error::{Fault, Result},
+    content::Content,
+    error::{Error, Fault, Result},
     source::{clamp, le16, le32},
     walker::Walker,
 };
@@ -51,6 +55,29 @@ pub(super) fn unpack(file: &mut File<'_>, storage: &Path, dir: &[u8], walker: &m
         }
     }
     Err(dir.fault.clone().unwrap_or_else(|| Fault::damaged("invalid VBA project")).into())
+}
+
+/// Returns the content of a compressed stream, up to the first fault.
+fn decompress(stream: &[u8], walker: &mut Walker<'_>) -> Result<Content> {
+    let mut content = walker.buffer();
+    let result = vba_compression::decompress(stream, |chunk| {
+        walker.check_deadline()?;
+        walker.append(&mut content, chunk)
+    });
+    match result {
+        Err(Error::Fault(fault)) => walker.fail(&mut content, fault),
+        result => result?,
+    }
+    Ok(content)
+}
+
+impl From<Defect> for Error {
+    fn from(defect: Defect) -> Self {
+        Self::Fault(match defect {
+            Defect::Invalid => Fault::damaged("invalid VBA compression"),
+            Defect::Truncated => Fault::truncated(),
+        })
+    }
 }
 
 fn next_record<'a>(bytes: &mut &'a [u8]) -> Option<(u16, &'a [u8])> {

@@ -2,50 +2,48 @@
 //!
 //! A stream is a sequence of independent chunks, each of which expands to at most 4 KiB. A compressed chunk consists of
 //! groups of 8 tokens. A flag byte before each group says which tokens are literal bytes and which copy earlier output.
-
-use crate::{
-    content::Content,
-    error::{Error, Fault, Result},
-    source::le16,
-    walker::Walker,
-};
+//!
+//! The fuzz target includes this file, so it uses only the standard library.
 
 const SIGNATURE: u8 = 1;
-const CHUNK_BYTES: usize = 4096;
+pub(super) const CHUNK_BYTES: usize = 4096;
 const CHUNK_SIZE_MASK: u16 = 0x0fff;
 const CHUNK_IS_STORED: u16 = 0x3000;
 const CHUNK_IS_COMPRESSED: u16 = 0xb000;
 const MIN_COPY_BYTES: usize = 3;
 const MIN_DISTANCE_BITS: u32 = 4;
 
-/// Returns the content of a compressed stream, up to the first fault.
-pub(super) fn decompress(stream: &[u8], walker: &mut Walker<'_>) -> Result<Content> {
-    let mut content = walker.buffer();
-    match append_chunks(stream, &mut content, walker) {
-        Err(Error::Fault(fault)) => walker.fail(&mut content, fault),
-        result => result?,
-    }
-    Ok(content)
+/// The reason why the rest of a stream cannot be decompressed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Defect {
+    Invalid,
+    Truncated,
 }
 
-fn append_chunks(stream: &[u8], content: &mut Content, walker: &mut Walker<'_>) -> Result {
-    let mut rest = stream.strip_prefix(&[SIGNATURE]).ok_or_else(invalid)?;
+/// Calls `emit` with the content of each chunk. Of a chunk with a defect, it gets the part before the defect.
+pub(super) fn decompress<E: From<Defect>>(
+    stream: &[u8],
+    mut emit: impl FnMut(&[u8]) -> Result<(), E>,
+) -> Result<(), E> {
+    let mut rest = stream.strip_prefix(&[SIGNATURE]).ok_or(Defect::Invalid)?;
     let mut output = Vec::with_capacity(CHUNK_BYTES);
-    while let Some(header) = le16(rest, 0) {
-        walker.check_deadline()?;
+    while let Some((header, body)) = rest.split_first_chunk() {
+        let header = u16::from_le_bytes(*header);
         let size = usize::from(header & CHUNK_SIZE_MASK) + 1;
+        // The specification ends a chunk at the end of the stream, so an overstated size must not hide its content.
         let chunk;
-        (chunk, rest) = rest[2..].split_at_checked(size).ok_or_else(Fault::truncated)?;
-        match header & !CHUNK_SIZE_MASK {
-            CHUNK_IS_STORED => walker.append(content, chunk)?,
-            CHUNK_IS_COMPRESSED => {
-                let is_valid = expand(chunk, &mut output).is_some();
-                walker.append(content, &output)?;
-                if !is_valid {
-                    return Err(invalid().into());
-                }
-            }
-            _ => return Err(invalid().into()),
+        (chunk, rest) = body.split_at(size.min(body.len()));
+        let (is_valid, content) = match header & !CHUNK_SIZE_MASK {
+            CHUNK_IS_STORED => (true, chunk),
+            CHUNK_IS_COMPRESSED => (expand(chunk, &mut output).is_some(), output.as_slice()),
+            _ => return Err(Defect::Invalid.into()),
+        };
+        emit(content)?;
+        if chunk.len() < size {
+            return Err(Defect::Truncated.into());
+        }
+        if !is_valid {
+            return Err(Defect::Invalid.into());
         }
     }
     Ok(())
@@ -71,15 +69,12 @@ fn expand(mut chunk: &[u8], output: &mut Vec<u8>) -> Option<()> {
                 }
             }
             if output.len() > CHUNK_BYTES {
+                output.truncate(CHUNK_BYTES);
                 return None;
             }
         }
     }
     Some(())
-}
-
-fn invalid() -> Fault {
-    Fault::damaged("invalid VBA compression")
 }
 
 #[cfg(test)]
@@ -90,6 +85,22 @@ mod tests {
         let mut output = Vec::new();
         let is_valid = expand(chunk, &mut output).is_some();
         (output, is_valid)
+    }
+
+    fn decompressed(stream: &[u8]) -> (Vec<u8>, Result<(), Defect>) {
+        let mut output = Vec::new();
+        let result = decompress(stream, |chunk| {
+            output.extend_from_slice(chunk);
+            Ok(())
+        });
+        (output, result)
+    }
+
+    #[test]
+    fn overstated_size_does_not_hide_the_last_chunk() {
+        assert_eq!(decompressed(b"\x01\x03\xb0\x00Sub"), (b"Sub".to_vec(), Ok(())));
+        assert_eq!(decompressed(b"\x01\xff\xbf\x00Sub"), (b"Sub".to_vec(), Err(Defect::Truncated)));
+        assert_eq!(decompressed(b"\x01\xff\x3fSub"), (b"Sub".to_vec(), Err(Defect::Truncated)));
     }
 
     #[test]
@@ -114,6 +125,6 @@ mod tests {
     #[test]
     fn chunk_expands_to_at_most_4_kib() {
         assert_eq!(expanded(b"\x02a\xfc\x0f"), (vec![b'a'; CHUNK_BYTES], true));
-        assert!(!expanded(b"\x02a\xfd\x0f").1);
+        assert_eq!(expanded(b"\x02a\xfd\x0f"), (vec![b'a'; CHUNK_BYTES], false));
     }
 }

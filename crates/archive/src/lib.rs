@@ -5,6 +5,25 @@
 //!
 //! `format` selects a format module, which passes members and problems to the `walker`. The walker enforces the limits
 //! and opens nested archives.
+//!
+//! # Examples
+//!
+//! ```
+//! use std::ops::ControlFlow;
+//!
+//! // An `ar` archive with one member of 6 bytes.
+//! let bytes = format!("!<arch>\n{:48}{:<10}`\nhello\n", "hello.txt", 6).into_bytes();
+//! let limits = types::ArchiveLimits::DEFAULT;
+//! let options = archive::Options { limits, max_member_bytes: 1 << 20, passwords: &[], is_expired: &|| false };
+//!
+//! let mut members = Vec::new();
+//! let report = archive::unpack(&bytes, "greetings.a", &options, &mut |path, content| {
+//!     members.push((path.join("/"), content.to_vec()));
+//!     ControlFlow::Continue(())
+//! });
+//! assert_eq!(members, [("hello.txt".to_owned(), b"hello\n".to_vec())]);
+//! assert!(report.is_some_and(|report| report.problems.is_empty()));
+//! ```
 
 mod ar;
 mod cab;

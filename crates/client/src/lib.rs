@@ -5,6 +5,22 @@
 //!
 //! This crate prints nothing. A failure is an [`Error`], which [`Error::kind`] classifies. Events that do not fail a
 //! call are passed to the handler set with [`Cluster::with_notice_handler`].
+//!
+//! # Examples
+//!
+//! ```no_run
+//! use client::{Cluster, receipt::Receipt};
+//!
+//! #[tokio::main]
+//! async fn main() -> client::Result<()> {
+//!     let cluster = Cluster::new(vec!["127.0.0.1:7601".to_owned()], types::Tenant::default());
+//!     for hunt in cluster.hunts(false).await? {
+//!         let Receipt { ruleset, corpus, findings, pending_files, .. } = Receipt::from_hunt(&hunt)?;
+//!         println!("{ruleset} in {corpus}: {findings} findings, {pending_files} files pending");
+//!     }
+//!     Ok(())
+//! }
+//! ```
 
 pub mod alerts;
 mod changes;

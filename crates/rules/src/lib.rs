@@ -9,6 +9,24 @@
 //!                        │
 //!                        └──split──► RulesetArtifact ──program(to, from)──► Program ──► engine::compile
 //! ```
+//!
+//! # Examples
+//!
+//! After a rule is added, only that rule needs a scan:
+//!
+//! ```
+//! use types::RulesetSource;
+//!
+//! let version = |text: String| rules::split(vec![RulesetSource { namespace: "words".to_owned(), text }]);
+//! let hay = r#"rule hay { strings: $a = "hay" condition: $a }"#;
+//! let needle = r#"rule needle { strings: $a = "needle" condition: $a }"#;
+//! let (old, new) = (version(hay.to_owned()), version(format!("{hay}\n{needle}")));
+//!
+//! let program = rules::program(&new, Some(&old));
+//! let scanned: Vec<_> = program.owners.iter().map(|(_namespace, rule, _unit)| rule).collect();
+//! assert_eq!(scanned, ["needle"]);
+//! assert_eq!(program.carried, [old.units[0].digest]);
+//! ```
 
 mod analyzer;
 mod check;

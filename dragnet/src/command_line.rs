@@ -42,8 +42,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn command_line_is_consistent() {
-        command_line().debug_assert();
+    fn command_lines_are_consistent() {
+        BUNDLE.all_command_lines().into_iter().for_each(clap::Command::debug_assert);
     }
 
     #[test]

@@ -77,16 +77,3 @@ fn invalid_commands_are_detected() {
         assert!(parse_error(&words).is_some(), "{invalid}");
     }
 }
-
-/// Checks that the names of clap's argument groups are unique. A duplicate name makes debug builds panic at startup.
-/// Other tests would miss that panic, because tests are built without debug assertions.
-#[test]
-fn argument_group_names_are_unique() {
-    let mut commands = BUNDLE.all_command_lines();
-    while let Some(command) = commands.pop() {
-        let mut groups: Vec<_> = command.get_groups().map(|group| group.get_id().as_str()).collect();
-        groups.sort_unstable();
-        assert!(groups.windows(2).all(|pair| pair[0] != pair[1]), "{}: {groups:?}", command.get_name());
-        commands.extend(command.get_subcommands().cloned());
-    }
-}

@@ -245,13 +245,15 @@ impl Database {
         let Some(cells) = rows.peek().map(Vec::len) else { return Ok(()) };
         let schema = self.tables.iter().find(|schema| schema.name == table).ok_or(Error::InvalidResponse)?;
         let columns = schema.columns.iter().filter(|column| (table, column.name.as_str()) != ("exceptions", "name"));
-        let names = columns.take(cells).map(|column| quoted(&column.name)).collect::<Vec<_>>().join(", ");
+        // A router can combine cells of different releases, whose rows have fewer or more columns than the schema.
+        let names: Vec<_> = columns.take(cells).map(|column| quoted(&column.name)).collect();
+        let (cells, names) = (names.len(), names.join(", "));
         let placeholders = vec!["?"; cells].join(", ");
         let transaction = self.connection.transaction()?;
         let insert = format!("insert into {} ({names}) values ({placeholders})", quoted(table));
         let mut insert = transaction.prepare(&insert)?;
         for row in rows {
-            insert.execute(params_from_iter(row))?;
+            insert.execute(params_from_iter(row.into_iter().take(cells)))?;
         }
         drop(insert);
         Ok(transaction.commit()?)
@@ -335,6 +337,17 @@ mod tests {
 
     fn error_for(query: &str) -> String {
         database().reads(query).unwrap_err().to_string()
+    }
+
+    #[test]
+    fn rows_of_other_releases_are_fitted_to_the_schema() {
+        let mut database = database();
+        for cells in [1, 3] {
+            database.insert_into("hunts", [vec![Value::Integer(7); cells]].into_iter()).unwrap();
+        }
+        let query = "select count(*), sum(matched) from hunts";
+        let counts = database.connection.query_row(query, [], |row| Ok((row.get::<_, i64>(0)?, row.get::<_, i64>(1)?)));
+        assert_eq!(counts.unwrap(), (2, 7));
     }
 
     #[test]

@@ -20,7 +20,7 @@ use crate::{
     leader::{self, Driver, dataset_warnings::DatasetWarnings, on_demand::Dispatcher},
     maintenance::{BackupRunner, ConsistencyCheck, Rescans, Retention},
     metrics::Metrics,
-    proposer::{Proposer, actions::ActionPreparer},
+    proposer::{Proposer, actions::ActionPreparer, corpus_locks::CorpusLocks},
     raft::Term,
     storage::Storage,
 };
@@ -38,6 +38,7 @@ pub(crate) struct Node {
 
     pub(crate) driver: leader::Handle,
     pub(crate) proposer: Arc<Proposer>,
+    pub(crate) corpus_locks: CorpusLocks,
     pub(crate) on_demand: Arc<Dispatcher>,
     pub(crate) dataset_warnings: DatasetWarnings,
 
@@ -127,6 +128,7 @@ impl Node {
             digests: StateDigests::default(),
             observations: Arc::new(Observations::new(replica.view.clone())),
             driver: handle,
+            corpus_locks: CorpusLocks::default(),
             on_demand,
             dataset_warnings: DatasetWarnings::default(),
             auth_mode: authenticator.mode_name(),

@@ -127,6 +127,7 @@ static ROUTES: &[Route] = routes! {
     "Approvals/Approve" => write::<v1::ApproveRequest>(Effect::Create),
     "Alerts/PutDestination" => write::<v1::PutDestinationRequest>(Effect::Create),
     "Feeds/PutFeed" => write::<v1::PutFeedRequest>(Effect::Create),
+    "Scan/UpdateCorpus" => write::<v1::UpdateCorpusRequest>(Effect::Change),
     "Scan/SetRulesetState" => write::<v1::SetRulesetStateRequest>(Effect::Change),
     "Scan/HuntAgain" => write::<v1::HuntAgainRequest>(Effect::Change),
     "Approvals/Revoke" => write::<v1::RevokeRequest>(Effect::Change),

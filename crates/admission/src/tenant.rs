@@ -56,6 +56,7 @@ macro_rules! by_tenant {
 
 by_key!(
     PutCorpusRequest.key,
+    UpdateCorpusRequest.key,
     DeleteCorpusRequest.key,
     PutRulesetRequest.key,
     SetRulesetStateRequest.key,

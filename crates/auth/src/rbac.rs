@@ -48,6 +48,7 @@ pub const RPC_RULES: &[RpcRule] = &[
     tenant_scoped("Scan/ListFindings", ANALYST_ROLES),
     tenant_scoped("Scan/ReadFindings", ANALYST_ROLES),
     tenant_scoped("Scan/PutCorpus", ANALYST_ROLES),
+    tenant_scoped("Scan/UpdateCorpus", ANALYST_ROLES),
     tenant_scoped("Scan/DeleteCorpus", ANALYST_ROLES),
     tenant_scoped("Scan/ListAudit", &[Admin]),
     tenant_scoped("Approvals/ListApprovals", ANALYST_ROLES),

@@ -11,6 +11,7 @@ mod codec;
 mod convert;
 mod convert_alerts;
 mod convert_archives;
+mod convert_corpus;
 mod convert_discovery;
 mod convert_feeds;
 pub mod dialer;

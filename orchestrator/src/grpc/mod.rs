@@ -3,11 +3,10 @@
 
 mod alerts;
 mod approvals;
-mod archive_setting;
 mod batch;
 pub(crate) mod bootstrap;
 mod cluster;
-mod corpus_features;
+mod corpora;
 mod discovery;
 mod feeds;
 mod files;

@@ -12,9 +12,9 @@ use protocol::{
 use scheduling::{Command, Event, Priority, RescanScope, RulesetState, location};
 use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
-use types::{CorpusKey, CorpusSelection, CorpusSpec, Name, RulesetKey, RulesetVersion, Timestamp};
+use types::{CorpusKey, CorpusPatch, CorpusSelection, Name, RulesetKey, RulesetVersion, Timestamp};
 
-use super::{archive_setting, corpus_features, findings, gate, replaced_findings, ruleset, segments, views};
+use super::{corpora::Change, findings, gate, replaced_findings, ruleset, segments, views};
 use crate::{
     artifacts, audit,
     auth::{Caller, admit},
@@ -22,15 +22,6 @@ use crate::{
     node::Node,
 };
 
-/// Default limit on the size of each file in a corpus. Larger files get the outcome `too_large`.
-const DEFAULT_MAX_FILE_BYTES: u64 = 512 << 20;
-/// Highest allowed value for a corpus's file size limit. libyara uses 31-bit offsets in places, so it would scan larger
-/// files only partly.
-const MAX_FILE_BYTES_LIMIT: u64 = 2_000_000_000;
-const MAX_PATTERNS: usize = 64;
-const MAX_PATTERN_BYTES: usize = 256;
-const DEFAULT_LISTING_INTERVAL_MS: u64 = 5_000;
-const MIN_LISTING_INTERVAL_MS: u64 = 100;
 const DEFAULT_WATCH_INTERVAL: Duration = Duration::from_millis(250);
 /// Interval at which an idle watch checks that this node is still the leader.
 const WATCH_LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -55,77 +46,19 @@ impl scan_server::Scan for Service {
         request: Request<v1::PutCorpusRequest>,
     ) -> Result<Response<v1::PutCorpusResponse>, Status> {
         let (caller, request) = admit(request)?;
-        let v1::PutCorpusRequest {
-            key,
-            url,
-            max_file_bytes,
-            listing_interval_ms,
-            datasets,
-            include,
-            exclude,
-            archives,
-            adaptive_listing,
-            events,
-            index_percent,
-            no_compaction,
-        } = request;
-        check_patterns("include", &include)?;
-        check_patterns("exclude", &exclude)?;
-        let key = CorpusKey::try_from(key.ok_or_else(ConvertError::missing("key"))?)?;
-        check_url(&self.0, &url)?;
-        if max_file_bytes > MAX_FILE_BYTES_LIMIT {
-            return Err(Status::invalid_argument(format!(
-                "files of more than {MAX_FILE_BYTES_LIMIT} bytes cannot be scanned; choose a smaller limit"
-            )));
-        }
-        // Some omitted settings, such as the archive limits, keep their stored values, so the state must be current.
-        self.0.replica.ensure_leader().await?;
-        let before = self.0.replica.view.read(|state| {
-            let spec = || Some(state.corpus(state.corpus_id(&key)?)?.spec.clone());
-            gate::check_write(state, &key.tenant).map(|()| spec())
-        })?;
-        let archives = archive_setting::resolve(&self.0.log_versions, archives, before.as_ref()).await?;
-        let or = |value: u64, default: u64| if value == 0 { default } else { value };
-        let mut spec = CorpusSpec {
-            url,
-            max_file_bytes: or(max_file_bytes, DEFAULT_MAX_FILE_BYTES),
-            listing_interval_ms: or(listing_interval_ms, DEFAULT_LISTING_INTERVAL_MS).max(MIN_LISTING_INTERVAL_MS),
-            datasets: protocol::names("datasets", datasets)?,
-            include,
-            exclude,
-            archives,
-            adaptive_listing: false,
-            events: None,
-            index: None,
-            no_compaction: false,
-        };
-        let has_interval = listing_interval_ms > 0;
-        let requested =
-            corpus_features::Requested { has_interval, adaptive_listing, events, index_percent, no_compaction };
-        corpus_features::resolve(&self.0, &caller, &key, requested, before.as_ref(), &mut spec).await?;
-        let features = Some((&spec).into());
-        let action = caller.audit_action("Scan/PutCorpus").about(&key.tenant, &key.name);
-        let dataset_notes = self.0.dataset_warnings.for_datasets(&key.tenant, &spec.datasets);
-        let is_raised = before.as_ref().is_some_and(|before| before.max_file_bytes < spec.max_file_bytes);
-        let has_other_limits = is_raised || before.is_some_and(|before| before.archives != archives);
-        let command = self.0.approvals.put_corpus_command(&caller, &action, key, spec).await?;
-        let events = if has_other_limits {
-            self.0.rescans.change_limits(command, action, is_raised).await?
-        } else {
-            self.0.proposer.propose(command, Some(action)).await?
-        };
-        let put = events.iter().find_map(|event| match event {
-            Event::CorpusPut { corpus, created } => Some((corpus.0, *created)),
-            _ => None,
-        });
-        let (id, created) = put.ok_or_else(|| Status::internal("the command did not create or update the corpus"))?;
-        Ok(Response::new(v1::PutCorpusResponse {
-            id,
-            created,
-            dataset_notes,
-            archives: Some(archives.into()),
-            features,
-        }))
+        let key = CorpusKey::try_from(request.key.clone().ok_or_else(ConvertError::missing("key"))?)?;
+        check_url(&self.0, &request.url)?;
+        Change::run(&self.0, caller, key, |change| Box::pin(change.put(request))).await.map(Response::new)
+    }
+
+    async fn update_corpus(
+        &self,
+        request: Request<v1::UpdateCorpusRequest>,
+    ) -> Result<Response<v1::UpdateCorpusResponse>, Status> {
+        let (caller, request) = admit(request)?;
+        let key = CorpusKey::try_from(request.key.clone().ok_or_else(ConvertError::missing("key"))?)?;
+        let patch = CorpusPatch::try_from(request)?;
+        Change::run(&self.0, caller, key, |change| Box::pin(change.update(patch))).await.map(Response::new)
     }
 
     async fn delete_corpus(
@@ -134,12 +67,7 @@ impl scan_server::Scan for Service {
     ) -> Result<Response<v1::DeleteCorpusResponse>, Status> {
         let (caller, request) = admit(request)?;
         let key = CorpusKey::try_from(request.key.ok_or_else(ConvertError::missing("key"))?)?;
-        gate::ensure_writable(&self.0, &key.tenant).await?;
-        let action = caller.audit_action("Scan/DeleteCorpus").about(&key.tenant, &key.name);
-        let command = self.0.approvals.delete_corpus_command(&caller, key).await?;
-        let events = self.0.proposer.propose(command, Some(action)).await?;
-        let deleted = events.iter().any(|event| matches!(event, Event::CorpusDeleted { .. }));
-        Ok(Response::new(v1::DeleteCorpusResponse { deleted, suspended: self.0.approvals.affected_corpora(&events) }))
+        Change::run(&self.0, caller, key, |change| Box::pin(change.delete())).await.map(Response::new)
     }
 
     async fn list_corpora(
@@ -436,15 +364,6 @@ fn priority(priority: v1::RulesetPriority) -> Priority {
         v1::RulesetPriority::Background => Priority::Background,
         v1::RulesetPriority::Urgent => Priority::Urgent,
     }
-}
-
-fn check_patterns(field: &str, patterns: &[String]) -> Result<(), Status> {
-    let is_match = |pattern: &String| (1..=MAX_PATTERN_BYTES).contains(&pattern.len());
-    if patterns.len() <= MAX_PATTERNS && patterns.iter().all(is_match) {
-        return Ok(());
-    }
-    let text = format!("{field} accepts at most {MAX_PATTERNS} patterns of 1 to {MAX_PATTERN_BYTES} bytes");
-    Err(Status::invalid_argument(text))
 }
 
 /// Checks that `url` names a directory or bucket that can be scanned.

@@ -1,6 +1,7 @@
 //! Proposes commands on behalf of services and background jobs, and converts failures to gRPC statuses.
 
 pub(crate) mod actions;
+pub(crate) mod corpus_locks;
 
 use std::sync::Arc;
 

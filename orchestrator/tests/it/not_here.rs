@@ -174,6 +174,7 @@ async fn writes(cell: &Cluster) -> Replies {
         "Feeds/ApproveFeed" => feeds.approve_feed(v1::ApproveFeedRequest { key: key(), source: url() }),
         "Feeds/PollFeed" => feeds.poll_feed(v1::PollFeedRequest { key: key(), ..Default::default() }),
         "Scan/PutCorpus" => scan.put_corpus(v1::PutCorpusRequest { key: key(), url: url(), ..Default::default() }),
+        "Scan/UpdateCorpus" => scan.update_corpus(v1::UpdateCorpusRequest { key: key(), ..Default::default() }),
         "Scan/DeleteCorpus" => scan.delete_corpus(v1::DeleteCorpusRequest { key: key() }),
         "Discovery/NotifyChanges" =>
             DiscoveryClient::new(channel(cell)).notify_changes(v1::NotifyChangesRequest { corpus: key(), ..Default::default() }),

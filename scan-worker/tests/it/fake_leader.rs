@@ -321,6 +321,13 @@ impl scan_server::Scan for FakeLeader {
         Err(Status::unimplemented("not in this test"))
     }
 
+    async fn update_corpus(
+        &self,
+        _: Request<v1::UpdateCorpusRequest>,
+    ) -> Result<Response<v1::UpdateCorpusResponse>, Status> {
+        Err(Status::unimplemented("not in this test"))
+    }
+
     async fn put_corpus(&self, _: Request<v1::PutCorpusRequest>) -> Result<Response<v1::PutCorpusResponse>, Status> {
         Err(Status::unimplemented("not in this test"))
     }

@@ -57,6 +57,13 @@ impl scan_server::Scan for Leader {
     type ListAuditStream = Responses<v1::AuditRecord>;
     type ReadRulesetStream = Responses<v1::ReadRulesetResponse>;
 
+    async fn update_corpus(
+        &self,
+        _: Request<v1::UpdateCorpusRequest>,
+    ) -> Result<Response<v1::UpdateCorpusResponse>, Status> {
+        Err(Status::unimplemented("not in this test"))
+    }
+
     async fn put_corpus(&self, _: Request<v1::PutCorpusRequest>) -> Result<Response<v1::PutCorpusResponse>, Status> {
         Err(Status::invalid_argument("no such bucket"))
     }

@@ -6,6 +6,7 @@ export const CALLS = new Map([
   ["Scan/SetRulesetState", "Change ruleset state"],
   ["Scan/HuntAgain", "Rescan"],
   ["Scan/PutCorpus", "Add or change corpus"],
+  ["Scan/UpdateCorpus", "Change corpus"],
   ["Scan/DeleteCorpus", "Remove corpus"],
   ["Approvals/Approve", "Approve location"],
   ["Approvals/Revoke", "Revoke approval"],

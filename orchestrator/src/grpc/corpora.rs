@@ -1,0 +1,192 @@
+//! Adds, changes and removes corpora for the `Scan` service.
+//!
+//! [`CorpusPatch`] computes and validates the new settings. This module adds the checks that depend on the caller and
+//! on the cluster.
+
+use std::sync::Arc;
+
+use auth::identity::Role;
+use futures::future::BoxFuture;
+use protocol::v1;
+use scheduling::{ARCHIVES_FORMAT, AuditAction, Command, Event, SCALE_FORMAT, State};
+use tonic::{Code, Status};
+use tracing::Instrument as _;
+use types::{ArchivePatch, CorpusId, CorpusKey, CorpusPatch, CorpusSpec, EventSource};
+
+use super::{gate, views};
+use crate::{auth::Caller, node::Node};
+
+/// A caller's change to one corpus.
+pub(super) struct Change {
+    node: Arc<Node>,
+    caller: Caller,
+    key: CorpusKey,
+}
+
+impl Change {
+    /// Runs `write` after all earlier changes to the corpus have finished.
+    pub(super) async fn run<T: Send + 'static>(
+        node: &Arc<Node>,
+        caller: Caller,
+        key: CorpusKey,
+        write: impl FnOnce(Self) -> BoxFuture<'static, Result<T, Status>>,
+    ) -> Result<T, Status> {
+        let guard = node.corpus_locks.lock(&key).await;
+        let write = write(Self { node: Arc::clone(node), caller, key });
+        // Use a separate task, so that a caller that disconnects does not release the lock before the commit.
+        let task = async move {
+            let _guard = guard;
+            write.await
+        };
+        node.tasks.spawn(task.in_current_span()).await.map_err(|error| Status::internal(error.to_string()))?
+    }
+
+    /// Adds the corpus, or changes its settings if it exists.
+    pub(super) async fn put(self, request: v1::PutCorpusRequest) -> Result<v1::PutCorpusResponse, Status> {
+        let (before, url) = (self.current_spec().await?, request.url.clone());
+        // The state machine rejects a changed URL.
+        let base = match before.clone() {
+            Some(before) => CorpusSpec { url, ..before },
+            None => CorpusSpec::new(url),
+        };
+        let spec = self.resolve(request.into_patch(before.as_ref())?, base, before.as_ref()).await?;
+        let action = self.audit_action("Scan/PutCorpus");
+        let command =
+            self.node.approvals.put_corpus_command(&self.caller, &action, self.key.clone(), spec.clone()).await?;
+        let (id, created) = self.commit(command, action, before.as_ref(), &spec).await?;
+        Ok(v1::PutCorpusResponse {
+            id: id.0,
+            created,
+            dataset_notes: self.node.dataset_warnings.for_datasets(&self.key.tenant, &spec.datasets),
+            archives: Some(spec.archives.into()),
+            features: Some((&spec).into()),
+        })
+    }
+
+    /// Changes the settings of an existing corpus.
+    pub(super) async fn update(self, patch: CorpusPatch) -> Result<v1::UpdateCorpusResponse, Status> {
+        let Self { node, caller, key } = &self;
+        let not_found = || Status::not_found(format!("there is no corpus {}", key.name));
+        let before = self.current_spec().await?.ok_or_else(not_found)?;
+        let spec = self.resolve(patch, before.clone(), Some(&before)).await?;
+        let action = self.audit_action("Scan/UpdateCorpus");
+        let command = match caller.role() {
+            Some(Role::Analyst) => {
+                node.approvals.put_corpus_command(caller, &action, key.clone(), spec.clone()).await?
+            }
+            // Record no author, because that would resume a suspended corpus and approve its location.
+            Some(_) | None => Command::PutCorpus { key: key.clone(), spec: spec.clone() },
+        };
+        let (id, _) = self.commit(command, action, Some(&before), &spec).await?;
+        let (_, state) = node.replica.view.clone_state();
+        gate::check_read(&state, key.tenant.0.as_str())?;
+        let corpus = state.corpus(id).ok_or_else(not_found)?;
+        Ok(v1::UpdateCorpusResponse { corpus: Some(views::corpus(node, &state, id, corpus)) })
+    }
+
+    /// Removes the corpus. Succeeds if it does not exist.
+    pub(super) async fn delete(self) -> Result<v1::DeleteCorpusResponse, Status> {
+        let Self { node, caller, key } = &self;
+        gate::ensure_writable(node, &key.tenant).await?;
+        let command = node.approvals.delete_corpus_command(caller, key.clone()).await?;
+        let events = node.proposer.propose(command, Some(self.audit_action("Scan/DeleteCorpus"))).await?;
+        let deleted = events.iter().any(|event| matches!(event, Event::CorpusDeleted { .. }));
+        Ok(v1::DeleteCorpusResponse { deleted, suspended: node.approvals.affected_corpora(&events) })
+    }
+
+    fn audit_action(&self, call: &str) -> AuditAction {
+        self.caller.audit_action(call).about(&self.key.tenant, &self.key.name)
+    }
+
+    /// Returns the committed settings, or `None` if the corpus does not exist.
+    async fn current_spec(&self) -> Result<Option<CorpusSpec>, Status> {
+        self.node.replica.ensure_leader().await?;
+        self.node.replica.view.read(|state| {
+            let spec = || Some(state.corpus(state.corpus_id(&self.key)?)?.spec.clone());
+            gate::check_write(state, &self.key.tenant).map(|()| spec())
+        })
+    }
+
+    /// Applies `patch` to `base`, and checks that the caller may choose the result and that every member can read it.
+    /// `before` is `None` for a new corpus.
+    async fn resolve(
+        &self,
+        patch: CorpusPatch,
+        base: CorpusSpec,
+        before: Option<&CorpusSpec>,
+    ) -> Result<CorpusSpec, Status> {
+        let log_versions = &self.node.log_versions;
+        let requests_archives = matches!(patch.archives, Some(ArchivePatch::On(_)));
+        let mut spec = patch.apply(base).map_err(Status::invalid_argument)?;
+        if let Some(queue @ EventSource::Sqs { .. }) = &spec.events
+            && before.is_none_or(|before| before.events != spec.events)
+        {
+            self.node.replica.view.read(|state| self.authorize_queue(state, queue))?;
+        }
+        if requests_archives {
+            log_versions.require_format(ARCHIVES_FORMAT).await.map_err(|it| explain("turn archives on", it))?;
+        } else if before.is_none() && spec.archives.is_some() && !log_versions.is_readable(ARCHIVES_FORMAT).await {
+            spec.archives = None;
+        }
+        if spec.events.is_some() || spec.index.is_some() || spec.no_compaction {
+            let explain = |status| explain("configure events, the content index or compaction", status);
+            log_versions.require_format(SCALE_FORMAT).await.map_err(explain)?;
+        } else if spec.adaptive_listing {
+            spec.adaptive_listing = log_versions.is_readable(SCALE_FORMAT).await;
+        }
+        Ok(spec)
+    }
+
+    /// Checks that the caller may configure the corpus to receive change events from `queue`. This is restricted
+    /// because workers read and delete the queue's messages.
+    fn authorize_queue(&self, state: &State, queue: &EventSource) -> Result<(), Status> {
+        if self.caller.role().is_some_and(|role| role != Role::Admin) {
+            return Err(Status::permission_denied(
+                "choosing an SQS queue requires the admin role, because workers consume it with their own credentials",
+            ));
+        }
+        if self.caller.tenant().is_some() && state.allowed_prefixes(&self.key.tenant).is_some() {
+            return Err(Status::permission_denied(
+                "the tenant is restricted to allowed prefixes, so only an admin of all tenants can choose its SQS queues",
+            ));
+        }
+        if state.corpora().any(|(_, other)| other.key != self.key && other.spec.events.as_ref() == Some(queue)) {
+            return Err(Status::failed_precondition(
+                "another corpus uses this queue, and the two would delete each other's events; create a queue for each corpus",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Commits `command`, which stores `spec`, together with the rescans that changed limits require. Returns the
+    /// corpus's ID and whether the corpus was created.
+    async fn commit(
+        &self,
+        command: Command,
+        action: AuditAction,
+        before: Option<&CorpusSpec>,
+        spec: &CorpusSpec,
+    ) -> Result<(CorpusId, bool), Status> {
+        let is_raised = before.is_some_and(|before| before.max_file_bytes < spec.max_file_bytes);
+        let events = if is_raised || before.is_some_and(|before| before.archives != spec.archives) {
+            self.node.rescans.change_limits(command, action, is_raised).await?
+        } else {
+            self.node.proposer.propose(command, Some(action)).await?
+        };
+        let put = events.iter().find_map(|event| match event {
+            Event::CorpusPut { corpus, created } => Some((*corpus, *created)),
+            _ => None,
+        });
+        put.ok_or_else(|| Status::internal("the command did not create or update the corpus"))
+    }
+}
+
+/// Adds the prefix `cannot {change}: ` to the `FailedPrecondition` error that reports an unsupported log format.
+/// Returns redirects and all other errors unchanged.
+fn explain(change: &str, status: Status) -> Status {
+    let is_redirect = status.metadata().contains_key(protocol::LEADER_METADATA);
+    if status.code() != Code::FailedPrecondition || is_redirect {
+        return status;
+    }
+    Status::failed_precondition(format!("cannot {change}: {}", status.message()))
+}

@@ -63,6 +63,10 @@ pub(super) const TABLES: &[Table] = &[
             "include",
             "exclude",
             "archives",
+            "adaptive_listing#",
+            "events",
+            "index_percent#",
+            "compaction#",
         ],
         rows: corpora,
     },
@@ -260,6 +264,10 @@ fn corpora(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
             text(json!(spec.include)),
             text(json!(spec.exclude)),
             or_null(spec.archives, |limits| text(json!(limits))),
+            integer(spec.adaptive_listing),
+            or_null(spec.events.as_ref(), text),
+            or_null(spec.index, |index| integer(index.percent)),
+            integer(!spec.no_compaction),
         ])?;
     }
     ControlFlow::Continue(())

@@ -2,22 +2,19 @@
 
 use std::num::{NonZeroU64, NonZeroUsize};
 
-use types::ArchiveLimits;
 pub use types::parse::{address, positive_duration, positive_size};
+use types::{ArchiveLimits, CorpusSpec};
 
 use crate::render::{bytes, count};
 
-/// Maximum value for a corpus's file size limit. The cluster rejects higher values, because parts of the scan engine
-/// use 31-bit offsets.
-const MAX_FILE_BYTES: u64 = 2_000_000_000;
 /// Maximum number of scanners. A larger value is probably a typo.
 const MAX_SCANNERS: usize = 1024;
 
 /// Parses a corpus's file size limit.
 pub fn file_limit(text: &str) -> Result<u64, String> {
     let limit = positive_size(text).map_err(|error| error.to_string())?;
-    if limit > MAX_FILE_BYTES {
-        let (max, about) = (count(MAX_FILE_BYTES), bytes(MAX_FILE_BYTES));
+    if limit > CorpusSpec::MAX_FILE_BYTES {
+        let (max, about) = (count(CorpusSpec::MAX_FILE_BYTES), bytes(CorpusSpec::MAX_FILE_BYTES));
         return Err(format!("must be at most 2GB ({max} bytes or {about})"));
     }
     Ok(limit)

@@ -103,6 +103,17 @@ impl Cluster {
         self.call_leader(&operation, request, async |mut client, request| client.put_corpus(request).await).await
     }
 
+    /// Changes the settings that are present in `request`, whose key is ignored, and returns the changed corpus.
+    pub async fn update_corpus(&self, name: &Name, request: v1::UpdateCorpusRequest) -> Result<v1::Corpus> {
+        let operation = format!("change corpus {name}");
+        let request = v1::UpdateCorpusRequest { key: Some(self.key(name)), ..request };
+        let call = async |mut client: ScanClient<Channel>, request| client.update_corpus(request).await;
+        match self.call_leader(&operation, request, call).await {
+            Err(error) if error.kind() == ErrorKind::Unsupported => Err(Error::Unsupported { operation }),
+            response => Ok(response?.corpus.ok_or_else(protocol::ConvertError::missing("corpus"))?),
+        }
+    }
+
     /// Lists the tenant's corpora.
     pub async fn corpora(&self) -> Result<Vec<v1::Corpus>> {
         let request = v1::ListCorporaRequest { tenant: self.tenant.to_string() };

@@ -11,6 +11,7 @@ mod certificates;
 mod cluster;
 mod content_index;
 mod corpus_fixture;
+mod corpus_settings;
 mod dark_reads;
 mod datasets;
 mod demo;

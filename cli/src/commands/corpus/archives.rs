@@ -32,6 +32,11 @@ impl ArchiveArgs {
         Ok(self.applied_to(existing.as_ref().and_then(limits_of)))
     }
 
+    /// Returns the archive setting for `UpdateCorpus`, in which a limit of 0 keeps its current value.
+    pub(super) fn change(&self) -> Option<v1::ArchiveSetting> {
+        self.applied_to(Some(ArchiveLimits { max_depth: 0, max_members: 0, max_total_bytes: 0 }))
+    }
+
     pub(super) fn applied_to(&self, current: Option<ArchiveLimits>) -> Option<v1::ArchiveSetting> {
         let limits = self.turns_on().then(|| self.limits.apply(current.unwrap_or_default()));
         (self.turns_on() || self.no_archives).then(|| limits.into())

@@ -31,11 +31,12 @@ impl Interval {
         u64::try_from(interval.as_millis()).map(|ms| Self::Fixed { ms }).map_err(|_| "is too long".to_owned())
     }
 
-    pub(super) fn apply(self, request: &mut v1::PutCorpusRequest) {
-        (request.listing_interval_ms, request.adaptive_listing) = match self {
-            Self::Auto => (MIN_AUTO_INTERVAL_MS, Some(true)),
-            Self::Fixed { ms } => (ms, Some(false)),
-        };
+    /// Returns the interval in milliseconds, and whether it is adaptive.
+    pub(super) fn setting(self) -> (u64, bool) {
+        match self {
+            Self::Auto => (MIN_AUTO_INTERVAL_MS, true),
+            Self::Fixed { ms } => (ms, false),
+        }
     }
 }
 
@@ -78,17 +79,22 @@ impl FeatureArgs {
         self.events.is_some() || self.index.is_some() || self.no_compaction
     }
 
-    /// Adds the given options to a request.
-    pub(super) fn apply(&self, request: &mut v1::PutCorpusRequest) -> Result<()> {
+    /// Returns the event source to request, or `None` to keep the current one.
+    pub(super) fn events(&self) -> Result<Option<v1::EventSource>> {
         // Parse `--events` here instead of in clap. clap's error would print the URL, which may contain a password.
         let source = match self.events.as_deref().map(str::parse::<EventSource>).transpose() {
             Ok(source) => source,
             Err(error) => bail!("invalid value for --events: {error}"),
         };
-        request.events = (source.is_some() || self.no_events).then(|| source.as_ref().into());
-        request.index_percent = self.index.map(|index| index.percent.into()).or(self.no_index.then_some(0));
-        request.no_compaction = (self.compaction || self.no_compaction).then_some(self.no_compaction);
-        Ok(())
+        Ok((source.is_some() || self.no_events).then(|| source.as_ref().into()))
+    }
+
+    pub(super) fn index_percent(&self) -> Option<u32> {
+        self.index.map(|index| index.percent.into()).or(self.no_index.then_some(0))
+    }
+
+    pub(super) fn no_compaction(&self) -> Option<bool> {
+        (self.compaction || self.no_compaction).then_some(self.no_compaction)
     }
 
     /// Returns the corpus's settings from the cluster's response. Fails if the user enabled a feature that the
@@ -119,7 +125,7 @@ pub(super) struct Settings {
 impl Settings {
     /// Creates the settings from the corpus features that the cluster reports. `features` is `None` if the cluster's
     /// release is too old to report any.
-    fn new(features: Option<&v1::CorpusFeatures>) -> Self {
+    pub(super) fn new(features: Option<&v1::CorpusFeatures>) -> Self {
         features.map_or_else(Self::default, |features| Self {
             adaptive_listing: features.adaptive_listing,
             events: features.events.as_ref().and_then(|it| it.to_source().ok()?).map(|it| it.to_string()),
@@ -252,9 +258,8 @@ mod tests {
     }
 
     fn request(options: &str) -> Result<(Option<v1::EventSourceKind>, Option<u32>, Option<bool>)> {
-        let mut request = v1::PutCorpusRequest::default();
-        parse(options)?.apply(&mut request)?;
-        Ok((request.events.map(|it| it.kind()), request.index_percent, request.no_compaction))
+        let args = parse(options)?;
+        Ok((args.events()?.map(|it| it.kind()), args.index_percent(), args.no_compaction()))
     }
 
     #[test]

@@ -35,7 +35,7 @@ const DATASET_WARNING_TIMEOUT: Duration = Duration::from_secs(5);
 pub enum Command {
     /// Add a directory or bucket prefix as a corpus, or update a corpus's settings
     Add(Add),
-    /// Change a corpus's settings for archives, discovery, compaction or the content index, and keep the others
+    /// Change some of a corpus's settings, and keep the others
     Set(set::Set),
     /// List corpora
     #[command(after_help = "Examples:\n  dragnet corpus list\n  dragnet corpus list --json | jq .files")]
@@ -142,8 +142,9 @@ fn dataset_warnings(notes: &[v1::DatasetNote]) -> Vec<DatasetWarning<'_>> {
     notes.iter().map(|v1::DatasetNote { dataset, note, passing: _ }| DatasetWarning { dataset, note }).collect()
 }
 
-/// Polls until no dataset warning is transient or `DATASET_WARNING_TIMEOUT` has elapsed, and returns the warnings.
-async fn wait_for_stable_warnings(
+/// Polls until no dataset warning is transient or `DATASET_WARNING_TIMEOUT` has elapsed. Prints and returns the
+/// warnings.
+async fn report_dataset_warnings(
     name: &Name,
     mut notes: Vec<v1::DatasetNote>,
     ctx: &Context,
@@ -152,6 +153,9 @@ async fn wait_for_stable_warnings(
     while notes.iter().any(|note| note.passing) && started.elapsed() < DATASET_WARNING_TIMEOUT {
         sleep(DATASET_WARNING_TIMEOUT / 20).await;
         notes = find(name, ctx).await?.map(|corpus| corpus.dataset_notes).unwrap_or_default();
+    }
+    for DatasetWarning { dataset, note } in dataset_warnings(&notes) {
+        notify(format!("warning: dataset {dataset}: {note}"));
     }
     Ok(notes)
 }
@@ -190,27 +194,27 @@ async fn add(args: Add, ctx: &mut Context) -> Result<()> {
             file_url(&dir)?
         }
     };
-    let mut request = v1::PutCorpusRequest {
+    let (listing_interval_ms, is_adaptive) = list_every.setting();
+    let request = v1::PutCorpusRequest {
         key: Some(ctx.cluster.key(&name)),
         url: url.clone(),
         max_file_bytes: max_file_size,
+        listing_interval_ms,
         datasets: datasets.iter().map(ToString::to_string).collect(),
         include,
         exclude,
         archives: archives.request(&name, ctx).await?,
-        ..Default::default()
+        adaptive_listing: Some(is_adaptive),
+        events: features.events()?,
+        index_percent: features.index_percent(),
+        no_compaction: features.no_compaction(),
     };
-    list_every.apply(&mut request);
-    features.apply(&mut request)?;
     let response = ctx.cluster.put_corpus(request).await?;
     let (limits, settings) = (archives.confirmed(&response)?, features.confirmed(&response)?);
     if let Some(warning) = archives.warning(&name, &response) {
         notify(warning);
     }
-    let warnings = wait_for_stable_warnings(&name, response.dataset_notes, ctx).await?;
-    for DatasetWarning { dataset, note } in dataset_warnings(&warnings) {
-        notify(format!("warning: dataset {dataset}: {note}"));
-    }
+    let warnings = report_dataset_warnings(&name, response.dataset_notes, ctx).await?;
     if ctx.out.is_json() {
         let created = response.created;
         let response = serde_json::json!({

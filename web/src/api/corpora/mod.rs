@@ -12,7 +12,9 @@ use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 pub(super) use self::types::SkippedEntries;
-use self::types::{Corpus, CorpusArchives, CorpusDiscovery, CorpusEventSource, CorpusEvents, DeletedCorpus, PutCorpus};
+use self::types::{
+    Corpus, CorpusArchives, CorpusDiscovery, CorpusEventSource, CorpusEvents, DeletedCorpus, PutCorpus, UpdateCorpus,
+};
 use super::common::non_empty;
 use crate::{ApiError, AppState, Json, Page, Path, Scope, Time};
 
@@ -20,7 +22,7 @@ const MAX_URL_CHARS: usize = 4096;
 const LISTING_INTERVALS_MS: std::ops::RangeInclusive<u64> = 100..=365 * 24 * 60 * 60 * 1000;
 
 pub(super) fn routes() -> OpenApiRouter<AppState> {
-    OpenApiRouter::new().routes(routes!(list)).routes(routes!(get, put, delete))
+    OpenApiRouter::new().routes(routes!(list)).routes(routes!(get, put, update, delete))
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -87,6 +89,25 @@ async fn put(
     Ok((status, Json(find(cluster, &name).await?.ok_or_else(removed)?)))
 }
 
+/// Change some settings of a corpus
+///
+/// Changes only the given settings, and does not undo concurrent changes to the others. An analyst can only change an
+/// analyst's corpus in an approved location.
+#[utoipa::path(patch, path = "/tenants/{tenant}/corpora/{name}", operation_id = "update_corpus", tag = "corpora",
+    params(CorpusPath), request_body = UpdateCorpus,
+    responses(
+        (status = 200, description = "The corpus after the change", body = Corpus),
+        (status = 404, description = "There is no such corpus"),
+        (status = 409, description = "Another corpus uses the queue, or a member's release lacks a setting"),
+    ))]
+async fn update(
+    scope: Scope,
+    Path(CorpusPath { name }): Path<CorpusPath>,
+    Json(settings): Json<UpdateCorpus>,
+) -> Result<Json<Corpus>, ApiError> {
+    Ok(Json(scope.cluster().update_corpus(&name, update_request(settings)?).await?.into()))
+}
+
 /// Remove a corpus
 ///
 /// Ends the corpus's hunts, and removes their receipts and findings. The scanned files are not deleted.
@@ -110,9 +131,7 @@ async fn find(cluster: &Cluster, name: &Name) -> Result<Option<Corpus>, ApiError
 /// validation to the cluster.
 fn put_request(key: v1::Key, settings: PutCorpus) -> Result<v1::PutCorpusRequest, ApiError> {
     let PutCorpus { url, max_file_bytes, listing_interval_ms, datasets, include, exclude, archives, .. } = settings;
-    if listing_interval_ms.is_some_and(|ms| !LISTING_INTERVALS_MS.contains(&ms)) {
-        return Err(ApiError::invalid("listing_interval_ms must be at least 100 and at most one year"));
-    }
+    check_interval(listing_interval_ms)?;
     Ok(v1::PutCorpusRequest {
         key: Some(key),
         url: corpus_url(&url)?,
@@ -129,6 +148,32 @@ fn put_request(key: v1::Key, settings: PutCorpus) -> Result<v1::PutCorpusRequest
     })
 }
 
+/// Builds the request that changes a corpus, with the same checks as [`put_request`].
+fn update_request(settings: UpdateCorpus) -> Result<v1::UpdateCorpusRequest, ApiError> {
+    check_interval(settings.listing_interval_ms)?;
+    limit("max_file_bytes", settings.max_file_bytes)?;
+    Ok(v1::UpdateCorpusRequest {
+        key: None,
+        max_file_bytes: settings.max_file_bytes,
+        listing_interval_ms: settings.listing_interval_ms,
+        datasets: settings.datasets.map(v1::StringList::from_iter),
+        include: settings.include.map(v1::StringList::from_iter),
+        exclude: settings.exclude.map(v1::StringList::from_iter),
+        archives: settings.archives.map(archive_setting).transpose()?,
+        adaptive_listing: settings.adaptive_listing,
+        events: settings.events.map(Into::into),
+        index_percent: settings.index_percent,
+        no_compaction: settings.compaction.map(|compaction| !compaction),
+    })
+}
+
+fn check_interval(listing_interval_ms: Option<u64>) -> Result<(), ApiError> {
+    if listing_interval_ms.is_some_and(|ms| !LISTING_INTERVALS_MS.contains(&ms)) {
+        return Err(ApiError::invalid("listing_interval_ms must be at least 100 and at most one year"));
+    }
+    Ok(())
+}
+
 fn archive_setting(archives: CorpusArchives) -> Result<v1::ArchiveSetting, ApiError> {
     let limits = Some(v1::ArchiveLimits {
         max_depth: limit("max_depth", archives.max_depth)?,
@@ -140,10 +185,10 @@ fn archive_setting(archives: CorpusArchives) -> Result<v1::ArchiveSetting, ApiEr
     Ok(v1::ArchiveSetting { enabled: archives.enabled, limits })
 }
 
-/// Converts an optional limit to the protocol's form, in which 0 selects the default.
+/// Converts an optional limit to the protocol's form, in which 0 stands for an omitted limit.
 fn limit<T: Default + PartialEq>(field: &str, value: Option<T>) -> Result<T, ApiError> {
     if value == Some(T::default()) {
-        return Err(ApiError::invalid(format!("{field} must be at least 1; omit it to get the default")));
+        return Err(ApiError::invalid(format!("{field} must be at least 1, or be omitted")));
     }
     Ok(value.unwrap_or_default())
 }

@@ -163,6 +163,40 @@ pub(crate) struct PutCorpus {
     pub(crate) compaction: Option<bool>,
 }
 
+/// Changes to the settings of a corpus. A setting that is omitted or null keeps its value. A list replaces the current
+/// one, so `[]` clears it.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct UpdateCorpus {
+    /// The maximum size of a file to scan. Raising it rescans the files that were too large.
+    #[schema(minimum = 1, maximum = 2_000_000_000)]
+    pub(crate) max_file_bytes: Option<u64>,
+    /// The time between two listings, or the minimum time if `adaptive_listing` is on.
+    #[schema(minimum = 100, maximum = 31_536_000_000_u64)]
+    pub(crate) listing_interval_ms: Option<u64>,
+    /// Datasets in which each file's SHA-256 is looked up, highest precedence first.
+    #[schema(value_type = Option<Vec<String>>, max_items = 16)]
+    pub(crate) datasets: Option<Vec<Name>>,
+    /// Glob patterns for the relative paths to scan. An empty list selects all files.
+    #[schema(max_items = 64)]
+    pub(crate) include: Option<Vec<String>>,
+    /// Glob patterns for the relative paths to skip. They take precedence over `include`.
+    #[schema(max_items = 64)]
+    pub(crate) exclude: Option<Vec<String>>,
+    /// Settings for scanning inside archives. An omitted limit keeps its value, or gets its default if archives were
+    /// off.
+    pub(crate) archives: Option<CorpusArchives>,
+    /// List the corpus less often when listings are slow.
+    pub(crate) adaptive_listing: Option<bool>,
+    /// The source of change events.
+    pub(crate) events: Option<CorpusEvents>,
+    /// The size of the content index as a percentage of the files' size: 2 to 8, usually 4, or 0 for no index.
+    #[schema(maximum = 8)]
+    pub(crate) index_percent: Option<u32>,
+    /// Merge small segments in the background.
+    pub(crate) compaction: Option<bool>,
+}
+
 /// The effect of removing a corpus.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct DeletedCorpus {

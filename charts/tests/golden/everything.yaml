@@ -9,8 +9,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     team: security
   name: dragnet-operator
 webhooks:
@@ -50,8 +50,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     team: security
   name: dragnet-operator
   namespace: dragnet-system
@@ -79,8 +79,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dragnet
         app.kubernetes.io/part-of: dragnet
-        app.kubernetes.io/version: 0.1.0
-        helm.sh/chart: dragnet-0.1.0
+        app.kubernetes.io/version: 0.4.0
+        helm.sh/chart: dragnet-0.4.0
         pod: yes
         team: security
     spec:
@@ -228,8 +228,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     release: prometheus
     team: security
   name: dragnet-operator
@@ -257,8 +257,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     release: prometheus
     team: security
   name: dragnet-operator-operands
@@ -289,8 +289,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     team: security
   name: dragnet-dataset-build
   namespace: hunting
@@ -338,8 +338,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     team: security
   name: dragnet-default-deny
   namespace: hunting
@@ -363,8 +363,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     team: security
   name: dragnet-kv-server
   namespace: hunting
@@ -439,8 +439,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     team: security
   name: dragnet-operator
   namespace: dragnet-system
@@ -511,8 +511,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     team: security
   name: dragnet-operator-default-deny
   namespace: dragnet-system
@@ -536,8 +536,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     team: security
   name: dragnet-operator-test
   namespace: dragnet-system
@@ -580,8 +580,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     team: security
   name: dragnet-orchestrator
   namespace: hunting
@@ -668,8 +668,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     team: security
   name: dragnet-router
   namespace: hunting
@@ -754,8 +754,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     team: security
   name: dragnet-scan-worker
   namespace: hunting
@@ -831,8 +831,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     team: security
   name: dragnet-site-controller
   namespace: hunting
@@ -899,8 +899,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     team: security
   name: dragnet-site-web
   namespace: hunting
@@ -972,8 +972,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     team: security
   name: dragnet-web
   namespace: hunting
@@ -1045,8 +1045,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     team: security
   name: dragnet-operator
   namespace: dragnet-system
@@ -1069,8 +1069,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
     rbac.authorization.k8s.io/aggregate-to-view: 'true'
@@ -1103,8 +1103,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
     team: security
@@ -1132,8 +1132,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
     team: security
   name: dragnet-operator-admin
@@ -1171,8 +1171,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     team: security
   name: dragnet-operator
 rules:
@@ -1351,8 +1351,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     team: security
   name: dragnet-operator-login
 rules:
@@ -1375,8 +1375,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     team: security
   name: dragnet-operator-people
 rules:
@@ -1422,8 +1422,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     team: security
   name: dragnet-operator-site-connect
 rules:
@@ -1459,8 +1459,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     team: security
   name: dragnet-operator
 roleRef:
@@ -1483,8 +1483,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     team: security
   name: dragnet-operator-people
 roleRef:
@@ -1507,8 +1507,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     team: security
   name: dragnet-operator-own
   namespace: dragnet-system
@@ -1567,8 +1567,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     team: security
   name: dragnet-operator-own
   namespace: dragnet-system
@@ -1594,8 +1594,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     team: security
   name: the-operator
   namespace: dragnet-system
@@ -1679,8 +1679,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: dragnet-0.1.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: dragnet-0.4.0
     team: security
   name: dragnet-operator
   namespace: dragnet-system

@@ -120,12 +120,15 @@ fn operator_runs_the_configured_image() {
         (container["image"].as_str().unwrap().to_owned(), entries["value"].as_str().unwrap().to_owned())
     };
     let both = |name: &str| (name.to_owned(), name.to_owned());
-    assert_eq!(image(&[]), both("dragnet:0.1.0"));
+    assert_eq!(image(&[]), both(concat!("dragnet:", env!("CARGO_PKG_VERSION"))));
     assert_eq!(image(&[r#"image={"registry":"r.example.com/","tag":"2"}"#]), both("r.example.com/dragnet:2"));
     let digest = "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
     let by_digest = format!(r#"image={{"tag":"2","digest":"{digest}"}}"#);
     assert_eq!(image(&[&by_digest]), both(&format!("dragnet@{digest}")), "a digest wins over a tag");
-    assert_eq!(image(&[r#"operandImage="other:1""#]), ("dragnet:0.1.0".to_owned(), "other:1".to_owned()));
+    assert_eq!(
+        image(&[r#"operandImage="other:1""#]),
+        (concat!("dragnet:", env!("CARGO_PKG_VERSION")).to_owned(), "other:1".to_owned())
+    );
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod log_fields;
 mod machine_specific;
 mod orphans;
 mod scripts;
+mod version;
 
 use anyhow::{Result, ensure};
 
@@ -30,6 +31,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("no log field has a reserved name", log_fields::check),
     ("no file contains a machine-specific path or host", machine_specific::check),
     ("charts and their documentation are current", charts::check),
+    ("the changelog, charts and examples have the current version", version::check),
     ("shell scripts have valid syntax", scripts::check),
     ("mutation patches still apply", mutations::check),
 ];

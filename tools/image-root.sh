@@ -5,7 +5,7 @@
 #   image-root.sh PROGRAMS ROOT    from the folder that cargo built into, to a folder that is to be the image's root
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
-ours=(orchestrator scan-worker kv-server dragnet operator statsd-filter)
+ours=(dragnet orchestrator scan-worker kv-server operator statsd-filter)
 
 fail() { printf 'image-root: %s\n' "$*" >&2; exit 1; }
 
@@ -19,13 +19,13 @@ put() { install -D -m "$3" "$(readlink -f "$1")" "$root$2"; }
 # `dragnet` is most of the others by name. That of an older commit, which upgrades are tested from, is itself alone.
 is_in_dragnet() { [[ $1 != dragnet ]] && "$programs/dragnet" "$1" --version >/dev/null 2>&1; }
 
+install -d "$root"
 for name in "${ours[@]}"; do
-    [[ -x $programs/$name ]] || fail "$programs/$name is missing: cargo build --release --workspace --bins"
-    install -d "$root"
     if is_in_dragnet "$name"; then
         ln -s dragnet "$root/$name"
         continue
     fi
+    [[ -x $programs/$name ]] || fail "$programs/$name is missing: cargo build --workspace --bins"
     # Functions keep their names, for traces back; lines of sources are hundreds of megabytes.
     strip --strip-debug -o "$root/$name" "$programs/$name"
     chmod 0755 "$root/$name"
@@ -37,9 +37,8 @@ git_programs=("$git_core/git" "$git_core/git-remote-http")
 for program in "${git_programs[@]}"; do put "$program" "$program" 0755; done
 ln -s git-remote-http "$root$git_core/git-remote-https"
 ln -s "${git_core#/}/git" "$root/git"
-[[ ! -f /usr/share/doc/git/copyright ]] || put /usr/share/doc/git/copyright /usr/share/doc/git/copyright 0644
 # Libraries that a program is linked against, and the loader that starts it.
-mapfile -t libraries < <(ldd "${ours[@]/#/$programs/}" "${git_programs[@]}" | grep -o '/[^ ]*\.so[^ ]*' | grep -v ':$' | sort -u)
+mapfile -t libraries < <(ldd "${ours[@]/#/$root/}" "${git_programs[@]}" | grep -o '/[^ ]*\.so[^ ]*' | grep -v ':$' | sort -u)
 for library in "${libraries[@]}"; do put "$library" "$library" 0755; done
 put /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt 0644
 install -d "$root/etc" "$root/usr/share/doc/dragnet" "$root/data"
@@ -48,6 +47,8 @@ printf 'root:x:0:0::/:/none\nnonroot:x:65532:65532::/:/none\n' >"$root/etc/passw
 printf 'root:x:0:\nnonroot:x:65532:\n' >"$root/etc/group"
 printf 'hosts: files dns\n' >"$root/etc/nsswitch.conf"
 # The certificates are written by a program of their package, and belong to none.
-"$here/sbom.sh" "${libraries[@]}" "$git_core/git-remote-http" /usr/sbin/update-ca-certificates >"$root/usr/share/doc/dragnet/sbom.cdx.json"
+components=$("$here/components.sh" dragnet,operator,statsd-filter "${libraries[@]}" "$git_core/git" /usr/sbin/update-ca-certificates)
+"$here/sbom.sh" <<<"$components" >"$root/usr/share/doc/dragnet/sbom.cdx.json"
+"$here/licences.sh" <<<"$components" | gzip -9n >"$root/usr/share/doc/dragnet/licences-of-others.txt.gz"
 put "$here/../LICENSE" /usr/share/doc/dragnet/LICENSE 0644
 put "$here/../NOTICE" /usr/share/doc/dragnet/NOTICE 0644

@@ -24,7 +24,7 @@ check() { # PREFIX
 
 # install_to ROOT PREFIX [ZSH]: below ROOT, for programs that will find themselves below PREFIX
 install_to() {
-    local to=$1$2 name shell
+    local to=$1$2 name
     mkdir -p "$to/bin" "$to/share/man/man1" "$to/lib/systemd/system" "$to/share/doc/dragnet"
     # Functions keep their names, for traces back; lines of sources are half of the file.
     strip --strip-debug -o "$to/bin/dragnet.new" "$program"
@@ -51,8 +51,9 @@ install_to() {
 write_papers() {
     install -d "$work/papers"
     cp "$root/LICENSE" "$root/NOTICE" "$work/papers/"
-    "$here/licences.sh" dragnet | gzip -9n >"$work/papers/licences-of-others.txt.gz"
-    "$here/sbom.sh" "${libraries[@]}" >"$work/papers/sbom.cdx.json"
+    "$here/components.sh" dragnet >"$work/components"
+    "$here/licences.sh" <"$work/components" | gzip -9n >"$work/papers/licences-of-others.txt.gz"
+    "$here/sbom.sh" <"$work/components" >"$work/papers/sbom.cdx.json"
 }
 
 # Packages that hold the libraries, each as new as the program needs it: not as new as here, which older machines would refuse.
@@ -96,7 +97,7 @@ archive() { # FOLDER
     name=dragnet-$version-$(uname -m)-linux
     install_to "$work/$name" "/usr/local"
     mv "$work/$name/usr/local"/* "$work/$name/"
-    rm -r "$work/$name/usr"
+    rm -r "${work:?}/$name/usr"
     tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner -czf "$1/$name.tar.gz" "$name"
     echo "$1/$name.tar.gz"
 }
@@ -110,7 +111,6 @@ fi
 program=$(realpath "$2")
 [[ -x $program ]] || fail "there is no program $2"
 version=$(sed -n '/^\[workspace.package\]/,/^$/ s/^version = "\(.*\)"/\1/p' "$root/Cargo.toml")
-mapfile -t libraries < <(ldd "$program" | grep -o '/[^ ]*\.so[^ ]*' | sort -u)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 write_papers

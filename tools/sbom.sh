@@ -1,55 +1,31 @@
 #!/usr/bin/env bash
-# Writes the bill of materials of our programs to standard output, in CycloneDX's JSON: every crate that Cargo.lock names, and the packages
-# of this Debian that other files come from. It has no date in it, so the same sources give the same bytes.
+# Converts the output of tools/components.sh to a software bill of materials (SBOM) in CycloneDX JSON. The SBOM has no
+# date, so the same input gives the same bytes.
 #
-#   sbom.sh [FILE...]    files of this machine that go with the programs, such as shared libraries
+#   tools/components.sh dragnet | tools/sbom.sh
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-# One `name version architecture` a line. A file that no package has is left to whoever put it there.
-packages_of() {
-    command -v dpkg-query >/dev/null || return 0
-    local file
-    for file in "$@"; do
-        # /lib may be a link to /usr/lib, and packages know only one of the two.
-        dpkg-query --search "*${file#/usr}" 2>/dev/null | head -n 1 | cut -d: -f1 || true
-    done | sort -u | xargs -r dpkg-query --show --showformat '${Package} ${Version} ${Architecture}\n' | sort -u
-}
-
-mapfile -t archives < <(tools/static-archives.sh)
-debian=$(packages_of "$@" "${archives[@]}") awk '
-    function value(line) { sub(/^[a-z]+ = "/, "", line); sub(/"$/, "", line); return line }
-    function entry() {
-        if (name == "") return
-        purl = "pkg:cargo/" name "@" version
-        printf "%s\n    {\"type\": \"library\", \"bom-ref\": \"%s\", \"name\": \"%s\", \"version\": \"%s\", \"purl\": \"%s\"", \
-            separator, purl, name, version, purl
-        if (checksum != "") printf ", \"hashes\": [{\"alg\": \"SHA-256\", \"content\": \"%s\"}]", checksum
-        printf "}"
-        separator = ","
-        name = ""; checksum = ""
-    }
-    function from_debian(line,    part) {
-        split(line, part, " ")
-        purl = "pkg:deb/debian/" part[1] "@" part[2] "?arch=" part[3]
-        gsub(/\+/, "%2B", purl)
-        printf ",\n    {\"type\": \"library\", \"bom-ref\": \"%s\", \"name\": \"%s\", \"version\": \"%s\", \"purl\": \"%s\"}", \
-            purl, part[1], part[2], purl
-    }
+version=$(sed -n '/^\[workspace.package\]/,/^$/ s/^version = "\(.*\)"/\1/p' Cargo.toml)
+awk -v dragnet="$version" '
     BEGIN {
-        print "{"
-        print "  \"bomFormat\": \"CycloneDX\", \"specVersion\": \"1.5\", \"version\": 1,"
-        print "  \"metadata\": {\"component\": {\"type\": \"application\", \"name\": \"dragnet\"}},"
+        print "{\n  \"bomFormat\": \"CycloneDX\", \"specVersion\": \"1.5\", \"version\": 1,"
+        printf "  \"metadata\": {\"component\": {\"type\": \"application\", \"name\": \"dragnet\", \"version\": \"%s\"}},\n", dragnet
         printf "  \"components\": ["
     }
-    /^\[\[package\]\]/ { entry() }
-    /^name = / { name = value($0) }
-    /^version = / { version = value($0) }
-    /^checksum = / { checksum = value($0) }
-    END {
-        entry()
-        count = split(ENVIRON["debian"], lines, "\n")
-        for (number = 1; number <= count; number++) from_debian(lines[number])
-        print "\n  ]\n}"
+    FILENAME == "Cargo.lock" {
+        if (/^name = /) name = $2
+        if (/^version = /) version = $2
+        if (/^checksum = /) checksums[name, version] = $2
+        next
     }
-' Cargo.lock
+    {
+        printf "%s\n    {\"type\": \"library\", \"bom-ref\": \"%s\", \"purl\": \"%s\", \"name\": \"%s\"", separator, $1, $1, $2
+        if ($3 != "") printf ", \"version\": \"%s\"", $3
+        if ($4 != "") printf ", \"licenses\": [{\"expression\": \"%s\"}]", $4
+        if (/^pkg:cargo\//) printf ", \"hashes\": [{\"alg\": \"SHA-256\", \"content\": \"%s\"}]", checksums[$2, $3]
+        printf "}"
+        separator = ","
+    }
+    END { print "\n  ]\n}" }
+' FS='"' Cargo.lock FS='|' -

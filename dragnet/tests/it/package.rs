@@ -212,7 +212,17 @@ fn install_puts_all_files_in_standard_locations() {
     }
     assert!(read("share/bash-completion/completions/dragnet").contains("dragnet__subcmd__scan"));
     let sbom: serde_json::Value = serde_json::from_str(&read("share/doc/dragnet/sbom.cdx.json")).unwrap();
-    assert!(sbom["components"].as_array().unwrap().len() > 300);
+    assert_eq!(sbom["metadata"]["component"]["version"], env!("CARGO_PKG_VERSION"));
+    let components = sbom["components"].as_array().unwrap();
+    let has = |purl: &str| components.iter().any(|it| it["purl"].as_str().unwrap().starts_with(&format!("pkg:{purl}")));
+    let libyara = format!("generic/yara@{}", engine::engine_version());
+    for shipped in ["cargo/openraft@", libyara.as_str(), "generic/rocksdb@", "npm/react@"] {
+        assert!(has(shipped), "{shipped} is missing");
+    }
+    assert!(components.iter().any(|it| it["name"].as_str().unwrap().starts_with("libmagic")));
+    for not_shipped in ["cargo/proptest@", "cargo/bindgen@", "cargo/serde_derive@", "cargo/windows-sys@", "npm/vite@"] {
+        assert!(!has(not_shipped), "{not_shipped} is listed");
+    }
     for page in ["dragnet", "dragnet-rules-push", "kv-server"] {
         assert!(
             File::open(prefix.join(format!("share/man/man1/{page}.1.gz"))).unwrap().metadata().unwrap().len() > 500
@@ -220,7 +230,7 @@ fn install_puts_all_files_in_standard_locations() {
     }
     let licences =
         ok(Command::new("gzip").args(["-dc"]).arg(prefix.join("share/doc/dragnet/licences-of-others.txt.gz")));
-    for word in ["tokio-1.", "Facebook", "The YARA Authors"] {
+    for word in ["tokio-1.", "Facebook", "The YARA Authors", "LZ4 Library", "SIL OPEN FONT LICENSE"] {
         assert!(licences.contains(word), "{word}");
     }
 }

@@ -219,9 +219,8 @@ fn empty_program_matches_nothing() {
 
 #[test]
 #[cfg(feature = "bundled-libyara")]
-fn engine_version_matches_the_bundled_library() {
-    let manifest = include_str!("../../Cargo.toml");
-    assert!(manifest.contains(&format!("bundled-{}", engine_version().replace('.', "_"))));
+fn notice_names_the_bundled_libyara_version() {
+    assert!(include_str!("../../../../NOTICE").contains(&format!("libyara {},", engine_version())));
 }
 
 /// Returns a 4 KiB 64-bit ELF executable with `marked` at its entry point, which is at offset `entry`.

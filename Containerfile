@@ -1,6 +1,6 @@
 # One image with all programs of Dragnet; a pod's `command` says which one it runs.
 #
-#   podman build --build-arg REVISION="$(git rev-parse --short=12 HEAD)" --tag dragnet:0.1.0 .
+#   podman build --build-arg REVISION="$(git rev-parse --short=12 HEAD)" --tag dragnet:0.4.0 .
 #                                             (or docker build --file Containerfile, or buildah; `dragnet --version` tells the revision)
 #
 # What of the checkout it is given is in .containerignore, and for Docker's BuildKit, which reads only that, in Containerfile.dockerignore.
@@ -15,10 +15,13 @@ RUN apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-
 WORKDIR /dragnet
 COPY . .
 ARG REVISION=unknown
-# The whole workspace, as everywhere: with a choice of crates, dependencies would be compiled with other features than are tested.
+# `dragnet` contains the other servers.
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/build \
-    DRAGNET_REVISION=$REVISION CARGO_TARGET_DIR=/build cargo build --locked --release --workspace --bins \
-    && tools/image-root.sh /build/release /image
+    export XDG_CACHE_HOME=/build CARGO_TARGET_DIR=/build DRAGNET_REVISION="$REVISION" \
+    && tools/rocksdb.sh \
+    && ROCKSDB_LIB_DIR="$(tools/rocksdb.sh --where)" ROCKSDB_STATIC=1 \
+        cargo build --locked --profile dist --package dragnet --package operator --package statsd-filter \
+    && tools/image-root.sh /build/dist /image
 
 FROM scratch
 COPY --from=build /image /

@@ -21,12 +21,12 @@ pub struct Helm {
 }
 
 impl Helm {
-    /// Finds helm. If it is missing, reports `test` as skipped and returns `None`.
+    /// Finds helm. If it is missing, skips the test and returns `None`.
     ///
     /// # Panics
     /// If helm is missing in CI.
     #[must_use]
-    pub fn or_skip(test: &str) -> Option<Self> {
+    pub fn or_skip() -> Option<Self> {
         let found = Checkout::find().and_then(|place| {
             let program = place.program("helm")?;
             Ok(Self { place, program })
@@ -34,7 +34,7 @@ impl Helm {
         match found {
             Ok(helm) => Some(helm),
             Err(reason) => {
-                skip(test, reason);
+                skip(reason);
                 None
             }
         }

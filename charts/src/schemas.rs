@@ -30,16 +30,16 @@ pub struct Schemas {
 }
 
 impl Schemas {
-    /// Builds the schemas. If that fails, reports `test` as skipped and returns `None`.
+    /// Builds the schemas. If that fails, skips the test and returns `None`.
     ///
     /// # Panics
     /// If they cannot be built in CI.
     #[must_use]
-    pub fn or_skip(test: &str) -> Option<Self> {
+    pub fn or_skip() -> Option<Self> {
         match Self::build() {
             Ok(schemas) => Some(schemas),
             Err(reason) => {
-                skip(test, reason);
+                skip(reason);
                 None
             }
         }

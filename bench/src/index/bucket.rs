@@ -30,7 +30,7 @@ struct Hunts {
 
 pub(super) fn measure(files: &[Sample], units: &Units, hunts: usize) -> Result<Vec<Row>> {
     Checkout::find()?.s3_server()?;
-    let s3 = S3Server::start_or_skip("bench index", "bench").context("failed to start the S3 server")?;
+    let s3 = S3Server::start_or_skip("bench").context("failed to start the S3 server")?;
     upload(files, &s3.bucket().join("files"))?;
     let dir = tempfile::tempdir().context("failed to create a temporary directory")?;
     let rules = write_rules(units, hunts, dir.path())?;

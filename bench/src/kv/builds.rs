@@ -28,7 +28,7 @@ impl Bench<'_> {
     /// Measures how many bytes a build downloads from S3 across all of its steps. Includes listings and HTTP headers.
     pub(super) fn source_bytes(&self) -> Result<Vec<Row>> {
         Checkout::find()?.s3_server()?;
-        let s3 = S3Server::start_or_skip("bench kv", "sources").context("failed to start the S3 server")?;
+        let s3 = S3Server::start_or_skip("sources").context("failed to start the S3 server")?;
         let environment = s3.environment();
         let endpoint = environment.iter().find(|(name, _)| *name == "AWS_ENDPOINT").context("no S3 endpoint")?;
         let relay = CountingRelay::start(endpoint.1.trim_start_matches("http://").parse()?)?;

@@ -18,7 +18,7 @@ fn parse_error(place: &Checkout, words: &[String]) -> Option<String> {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn documented_commands_parse() {
-    let Some(helm) = Helm::or_skip("documented_commands_parse") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let place = helm.place();
     let mut rejected = Vec::new();
     let mut count = 0;
@@ -44,7 +44,7 @@ fn documented_commands_parse() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn documented_values_exist_in_the_chart() {
-    let Some(helm) = Helm::or_skip("documented_values_exist_in_the_chart") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let mut count = 0;
     for command in documented_commands(helm.place().repository(), "helm", 2).unwrap() {
         let settings = command.argv.windows(2).filter(|pair| pair[0] == "--set");
@@ -61,7 +61,7 @@ fn documented_values_exist_in_the_chart() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn unknown_commands_and_flags_are_detected() {
-    let Some(helm) = Helm::or_skip("unknown_commands_and_flags_are_detected") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     for invalid in
         ["kubectl get pods --watched", "kubectl gett pods", "helm install a b --reuse-value", "helm instal a b"]
     {

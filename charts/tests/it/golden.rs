@@ -15,7 +15,7 @@ const REVIEWED: &[&str] = &["default", "everything", "scoped", "bare"];
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn charts_pass_helm_lint() {
-    let Some(helm) = Helm::or_skip("charts_pass_helm_lint") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     for chart in ["dragnet", "dragnet-crds"] {
         helm.lint(chart).unwrap();
     }
@@ -24,7 +24,7 @@ fn charts_pass_helm_lint() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn rendered_chart_matches_the_golden_files() {
-    let Some(helm) = Helm::or_skip("rendered_chart_matches_the_golden_files") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let mut different = Vec::new();
     for (name, chart, values) in SETS.iter().filter(|(name, ..)| REVIEWED.contains(name)) {
         let mut rendered: Vec<String> = helm
@@ -57,7 +57,7 @@ fn rendered_chart_matches_the_golden_files() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn names_fit_with_a_long_release_name() {
-    let Some(helm) = Helm::or_skip("names_fit_with_a_long_release_name") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let name = format!("fullnameOverride=\"{}\"", "a-long-name-".repeat(6).trim_end_matches('-'));
     for object in helm.template("dragnet", &[&name, r#"webhook={"certificate":"certManager"}"#]).unwrap() {
         assert!(object.name().len() <= 63, "{} {}", object.kind(), object.name());
@@ -68,7 +68,7 @@ fn names_fit_with_a_long_release_name() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn every_object_has_the_chart_labels() {
-    let Some(helm) = Helm::or_skip("every_object_has_the_chart_labels") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     for (set, chart, values) in SETS {
         for object in helm.template(chart, values).unwrap() {
             if object.name().ends_with("-more") {
@@ -85,7 +85,7 @@ fn every_object_has_the_chart_labels() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn user_labels_cannot_replace_selector_labels() {
-    let Some(helm) = Helm::or_skip("user_labels_cannot_replace_selector_labels") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let mine = r#"{"app.kubernetes.io/name":"mine","app.kubernetes.io/part-of":"mine","team":"security"}"#;
     let objects = helm.template("dragnet", &[&format!("commonLabels={mine}"), &format!("podLabels={mine}")]).unwrap();
     let operator = objects.iter().find(|object| object.kind() == "Deployment").unwrap();

@@ -15,7 +15,7 @@ fn group(name: &str) -> Value {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn new_installation_binds_only_the_named_subjects() {
-    let Some(helm) = Helm::or_skip("new_installation_binds_only_the_named_subjects") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let subjects = |arguments: &[&str]| {
         let objects = documents(&helm.render_with("dragnet", arguments).unwrap()).unwrap();
         let binding = objects.iter().find(|object| object.kind() == "ClusterRoleBinding" && object.name() == BINDING);
@@ -37,7 +37,7 @@ fn new_installation_binds_only_the_named_subjects() {
 #[test]
 #[ignore = "needs helm and an API server; run by `make e2e`"]
 fn an_upgrade_keeps_the_subjects_and_adds_none() {
-    let Some(server) = Server::or_skip("an_upgrade_keeps_the_subjects_and_adds_none") else { return };
+    let Some(server) = Server::or_skip() else { return };
     let upgrade = |arguments: &[&str]| {
         let notes = server.install("dragnet", "dragnet", &[&["--reset-values"], arguments].concat());
         let binding = server.kubectl().try_get("clusterrolebinding", BINDING).unwrap();

@@ -103,7 +103,7 @@ fn every_alert_has_a_severity_and_a_summary() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn pod_monitors_use_the_metrics_token_and_tls() {
-    let Some(helm) = Helm::or_skip("pod_monitors_use_the_metrics_token_and_tls") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let values = [r#"podMonitor={"enabled":true}"#, r#"metrics={"tokenSecret":"scraping","tls":true}"#];
     let objects = helm.template("dragnet", &values).unwrap();
     let monitors: Vec<_> = objects.iter().filter(|object| object.kind() == "PodMonitor").collect();
@@ -124,8 +124,7 @@ fn pod_monitors_use_the_metrics_token_and_tls() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn rendered_alerts_link_to_a_published_runbook_and_disabled_ones_are_gone() {
-    let test = "rendered_alerts_link_to_a_published_runbook_and_disabled_ones_are_gone";
-    let Some(helm) = Helm::or_skip(test) else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let enabled = r#"prometheusRule={"enabled":true,"disabled":["DragnetNoLeader"],"runbookUrl":"https://example.com/r/","alertLabels":{"team":"x"}}"#;
     let objects = helm.template("dragnet", &[enabled]).unwrap();
     let rule = objects.iter().find(|object| object.kind() == "PrometheusRule").unwrap();

@@ -7,7 +7,7 @@ use charts::{Helm, documents};
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn missing_crds_are_mentioned_first() {
-    let Some(helm) = Helm::or_skip("missing_crds_are_mentioned_first") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let notes = helm.notes("dragnet", &[]).unwrap();
     let first = notes.find("FIRST: install the CRDs").unwrap();
     assert!(first < notes.find("1. Wait until").unwrap(), "{notes}");
@@ -19,7 +19,7 @@ fn missing_crds_are_mentioned_first() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn disabled_features_are_mentioned() {
-    let Some(helm) = Helm::or_skip("disabled_features_are_mentioned") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let notes = helm.notes("dragnet", &[r#"webhook={"enabled":false}"#, r#"watchNamespaces=["red","blue"]"#]).unwrap();
     assert!(notes.contains("The webhook is off"), "{notes}");
     assert!(notes.contains("only these namespaces: red, blue"), "{notes}");
@@ -29,7 +29,7 @@ fn disabled_features_are_mentioned() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn suggested_network_policy_lets_the_quickstart_reach_its_storage() {
-    let Some(helm) = Helm::or_skip("suggested_network_policy_lets_the_quickstart_reach_its_storage") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let notes = helm.notes("dragnet", &[]).unwrap();
     let settings = notes.split("--set '").nth(1).unwrap().split('\'').next().unwrap();
     let readme = fs::read_to_string(helm.place().repository().join("examples/quickstart/README.md")).unwrap();
@@ -61,7 +61,7 @@ fn suggested_network_policy_lets_the_quickstart_reach_its_storage() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn blocked_storage_ports_are_mentioned() {
-    let Some(helm) = Helm::or_skip("blocked_storage_ports_are_mentioned") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let watched = r#"watchNamespaces=["dragnet-quickstart"]"#;
     let notes = helm.notes("dragnet", &[watched]).unwrap();
     assert!(notes.contains("in dragnet-quickstart: they reach object storage on port 443 only"), "{notes}");
@@ -73,7 +73,7 @@ fn blocked_storage_ports_are_mentioned() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn host_network_operator_needs_an_ip_block() {
-    let Some(helm) = Helm::or_skip("host_network_operator_needs_an_ip_block") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let (host, guarded) = (r#"webhook={"hostNetwork":true}"#, r#"networkPolicy={"operandNamespaces":["red"]}"#);
     assert!(helm.notes("dragnet", &[host, guarded]).unwrap().contains("as `ipBlock`"));
     assert!(!helm.notes("dragnet", &[guarded]).unwrap().contains("ipBlock"));
@@ -83,7 +83,7 @@ fn host_network_operator_needs_an_ip_block() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn paths_and_names_in_the_notes_exist() {
-    let Some(helm) = Helm::or_skip("paths_and_names_in_the_notes_exist") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let notes = helm.notes("dragnet", &[]).unwrap();
     let root = helm.place().repository();
     let paths = notes

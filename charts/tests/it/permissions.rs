@@ -20,7 +20,7 @@ fn roles(objects: &[Object]) -> impl Iterator<Item = &Object> {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn no_role_has_a_wildcard_or_an_escalating_verb() {
-    let Some(helm) = Helm::or_skip("no_role_has_a_wildcard_or_an_escalating_verb") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let mut count = 0;
     for (set, chart, values) in SETS {
         let objects = helm.template(chart, values).unwrap();
@@ -57,7 +57,7 @@ fn no_role_has_a_wildcard_or_an_escalating_verb() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn secrets_are_never_listed() {
-    let Some(helm) = Helm::or_skip("secrets_are_never_listed") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     for (_set, chart, values) in SETS {
         let objects = helm.template(chart, values).unwrap();
         for rule in roles(&objects).flat_map(rules).filter(|rule| texts(&rule["resources"]).contains(&"secrets")) {
@@ -73,7 +73,7 @@ fn secrets_are_never_listed() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn namespaced_operator_has_no_permissions_elsewhere() {
-    let Some(helm) = Helm::or_skip("namespaced_operator_has_no_permissions_elsewhere") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let objects =
         helm.template("dragnet", &[r#"watchNamespaces=["red","blue"]"#, r#"rbac={"aggregate":false}"#]).unwrap();
     let cluster_wide: Vec<&str> = objects
@@ -103,7 +103,7 @@ fn namespaced_operator_has_no_permissions_elsewhere() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn namespaced_and_cluster_wide_rules_match() {
-    let Some(helm) = Helm::or_skip("namespaced_and_cluster_wide_rules_match") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let everywhere = helm.template("dragnet", &[]).unwrap();
     let scoped = helm.template("dragnet", &[r#"watchNamespaces=["red"]"#]).unwrap();
     let of = |objects: &[Object], kind: &str, namespace: &str| -> Vec<Value> {
@@ -123,7 +123,7 @@ fn namespaced_and_cluster_wide_rules_match() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn edit_role_covers_hunts_and_admin_role_covers_infrastructure() {
-    let Some(helm) = Helm::or_skip("edit_role_covers_hunts_and_admin_role_covers_infrastructure") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let objects = helm.template("dragnet", &[]).unwrap();
     let resources = |name: &str| -> Vec<String> {
         let role = objects.iter().find(|object| object.kind() == "ClusterRole" && object.name() == name).unwrap();
@@ -140,7 +140,7 @@ fn edit_role_covers_hunts_and_admin_role_covers_infrastructure() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn operator_reads_only_the_listed_secrets_of_users() {
-    let Some(helm) = Helm::or_skip("operator_reads_only_the_listed_secrets_of_users") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let readable = |values: &[&str]| {
         let objects = helm.template("dragnet", values).unwrap();
         let cluster_wide = roles(&objects).filter(|role| role.kind() == "ClusterRole").flat_map(rules);

@@ -74,7 +74,7 @@ fn check(origin: &str, objects: &[Object]) -> usize {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn the_charts_pods_are_restricted() {
-    let Some(helm) = Helm::or_skip("the_charts_pods_are_restricted") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     for (set, chart, values) in SETS {
         assert!(check(set, &helm.template(chart, values).unwrap()) >= 2, "{set}: the operator and helm's test");
     }
@@ -110,7 +110,7 @@ fn privileged_pod_is_detected() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn operator_runs_the_configured_image() {
-    let Some(helm) = Helm::or_skip("operator_runs_the_configured_image") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let image = |values: &[&str]| {
         let objects = helm.template("dragnet", values).unwrap();
         let operator = objects.iter().find(|object| object.kind() == "Deployment").unwrap();
@@ -134,7 +134,7 @@ fn operator_runs_the_configured_image() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn operator_reads_every_variable_that_the_chart_sets() {
-    let Some(helm) = Helm::or_skip("operator_reads_every_variable_that_the_chart_sets") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let root = helm.place().repository();
     let read = |path: &str| fs::read_to_string(root.join(path)).unwrap();
     let sources = ["operator/src/config.rs", "crates/telemetry/src/args.rs", "crates/telemetry/src/traced.rs"];
@@ -167,7 +167,7 @@ fn variable(operator: &Value, name: &str) -> Option<String> {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn openshift_assigns_user_ids() {
-    let Some(helm) = Helm::or_skip("openshift_assigns_user_ids") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let ids = |values: &[&str]| {
         let operator = operator(&helm, values);
         let context = &operator["template"]["spec"]["securityContext"];
@@ -182,7 +182,7 @@ fn openshift_assigns_user_ids() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn webhook_port_and_host_network_are_configurable() {
-    let Some(helm) = Helm::or_skip("webhook_port_and_host_network_are_configurable") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let operator = operator(&helm, &[r#"webhook={"port":10250,"hostNetwork":true}"#, "httpPort=18080"]);
     assert_eq!(variable(&operator, "DRAGNET_WEBHOOK_LISTEN").as_deref(), Some("[::]:10250"));
     assert_eq!(variable(&operator, "DRAGNET_HTTP_LISTEN").as_deref(), Some("[::]:18080"));
@@ -197,7 +197,7 @@ fn webhook_port_and_host_network_are_configurable() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn amd64_is_preferred_by_default() {
-    let Some(helm) = Helm::or_skip("amd64_is_preferred_by_default") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let usual = serde_json::json!({"key": "kubernetes.io/arch", "operator": "In", "values": ["amd64"]});
     let preferred = serde_json::json!([{"weight": 100, "preference": {"matchExpressions": [usual]}}]);
     let expected = serde_json::json!({"preferredDuringSchedulingIgnoredDuringExecution": preferred});
@@ -207,7 +207,7 @@ fn amd64_is_preferred_by_default() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn single_architecture_image_requires_matching_nodes() {
-    let Some(helm) = Helm::or_skip("single_architecture_image_requires_matching_nodes") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let operator = operator(&helm, &[r#"image={"architectures":["arm64"]}"#]);
     assert_eq!(variable(&operator, "DRAGNET_ARCHITECTURES").as_deref(), Some("arm64"));
     let terms = "/template/spec/affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution/nodeSelectorTerms";
@@ -220,8 +220,7 @@ fn single_architecture_image_requires_matching_nodes() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn architecture_requirement_is_merged_with_user_affinity() {
-    let test = "architecture_requirement_is_merged_with_user_affinity";
-    let Some(helm) = Helm::or_skip(test) else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let affinity = r#"affinity={"podAntiAffinity":{"x":1},"nodeAffinity":{"requiredDuringSchedulingIgnoredDuringExecution":{
         "nodeSelectorTerms":[{"matchExpressions":[{"key":"a","operator":"Exists"}]},{"matchFields":[]}]}}}"#;
     let objects = helm.template("dragnet", &[r#"image={"architectures":["arm64"]}"#, affinity]).unwrap();
@@ -242,7 +241,7 @@ fn architecture_requirement_is_merged_with_user_affinity() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn every_container_requests_memory_and_cpu() {
-    let Some(helm) = Helm::or_skip("every_container_requests_memory_and_cpu") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let examples = helm.place().repository().join("examples/quickstart");
     let mut objects = helm.template("dragnet", &[]).unwrap();
     for file in files_below(&examples, "yaml").unwrap() {

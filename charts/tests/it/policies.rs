@@ -26,7 +26,7 @@ fn ports(rules: &Value) -> Vec<i64> {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn every_namespace_has_a_default_deny_policy() {
-    let Some(helm) = Helm::or_skip("every_namespace_has_a_default_deny_policy") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let objects = helm.template("dragnet", &[r#"networkPolicy={"operandNamespaces":["red","blue"]}"#]).unwrap();
     let denies: Vec<&Object> =
         policies(&objects).into_iter().filter(|policy| policy.name().ends_with("default-deny")).collect();
@@ -43,7 +43,7 @@ fn every_namespace_has_a_default_deny_policy() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn no_rule_allows_every_port() {
-    let Some(helm) = Helm::or_skip("no_rule_allows_every_port") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let objects = helm.template("dragnet", &[r#"networkPolicy={"operandNamespaces":["red"]}"#]).unwrap();
     let mut count = 0;
     for policy in policies(&objects) {
@@ -60,7 +60,7 @@ fn no_rule_allows_every_port() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn each_component_reaches_what_it_needs_and_no_more() {
-    let Some(helm) = Helm::or_skip("each_component_reaches_what_it_needs_and_no_more") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let objects = helm.template("dragnet", &[r#"networkPolicy={"operandNamespaces":["red"]}"#]).unwrap();
     let reach = |name: &str| {
         let policy = policies(&objects).into_iter().find(|policy| policy.name() == name).unwrap();
@@ -123,7 +123,7 @@ fn default_of(path: &str, variable: &str) -> i64 {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn pods_reach_only_the_eks_credentials_agent() {
-    let Some(helm) = Helm::or_skip("pods_reach_only_the_eks_credentials_agent") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let objects = helm.template("dragnet", &[r#"networkPolicy={"operandNamespaces":["red"]}"#]).unwrap();
     for name in ["dragnet-orchestrator", "dragnet-scan-worker", "dragnet-kv-server", "dragnet-dataset-build"] {
         let policy = policies(&objects).into_iter().find(|policy| policy.name() == name).unwrap();
@@ -141,7 +141,7 @@ fn pods_reach_only_the_eks_credentials_agent() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn metadata_server_is_reachable_only_on_gke() {
-    let Some(helm) = Helm::or_skip("metadata_server_is_reachable_only_on_gke") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let reached = |version: &str, gke: &str| {
         let namespaces = r#"networkPolicy={"operandNamespaces":["red"]}"#;
         let rendered =
@@ -158,7 +158,7 @@ fn metadata_server_is_reachable_only_on_gke() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn empty_peer_list_allows_no_traffic() {
-    let Some(helm) = Helm::or_skip("empty_peer_list_allows_no_traffic") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let no_peers = r#"networkPolicy={"operandNamespaces":["red"],"metricsFrom":[],"clientsFrom":[]}"#;
     let objects = helm.template("dragnet", &[no_peers]).unwrap();
     let mut count = 0;
@@ -176,7 +176,7 @@ fn empty_peer_list_allows_no_traffic() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn api_server_rules_use_the_configured_cidrs() {
-    let Some(helm) = Helm::or_skip("api_server_rules_use_the_configured_cidrs") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let objects =
         helm.template("dragnet", &[r#"networkPolicy={"apiServer":{"cidrs":["10.0.0.1/32"],"ports":[6443]}}"#]).unwrap();
     let operator = policies(&objects).into_iter().find(|policy| policy.name() == "dragnet-operator").unwrap();
@@ -192,7 +192,7 @@ fn api_server_rules_use_the_configured_cidrs() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn catch_all_cidrs_are_accepted() {
-    let Some(helm) = Helm::or_skip("catch_all_cidrs_are_accepted") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let all = r#"["::/0","0.0.0.0/0"]"#;
     let values = format!(
         r#"networkPolicy={{"operandNamespaces":["red"],"apiServer":{{"cidrs":{all}}},"objectStorage":{{"cidrs":{all}}}}}"#
@@ -210,7 +210,7 @@ fn catch_all_cidrs_are_accepted() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn watched_namespaces_get_policies_without_being_named_twice() {
-    let Some(helm) = Helm::or_skip("watched_namespaces_get_policies_without_being_named_twice") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let objects = helm.template("dragnet", &[r#"watchNamespaces=["red"]"#]).unwrap();
     assert!(
         policies(&objects).iter().any(|policy| policy.namespace() == "red" && policy.name() == "dragnet-default-deny")

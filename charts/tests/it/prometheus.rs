@@ -8,7 +8,8 @@ use std::process::Command;
 
 use charts::{Helm, Object};
 use serde_json::{Value, json};
-use testcluster::{Checkout, skip};
+use testcluster::Checkout;
+use testkit::skip;
 
 use crate::monitoring::{PROGRAMS, alerts, expressions, root};
 
@@ -17,10 +18,10 @@ const ALERT_TESTS: &str = "charts/tests/alerts.yaml";
 const TARGET_LABELS: &[&str] = &["namespace", "pod", "container", "endpoint", "instance", "job"];
 
 /// Runs `promtool`, or skips the test if it is not built.
-fn promtool(test: &str, arguments: &[&str], file: &Path) {
+fn promtool(arguments: &[&str], file: &Path) {
     let program = match Checkout::find().and_then(|place| place.tool("promtool")) {
         Ok(program) => program,
-        Err(reason) => return skip(test, reason),
+        Err(reason) => return skip(reason),
     };
     let mut command = Command::new(program);
     command.args(arguments).arg(file);
@@ -30,7 +31,7 @@ fn promtool(test: &str, arguments: &[&str], file: &Path) {
 #[test]
 #[ignore = "needs promtool; run by `make e2e`"]
 fn every_alert_fires_when_it_should_and_not_before() {
-    promtool("every_alert_fires_when_it_should_and_not_before", &["test", "rules"], &root().join(ALERT_TESTS));
+    promtool(&["test", "rules"], &root().join(ALERT_TESTS));
 }
 
 #[test]
@@ -52,14 +53,13 @@ fn each_alert_is_tested_firing_and_silent() {
 #[test]
 #[ignore = "needs helm and promtool; run by `make e2e`"]
 fn rendered_rules_pass_promtool() {
-    let test = "rendered_rules_pass_promtool";
-    let Some(helm) = Helm::or_skip(test) else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let objects = helm.template("dragnet", &[r#"prometheusRule={"enabled":true}"#]).unwrap();
     let rule = objects.iter().find(|object| object.kind() == "PrometheusRule").unwrap();
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("rules.yaml");
     fs::write(&file, yaml_serde::to_string(&rule.0["spec"]).unwrap()).unwrap();
-    promtool(test, &["check", "rules"], &file);
+    promtool(&["check", "rules"], &file);
 }
 
 #[test]
@@ -81,13 +81,13 @@ fn dashboard_queries_pass_promtool() {
     let file = dir.path().join("panels.yaml");
     let groups = json!({"groups": [{"name": "dashboard", "rules": rules}]});
     fs::write(&file, yaml_serde::to_string(&groups).unwrap()).unwrap();
-    promtool("dashboard_queries_pass_promtool", &["check", "rules"], &file);
+    promtool(&["check", "rules"], &file);
 }
 
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn a_metric_keeps_its_own_labels_when_it_is_scraped() {
-    let Some(helm) = Helm::or_skip("a_metric_keeps_its_own_labels_when_it_is_scraped") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let objects = helm.template("dragnet", &[r#"podMonitor={"enabled":true}"#]).unwrap();
     let honours = |name: &str| {
         let monitor = |object: &&Object| object.kind() == "PodMonitor" && object.name() == name;

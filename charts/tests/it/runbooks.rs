@@ -100,7 +100,7 @@ fn chart_runbooks_match_the_documentation() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn alerts_embed_their_runbook() {
-    let Some(helm) = Helm::or_skip("alerts_embed_their_runbook") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let objects = helm.template("dragnet", &[r#"prometheusRule={"enabled":true}"#]).unwrap();
     let rule = objects.iter().find(|object| object.kind() == "PrometheusRule").unwrap();
     let groups = rule.0["spec"]["groups"].as_array().unwrap();

@@ -3,14 +3,12 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::Result;
 use charts::Helm;
-use testcluster::{ApiServer, Deadline, Kubectl, eventually};
+use testcluster::{ApiServer, Kubectl};
+use testkit::eventually;
 
-/// Timeout for changes that the API server applies asynchronously, such as new CRDs and RBAC rules.
-const TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of custom resource definitions in the charts.
 const CRDS: usize = crd::KINDS.len();
 const OPERATOR: &str = "system:serviceaccount:dragnet-system:dragnet-operator";
@@ -22,9 +20,9 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    pub(crate) fn or_skip(test: &str) -> Option<Self> {
-        let helm = Helm::or_skip(test)?;
-        let server = ApiServer::start_or_skip(test)?;
+    pub(crate) fn or_skip() -> Option<Self> {
+        let helm = Helm::or_skip()?;
+        let server = ApiServer::start_or_skip()?;
         server.kubectl().run(&["create", "namespace", "dragnet-system"]).unwrap();
         Some(Self { helm, server })
     }
@@ -67,8 +65,7 @@ fn path(path: &Path) -> &str {
 #[test]
 #[ignore = "needs helm and an API server; run by `make e2e`"]
 fn uninstall_keeps_crds_and_reinstall_adopts_them() {
-    let test = "uninstall_keeps_crds_and_reinstall_adopts_them";
-    let Some(server) = Server::or_skip(test) else { return };
+    let Some(server) = Server::or_skip() else { return };
     server.install("dragnet-crds", "dragnet-crds", &[]);
     let kubectl = server.kubectl();
     kubectl
@@ -81,7 +78,7 @@ fn uninstall_keeps_crds_and_reinstall_adopts_them() {
             "--timeout=30s",
         ])
         .unwrap();
-    eventually("corpora are served", Deadline::after(TIMEOUT), || Ok(kubectl.apply(CORPUS).ok())).unwrap();
+    eventually("corpora are served", || kubectl.apply(CORPUS));
     let notes = server.install("dragnet", "dragnet", &[]);
     assert!(!notes.contains("FIRST"), "the CRDs are installed: {notes}");
 
@@ -101,11 +98,11 @@ fn uninstall_keeps_crds_and_reinstall_adopts_them() {
 #[test]
 #[ignore = "needs helm and an API server; run by `make e2e`"]
 fn crds_installed_by_the_main_chart_survive_uninstall() {
-    let Some(server) = Server::or_skip("crds_installed_by_the_main_chart_survive_uninstall") else { return };
+    let Some(server) = Server::or_skip() else { return };
     let notes = server.install("dragnet", "dragnet", &["--set", "installCrds=true"]);
     assert!(!notes.contains("FIRST"), "the CRDs are installed: {notes}");
     let kubectl = server.kubectl();
-    eventually("corpora are served", Deadline::after(TIMEOUT), || Ok(kubectl.apply(CORPUS).ok())).unwrap();
+    eventually("corpora are served", || kubectl.apply(CORPUS));
 
     server.helm(&["uninstall", "dragnet"]);
 
@@ -120,7 +117,7 @@ fn crds_installed_by_the_main_chart_survive_uninstall() {
 #[test]
 #[ignore = "needs helm and an API server; run by `make e2e`"]
 fn two_operators_cannot_watch_one_namespace() {
-    let Some(server) = Server::or_skip("two_operators_cannot_watch_one_namespace") else { return };
+    let Some(server) = Server::or_skip() else { return };
     let (red, blue) = (["--set", "watchNamespaces={default}"], ["--set", "watchNamespaces={kube-public}"]);
     let rejected = |release: &str, more: &[&str]| {
         let rejection =
@@ -141,14 +138,14 @@ fn two_operators_cannot_watch_one_namespace() {
 #[test]
 #[ignore = "needs helm and an API server; run by `make e2e`"]
 fn upgrade_keeps_the_injected_ca_bundle() {
-    let Some(server) = Server::or_skip("upgrade_keeps_the_injected_ca_bundle") else { return };
+    let Some(server) = Server::or_skip() else { return };
     server.install("dragnet", "dragnet", &[]);
     // Patch the CA bundle as the operator does, with its ServiceAccount.
     let certificate = "LS0tLS1CRUdJTiBDRVJUSUZJQ0FURS0tLS0tCg==";
     let patch = format!(r#"[{{"op": "add", "path": "/webhooks/0/clientConfig/caBundle", "value": "{certificate}"}}]"#);
     let operator = server.kubectl().as_user(OPERATOR);
     let patch = ["patch", "validatingwebhookconfiguration", "dragnet-operator", "--type=json", "--patch", &patch];
-    eventually("the RBAC rules take effect", Deadline::after(TIMEOUT), || Ok(operator.run(&patch).ok())).unwrap();
+    eventually("the RBAC rules take effect", || operator.run(&patch));
 
     server.install("dragnet", "dragnet", &["--set", "webhook.failurePolicy=Fail"]);
 
@@ -161,7 +158,7 @@ fn upgrade_keeps_the_injected_ca_bundle() {
 #[test]
 #[ignore = "needs helm and an API server; run by `make e2e`"]
 fn operator_account_has_only_the_required_permissions() {
-    let Some(server) = Server::or_skip("operator_account_has_only_the_required_permissions") else { return };
+    let Some(server) = Server::or_skip() else { return };
     server.install("dragnet-crds", "dragnet-crds", &[]);
     server.install("dragnet", "dragnet", &["--set", "watchNamespaces={default}"]);
     let can = |arguments: &[&str]| {
@@ -178,10 +175,7 @@ fn operator_account_has_only_the_required_permissions() {
         &["create", "events.events.k8s.io", "-n", "default"],
         &["update", "leases.coordination.k8s.io/dragnet-operator", "-n", "dragnet-system"],
     ] {
-        eventually(&format!("the operator may {allowed:?}"), Deadline::after(TIMEOUT), || {
-            Ok(can(allowed).then_some(()))
-        })
-        .unwrap();
+        eventually(&format!("the operator may {allowed:?}"), || can(allowed));
     }
     for rejected in [
         &["get", "secrets", "-n", "default"][..],

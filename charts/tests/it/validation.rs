@@ -10,8 +10,7 @@ use crate::SETS;
 #[test]
 #[ignore = "needs helm, kubeconform and Go; run by `make e2e`"]
 fn every_rendered_object_fits_its_schema() {
-    let test = "every_rendered_object_fits_its_schema";
-    let (Some(helm), Some(schemas)) = (Helm::or_skip(test), Schemas::or_skip(test)) else { return };
+    let (Some(helm), Some(schemas)) = (Helm::or_skip(), Schemas::or_skip()) else { return };
     for (set, chart, values) in SETS {
         schemas.validate(&helm.render(chart, values).unwrap()).unwrap_or_else(|error| panic!("{set}: {error:#}"));
     }
@@ -21,7 +20,7 @@ fn every_rendered_object_fits_its_schema() {
 #[test]
 #[ignore = "needs kubeconform and Go; run by `make e2e`"]
 fn every_example_fits_its_schema() {
-    let Some(schemas) = Schemas::or_skip("every_example_fits_its_schema") else { return };
+    let Some(schemas) = Schemas::or_skip() else { return };
     let examples = Checkout::find().unwrap().repository().join("examples/quickstart");
     for file in files_below(&examples, "yaml").unwrap() {
         schemas
@@ -33,7 +32,7 @@ fn every_example_fits_its_schema() {
 #[test]
 #[ignore = "needs kubeconform and Go; run by `make e2e`"]
 fn schema_violations_are_detected() {
-    let Some(schemas) = Schemas::or_skip("schema_violations_are_detected") else { return };
+    let Some(schemas) = Schemas::or_skip() else { return };
     let service =
         "apiVersion: v1\nkind: Service\nmetadata: {name: a}\nspec:\n  ports: [{port: 80, targetPort: http}]\n";
     schemas.validate(service).unwrap();

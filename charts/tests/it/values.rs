@@ -9,7 +9,7 @@ use testcluster::Checkout;
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn invalid_values_are_rejected_by_name() {
-    let Some(helm) = Helm::or_skip("invalid_values_are_rejected_by_name") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     for (value, named) in [
         ("replica=3", "replica"),
         ("replicas=-1", "replicas"),

@@ -22,7 +22,7 @@ fn configuration(objects: &[Object]) -> Option<&Object> {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn chart_does_not_create_the_operators_own_certificate() {
-    let Some(helm) = Helm::or_skip("chart_does_not_create_the_operators_own_certificate") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let objects = helm.template("dragnet", &[]).unwrap();
     let expected = [
         ("DRAGNET_WEBHOOK", "own"),
@@ -44,7 +44,7 @@ fn chart_does_not_create_the_operators_own_certificate() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn cert_manager_certificate_is_requested_and_mounted() {
-    let Some(helm) = Helm::or_skip("cert_manager_certificate_is_requested_and_mounted") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let objects = helm.template("dragnet", &[r#"webhook={"certificate":"certManager"}"#]).unwrap();
     assert!(environment(&objects).contains(&("DRAGNET_WEBHOOK".to_owned(), "mounted".to_owned())));
     let certificate = objects.iter().find(|object| object.kind() == "Certificate").unwrap();
@@ -65,8 +65,7 @@ fn cert_manager_certificate_is_requested_and_mounted() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn existing_certificate_is_mounted_with_its_ca_bundle() {
-    let test = "existing_certificate_is_mounted_with_its_ca_bundle";
-    let Some(helm) = Helm::or_skip(test) else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let entries = r#"webhook={"certificate":"existingSecret","existingSecret":{"name":"given","caBundle":"-----BEGIN CERTIFICATE-----\nAA==\n-----END CERTIFICATE-----\n"}}"#;
     let objects = helm.template("dragnet", &[entries]).unwrap();
     assert!(environment(&objects).contains(&("DRAGNET_WEBHOOK".to_owned(), "mounted".to_owned())));
@@ -88,7 +87,7 @@ fn existing_certificate_is_mounted_with_its_ca_bundle() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn disabled_webhook_leaves_no_objects() {
-    let Some(helm) = Helm::or_skip("disabled_webhook_leaves_no_objects") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let objects = helm.template("dragnet", &[r#"webhook={"enabled":false}"#]).unwrap();
     assert_eq!(environment(&objects), pairs(&[("DRAGNET_WEBHOOK", "off")]));
     assert!(configuration(&objects).is_none());
@@ -99,7 +98,7 @@ fn disabled_webhook_leaves_no_objects() {
 #[test]
 #[ignore = "needs helm; run by `make e2e`"]
 fn webhook_selects_only_watched_namespaces() {
-    let Some(helm) = Helm::or_skip("webhook_selects_only_watched_namespaces") else { return };
+    let Some(helm) = Helm::or_skip() else { return };
     let objects = helm.template("dragnet", &[r#"watchNamespaces=["red"]"#]).unwrap();
     let selector = &configuration(&objects).unwrap().0["webhooks"][0]["namespaceSelector"];
     assert_eq!(selector["matchExpressions"][0]["values"], serde_json::json!(["red"]));

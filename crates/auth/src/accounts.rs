@@ -132,7 +132,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (accounts, nobody) = (Accounts::for_dir(dir.path().to_owned()), nobody());
         if chown(dir.path(), None, Some(nobody.gid.as_raw())).is_err() {
-            return eprintln!("skipped: only root can change a directory's group");
+            return testkit::skip("only root can change a directory's group");
         }
         let mode = |mode| fs::set_permissions(dir.path(), fs::Permissions::from_mode(mode)).unwrap();
         mode(0o750);

@@ -585,7 +585,7 @@ fn every_rule_is_covered_by_a_test() {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn api_server_gives_the_same_results() {
-    let Some(server) = ApiServer::start_or_skip("api_server_gives_the_same_results") else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     let definitions: Vec<_> = crd::crds().iter().map(|crd| crd::yaml(crd).unwrap()).collect();
     kubectl.apply(&definitions.join("\n---\n")).unwrap();
@@ -624,7 +624,7 @@ fn api_server_gives_the_same_results() {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn every_schema_limit_is_enforced_and_names_its_field() {
-    let Some(server) = ApiServer::start_or_skip("every_schema_limit_is_enforced_and_names_its_field") else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     let mut cases = Vec::new();
     for crd in crd::crds() {

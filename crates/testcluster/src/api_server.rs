@@ -54,15 +54,15 @@ impl ApiServer {
         Ok(Self { script, kubeconfig: PathBuf::from(line.trim_end()), kubectl, proxy, _dir: dir })
     }
 
-    /// Starts a server. If the binaries are not built, reports `test` as skipped and returns `None`.
+    /// Starts a server. If the binaries are not built, skips the test and returns `None`.
     ///
     /// # Panics
     /// If the server fails to start, or if the binaries are missing in CI.
     #[must_use]
-    pub fn start_or_skip(test: &str) -> Option<Self> {
+    pub fn start_or_skip() -> Option<Self> {
         let checkout = Checkout::find().expect("tests should run in a checkout");
         if let Some(reason) = checkout.api_server_skip_reason() {
-            skip(test, reason);
+            skip(reason);
             return None;
         }
         Some(Self::start().expect("the API server should start"))
@@ -107,7 +107,7 @@ mod tests {
     #[test]
     #[ignore = "needs an API server; run by `make e2e`"]
     fn proxy_reads_match_kubectl_output() {
-        let Some(server) = ApiServer::start_or_skip("proxy_reads_match_kubectl_output") else {
+        let Some(server) = ApiServer::start_or_skip() else {
             return;
         };
         let (kubectl, no_kubectl) = (server.kubectl(), Kubectl::new(vec!["/nonexistent/kubectl".into()]));
@@ -128,7 +128,7 @@ mod tests {
     #[test]
     #[ignore = "needs an API server; run by `make e2e`"]
     fn concurrent_servers_are_isolated_and_clean_up() {
-        let Some(one) = ApiServer::start_or_skip("concurrent_servers_are_isolated_and_clean_up") else { return };
+        let Some(one) = ApiServer::start_or_skip() else { return };
         let other = ApiServer::start().unwrap();
         one.kubectl().run(&["create", "namespace", "only-in-one"]).unwrap();
         assert!(one.kubectl().try_get("namespace", "only-in-one").unwrap().is_some());

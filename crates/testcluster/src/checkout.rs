@@ -118,12 +118,6 @@ impl Checkout {
     }
 }
 
-/// Returns whether skipping a test is a failure. This is the case in CI, which must have all prerequisites.
-#[must_use]
-pub fn must_not_skip() -> bool {
-    env::var_os("CI").is_some_and(|value| !value.is_empty() && value != "false")
-}
-
 fn is_root() -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ids = status.lines().find_map(|line| line.strip_prefix("Uid:"));

@@ -24,16 +24,15 @@ mod installation;
 mod kubectl;
 mod proxy_client;
 mod s3_server;
-mod skip;
 mod wait;
 
 pub use api_server::ApiServer;
-pub use checkout::{Checkout, must_not_skip};
+pub use checkout::Checkout;
 pub use cluster::{Cluster, Image, IpFamily};
 pub use command::{copy_program, output, run};
 pub use documented::{DocumentedCommand, commands, documented_commands};
 pub use installation::{Installation, SYSTEM_NAMESPACE, has_condition, is_ready};
 pub use kubectl::Kubectl;
 pub use s3_server::S3Server;
-pub use skip::skip;
+pub use testkit::{must_not_skip, skip};
 pub use wait::{Deadline, eventually};

@@ -1,8 +1,20 @@
-//! Support code for tests and benchmarks. It has no dependencies, so the pure crates can use it too.
+//! Support code for tests and benchmarks: waits, child processes, ports, HTTP requests and skipped tests.
+//!
+//! Only the feature `tokio` adds an async runtime, so the pure crates can use it too.
 
+pub mod http;
 pub mod metrics;
 mod ports;
+mod process;
 mod rng;
+mod skip;
+mod wait;
 
 pub use ports::{free_address, free_port, free_ports};
+pub use process::{Process, workspace_program};
 pub use rng::Rng;
+pub use rustix::process::Signal;
+pub use skip::{can_mount_or_skip, must_not_skip, skip};
+#[cfg(feature = "tokio")]
+pub use wait::asynchronous;
+pub use wait::{Outcome, TIMEOUT, Wait, eventually};

@@ -9,6 +9,7 @@ use std::{
 
 use rustix::process::geteuid;
 use tempfile::TempDir;
+use testkit::skip;
 
 use crate::cluster::{Cluster, dragnet, stderr};
 
@@ -45,7 +46,7 @@ fn mode(dir: &Path) -> u32 {
 #[ignore = "needs root; run by `make e2e`"]
 fn other_user_is_rejected_until_its_group_is_allowed() {
     if !geteuid().is_root() {
-        return testcluster::skip("accounts::other_user_is_rejected_until_its_group_is_allowed", "needs root");
+        return skip("needs root");
     }
     let mut cluster = Cluster::start();
     assert_eq!(mode(&cluster.data()), 0o700);

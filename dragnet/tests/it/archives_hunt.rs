@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use types::Digest;
 
 use crate::{
-    cluster::{Cluster, dragnet, poll_until, stderr, stdout},
+    cluster::{Cluster, dragnet, stderr, stdout, wait_for},
     enrichment,
 };
 
@@ -49,12 +49,10 @@ fn hunt(cluster: &Cluster, rules: &str) -> Value {
 
 /// Waits for a receipt without pending files that satisfies `is_wanted`, and checks that it adds up.
 fn receipt_when(cluster: &Cluster, is_wanted: impl Fn(&Value) -> bool) -> Value {
-    let mut receipt = Value::Null;
-    let is_found = poll_until(|| {
-        receipt = cluster.objects(&["receipt"]).remove(0);
-        receipt["pending_files"] == 0 && is_wanted(&receipt)
+    let receipt = wait_for("the receipt is as expected", || {
+        let receipt = cluster.objects(&["receipt"]).remove(0);
+        if receipt["pending_files"] == 0 && is_wanted(&receipt) { Ok(receipt) } else { Err(receipt) }
     });
-    assert!(is_found, "{receipt}");
     assert_eq!(receipt["stored_files"], counts(&receipt, OUTCOMES).iter().sum::<u64>(), "{receipt}");
     receipt
 }

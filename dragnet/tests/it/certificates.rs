@@ -1,25 +1,20 @@
 //! Tests approvals and tenant-scoped workers on a cluster that requires certificates.
 
-use std::{
-    fs,
-    os::unix::fs::symlink,
-    path::PathBuf,
-    process::{Child, Output, Stdio},
-};
+use std::{fs, os::unix::fs::symlink, path::PathBuf, process::Output};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use testkit::free_address;
+use testkit::{Process, free_address};
 
 use crate::cluster::{dragnet, stderr, stdout, wait_for};
 
 /// An orchestrator, and certificates for `boss` (admin), `cora` and `anna` (curator and analyst of tenant `red`) and
 /// `bert` (curator of tenant `blue`).
 struct SecuredCluster {
+    processes: Vec<Process>,
     _dir: TempDir,
     root: PathBuf,
     address: String,
-    processes: Vec<Child>,
 }
 
 impl SecuredCluster {
@@ -57,15 +52,7 @@ impl SecuredCluster {
 
     fn spawn(&mut self, line: &str) {
         let mut command = dragnet(&line.split_whitespace().collect::<Vec<_>>());
-        self.processes
-            .push(command.current_dir(&self.root).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
-    }
-
-    fn stop(&mut self) {
-        for mut process in self.processes.drain(..) {
-            process.kill().unwrap();
-            process.wait().unwrap();
-        }
+        self.processes.push(Process::spawn(command.current_dir(&self.root)));
     }
 
     fn write(&self, path: &str, text: &str) {
@@ -105,12 +92,6 @@ impl SecuredCluster {
             paths.iter().map(|it| it.as_str().unwrap().rsplit('/').next().unwrap().into()).collect();
         names.sort();
         names
-    }
-}
-
-impl Drop for SecuredCluster {
-    fn drop(&mut self) {
-        self.stop();
     }
 }
 
@@ -176,7 +157,7 @@ fn corpora_added_before_mtls_approve_their_locations() {
     let mut cluster = SecuredCluster::start("");
     cluster.write("approved/mine/first", "marker");
     cluster.ok("corpus add official approved --tenant red");
-    cluster.stop();
+    cluster.processes.clear();
     cluster.start_orchestrator(STRICT);
 
     cluster.ok("corpus add mine approved/mine --identity anna");

@@ -1,20 +1,16 @@
 //! A test cluster: runs `dragnet up` in a temporary directory until the test ends.
 
 use std::{
-    fs::{self, File},
+    fs,
     path::{Path, PathBuf},
-    process::{Child, Command, ExitStatus, Output, Stdio},
-    thread::sleep,
-    time::{Duration, SystemTime},
+    process::{Command, ExitStatus, Output},
 };
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
-use testkit::free_ports;
-
-/// Timeout for waits. Long enough for a busy 2-core machine, and reached only on failure.
-const TIMEOUT: Duration = Duration::from_secs(120);
+pub(crate) use testkit::eventually as wait_for;
+use testkit::{Process, free_ports};
 
 /// Number of consecutive ports that `up` needs if it runs KV servers or cells.
 pub(crate) const ALL_PORTS: u16 = 60;
@@ -22,11 +18,11 @@ pub(crate) const ALL_PORTS: u16 = 60;
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_dragnet");
 
 pub(crate) struct Cluster {
+    up: Option<Process>,
     pub(crate) dir: TempDir,
     pub(crate) port: u16,
     /// Environment variables for `up` and the servers that it starts.
     pub(crate) env: Vec<(&'static str, &'static str)>,
-    up: Option<Child>,
 }
 
 impl Cluster {
@@ -56,19 +52,9 @@ impl Cluster {
 
     /// Starts `up` and waits until it reports that it is ready.
     pub(crate) fn up(&mut self, flags: &[&str]) {
-        let log = self.dir.path().join("up.out");
-        let out = File::create(&log).unwrap();
         let mut command = dragnet(&[&["up", "--json", "--dir", self.data().to_str().unwrap()], flags].concat());
         command.current_dir(self.dir.path()).envs(self.env.iter().copied());
-        let child = command.stdin(Stdio::null()).stdout(out.try_clone().unwrap()).stderr(out).spawn().unwrap();
-        self.up = Some(child);
-        wait_for("the cluster is ready", || {
-            let text = fs::read_to_string(&log).unwrap();
-            if let Some(status) = self.up.as_mut().unwrap().try_wait().unwrap() {
-                panic!("up exited ({status}): {text}");
-            }
-            text.contains("\"ready\":true")
-        });
+        self.up.insert(Process::spawn(&mut command).stopped_by(Signal::INT)).wait_for_log("\"ready\":true");
     }
 
     pub(crate) fn data(&self) -> PathBuf {
@@ -80,7 +66,7 @@ impl Cluster {
     }
 
     pub(crate) fn up_output(&self) -> String {
-        fs::read_to_string(self.dir.path().join("up.out")).unwrap()
+        self.up.as_ref().unwrap().log()
     }
 
     /// Creates a subdirectory of the test directory with the given files.
@@ -125,29 +111,31 @@ impl Cluster {
         output.status.success().then(|| lines.lines().filter_map(|line| serde_json::from_str(line).ok()).collect())
     }
 
-    pub(crate) fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_raw(self.up_pid().cast_signed()).unwrap(), signal).unwrap();
-    }
-
     /// Sends SIGINT to `up` and waits for it to exit.
     pub(crate) fn stop(&mut self) -> ExitStatus {
-        self.signal(Signal::INT);
-        self.up.take().unwrap().wait().unwrap()
+        self.up.as_mut().unwrap().stop(Signal::INT)
     }
 
     /// Kills `up` with SIGKILL and reaps it.
     pub(crate) fn kill_up(&mut self) {
-        let mut up = self.up.take().unwrap();
-        up.kill().unwrap();
-        up.wait().unwrap();
+        self.up.as_mut().unwrap().kill();
     }
 }
 
-impl Drop for Cluster {
+/// A process that is suspended until this value is dropped.
+pub(crate) struct Suspended(Pid);
+
+impl Suspended {
+    pub(crate) fn new(pid: u32) -> Self {
+        let pid = Pid::from_raw(pid.cast_signed()).unwrap();
+        kill_process(pid, Signal::STOP).unwrap();
+        Self(pid)
+    }
+}
+
+impl Drop for Suspended {
     fn drop(&mut self) {
-        if self.up.is_some() {
-            self.stop();
-        }
+        kill_process(self.0, Signal::CONT).unwrap();
     }
 }
 
@@ -163,23 +151,6 @@ pub(crate) fn stdout(output: &Output) -> String {
 
 pub(crate) fn stderr(output: &Output) -> String {
     String::from_utf8(output.stderr.clone()).unwrap()
-}
-
-/// Waits for a condition, and panics on timeout.
-pub(crate) fn wait_for(description: &str, condition: impl FnMut() -> bool) {
-    assert!(poll_until(condition), "timed out after {TIMEOUT:?} waiting until {description}");
-}
-
-/// Waits for a condition, and returns `false` on timeout so that the caller can add diagnostics.
-pub(crate) fn poll_until(mut condition: impl FnMut() -> bool) -> bool {
-    let started = SystemTime::now();
-    while !condition() {
-        if started.elapsed().unwrap_or_default() > TIMEOUT {
-            return false;
-        }
-        sleep(Duration::from_millis(50));
-    }
-    true
 }
 
 /// Returns whether a process exists and is not a zombie.

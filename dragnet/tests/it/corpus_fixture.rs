@@ -1,29 +1,15 @@
 //! An orchestrator with separately started workers and one corpus, `files`, for tests of files that change or vanish.
 
-use std::{
-    fs::{self, File},
-    path::PathBuf,
-    process::{Child, Command, Stdio},
-};
+use std::{fs, path::PathBuf, process::Command};
 
 use serde_json::Value;
 use tempfile::TempDir;
-use testkit::free_address;
+use testkit::{Process, Signal, free_address};
 
-use crate::cluster::{PROGRAM, dragnet, poll_until, stderr, stdout, wait_for};
-
-pub(crate) struct ChildGuard(Child);
-
-impl Drop for ChildGuard {
-    fn drop(&mut self) {
-        // SIGTERM lets a worker end its session, so that its jobs need not wait for the timeout.
-        let _ = rustix::process::kill_process(rustix::process::Pid::from_child(&self.0), rustix::process::Signal::TERM);
-        let _ = self.0.wait();
-    }
-}
+use crate::cluster::{PROGRAM, dragnet, stderr, stdout, wait_for};
 
 pub(crate) struct CorpusFixture {
-    _orchestrator: ChildGuard,
+    _orchestrator: Process,
     address: String,
     dir: TempDir,
 }
@@ -35,7 +21,7 @@ impl CorpusFixture {
         let storage = format!("file://{}/objects", dir.path().display());
         let mut command =
             dragnet(&["orchestrator", "--bootstrap", "--dir", "node", "--listen", &address, "--storage", &storage]);
-        let orchestrator = ChildGuard(command.current_dir(dir.path()).stdin(Stdio::null()).spawn().unwrap());
+        let orchestrator = Process::spawn(command.current_dir(dir.path()));
         let fixture = Self { _orchestrator: orchestrator, address, dir };
         fs::create_dir(fixture.path("files")).unwrap();
         fixture
@@ -54,31 +40,30 @@ impl CorpusFixture {
         fs::rename(self.path(from), self.path(to)).unwrap();
     }
 
-    /// Starts a worker that logs to `<name>.log`, and waits for its session.
-    pub(crate) fn worker(&self, name: &str) -> ChildGuard {
+    /// Starts a worker and waits for its session.
+    pub(crate) fn worker(&self, name: &str) -> Process {
         self.start_worker(name, Command::new(PROGRAM))
     }
 
     /// Starts a worker with extra environment variables.
-    pub(crate) fn worker_with_env(&self, name: &str, env: &[(&str, String)]) -> ChildGuard {
+    pub(crate) fn worker_with_env(&self, name: &str, env: &[(&str, String)]) -> Process {
         let mut command = Command::new(PROGRAM);
         command.envs(env.iter().cloned());
         self.start_worker(name, command)
     }
 
     /// Starts a worker with the directory `volume` mounted at `mount_point`. No other process sees the mount.
-    pub(crate) fn worker_with_mount(&self, name: &str, mount_point: &str) -> ChildGuard {
+    pub(crate) fn worker_with_mount(&self, name: &str, mount_point: &str) -> Process {
         let mut command = Command::new("unshare");
         let script = r#"mount --bind volume "$0" && exec "$@""#;
         command.args(["--map-root-user", "--mount", "sh", "-c", script, mount_point, PROGRAM]);
         self.start_worker(name, command)
     }
 
-    fn start_worker(&self, name: &str, mut command: Command) -> ChildGuard {
-        let log = File::create(self.path(&format!("{name}.log"))).unwrap();
+    fn start_worker(&self, name: &str, mut command: Command) -> Process {
         command.args(["scan-worker", "--orchestrators", &self.address, "--scanners", "1", "--name", name]);
-        command.current_dir(self.dir.path()).stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
-        let worker = ChildGuard(command.spawn().unwrap());
+        // SIGTERM lets a worker end its session, so that its jobs need not wait for the timeout.
+        let worker = Process::spawn(command.current_dir(self.dir.path())).stopped_by(Signal::TERM);
         wait_for("the worker has a session", || {
             stdout(&dragnet(&["status", "--json", "--cluster", &self.address]).output().unwrap()).contains(name)
         });
@@ -109,10 +94,10 @@ impl CorpusFixture {
     }
 
     pub(crate) fn catch_up(&self) {
-        let hunts = || self.objects(&["receipt"]);
-        let has_caught_up =
-            poll_until(|| hunts().iter().all(|hunt| hunt["state"] == "caught_up" || hunt["state"] == "retired"));
-        assert!(has_caught_up, "{:#?}", hunts());
+        wait_for("every hunt has caught up", || {
+            let mut hunts = self.objects(&["receipt"]).into_iter();
+            hunts.find(|hunt| hunt["state"] != "caught_up" && hunt["state"] != "retired").map_or(Ok(()), Err)
+        });
     }
 
     pub(crate) fn corpus(&self) -> Value {

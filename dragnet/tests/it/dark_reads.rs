@@ -3,11 +3,12 @@
 use std::fs;
 
 use serde_json::{Value, json};
+use testkit::http;
 use types::Digest;
 
 use crate::{
     cluster::{Cluster, wait_for},
-    enrichment::{build_named, findings, get},
+    enrichment::{build_named, findings},
 };
 
 const RULES: &str = r#"
@@ -18,7 +19,7 @@ const FILES: [&str; 3] = ["before the switch", "after the switch", "live"];
 
 /// Waits until the HTTP endpoint at `address` returns a body that contains `text`.
 fn wait_for_text(address: &Value, path: &str, text: &str) {
-    wait_for(text, || get(address.as_str().unwrap(), path).is_some_and(|body| body.contains(text)));
+    wait_for(text, || http::get(address.as_str().unwrap(), path).is_some_and(|(_, body)| body.contains(text)));
 }
 
 #[test]
@@ -35,7 +36,7 @@ fn candidate_is_compared_and_then_answers_without_a_restart() {
     let ready: Value = cluster.up_output().lines().find_map(|line| serde_json::from_str(line).ok()).unwrap();
     let wait_for_versions = |versions: [&str; 2]| {
         wait_for("the versions are served", || {
-            let body = get(ready["kv_admin"][0].as_str().unwrap(), "/datasets").unwrap_or_default();
+            let (_, body) = http::get(ready["kv_admin"][0].as_str().unwrap(), "/datasets").unwrap_or_default();
             let status: Value = serde_json::from_str(&body).unwrap_or_default();
             let served = status["datasets"].as_array().into_iter().flatten();
             let mut served: Vec<_> = served.filter_map(|dataset| dataset["serving"].as_str()?.get(..6)).collect();

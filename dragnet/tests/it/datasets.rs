@@ -4,14 +4,14 @@ use std::{
     fs::{self, File},
     io::Write as _,
     path::PathBuf,
-    process::{Child, Command, Output, Stdio},
+    process::{Command, Output, Stdio},
     time::{Duration, SystemTime},
 };
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
-use testkit::free_port;
+use testkit::{Process, free_port};
 
 use crate::cluster::{dragnet, stderr, stdout, wait_for};
 
@@ -63,28 +63,21 @@ impl Fixture {
 
 /// A running build that is blocked on reading its first row from a FIFO.
 struct BlockedBuild {
-    process: Child,
+    process: Process,
     pipe: File,
-    log: PathBuf,
 }
 
 impl BlockedBuild {
     fn start(fixture: &Fixture) -> Self {
-        let (rows, log) = (fixture.dir.path().join("pipe.csv"), fixture.dir.path().join("build.log"));
+        let rows = fixture.dir.path().join("pipe.csv");
         assert!(Command::new("mkfifo").arg(&rows).status().unwrap().success());
         // Opening for both reading and writing does not block.
         let pipe = File::options().read(true).write(true).open(&rows).unwrap();
         let from = rows.to_str().unwrap();
         let arguments = ["dataset", "build", "--from", from, "--key", "key", "--value", "value", "--to", &fixture.url];
-        let mut command = dragnet(&arguments);
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(&log).unwrap());
-        let build = Self { process: command.spawn().unwrap(), pipe, log };
+        let build = Self { process: Process::spawn(&mut dragnet(&arguments)), pipe };
         wait_for("the build has created its directory", || !build_dirs(fixture).is_empty());
         build
-    }
-
-    fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_raw(self.process.id().cast_signed()).unwrap(), signal).unwrap();
     }
 }
 
@@ -96,38 +89,22 @@ fn build_dirs(fixture: &Fixture) -> Vec<PathBuf> {
 
 /// A password-protected key-value server for the test dataset. It is killed on drop.
 struct Server {
-    process: Child,
+    _process: Process,
     address: String,
 }
 
 impl Server {
     fn start(fixture: &Fixture, password_file: &str) -> Self {
         let dir = fixture.dir.path();
-        let (ports, log) = (dir.join("ports"), dir.join("server.log"));
-        let out = File::create(&log).unwrap();
+        let ports = dir.join("ports");
         let mut command = dragnet(&["kv-server"]);
         command.args(["--dataset", &fixture.url, "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"]);
         command.args(["--poll-interval", "50ms", "--retry-backoff", "1h", "--disk-reserve", "1", "--threads", "1"]);
         command.args(["--password-file", password_file]).arg("--data-dir").arg(dir.join("data"));
         command.arg("--port-file").arg(&ports);
-        command.stdin(Stdio::null()).stdout(out.try_clone().unwrap()).stderr(out);
-        let mut server = Self { process: command.spawn().unwrap(), address: String::new() };
-        wait_for("the server has bound its ports", || {
-            if let Some(status) = server.process.try_wait().unwrap() {
-                panic!("the server exited ({status}): {}", fs::read_to_string(&log).unwrap());
-            }
-            ports.is_file()
-        });
-        let ports = fs::read_to_string(ports).unwrap();
-        server.address = ports.lines().find_map(|line| line.strip_prefix("kv ")).unwrap().to_owned();
-        server
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        let mut process = Process::spawn(&mut command);
+        let ports = process.wait_until("the server has bound its ports", || fs::read_to_string(&ports));
+        Self { _process: process, address: ports.lines().find_map(|line| line.strip_prefix("kv ")).unwrap().to_owned() }
     }
 }
 
@@ -255,11 +232,10 @@ fn interrupted_build_cleans_up() {
     for signal in [Signal::INT, Signal::TERM].into_iter().chain(handles_hangup.then_some(Signal::HUP)) {
         let fixture = Fixture::new();
         let mut build = BlockedBuild::start(&fixture);
-        build.signal(signal);
-        let reported = || fs::read_to_string(&build.log).unwrap().contains("interrupted; nothing was published");
-        wait_for("the build reports the interruption", || reported() || build.process.try_wait().unwrap().is_some());
+        build.process.signal(signal);
+        build.process.wait_for_log("interrupted; nothing was published");
         drop(build.pipe);
-        assert_eq!(build.process.wait().unwrap().code(), Some(1), "{signal:?}");
+        assert_eq!(build.process.wait().code(), Some(1), "{signal:?}");
         assert_eq!(build_dirs(&fixture), Vec::<PathBuf>::new(), "{signal:?}");
     }
 }
@@ -281,9 +257,7 @@ fn failed_cleanup_lists_the_leftover_objects() {
 fn prune_removes_stale_directories_of_killed_builds() {
     let fixture = Fixture::new();
     fixture.build("key,value\na,1\n", &[]);
-    let mut build = BlockedBuild::start(&fixture);
-    build.signal(Signal::KILL);
-    build.process.wait().unwrap();
+    BlockedBuild::start(&fixture).process.kill();
     assert!(
         stdout(&fixture.run("prune", &["--keep", "1"])).contains("nothing to remove"),
         "a recent build may still be running"

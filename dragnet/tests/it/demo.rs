@@ -1,12 +1,13 @@
 //! Runs the complete demo as an end-to-end test of all components.
 
 use std::{
-    fs::{self, File},
+    fs,
     path::{Path, PathBuf},
-    process::{Command, ExitStatus, Stdio},
 };
 
-use crate::cluster::{dragnet, poll_until, stderr};
+use testkit::{Process, TIMEOUT, Wait};
+
+use crate::cluster::{dragnet, stderr};
 
 /// A directory of programs that every Debian system has, some of which match the example rules.
 const PACKAGED: &str = "/usr/sbin";
@@ -25,7 +26,9 @@ fn demo_runs_every_step_and_passes_its_checks() {
     for location in [PathBuf::from(PACKAGED)].iter().chain(&corpus_dirs) {
         command.arg("--corpus-dir").arg(location);
     }
-    let (status, reported) = run_demo(command, &dir.path().join("told"));
+    let mut demo = Process::spawn(&mut command);
+    let status = Wait { timeout: 3 * TIMEOUT, ..Wait::DEFAULT }.until("the demo ends", || demo.try_wait()).unwrap();
+    let reported = demo.log();
     let logs = logs(&dir.path().join("demo/logs"));
     assert!(status.success(), "the demo failed with {status}:\n{reported}\n{logs}");
 
@@ -105,20 +108,6 @@ fn fill(root: &Path) -> Vec<PathBuf> {
         dir
     };
     (0..DIRS).map(fill_one).collect()
-}
-
-/// Runs the demo to completion, and returns its exit status and output.
-fn run_demo(mut command: Command, log: &Path) -> (ExitStatus, String) {
-    let out = File::create(log).unwrap();
-    let mut demo = command.stdin(Stdio::null()).stdout(out.try_clone().unwrap()).stderr(out).spawn().unwrap();
-    let ended = poll_until(|| demo.try_wait().unwrap().is_some());
-    let reported = fs::read_to_string(log).unwrap();
-    if !ended {
-        demo.kill().unwrap();
-    }
-    let status = demo.wait().unwrap();
-    assert!(ended, "the demo timed out; its output so far:\n{reported}");
-    (status, reported)
 }
 
 /// Returns the last log lines of each of the demo's processes.

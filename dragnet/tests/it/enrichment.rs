@@ -4,6 +4,7 @@ use std::{fmt::Write as _, fs};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use testkit::http;
 use types::Digest;
 
 use crate::cluster::{Cluster, dragnet, processes_using, stderr, stdout, wait_for};
@@ -63,21 +64,12 @@ pub(crate) fn up(dir: &tempfile::TempDir, contents: &[(&str, Value)], servers: u
     assert_eq!(ready["datasets"], serde_json::json!(["packages"]));
     for admin in ready["kv_admin"].as_array().unwrap() {
         wait_for("the dataset is served", || {
-            get(admin.as_str().unwrap(), "/datasets")
-                .and_then(|body| serde_json::from_str::<Value>(&body).ok())
+            http::get(admin.as_str().unwrap(), "/datasets")
+                .and_then(|(_, body)| serde_json::from_str::<Value>(&body).ok())
                 .is_some_and(|reported| reported["datasets"][0]["serving"].is_string())
         });
     }
     cluster
-}
-
-pub(crate) fn get(address: &str, path: &str) -> Option<String> {
-    use std::io::{Read as _, Write as _};
-    let mut stream = std::net::TcpStream::connect(address).ok()?;
-    write!(stream, "GET {path} HTTP/1.0\r\nHost: x\r\n\r\n").ok()?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response).ok()?;
-    Some(response.split_once("\r\n\r\n")?.1.to_owned())
 }
 
 /// Returns the findings as sorted tuples of file name, rule and dataset values.

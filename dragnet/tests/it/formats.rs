@@ -5,11 +5,12 @@ use std::{
     fs::{self, File},
     os::unix::fs::symlink,
     path::Path,
-    process::{Child, Output},
+    process::Output,
 };
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::{Value, json};
+use testkit::Process;
 
 use crate::cluster::{Cluster, dragnet, stderr, stdout, wait_for};
 
@@ -93,16 +94,6 @@ impl Hunt {
     }
 }
 
-/// A running `findings --follow`, which is killed if a test fails.
-struct Follower(Child);
-
-impl Drop for Follower {
-    fn drop(&mut self) {
-        _ = self.0.kill();
-        _ = self.0.wait();
-    }
-}
-
 /// Returns the IDs in the complete lines of ECS output.
 fn ids(text: &str) -> Vec<String> {
     let lines = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
@@ -137,15 +128,14 @@ fn exports_have_triage_and_unscanned_files(hunt: &Hunt, files: &Path) {
 }
 
 fn cursor_prints_each_finding_once(hunt: &mut Hunt) {
-    let [cursor, out, errors] = ["cursor", "out", "errors"].map(|name| hunt.0.dir.path().join(name));
+    let [cursor, out] = ["cursor", "out"].map(|name| hunt.0.dir.path().join(name));
     let resume = ["findings", "--format", "ecs", "--cursor", cursor.to_str().unwrap()];
     let mut printed = ids(&hunt.0.ok(&[&resume[..], &["--limit", "1", "--since", "1h"]].concat()));
     assert_eq!(printed.len(), 1);
 
     // The follower prints the rest, survives a restart of the cluster, and does not repeat reused findings.
     let mut command = hunt.0.command(&[&resume[..], &["--follow"]].concat());
-    command.stdout(File::create(&out).unwrap()).stderr(File::create(&errors).unwrap());
-    let mut follower = Follower(command.spawn().unwrap());
+    let mut follower = Process::spawn_with_stdout(&mut command, Some(File::create(&out).unwrap()));
     let followed = || ids(&fs::read_to_string(&out).unwrap());
     wait_for("the second finding is printed", || followed().len() == 1);
     assert!(stderr(&hunt.0.run(&resume)).contains("in use by another process"));
@@ -153,9 +143,8 @@ fn cursor_prints_each_finding_once(hunt: &mut Hunt) {
     hunt.0.up(&["--scanners", "1"]);
     hunt.push(&[NEEDLE, HAY]);
     hunt.add_file("c", "needle three");
-    wait_for("the new findings are printed", || followed().len() >= 3 || follower.0.try_wait().unwrap().is_some());
-    _ = kill_process(Pid::from_child(&follower.0), Signal::TERM);
-    assert_eq!(follower.0.wait().unwrap().code(), Some(143), "{}", fs::read_to_string(&errors).unwrap());
+    follower.wait_until("the new findings are printed", || followed().len() >= 3);
+    assert_eq!(follower.stop(Signal::TERM).code(), Some(143));
     printed.extend(followed());
 
     // An existing cursor ignores a new `--since`, so findings that arrived between two runs are not skipped.

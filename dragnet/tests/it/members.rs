@@ -1,20 +1,17 @@
 //! Tests `dragnet cluster`: bootstrapping a cluster and changing its membership.
 
-use std::{
-    fs::File,
-    process::{Child, Output, Stdio},
-};
+use std::process::Output;
 
 use serde_json::Value;
 use tempfile::TempDir;
-use testkit::free_ports;
+use testkit::{Process, free_ports};
 
 use crate::cluster::{dragnet, stderr, stdout, wait_for};
 
 struct Nodes {
+    processes: Vec<Process>,
     dir: TempDir,
     port: u16,
-    processes: Vec<Child>,
 }
 
 impl Nodes {
@@ -22,16 +19,11 @@ impl Nodes {
     fn start(count: u16) -> Self {
         let mut nodes = Self { dir: tempfile::tempdir().unwrap(), port: free_ports(count), processes: Vec::new() };
         for number in 0..count {
-            let log = File::create(nodes.dir.path().join(format!("n{number}.log"))).unwrap();
-            let process = dragnet(&["orchestrator"])
-                .arg("--dir")
-                .arg(nodes.dir.path().join(format!("n{number}")))
-                .args(["--listen", &nodes.address(number), "--storage", &nodes.url("objects"), "--await-bootstrap"])
-                .stdin(Stdio::null())
-                .stderr(log)
-                .spawn()
-                .unwrap();
-            nodes.processes.push(process);
+            let mut command = dragnet(&["orchestrator", "--await-bootstrap", "--listen", &nodes.address(number)]);
+            command
+                .args(["--storage", &nodes.url("objects"), "--dir"])
+                .arg(nodes.dir.path().join(format!("n{number}")));
+            nodes.processes.push(Process::spawn(&mut command));
         }
         for number in 0..count {
             wait_for("the node responds", || {
@@ -70,15 +62,6 @@ impl Nodes {
     fn members(&self) -> Vec<(u64, String)> {
         let rows = self.objects(&["cluster", "members"]);
         rows.iter().map(|row| (row["node_id"].as_u64().unwrap(), row["role"].as_str().unwrap().to_owned())).collect()
-    }
-}
-
-impl Drop for Nodes {
-    fn drop(&mut self) {
-        for process in &mut self.processes {
-            drop(process.kill()); // it may have exited already
-            drop(process.wait());
-        }
     }
 }
 
@@ -149,8 +132,7 @@ fn backup_from_the_last_surviving_member_restores_a_new_cluster() {
         stdout(&corpora).contains("kept")
     };
     for number in [0, 1] {
-        nodes.processes[number].kill().unwrap();
-        nodes.processes[number].wait().unwrap();
+        nodes.processes[number].kill();
     }
     let location = nodes.url("rescued");
     let without_quorum = dragnet(&["cluster", "backup", "--to", &location, "--cluster", &survivor]).output().unwrap();

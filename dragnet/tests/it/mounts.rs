@@ -1,6 +1,8 @@
 //! Tests temporarily missing files and unmounted volumes.
 
-use std::{fs, process::Command};
+use std::fs;
+
+use testkit::can_mount_or_skip;
 
 use crate::{cluster::wait_for, corpus_fixture::CorpusFixture};
 
@@ -19,15 +21,6 @@ fn listing_error(fixture: &CorpusFixture) -> String {
         error.is_some()
     });
     error.unwrap()
-}
-
-fn can_mount(test: &str) -> bool {
-    let unshared = Command::new("unshare").args(["--map-root-user", "--mount", "true"]).status();
-    let can_mount = unshared.is_ok_and(|status| status.success());
-    if !can_mount {
-        testcluster::skip(test, "mount namespaces are not available");
-    }
-    can_mount
 }
 
 #[test]
@@ -85,7 +78,7 @@ fn replaced_root_is_accepted_once_it_holds_a_file() {
 
 #[test]
 fn worker_with_the_volume_scans_files_that_another_cannot_see() {
-    if !can_mount("mounts::worker_with_the_volume_scans_files_that_another_cannot_see") {
+    if !can_mount_or_skip() {
         return;
     }
     for mount_point in ["files", "files/nested"] {
@@ -106,18 +99,17 @@ fn worker_with_the_volume_scans_files_that_another_cannot_see() {
 #[test]
 fn worker_releases_a_removed_corpus() {
     let fixture = with_needles("files", 1);
-    let _worker = fixture.worker("worker-a");
+    let mut worker = fixture.worker("worker-a");
     fixture.list_every("100ms");
     fixture.next_listing();
-    let log = || fs::read_to_string(fixture.path("worker-a.log")).unwrap();
-    assert!(!log().contains("released the memory"));
+    assert!(!worker.log().contains("released the memory"));
     fixture.ok(&["corpus", "remove", "files"]);
-    wait_for("the memory is released", || log().contains("released the memory"));
+    worker.wait_for_log("released the memory");
 }
 
 #[test]
 fn watch_leaves_a_worker_that_lacks_the_volume() {
-    if !can_mount("watch_leaves_a_worker_that_lacks_the_volume") {
+    if !can_mount_or_skip() {
         return;
     }
     let fixture = with_needles("volume", 1);

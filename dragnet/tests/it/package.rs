@@ -7,11 +7,11 @@ use std::{
     process::{Command, Output},
 };
 
-use testcluster::{Checkout, skip};
+use testcluster::Checkout;
+use testkit::skip;
 
 use crate::cluster::{PROGRAM, stderr, stdout};
 
-const TEST: &str = "package::package_runs_a_hunt_in_an_empty_root";
 /// The shell that runs the package's scripts.
 const SHELL: &str = "/bin/sh";
 
@@ -153,7 +153,7 @@ fn package_runs_a_hunt_in_an_empty_root() {
     fs::write(root.join("srv/files/upload.php"), "<?php system($_GET['command']); ?>").unwrap();
     fs::write(root.join("srv/files/letter.txt"), "Dear all").unwrap();
     let Some(session) = isolated(SESSION, &[&root, &archive, debian.as_deref().unwrap_or(Path::new(""))]) else {
-        return skip(TEST, "this user cannot create the required namespaces");
+        return skip("this user cannot create the required namespaces");
     };
     let reported = format!("{}{}", stdout(&session), stderr(&session));
     assert!(session.status.success(), "{reported}");

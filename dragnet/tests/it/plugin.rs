@@ -16,8 +16,8 @@ struct User {
 
 impl User {
     /// Sets up the user, or skips the test. `status` is what the operator would have written.
-    fn new_or_skip(test: &str, status: &Value) -> Option<Self> {
-        let user = Self { server: ApiServer::start_or_skip(test)?, home: tempfile::tempdir().unwrap() };
+    fn new_or_skip(status: &Value) -> Option<Self> {
+        let user = Self { server: ApiServer::start_or_skip()?, home: tempfile::tempdir().unwrap() };
         let location = Checkout::find().unwrap();
         symlink(location.program("kubectl").unwrap(), user.home.path().join("kubectl")).unwrap();
         symlink(PROGRAM, user.home.path().join("kubectl-dragnet")).unwrap();
@@ -47,8 +47,7 @@ impl User {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn kubectls_reason_for_a_failed_port_forward_is_shown() {
-    let test = "plugin::kubectls_reason_for_a_failed_port_forward_is_shown";
-    let Some(user) = User::new_or_skip(test, &json!({ "leader": "main-orchestrator-0" })) else { return };
+    let Some(user) = User::new_or_skip(&json!({ "leader": "main-orchestrator-0" })) else { return };
     for (args, expected) in [
         (&["dragnet", "-n", "team", "status"][..], r#"pods "main-orchestrator-0" not found"#),
         (&["dragnet", "corpus", "list", "--namespace=team"], "cannot forward a port to pod main-orchestrator-0"),
@@ -64,7 +63,7 @@ fn kubectls_reason_for_a_failed_port_forward_is_shown() {
 #[ignore = "needs an API server; run by `make e2e`"]
 fn logging_in_again_gets_the_current_role() {
     let status = json!({ "access": { "wanted": "strict", "members": "strict" } });
-    let Some(user) = User::new_or_skip("plugin::logging_in_again_gets_the_current_role", &status) else { return };
+    let Some(user) = User::new_or_skip(&status) else { return };
     let ok = |output: Output| {
         assert!(output.status.success(), "{}", stderr(&output));
         stdout(&output)

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use testcluster::skip;
+use testkit::skip;
 
 use crate::cluster::{PROGRAM, stdout};
 
@@ -51,7 +51,7 @@ fn no_symbol_is_newer_than_those_of_rhel_9() {
     let glibc = output_of("getconf", &["GNU_LIBC_VERSION"]);
     if numbers(glibc.trim().trim_start_matches("glibc ")) > numbers(NEWEST_BUILD_GLIBC) {
         let reason = format!("portable builds need glibc {NEWEST_BUILD_GLIBC} or older");
-        return skip("portability::no_symbol_is_newer_than_those_of_rhel_9", &reason);
+        return skip(reason);
     }
     assert_at_most("GLIBC_", OLDEST_GLIBC);
     assert_at_most("GCC_", "7.0.0");

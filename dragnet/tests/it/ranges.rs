@@ -7,13 +7,11 @@ use std::{
 };
 
 use testcluster::S3Server;
+use testkit::Process;
 
-use crate::{
-    cluster::wait_for,
-    corpus_fixture::{ChildGuard, CorpusFixture},
-};
+use crate::{cluster::wait_for, corpus_fixture::CorpusFixture};
 
-fn worker(fixture: &CorpusFixture, name: &str, mut env: Vec<(&str, String)>) -> ChildGuard {
+fn worker(fixture: &CorpusFixture, name: &str, mut env: Vec<(&str, String)>) -> Process {
     env.push(("DRAGNET_RANGE_FILES", "16".to_owned()));
     fixture.worker_with_env(name, &env)
 }
@@ -131,9 +129,9 @@ fn events_are_compared_with_catalogs_and_newer_segments() {
 #[test]
 #[ignore = "needs versitygw, which tools/setup.sh installs"]
 fn bucket_is_listed_by_range() {
-    let Some(server) = S3Server::start_or_skip("bucket_is_listed_by_range", "samples") else { return };
+    let Some(server) = S3Server::start_or_skip("samples") else { return };
     let fixture = CorpusFixture::start();
-    let _workers = ["worker-a", "worker-b"].map(|name| worker(&fixture, name, server.environment()));
+    let workers = ["worker-a", "worker-b"].map(|name| worker(&fixture, name, server.environment()));
     let root = server.bucket().join("in");
     write_files(&root, 0..80);
     write_files(&server.bucket().join("outside"), 0..4);
@@ -149,6 +147,6 @@ fn bucket_is_listed_by_range() {
         fs::rename(server.bucket().join("away"), root.join("a/040")).unwrap();
         assert_stored_after_listing(&fixture, [80 + restored, restored]);
     }
-    let log = fs::read_to_string(fixture.path("worker-a.log")).unwrap();
+    let log = workers[0].log();
     assert!(!log.contains("key order"), "{log}");
 }

@@ -4,20 +4,20 @@ use std::{
     fs,
     io::ErrorKind,
     net::TcpListener,
-    process::{Child, Command, Output, Stdio},
+    process::{Command, Output, Stdio},
 };
 
 use serde_json::Value;
 use tempfile::TempDir;
 use testcluster::S3Server;
-use testkit::free_address;
+use testkit::{Process, free_address};
 
 use crate::cluster::{dragnet, stderr, stdout, wait_for};
 
 /// Processes that run in a temporary folder until the test ends.
 struct Programs {
+    children: Vec<Process>,
     dir: TempDir,
-    children: Vec<Child>,
     address: String,
 }
 
@@ -34,8 +34,7 @@ impl Programs {
     }
 
     fn start(&mut self, line: &str, environment: Vec<(&str, String)>) {
-        let child = self.command(line).envs(environment).stdin(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-        self.children.push(child);
+        self.children.push(Process::spawn(self.command(line).envs(environment)));
     }
 
     fn run(&self, line: &str) -> Output {
@@ -70,20 +69,10 @@ impl Programs {
     }
 }
 
-impl Drop for Programs {
-    fn drop(&mut self) {
-        for child in &mut self.children {
-            drop(child.kill());
-            drop(child.wait());
-        }
-    }
-}
-
 #[test]
 #[ignore = "needs an S3 server; run by `make e2e`"]
 fn findings_and_exceptions_come_through_the_leader() {
-    let test = "remote::findings_and_exceptions_come_through_the_leader";
-    let Some(s3) = S3Server::start_or_skip(test, "cell") else { return };
+    let Some(s3) = S3Server::start_or_skip("cell") else { return };
     let mut programs = Programs::new();
     programs.start_strict("s3://cell", s3.environment());
     let worker = format!("scan-worker --orchestrators {} --scanners 1 --identity worker", programs.address);
@@ -208,7 +197,6 @@ fn status_shows_the_leaders_view_of_an_unreachable_member() {
     });
     wait_for("both voters are counted", || programs.ok("--identity ada status").contains("2 of 2 voters reachable"));
 
-    programs.children[1].kill().unwrap();
-    programs.children[1].wait().unwrap();
+    programs.children[1].kill();
     assert_eq!(second_row(&programs)["role"], "down", "the leader's last heartbeat is from before the kill");
 }

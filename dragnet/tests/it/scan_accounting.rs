@@ -19,7 +19,7 @@ use scanner::{
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use testcluster::skip;
+use testkit::skip;
 use types::{Digest, RulesetSource};
 
 use crate::cluster::{Cluster, PROGRAM, dragnet, stderr, stdout};
@@ -131,8 +131,7 @@ fn nested_pseudo_file_system_is_reported_and_skipped() {
     let script = "mkdir in/proc; mount --rbind /proc in/proc
         \"$0\" scan --json --rules marker.yar in; \"$0\" yara -r marker.yar in";
     let Some(output) = with_own_mounts(&dir, script) else {
-        let test = "scan_accounting::nested_pseudo_file_system_is_reported_and_skipped";
-        return skip(test, "this user cannot create a mount namespace");
+        return skip("this user cannot create a mount namespace");
     };
     let (_, receipt) = parse(&output);
     assert_eq!((&receipt["files"], &receipt["not_listed"]["special"]), (&json!(1), &json!(1)));
@@ -249,7 +248,7 @@ fn scans_and_hunts_preserve_access_times() {
 #[ignore = "needs root; run by `make e2e`"]
 fn files_of_other_owners_are_scanned_without_o_noatime() {
     if !rustix::process::geteuid().is_root() {
-        return skip("scan_accounting::files_of_other_owners_are_scanned_without_o_noatime", "it needs root");
+        return skip("it needs root");
     }
     let dir = setup(&["in/bad", "in/closed/bad"]);
     // The build directory may be closed to other users.

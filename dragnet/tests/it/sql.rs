@@ -7,9 +7,10 @@ use std::{
 };
 
 use serde_json::{Value, json};
+use testkit::Wait;
 
 use crate::{
-    cluster::{Cluster, poll_until, stderr, stdout},
+    cluster::{Cluster, stderr, stdout},
     hunting::run_sample_hunt,
 };
 
@@ -175,7 +176,8 @@ fn ctrl_c_ends_the_query_and_not_the_shell() {
     let steps =
         [("", "Ctrl-D"), (endless, "{\"i\":1}"), ("\x03", "interrupted"), ("select 6 * 7 as i2;\n", "{\"i2\":42}")];
     let succeeded = steps.into_iter().all(|(keys, expected)| {
-        keyboard.write_all(keys.as_bytes()).is_ok() && poll_until(|| shown().contains(expected))
+        keyboard.write_all(keys.as_bytes()).is_ok()
+            && Wait::DEFAULT.until(expected, || shown().contains(expected)).is_ok()
     });
     terminal.kill().unwrap();
     terminal.wait().unwrap();

@@ -8,7 +8,8 @@ use std::{
     process::{Command, Output},
 };
 
-use testcluster::{Checkout, skip};
+use testcluster::Checkout;
+use testkit::skip;
 
 use crate::cluster::{Cluster, stderr};
 
@@ -20,10 +21,10 @@ struct Root(tempfile::TempDir);
 
 impl Root {
     /// Creates the temporary system. If the test cannot run here, reports it as skipped and returns `None`.
-    fn new(test: &str) -> Option<Self> {
+    fn new() -> Option<Self> {
         if !rustix::process::geteuid().is_root() || Command::new("systemd-sysusers").arg("--version").output().is_err()
         {
-            skip(test, "it needs root and systemd-sysusers");
+            skip("it needs root and systemd-sysusers");
             return None;
         }
         let root = Self(tempfile::tempdir().unwrap());
@@ -66,7 +67,7 @@ fn give_to_dynamic_user(dir: &Path) {
 #[test]
 #[ignore = "needs root and systemd-sysusers; run by `make e2e`"]
 fn migration_from_the_private_directory_keeps_findings() {
-    let Some(root) = Root::new("systemd::migration_from_the_private_directory_keeps_findings") else {
+    let Some(root) = Root::new() else {
         return;
     };
     let (private, public) = (root.path("var/lib/private/dragnet"), root.path("var/lib/dragnet"));
@@ -91,7 +92,7 @@ fn migration_from_the_private_directory_keeps_findings() {
 #[test]
 #[ignore = "needs root and systemd-sysusers; run by `make e2e`"]
 fn an_interrupted_migration_is_completed_and_follows_no_link() {
-    let Some(root) = Root::new("systemd::an_interrupted_migration_is_completed_and_follows_no_link") else { return };
+    let Some(root) = Root::new() else { return };
     // Simulate a migration that was interrupted after it removed the public symbolic link to this directory.
     let private = root.path("var/cache/private/dragnet-worker");
     fs::create_dir(&private).unwrap();
@@ -110,7 +111,7 @@ fn an_interrupted_migration_is_completed_and_follows_no_link() {
 #[test]
 #[ignore = "needs root and systemd-sysusers; run by `make e2e`"]
 fn two_state_directories_are_an_error_and_both_stay() {
-    let Some(root) = Root::new("systemd::two_state_directories_are_an_error_and_both_stay") else { return };
+    let Some(root) = Root::new() else { return };
     let dirs = ["var/lib/private/dragnet", "var/lib/dragnet"];
     for dir in dirs {
         fs::create_dir(root.path(dir)).unwrap();

@@ -1,14 +1,9 @@
 //! Tests work stealing at the end of a sweep, with a real orchestrator and real workers.
 
-use std::{
-    fs,
-    io::{Read as _, Write as _},
-    net::TcpStream,
-    process::{Child, Stdio},
-};
+use std::fs;
 
 use serde_json::Value;
-use testkit::free_ports;
+use testkit::{Process, free_ports, http};
 
 use crate::cluster::{dragnet, stderr, stdout, wait_for};
 
@@ -16,20 +11,8 @@ use crate::cluster::{dragnet, stderr, stdout, wait_for};
 const SLOW: &str = r#"rule seven { strings: $a = "7" condition: $a }
 rule slow { condition: for any i in (1..500000) : (i == 0) }"#;
 
-struct ChildGuard(Child);
-
-impl Drop for ChildGuard {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 fn lent_files(metrics: &str) -> u64 {
-    let mut stream = TcpStream::connect(metrics).unwrap();
-    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
-    let mut text = String::new();
-    stream.read_to_string(&mut text).unwrap();
+    let (_, text) = http::get(metrics, "/metrics").unwrap();
     text.lines().find_map(|line| line.strip_prefix("dragnet_worker_lent_files_total ")?.parse().ok()).unwrap()
 }
 
@@ -39,7 +22,7 @@ fn idle_worker_steals_work_from_the_only_segment() {
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
     let port = free_ports(3);
     let [leader, first, second] = [0, 1, 2].map(|number| format!("127.0.0.1:{}", port + number));
-    let start = |args: &[&str]| ChildGuard(dragnet(args).stdin(Stdio::null()).spawn().unwrap());
+    let start = |args: &[&str]| Process::spawn(&mut dragnet(args));
     let storage = format!("file://{}", path("objects"));
     let _leader =
         start(&["orchestrator", "--bootstrap", "--dir", &path("node"), "--listen", &leader, "--storage", &storage]);

@@ -1,8 +1,7 @@
 //! Starts kv-server, standalone or as a 2-node cluster, with datasets built from Parquet files.
 
+use std::array::from_fn;
 use std::fs::{self, File};
-use std::io::{Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
@@ -13,9 +12,9 @@ use dataset::build::{Build, Format, OnDuplicate, SourceFile, Value};
 use dataset::manifest::Builder;
 use parquet::arrow::ArrowWriter;
 use tempfile::TempDir;
+use testkit::{Process, free_port, http};
 use types::{Name, Timestamp};
 
-use crate::process::{Running, free_ports};
 use crate::scenario::{Data, Pair};
 
 /// IDs of the 2 cluster nodes.
@@ -30,8 +29,8 @@ pub(crate) struct Datasets {
 
 pub(crate) struct KvServer {
     pub(crate) port: u16,
-    admin: u16,
-    running: Running,
+    admin: String,
+    _process: Process,
     _dir: TempDir,
 }
 
@@ -45,7 +44,7 @@ impl Datasets {
 
     /// Starts one server with both datasets, as databases 0 and 1.
     pub(crate) fn serve(&self, extra: &[&str]) -> KvServer {
-        let [port, admin] = free_ports();
+        let [port, admin] = from_fn(|_| free_port());
         let other = format!("{},db=1", self.other);
         let mut arguments = vec!["--dataset", &self.main, "--dataset", &other];
         arguments.extend(extra);
@@ -54,7 +53,7 @@ impl Datasets {
 
     /// Starts 2 servers with one shard of the main dataset each.
     pub(crate) fn serve_as_cluster(&self, extra: &[&str]) -> [KvServer; 2] {
-        let [first, second, first_admin, second_admin] = free_ports();
+        let [first, second, first_admin, second_admin] = from_fn(|_| free_port());
         let topology = serde_json::json!({ "epoch": 1, "nodes": [
             { "id": NODES[0], "host": "127.0.0.1", "port": first, "slots": [[0, 8191]] },
             { "id": NODES[1], "host": "127.0.0.1", "port": second, "slots": [[8192, 16383]] },
@@ -82,26 +81,24 @@ impl Datasets {
 impl KvServer {
     fn start(port: u16, admin: u16, arguments: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
+        let admin = format!("127.0.0.1:{admin}");
         let mut command = Command::new(env!("CARGO_BIN_EXE_kv-server"));
         command.args(arguments).arg("--data-dir").arg(dir.path().join("data"));
-        command.args(["--listen", &format!("127.0.0.1:{port}"), "--admin-listen", &format!("127.0.0.1:{admin}")]);
-        let running = Running::start(command, &dir.path().join("kv-server.log"));
-        let mut server = Self { port, admin, running, _dir: dir };
-        server.running.wait_until("kv-server is ready", || {
-            get(admin, "/readyz").is_some_and(|response| response.starts_with("HTTP/1.1 200"))
-        });
-        server
+        command.args(["--listen", &format!("127.0.0.1:{port}"), "--admin-listen", &admin]);
+        let mut process = Process::spawn(&mut command);
+        process.wait_until("kv-server is ready", || http::get(&admin, "/readyz").filter(|(status, _)| *status == 200));
+        Self { port, admin, _process: process, _dir: dir }
     }
 
     /// Starts a server for a RocksDB directory.
     pub(crate) fn for_directory(dir: &Path) -> Self {
-        let [port, admin] = free_ports();
+        let [port, admin] = from_fn(|_| free_port());
         Self::start(port, admin, &["--rocksdb", &format!("{},name=records", dir.display())])
     }
 
     /// Returns the number of refused writes, according to the server's metrics.
     pub(crate) fn refused(&self) -> u64 {
-        let metrics = get(self.admin, "/metrics").expect("the metrics endpoint responds");
+        let (_, metrics) = http::get(&self.admin, "/metrics").expect("the metrics endpoint responds");
         let lines = metrics.lines().filter(|line| line.contains("refused_mutations_total") && !line.starts_with('#'));
         let counts: Vec<f64> = lines.map(|line| line.rsplit(' ').next().unwrap().parse().unwrap()).collect();
         assert!(!counts.is_empty(), "no such metric:\n{metrics}");
@@ -151,14 +148,4 @@ fn build(dir: &Path, name: &str, pairs: &[&Pair]) -> String {
     let repository = Repository::open(&url).unwrap();
     runtime.block_on(build.run(&repository, Arc::new(|_step| {}))).unwrap();
     url
-}
-
-/// Sends an HTTP GET and returns the full response, or `None` if the request fails.
-pub(crate) fn get(port: u16, path: &str) -> Option<String> {
-    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok()?;
-    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).ok()?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response).ok()?;
-    Some(response)
 }

@@ -1,16 +1,18 @@
 //! Starts a real `redis-server`, standalone or as a 2-node cluster.
 
+use std::array::from_fn;
 use std::process::Command;
 
 use tempfile::TempDir;
+use testkit::{Process, eventually, free_port};
 
-use crate::process::{Running, free_ports, program, wait_for};
+use crate::process::program;
 use crate::scenario::{Data, Pair};
 use crate::wire::{Connection, request};
 
 pub(crate) struct Redis {
     pub(crate) port: u16,
-    running: Running,
+    process: Process,
     _dir: TempDir,
 }
 
@@ -22,9 +24,9 @@ impl Redis {
         // An empty `save` is the only way to disable snapshots.
         command.args(["--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--port", &port.to_string()]);
         command.arg("--dir").arg(dir.path()).args(extra);
-        let running = Running::start(command, &dir.path().join("redis.log"));
-        let mut redis = Self { port, running, _dir: dir };
-        redis.running.wait_until("Redis responds", || {
+        let process = Process::spawn(&mut command);
+        let mut redis = Self { port, process, _dir: dir };
+        redis.process.wait_until("Redis responds", || {
             Connection::open(port).and_then(|mut connection| connection.call(&["PING"])).is_ok()
         });
         Some(redis)
@@ -32,7 +34,7 @@ impl Redis {
 
     /// Starts a server with `data` that refuses writes like kv-server, by making it a replica of an unreachable master.
     pub(crate) fn with_data(data: &Data, password: Option<&str>) -> Option<Self> {
-        let [port] = free_ports();
+        let port = free_port();
         let redis = Self::start(port, &[])?;
         let mut connection = Connection::open(port).unwrap();
         for pair in data.all() {
@@ -49,7 +51,7 @@ impl Redis {
 
     /// Starts 2 servers with half of the hash slots each.
     pub(crate) fn cluster(data: &Data) -> Option<[Self; 2]> {
-        let [first, second, first_bus, second_bus] = free_ports();
+        let [first, second, first_bus, second_bus] = from_fn(|_| free_port());
         let start = |port, bus: u16| {
             // The long node timeout prevents false failure detection on a slow machine, so all slots stay served.
             let bus = bus.to_string();
@@ -63,14 +65,13 @@ impl Redis {
         call_ok(one, &["CLUSTER", "ADDSLOTSRANGE", "0", "8191"]);
         call_ok(two, &["CLUSTER", "ADDSLOTSRANGE", "8192", "16383"]);
         call_ok(one, &["CLUSTER", "MEET", "127.0.0.1", &second.to_string(), &second_bus.to_string()]);
-        let met = wait_for(|| {
+        eventually("the Redis cluster forms", || {
             connections.iter_mut().all(|connection| {
                 let info = connection.call(&["CLUSTER", "INFO"]).unwrap().text();
                 let slots = connection.call(&["CLUSTER", "SLOTS"]).unwrap();
                 info.contains("cluster_state:ok") && slots.items().len() == 2
             })
         });
-        assert!(met, "the Redis cluster did not form");
         let [one, two] = &mut connections;
         for pair in data.all() {
             let parts = [b"SET".as_slice(), &pair.key.0, &pair.value.0];

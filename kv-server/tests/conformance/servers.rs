@@ -2,7 +2,7 @@
 //! is valid.
 
 use crate::kv_server::{Datasets, KvServer};
-use crate::process::skip;
+use crate::process::skip_without;
 use crate::proxy::Proxy;
 use crate::redis_server::Redis;
 use crate::scenario::{Data, Scenario};
@@ -26,12 +26,12 @@ pub(crate) fn in_all_scenarios(client: impl Fn(&Scenario)) {
 }
 
 fn with_redis(data: &Data, datasets: &Datasets, client: &impl Fn(&Scenario)) {
-    let Some(redis) = Redis::with_data(data, Some(PASSWORD)) else { return skip("clients with redis", "redis-server") };
+    let Some(redis) = Redis::with_data(data, Some(PASSWORD)) else { return skip_without("redis-server") };
     for resp in [Some(2), Some(3)] {
         client(&standalone(data, redis.port, resp, "READONLY"));
     }
     through_proxy(data, &redis, datasets, client);
-    let Some(nodes) = Redis::cluster(data) else { return skip("clients with redis", "redis-server") };
+    let Some(nodes) = Redis::cluster(data) else { return skip_without("redis-server") };
     client(&Scenario { cluster: true, ..data.scenario(&[nodes[0].port, nodes[1].port]) });
 }
 

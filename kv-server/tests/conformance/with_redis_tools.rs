@@ -2,13 +2,13 @@
 
 use std::process::{Command, Stdio};
 
-use crate::process::{program, skip};
+use crate::process::{program, skip_without};
 use crate::scenario::Scenario;
 use crate::servers::in_all_scenarios;
 
 #[test]
 fn redis_cli_works_standalone_and_in_a_cluster() {
-    let Some(cli) = program("redis-cli") else { return skip("redis-cli", "redis-cli") };
+    let Some(cli) = program("redis-cli") else { return skip_without("redis-cli") };
     in_all_scenarios(|scenario| {
         let call = |extra: &[&str]| {
             let mut command = Command::new(&cli);
@@ -62,7 +62,7 @@ fn redis_cli_works_standalone_and_in_a_cluster() {
 
 #[test]
 fn redis_benchmark_works_standalone_and_in_a_cluster() {
-    let Some(benchmark) = program("redis-benchmark") else { return skip("redis-benchmark", "redis-benchmark") };
+    let Some(benchmark) = program("redis-benchmark") else { return skip_without("redis-benchmark") };
     in_all_scenarios(|scenario| {
         let Scenario { nodes, cluster, resp, password, .. } = scenario;
         let measure = |extra: &[&str]| {

@@ -2,26 +2,26 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::path::Path;
 use std::process::Command;
 
 use tempfile::TempDir;
+use testkit::Process;
 
 use crate::install::{go, java, node_modules, python, scripts};
-use crate::process::{Running, program, skip};
+use crate::process::{program, skip_without};
 use crate::scenario::Scenario;
 use crate::servers::in_all_scenarios;
 
 #[test]
 #[ignore = "needs Python packages; run by `make e2e`"]
 fn redis_py_works_standalone_and_in_a_cluster() {
-    let Some(python) = python().unwrap() else { return skip("redis-py", "python3") };
+    let Some(python) = python().unwrap() else { return skip_without("python3") };
     in_all_scenarios(|scenario| {
         let dir = tempfile::tempdir().unwrap();
         let mut command = Command::new(&python);
         // `-B` stops Python from writing bytecode next to the script.
         command.arg("-B").arg(scripts().join("python/check.py")).arg(scenario.write(dir.path()));
-        run("redis-py", command, scenario, dir.path())
+        run("redis-py", command, scenario)
     });
 }
 
@@ -38,7 +38,7 @@ fn ioredis_works_standalone_and_in_a_cluster() {
 }
 
 fn on_node(client: &str, script: &str) {
-    let Some(modules) = node_modules().unwrap() else { return skip(client, "node or npm") };
+    let Some(modules) = node_modules().unwrap() else { return skip_without("node or npm") };
     // Node resolves modules relative to the script, so put both in one temporary directory.
     let script_dir: TempDir = tempfile::tempdir().unwrap();
     symlink(modules, script_dir.path().join("node_modules")).unwrap();
@@ -49,7 +49,7 @@ fn on_node(client: &str, script: &str) {
         let dir = tempfile::tempdir().unwrap();
         let mut command = Command::new(program("node").expect("found above"));
         command.arg(script_dir.path().join(script)).arg(scenario.write(dir.path()));
-        run(client, command, scenario, dir.path())
+        run(client, command, scenario)
     });
 }
 
@@ -66,12 +66,12 @@ fn rueidis_works_standalone_and_in_a_cluster() {
 }
 
 fn with_go(client: &str) {
-    let Some(clients) = go().unwrap() else { return skip(client, "go") };
+    let Some(clients) = go().unwrap() else { return skip_without("go") };
     in_all_scenarios(|scenario| {
         let dir = tempfile::tempdir().unwrap();
         let mut command = Command::new(&clients);
         command.arg(client).arg(scenario.write(dir.path()));
-        run(client, command, scenario, dir.path())
+        run(client, command, scenario)
     });
 }
 
@@ -88,21 +88,20 @@ fn lettuce_works_standalone_and_in_a_cluster() {
 }
 
 fn with_java(client: &str) {
-    let Some(classes) = java().unwrap() else { return skip(client, "java, javac or mvn") };
+    let Some(classes) = java().unwrap() else { return skip_without("java, javac or mvn") };
     in_all_scenarios(|scenario| {
         let dir = tempfile::tempdir().unwrap();
         let mut command = Command::new(program("java").expect("found above"));
         // The program runs for about 1 s, so optimizing JIT compilation costs more than it saves.
         command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-classpath"]).arg(&classes);
         command.args(["Clients", client]).arg(scenario.write(dir.path()));
-        run(client, command, scenario, dir.path())
+        run(client, command, scenario)
     });
 }
 
-fn run(client: &str, command: Command, scenario: &Scenario, dir: &Path) {
-    let mut running = Running::start(command, &dir.join("client.log"));
-    let succeeded = running.finish(client);
-    let log = running.logged();
+fn run(client: &str, mut command: Command, scenario: &Scenario) {
+    let mut process = Process::spawn(&mut command);
+    let (succeeded, log) = (process.wait().success(), process.log());
     assert!(succeeded, "{client}, {scenario}:\n{log}");
     assert!(log.lines().filter(|line| line.starts_with("ok ")).count() > 10, "{client} ran too few checks:\n{log}");
 }

@@ -7,7 +7,8 @@ use std::{fs, process::Command};
 use crd::{Condition, Kind};
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use testcluster::{Checkout, skip};
+use testcluster::Checkout;
+use testkit::skip;
 
 use crate::runtime::conditions::{self, ConditionUpdate};
 
@@ -25,7 +26,7 @@ pub(crate) fn assert_conditions_health(kind: Kind, conditions: &[Condition], exp
     let location = Checkout::find().unwrap();
     let program = match location.tool("glua") {
         Ok(program) => program,
-        Err(reason) => return skip(&format!("the health of a {kind} in Argo CD"), reason),
+        Err(reason) => return skip(reason),
     };
     let page = fs::read_to_string(location.repository().join("docs/operations/kubernetes-install.md")).unwrap();
     let (_, check) = page.split_once("health.lua: |\n").expect("the page has a health check");

@@ -1,12 +1,10 @@
 //! Tests of pod placement with the real Kubernetes scheduler and Node objects without kubelets.
 
-use std::{
-    fs::{self, File},
-    process::{Child, Command, Stdio},
-};
+use std::{fs, process::Command};
 
 use serde_json::{Value, json};
 use testcluster::{ApiServer, Checkout, Kubectl};
+use testkit::{Process, eventually};
 
 use crate::process::{Operator, install_crds};
 
@@ -17,29 +15,15 @@ metadata: {name: main, namespace: default}
 spec: {replicas: 3, storage: {url: 's3://bucket/x'}}
 ";
 
-struct Scheduler(Child);
-
-impl Scheduler {
-    fn start(server: &ApiServer, dir: &std::path::Path) -> Self {
-        let config = json!({
-            "apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration",
-            "clientConnection": { "kubeconfig": server.kubeconfig() }, "leaderElection": { "leaderElect": false },
-        });
-        let file = dir.join("scheduler.yaml");
-        fs::write(&file, config.to_string()).unwrap();
-        let log = File::create(dir.join("scheduler.log")).unwrap();
-        let program = Checkout::find().unwrap().program("kube-scheduler").unwrap();
-        let mut command = Command::new(program);
-        command.arg("--config").arg(file).arg("--secure-port=0").stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
-        Self(command.spawn().unwrap())
-    }
-}
-
-impl Drop for Scheduler {
-    fn drop(&mut self) {
-        drop(self.0.kill());
-        drop(self.0.wait());
-    }
+fn start_scheduler(server: &ApiServer, dir: &std::path::Path) -> Process {
+    let config = json!({
+        "apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration",
+        "clientConnection": { "kubeconfig": server.kubeconfig() }, "leaderElection": { "leaderElect": false },
+    });
+    let file = dir.join("scheduler.yaml");
+    fs::write(&file, config.to_string()).unwrap();
+    let program = Checkout::find().unwrap().program("kube-scheduler").unwrap();
+    Process::spawn(Command::new(program).arg("--config").arg(file).arg("--secure-port=0"))
 }
 
 fn make_node(kubectl: &Kubectl, name: &str, zone: &str, architecture: &str) {
@@ -67,8 +51,7 @@ fn pod(set: &Value, ordinal: u32) -> Value {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn members_spread_across_zones_on_matching_architectures() {
-    let test = "members_spread_across_zones_on_matching_architectures";
-    let Some(server) = ApiServer::start_or_skip(test) else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     let ours = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
@@ -77,18 +60,17 @@ fn members_spread_across_zones_on_matching_architectures() {
     }
     make_node(&kubectl, "d1", "d", "s390x");
     let dir = tempfile::tempdir().unwrap();
-    let _scheduler = Scheduler::start(&server, dir.path());
-    let operator = Operator::start(&server, "one", &[]);
+    let _scheduler = start_scheduler(&server, dir.path());
+    let _operator = Operator::start(&server, "one", &[]);
     kubectl.apply(ORCHESTRATOR).unwrap();
-    let set =
-        operator.eventually("there is a StatefulSet", || kubectl.try_get("statefulset", "main-orchestrator").ok()?);
+    let set = eventually("there is a StatefulSet", || kubectl.try_get("statefulset", "main-orchestrator").ok()?);
     let mut zones: Vec<char> = Vec::new();
     // A fourth pod would go to zone d if the image supported that node.
     for ordinal in 0..4 {
         let pod = pod(&set, ordinal);
         kubectl.apply(&pod.to_string()).unwrap();
         let name = pod["metadata"]["name"].as_str().unwrap();
-        let node = operator.eventually(&format!("{name} has a node"), || {
+        let node = eventually(&format!("{name} has a node"), || {
             kubectl.get("pod", name).ok()?["spec"]["nodeName"].as_str().map(str::to_owned)
         });
         zones.extend(node.chars().next());
@@ -96,7 +78,7 @@ fn members_spread_across_zones_on_matching_architectures() {
     assert!(!zones.contains(&'d'), "{zones:?}");
     zones[..3].sort_unstable();
     assert_eq!(zones[..3], ['a', 'b', 'c']);
-    operator.eventually("the status keeps the architecture", || {
+    eventually("the status keeps the architecture", || {
         (kubectl.get("orchestrator", "main").ok()?["status"]["architecture"] == ours).then_some(())
     });
 }

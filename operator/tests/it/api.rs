@@ -2,9 +2,10 @@
 //! alone.
 
 use serde_json::{Value, json};
-use testcluster::{ApiServer, Deadline, Kubectl, eventually};
+use testcluster::{ApiServer, Kubectl};
+use testkit::eventually;
 
-use crate::process::{OPERATOR_NAMESPACE, Operator, TIMEOUT, install_crds};
+use crate::process::{OPERATOR_NAMESPACE, Operator, install_crds};
 
 const ORCHESTRATOR: &str = "
 apiVersion: dragnet.dev/v1alpha1
@@ -29,9 +30,9 @@ pub(crate) fn condition(object: &Value, name: &str) -> Option<(String, String)> 
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn waits_for_missing_crds() {
-    let Some(server) = ApiServer::start_or_skip("waits_for_missing_crds") else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let operator = Operator::start(&server, "one", &[]);
-    let (status, reason) = operator.eventually("readiness names the missing CRDs", || {
+    let (status, reason) = eventually("readiness names the missing CRDs", || {
         operator.get("/readyz").filter(|(_, body)| body.contains("custom resource definitions are missing"))
     });
     assert_eq!(status, 503);
@@ -39,7 +40,7 @@ fn waits_for_missing_crds() {
     assert!(reason.contains("AlertDestination"), "{reason}");
     assert_eq!(operator.get("/healthz").unwrap().0, 200, "a waiting operator is live");
     let other = Operator::start(&server, "two", &[]);
-    other.eventually("the second replica waits too", || {
+    eventually("the second replica waits too", || {
         other.get("/readyz").filter(|(_, body)| body.contains("are missing"))
     });
     assert_eq!(other.stop().code(), Some(0), "a waiting operator stops cleanly");
@@ -51,7 +52,7 @@ fn waits_for_missing_crds() {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn waits_for_outdated_crds() {
-    let Some(server) = ApiServer::start_or_skip("waits_for_outdated_crds") else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     let mut older = kubectl.get("crd", "orchestrators.dragnet.dev").unwrap()["spec"]["versions"].take();
@@ -65,9 +66,9 @@ fn waits_for_outdated_crds() {
         let status = schema["properties"]["status"]["properties"].as_object()?;
         (!status.contains_key("recovery")).then_some(())
     };
-    eventually("the older schema is published", Deadline::after(TIMEOUT), || Ok(is_published())).unwrap();
+    eventually("the older schema is published", is_published);
     let operator = Operator::start(&server, "one", &[]);
-    let (status, reason) = operator.eventually("readiness names the outdated CRD", || {
+    let (status, reason) = eventually("readiness names the outdated CRD", || {
         operator.get("/readyz").filter(|(_, body)| body.contains("older than this operator"))
     });
     assert_eq!(status, 503);
@@ -79,14 +80,13 @@ fn waits_for_outdated_crds() {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn an_orchestrator_gets_its_objects_and_a_status() {
-    let Some(server) = ApiServer::start_or_skip("an_orchestrator_gets_its_objects_and_a_status") else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
-    let operator = Operator::start(&server, "one", &[]);
+    let _operator = Operator::start(&server, "one", &[]);
     kubectl.apply(ORCHESTRATOR).unwrap();
 
-    let set =
-        operator.eventually("there is a StatefulSet", || kubectl.try_get("statefulset", "main-orchestrator").ok()?);
+    let set = eventually("there is a StatefulSet", || kubectl.try_get("statefulset", "main-orchestrator").ok()?);
     assert_eq!(set["spec"]["replicas"], 3);
     assert_eq!(set["spec"]["podManagementPolicy"], "Parallel");
     assert_eq!(set["spec"]["updateStrategy"]["type"], "OnDelete");
@@ -97,16 +97,16 @@ fn an_orchestrator_gets_its_objects_and_a_status() {
         ("serviceaccount", "main-orchestrator"),
         ("poddisruptionbudget", "main-orchestrator"),
     ] {
-        operator.eventually(&format!("there is {kind} {name}"), || kubectl.try_get(kind, name).ok()?);
+        eventually(&format!("there is {kind} {name}"), || kubectl.try_get(kind, name).ok()?);
     }
-    let orchestrator = operator.eventually("there is a status", || {
+    let orchestrator = eventually("there is a status", || {
         let orchestrator = kubectl.get("orchestrator", "main").ok()?;
         condition(&orchestrator, "Ready").is_some().then_some(orchestrator)
     });
     assert_eq!(condition(&orchestrator, "Ready").unwrap(), ("False".to_owned(), "WaitingForPods".to_owned()));
     assert_eq!(condition(&orchestrator, "QuorumHealthy").unwrap().0, "Unknown");
     assert_eq!(orchestrator["status"]["observedGeneration"], 1);
-    let found = operator.eventually("an Event is published", || {
+    let found = eventually("an Event is published", || {
         let events = kubectl.list("events.events.k8s.io", None).ok()?;
         events.into_iter().find(|event| event["reason"] == "Created" && event["regarding"]["name"] == "main")
     });
@@ -116,27 +116,26 @@ fn an_orchestrator_gets_its_objects_and_a_status() {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn drift_is_corrected_and_foreign_fields_are_kept() {
-    let test = "drift_is_corrected_and_foreign_fields_are_kept";
-    let Some(server) = ApiServer::start_or_skip(test) else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
-    let operator = Operator::start(&server, "one", &[]);
+    let _operator = Operator::start(&server, "one", &[]);
     kubectl.apply(ORCHESTRATOR).unwrap();
-    operator.eventually("there is a Service", || kubectl.try_get("service", "main-orchestrator").ok()?);
+    eventually("there is a Service", || kubectl.try_get("service", "main-orchestrator").ok()?);
 
     let change = json!({
         "metadata": { "annotations": { "team": "theirs" } },
         "spec": { "selector": { "app.kubernetes.io/instance": "other" } }
     });
     kubectl.patch("service", "main-orchestrator", &change).unwrap();
-    let service = operator.eventually("the selector is restored", || {
+    let service = eventually("the selector is restored", || {
         let service = kubectl.get("service", "main-orchestrator").ok()?;
         (service["spec"]["selector"]["app.kubernetes.io/instance"] == "main").then_some(service)
     });
     assert_eq!(service["metadata"]["annotations"]["team"], "theirs", "a foreign annotation is kept");
 
     kubectl.run(&["delete", "poddisruptionbudget", "main-orchestrator"]).unwrap();
-    operator.eventually("the PodDisruptionBudget is recreated", || {
+    eventually("the PodDisruptionBudget is recreated", || {
         kubectl.try_get("poddisruptionbudget", "main-orchestrator").ok()?
     });
 }
@@ -144,7 +143,7 @@ fn drift_is_corrected_and_foreign_fields_are_kept() {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn name_conflict_is_reported_and_the_object_is_untouched() {
-    let Some(server) = ApiServer::start_or_skip("name_conflict_is_reported_and_the_object_is_untouched") else {
+    let Some(server) = ApiServer::start_or_skip() else {
         return;
     };
     let kubectl = server.kubectl();
@@ -156,9 +155,9 @@ metadata: {name: main-orchestrator, namespace: default}
 spec: {ports: [{port: 80}], selector: {app: theirs}}
 ";
     kubectl.apply(theirs).unwrap();
-    let operator = Operator::start(&server, "one", &[]);
+    let _operator = Operator::start(&server, "one", &[]);
     kubectl.apply(ORCHESTRATOR).unwrap();
-    let orchestrator = operator.eventually("the status reports the problem", || {
+    let orchestrator = eventually("the status reports the problem", || {
         let orchestrator = kubectl.get("orchestrator", "main").ok()?;
         (condition(&orchestrator, "Degraded")? == ("True".to_owned(), "NameTaken".to_owned())).then_some(orchestrator)
     });
@@ -178,15 +177,14 @@ fn identity_flags(object: &Value) -> Vec<String> {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn new_cluster_is_strict_and_existing_cluster_stays_open() {
-    let test = "new_cluster_is_strict_and_existing_cluster_stays_open";
-    let Some(server) = ApiServer::start_or_skip(test) else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     let set = |name: &str| kubectl.try_get("statefulset", &format!("{name}-orchestrator")).ok()?;
     let before = Operator::start(&server, "one", &[("DRAGNET_DEFAULT_ACCESS", "open")]);
     kubectl.apply(ORCHESTRATOR).unwrap();
-    assert_eq!(identity_flags(&before.eventually("there is a StatefulSet", || set("main"))), [""; 0]);
-    before.eventually("the mode is recorded in the status", || {
+    assert_eq!(identity_flags(&eventually("there is a StatefulSet", || set("main"))), [""; 0]);
+    eventually("the mode is recorded in the status", || {
         kubectl.get("orchestrator", "main").ok()?["status"]["access"]["wanted"].as_str().map(str::to_owned)
     });
     before.stop();
@@ -195,14 +193,14 @@ fn new_cluster_is_strict_and_existing_cluster_stays_open() {
     let patch = ["patch", "orchestrator", "main", "--subresource=status", "--type=json", "--patch", &remove_access];
     kubectl.run(&patch).unwrap();
 
-    let operator = Operator::start(&server, "two", &[]);
+    let _operator = Operator::start(&server, "two", &[]);
     kubectl.apply(&ORCHESTRATOR.replace("name: main", "name: new")).unwrap();
     let worker = WORKER.replace("cores: 2", "cores: 2, orchestratorRef: {name: new}");
     kubectl.apply(&worker).unwrap();
-    let new = operator.eventually("the new cluster has a StatefulSet", || set("new"));
+    let new = eventually("the new cluster has a StatefulSet", || set("new"));
     assert_eq!(identity_flags(&new), ["--access=strict", "--identity=/etc/dragnet/identity/member"]);
-    let pool = operator
-        .eventually("its workers have a Deployment", || kubectl.try_get("deployment", "pool-scan-worker").ok()?);
+    let pool =
+        eventually("its workers have a Deployment", || kubectl.try_get("deployment", "pool-scan-worker").ok()?);
     assert_eq!(identity_flags(&pool), ["--identity=/etc/dragnet/identity"]);
     let secret = kubectl.get("secret", "dragnet-identities").unwrap();
     for key in ["ca.crt", "new.member.crt", "new.member.key", "new.admin.crt", "pool.worker.crt", "pool.worker.key"] {
@@ -214,23 +212,23 @@ fn new_cluster_is_strict_and_existing_cluster_stays_open() {
     assert!(owners.len() == 2 && owners.contains(&&json!("new")) && owners.contains(&&json!("pool")), "{owners:?}");
     let secured = |name: &str| condition(&kubectl.get("orchestrator", name).ok()?, "Secured");
     let expected = |status: &str, reason: &str| Some((status.to_owned(), reason.to_owned()));
-    operator.eventually("the old cluster is reported as open", || {
+    eventually("the old cluster is reported as open", || {
         (secured("main") == expected("False", "AccessNotChosen")).then_some(())
     });
-    operator.eventually("the new cluster is reported as secured", || {
+    eventually("the new cluster is reported as secured", || {
         (secured("new") == expected("True", "AsExpected")).then_some(())
     });
     assert_eq!(identity_flags(&set("main").unwrap()), [""; 0]);
 
     // The change completes without a rolling update, because this test has no pods.
     kubectl.patch("orchestrator", "main", &json!({ "spec": { "access": "strict" } })).unwrap();
-    operator.eventually("the cluster becomes strict", || {
+    eventually("the cluster becomes strict", || {
         let is_strict = identity_flags(&set("main")?).first().is_some_and(|word| word == "--access=strict");
         is_strict.then_some(())
     });
     // Removing the field does not open the cluster.
     kubectl.patch("orchestrator", "main", &json!({ "spec": { "access": null, "sessionTtl": "20s" } })).unwrap();
-    operator.eventually("the StatefulSet has the new setting", || {
+    eventually("the StatefulSet has the new setting", || {
         let ttl = "--session-ttl-ms=20000";
         set("main")?["spec"]["template"]["spec"]["containers"][0]["args"]
             .as_array()?
@@ -243,19 +241,18 @@ fn new_cluster_is_strict_and_existing_cluster_stays_open() {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn recreated_cluster_gets_new_certificates_and_keeps_its_keyring() {
-    let test = "recreated_cluster_gets_new_certificates_and_keeps_its_keyring";
-    let Some(server) = ApiServer::start_or_skip(test) else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
-    let operator = Operator::start(&server, "one", &[]);
+    let _operator = Operator::start(&server, "one", &[]);
     let mut keyrings = Vec::new();
     for _ in 0..2 {
         kubectl.apply(ORCHESTRATOR).unwrap();
-        operator.eventually("its members have certificates", || {
+        eventually("its members have certificates", || {
             let secret = kubectl.try_get("secret", "dragnet-identities").ok()??;
             secret["data"]["main.member.crt"].is_string().then_some(())
         });
-        keyrings.push(operator.eventually("there is a keyring", || kubectl.try_get("secret", "dragnet-keyring").ok()?));
+        keyrings.push(eventually("there is a keyring", || kubectl.try_get("secret", "dragnet-keyring").ok()?));
         kubectl.run(&["delete", "orchestrator", "main"]).unwrap();
         // Simulate Kubernetes' garbage collector.
         kubectl.run(&["delete", "secret", "dragnet-identities"]).unwrap();
@@ -267,7 +264,7 @@ fn recreated_cluster_gets_new_certificates_and_keeps_its_keyring() {
     let old = &keyrings[0]["data"]["current.key"];
     kubectl.patch("secret", "dragnet-keyring", &json!({ "data": { "old.key": old, "current.key": null } })).unwrap();
     kubectl.apply(ORCHESTRATOR).unwrap();
-    let rotated = operator.eventually("there is a new key", || {
+    let rotated = eventually("there is a new key", || {
         Some(kubectl.get("secret", "dragnet-keyring").ok()?["data"].take()).filter(|it| it["current.key"].is_string())
     });
     assert!(rotated["old.key"] == *old && rotated["current.key"] != *old, "{rotated}");
@@ -278,7 +275,7 @@ fn recreated_cluster_gets_new_certificates_and_keeps_its_keyring() {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn orphaned_objects_are_adopted() {
-    let Some(server) = ApiServer::start_or_skip("orphaned_objects_are_adopted") else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     let objects = [
@@ -291,7 +288,7 @@ fn orphaned_objects_are_adopted() {
     ];
     let before = Operator::start(&server, "one", &[]);
     kubectl.apply(ORCHESTRATOR).unwrap();
-    before.eventually("there is a StatefulSet", || kubectl.try_get("statefulset", "main-orchestrator").ok()?);
+    eventually("there is a StatefulSet", || kubectl.try_get("statefulset", "main-orchestrator").ok()?);
     before.stop();
     kubectl.run(&["delete", "orchestrator", "main"]).unwrap();
     for (kind, name) in objects {
@@ -299,21 +296,20 @@ fn orphaned_objects_are_adopted() {
     }
 
     kubectl.apply(ORCHESTRATOR).unwrap();
-    let operator = Operator::start(&server, "two", &[]);
+    let _operator = Operator::start(&server, "two", &[]);
     let owner = kubectl.get("orchestrator", "main").unwrap()["metadata"]["uid"].clone();
     for (kind, name) in objects {
-        operator.eventually(&format!("{kind} {name} has an owner"), || {
+        eventually(&format!("{kind} {name} has an owner"), || {
             let object = kubectl.get(kind, name).ok()?;
             (object["metadata"]["ownerReferences"][0]["uid"] == owner).then_some(())
         });
     }
-    assert!(wait_for_event(&operator, &kubectl, "main", "Adopted").contains("was adopted"));
+    assert!(wait_for_event(&kubectl, "main", "Adopted").contains("was adopted"));
 }
 
 /// Creates the first PVC, as the StatefulSet controller would.
-fn claim_first_volume(operator: &Operator, kubectl: &Kubectl) {
-    let set =
-        operator.eventually("there is a StatefulSet", || kubectl.try_get("statefulset", "main-orchestrator").ok()?);
+fn claim_first_volume(kubectl: &Kubectl) {
+    let set = eventually("there is a StatefulSet", || kubectl.try_get("statefulset", "main-orchestrator").ok()?);
     let claim = &set["spec"]["volumeClaimTemplates"][0];
     let claim = json!({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim", "spec": claim["spec"],
@@ -325,13 +321,12 @@ fn claim_first_volume(operator: &Operator, kubectl: &Kubectl) {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn unbound_claim_is_recreated_with_the_corrected_size() {
-    let test = "unbound_claim_is_recreated_with_the_corrected_size";
-    let Some(server) = ApiServer::start_or_skip(test) else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
-    let operator = Operator::start(&server, "one", &[]);
+    let _operator = Operator::start(&server, "one", &[]);
     kubectl.apply(&ORCHESTRATOR.replace("replicas: 3", "replicas: 3, volume: {size: 100Ti}")).unwrap();
-    claim_first_volume(&operator, &kubectl);
+    claim_first_volume(&kubectl);
     let size = json!({ "spec": { "resources": { "requests": { "storage": "10Gi" } } } });
     let rejection = kubectl.patch("pvc", "data-main-orchestrator-0", &size).unwrap_err().to_string();
     assert!(rejection.contains("immutable"), "an unbound PVC should be immutable: {rejection}");
@@ -341,30 +336,29 @@ fn unbound_claim_is_recreated_with_the_corrected_size() {
         let object = kubectl.try_get(kind, name).ok()?;
         object.is_none_or(|object| object["metadata"]["deletionTimestamp"].is_string()).then_some(())
     };
-    operator.eventually("the StatefulSet is deleted", || is_deleted("statefulset", "main-orchestrator"));
+    eventually("the StatefulSet is deleted", || is_deleted("statefulset", "main-orchestrator"));
     // Simulate the garbage collector.
     kubectl.patch("statefulset", "main-orchestrator", &json!({ "metadata": { "finalizers": null } })).unwrap();
-    operator.eventually("the PVC is deleted", || is_deleted("pvc", "data-main-orchestrator-0"));
+    eventually("the PVC is deleted", || is_deleted("pvc", "data-main-orchestrator-0"));
 }
 
 /// Reverts a mistyped size under the API server's real validation rules.
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn failed_expansion_can_be_reverted() {
-    let test = "failed_expansion_can_be_reverted";
-    let Some(server) = ApiServer::start_or_skip(test) else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
-    let operator = Operator::start(&server, "one", &[]);
+    let _operator = Operator::start(&server, "one", &[]);
     kubectl.apply(&ORCHESTRATOR.replace("replicas: 3", "replicas: 3, volume: {size: 100Ti}")).unwrap();
-    claim_first_volume(&operator, &kubectl);
+    claim_first_volume(&kubectl);
     let status = json!({ "status": {
         "phase": "Bound", "capacity": { "storage": "1Gi" },
         "conditions": [{ "type": "ControllerResizeError", "status": "True", "message": "16 TiB are the most" }]
     }});
     let patch = ["patch", "pvc", "data-main-orchestrator-0", "--subresource=status", "--patch", &status.to_string()];
     kubectl.run(&patch).unwrap();
-    let orchestrator = operator.eventually("the status reports the problem", || {
+    let orchestrator = eventually("the status reports the problem", || {
         let orchestrator = kubectl.get("orchestrator", "main").ok()?;
         (condition(&orchestrator, "Degraded")?.1 == "ResizeRefused").then_some(orchestrator)
     });
@@ -372,7 +366,7 @@ fn failed_expansion_can_be_reverted() {
     assert_eq!(orchestrator["status"]["volumeCapacity"], "1Gi");
 
     kubectl.patch("orchestrator", "main", &json!({ "spec": { "volume": { "size": "1Gi" } } })).unwrap();
-    let claim = operator.eventually("the PVC's request is lowered", || {
+    let claim = eventually("the PVC's request is lowered", || {
         let claim = kubectl.get("pvc", "data-main-orchestrator-0").ok()?;
         (claim["spec"]["resources"]["requests"]["storage"] != "100Ti").then_some(claim)
     });
@@ -384,8 +378,7 @@ fn failed_expansion_can_be_reverted() {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn unparsable_object_does_not_block_others() {
-    let test = "unparsable_object_does_not_block_others";
-    let Some(server) = ApiServer::start_or_skip(test) else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     // Simulate an object stored under an older, less strict CRD.
@@ -395,27 +388,26 @@ fn unparsable_object_does_not_block_others() {
     }]}});
     kubectl.patch("crd", "orchestrators.dragnet.dev", &lax).unwrap();
     let bad = ORCHESTRATOR.replace("name: main", "name: bad").replace("replicas: 3", "replicas: three");
-    let operator = Operator::start(&server, "one", &[]);
-    operator.eventually("the lax CRD takes effect", || kubectl.apply(&bad).ok());
+    let _operator = Operator::start(&server, "one", &[]);
+    eventually("the lax CRD takes effect", || kubectl.apply(&bad).ok());
     kubectl.apply(ORCHESTRATOR).unwrap();
-    let bad = operator.eventually("the invalid resource is reported", || {
+    let bad = eventually("the invalid resource is reported", || {
         let bad = kubectl.get("orchestrator", "bad").ok()?;
         (condition(&bad, "Degraded")? == ("True".to_owned(), "InvalidSpec".to_owned())).then_some(bad)
     });
     assert!(bad["status"]["conditions"].to_string().contains("three"), "{bad}");
-    operator
-        .eventually("the valid resource is reconciled", || kubectl.try_get("statefulset", "main-orchestrator").ok()?);
+    eventually("the valid resource is reconciled", || kubectl.try_get("statefulset", "main-orchestrator").ok()?);
 }
 
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn a_scan_worker_gets_pods_and_follows_kubectl_scale() {
-    let Some(server) = ApiServer::start_or_skip("a_scan_worker_gets_pods_and_follows_kubectl_scale") else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
-    let operator = Operator::start(&server, "one", &[]);
+    let _operator = Operator::start(&server, "one", &[]);
     kubectl.apply(WORKER).unwrap();
-    let worker = operator.eventually("the missing reference is reported", || {
+    let worker = eventually("the missing reference is reported", || {
         let worker = kubectl.get("scanworker", "pool").ok()?;
         (condition(&worker, "Degraded")?.1 == "ReferenceNotFound").then_some(worker)
     });
@@ -425,9 +417,9 @@ fn a_scan_worker_gets_pods_and_follows_kubectl_scale() {
     let replicas = |wanted: i64| {
         kubectl.try_get("deployment", "pool-scan-worker").ok()??["spec"]["replicas"].as_i64().filter(|it| *it == wanted)
     };
-    operator.eventually("the Deployment has 2 replicas", || replicas(2));
+    eventually("the Deployment has 2 replicas", || replicas(2));
     kubectl.run(&["scale", "scanworker", "pool", "--replicas=5"]).unwrap();
-    operator.eventually("the Deployment has 5 replicas", || replicas(5));
+    eventually("the Deployment has 5 replicas", || replicas(5));
     let scale = kubectl.run(&["get", "--raw", "/apis/dragnet.dev/v1alpha1/namespaces/default/scanworkers/pool/scale"]);
     let scale: Value = serde_json::from_str(&scale.unwrap()).unwrap();
     assert_eq!(
@@ -448,8 +440,8 @@ spec:
 ";
 
 /// Waits until the status shows that this generation is paused.
-fn wait_until_paused(operator: &Operator, kubectl: &Kubectl, kind: &str, name: &str, generation: i64) {
-    operator.eventually(&format!("{kind} {name} is paused"), || {
+fn wait_until_paused(kubectl: &Kubectl, kind: &str, name: &str, generation: i64) {
+    eventually(&format!("{kind} {name} is paused"), || {
         let object = kubectl.get(kind, name).ok()?;
         let is_paused = condition(&object, "Paused")? == ("True".to_owned(), "PausedBySpec".to_owned());
         (is_paused && object["status"]["observedGeneration"] == generation).then_some(())
@@ -457,8 +449,8 @@ fn wait_until_paused(operator: &Operator, kubectl: &Kubectl, kind: &str, name: &
 }
 
 /// Waits for an Event about the object, and returns its note.
-fn wait_for_event(operator: &Operator, kubectl: &Kubectl, name: &str, reason: &str) -> String {
-    operator.eventually(&format!("{name} has an Event with reason {reason}"), || {
+fn wait_for_event(kubectl: &Kubectl, name: &str, reason: &str) -> String {
+    eventually(&format!("{name} has an Event with reason {reason}"), || {
         let events = kubectl.list("events.events.k8s.io", None).ok()?;
         let found = events.into_iter().find(|event| event["reason"] == reason && event["regarding"]["name"] == name)?;
         found["note"].as_str().map(str::to_owned)
@@ -468,64 +460,63 @@ fn wait_for_event(operator: &Operator, kubectl: &Kubectl, name: &str, reason: &s
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn paused_scan_worker_is_not_reconciled() {
-    let Some(server) = ApiServer::start_or_skip("paused_scan_worker_is_not_reconciled") else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
-    let operator = Operator::start(&server, "one", &[]);
+    let _operator = Operator::start(&server, "one", &[]);
     kubectl.apply(&[ORCHESTRATOR, WORKER].join("---\n")).unwrap();
     let deployment = || kubectl.try_get("deployment", "pool-scan-worker").ok()?;
-    let before = operator.eventually("there is a Deployment", deployment);
-    assert!(wait_for_event(&operator, &kubectl, "pool", "Created").contains("2 pods"));
+    let before = eventually("there is a Deployment", deployment);
+    assert!(wait_for_event(&kubectl, "pool", "Created").contains("2 pods"));
 
     let generation = kubectl.get("scanworker", "pool").unwrap()["metadata"]["generation"].as_i64().unwrap();
     kubectl.patch("scanworker", "pool", &json!({ "spec": { "paused": true, "replicas": 5, "cores": 4 } })).unwrap();
-    wait_until_paused(&operator, &kubectl, "scanworker", "pool", generation + 1);
-    wait_for_event(&operator, &kubectl, "pool", "PausedBySpec");
+    wait_until_paused(&kubectl, "scanworker", "pool", generation + 1);
+    wait_for_event(&kubectl, "pool", "PausedBySpec");
     assert_eq!(deployment().unwrap()["spec"], before["spec"]);
     kubectl.run(&["delete", "deployment", "pool-scan-worker"]).unwrap();
     kubectl.patch("scanworker", "pool", &json!({ "spec": { "replicas": 6 } })).unwrap();
-    wait_until_paused(&operator, &kubectl, "scanworker", "pool", generation + 2);
+    wait_until_paused(&kubectl, "scanworker", "pool", generation + 2);
     assert_eq!(deployment(), None, "a deleted Deployment is not recreated while paused");
 
     kubectl.patch("scanworker", "pool", &json!({ "spec": { "paused": false } })).unwrap();
-    let after = operator.eventually("the Deployment is recreated", deployment);
+    let after = eventually("the Deployment is recreated", deployment);
     assert_eq!(after["spec"]["replicas"], 6);
 }
 
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn paused_dataset_is_not_reconciled() {
-    let Some(server) = ApiServer::start_or_skip("paused_dataset_is_not_reconciled") else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
-    let operator = Operator::start(&server, "one", &[]);
+    let _operator = Operator::start(&server, "one", &[]);
     kubectl.apply(DATASET).unwrap();
     let set = || kubectl.try_get("statefulset", "known-kv").ok()?;
     let jobs = || {
         let jobs = kubectl.list("jobs", None).unwrap();
         jobs.iter().map(|job| job["metadata"]["name"].as_str().unwrap().to_owned()).collect::<Vec<_>>()
     };
-    let before = operator.eventually("there is a StatefulSet", set);
-    assert!(wait_for_event(&operator, &kubectl, "known", "BuildStarted").contains("spec.source"));
+    let before = eventually("there is a StatefulSet", set);
+    assert!(wait_for_event(&kubectl, "known", "BuildStarted").contains("spec.source"));
     let built = jobs();
     assert_eq!(built.len(), 1);
 
     let generation = kubectl.get("batchdataset", "known").unwrap()["metadata"]["generation"].as_i64().unwrap();
     let change = json!({ "spec": { "paused": true, "replicas": 1, "source": { "revision": "again" } } });
     kubectl.patch("batchdataset", "known", &change).unwrap();
-    wait_until_paused(&operator, &kubectl, "batchdataset", "known", generation + 1);
+    wait_until_paused(&kubectl, "batchdataset", "known", generation + 1);
     assert_eq!((&set().unwrap()["spec"], jobs()), (&before["spec"], built.clone()), "no build starts while paused");
 
     kubectl.patch("batchdataset", "known", &json!({ "spec": { "paused": false } })).unwrap();
-    operator.eventually("there are fewer servers", || (set()?["spec"]["replicas"] == 2).then_some(()));
-    operator.eventually("the new revision is built", || jobs().iter().any(|job| !built.contains(job)).then_some(()));
+    eventually("there are fewer servers", || (set()?["spec"]["replicas"] == 2).then_some(()));
+    eventually("the new revision is built", || jobs().iter().any(|job| !built.contains(job)).then_some(()));
 }
 
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn api_server_error_appears_in_the_dataset_status() {
-    let test = "api_server_error_appears_in_the_dataset_status";
-    let Some(server) = ApiServer::start_or_skip(test) else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     // Register a webhook at an address where nothing listens. Writes then fail with a server error rather than a
@@ -540,15 +531,15 @@ fn api_server_error_appears_in_the_dataset_status() {
         }],
     });
     kubectl.apply(&broken.to_string()).unwrap();
-    let operator = Operator::start(&server, "one", &[]);
+    let _operator = Operator::start(&server, "one", &[]);
     kubectl.apply(DATASET).unwrap();
-    let dataset = operator.eventually("the status reports the problem", || {
+    let dataset = eventually("the status reports the problem", || {
         let dataset = kubectl.get("batchdataset", "known").ok()?;
         (condition(&dataset, "Degraded")? == ("True".to_owned(), "ApiRefused".to_owned())).then_some(dataset)
     });
     assert!(dataset["status"]["conditions"].to_string().contains("broken.example.com"), "{dataset}");
     kubectl.run(&["delete", "validatingwebhookconfiguration", "broken"]).unwrap();
-    operator.eventually("a running update continues", || {
+    eventually("a running update continues", || {
         let dataset = kubectl.get("batchdataset", "known").ok()?;
         (condition(&dataset, "Degraded")?.0 == "False").then_some(())
     });
@@ -557,13 +548,13 @@ fn api_server_error_appears_in_the_dataset_status() {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn standby_replica_takes_over() {
-    let Some(server) = ApiServer::start_or_skip("standby_replica_takes_over") else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     let first = Operator::start(&server, "one", &[]);
     first.wait_until_leading();
     let second = Operator::start(&server, "two", &[]);
-    second.eventually("the standby replica is ready", || second.get("/readyz").filter(|(status, _)| *status == 200));
+    eventually("the standby replica is ready", || second.get("/readyz").filter(|(status, _)| *status == 200));
     assert!(!second.is_leader());
     assert_eq!(first.stop().code(), Some(0));
     second.wait_until_leading();
@@ -574,7 +565,7 @@ fn standby_replica_takes_over() {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn replica_exits_when_it_loses_the_lease() {
-    let Some(server) = ApiServer::start_or_skip("replica_exits_when_it_loses_the_lease") else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     let mut operator = Operator::start(&server, "one", &[]);
@@ -590,16 +581,16 @@ fn replica_exits_when_it_loses_the_lease() {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn idle_reconciles_make_no_api_requests() {
-    let Some(server) = ApiServer::start_or_skip("idle_reconciles_make_no_api_requests") else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     let operator = Operator::start(&server, "one", &[]);
     kubectl.apply(&[ORCHESTRATOR, DATASET].join("---\n")).unwrap();
-    operator.eventually("there is a PodDisruptionBudget", || {
+    eventually("there is a PodDisruptionBudget", || {
         kubectl.try_get("poddisruptionbudget", "main-orchestrator").ok()?
     });
     // No node runs the server, so it never becomes ready.
-    let set = operator.eventually("there is a StatefulSet", || kubectl.try_get("statefulset", "known-kv").ok()?);
+    let set = eventually("there is a StatefulSet", || kubectl.try_get("statefulset", "known-kv").ok()?);
     let mut metadata = set["spec"]["template"]["metadata"].clone();
     metadata["name"] = "known-kv-0".into();
     let containers = json!([{ "name": "kv-server", "image": "dragnet:test" }]);
@@ -619,7 +610,7 @@ fn idle_reconciles_make_no_api_requests() {
     };
     // The operator keeps reconciling, because the pods never become ready. These reconciles must make no API requests.
     let mut settled = counts().unwrap();
-    operator.eventually("each resource is reconciled 3 times without an API request", || {
+    eventually("each resource is reconciled 3 times without an API request", || {
         let now = counts()?;
         if now.1 != settled.1 {
             settled = now;

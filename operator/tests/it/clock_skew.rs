@@ -3,6 +3,7 @@
 use std::{path::Path, process::Command};
 
 use testcluster::{ApiServer, Kubectl};
+use testkit::eventually;
 
 use crate::process::{OPERATOR_NAMESPACE, Operator, install_crds};
 
@@ -24,8 +25,7 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn clock_skew_does_not_affect_leader_election() {
-    let test = "clock_skew_does_not_affect_leader_election";
-    let Some(server) = ApiServer::start_or_skip(test) else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     let dir = tempfile::tempdir().unwrap();
@@ -56,10 +56,10 @@ fn clock_skew_does_not_affect_leader_election() {
 
 /// Waits until a replica is on standby and the holder has since renewed twice.
 fn assert_keeps_leading(standby: &Operator, kubectl: &Kubectl, holder: &str) {
-    standby.eventually("the replica is on standby", || standby.get("/readyz").filter(|(status, _)| *status == 200));
+    eventually("the replica is on standby", || standby.get("/readyz").filter(|(status, _)| *status == 200));
     let mut last = renew_time(kubectl);
     for _ in 0..2 {
-        last = standby.eventually("the holder renews", || Some(renew_time(kubectl)).filter(|now| *now != last));
+        last = eventually("the holder renews", || Some(renew_time(kubectl)).filter(|now| *now != last));
         let lease = kubectl.in_namespace(OPERATOR_NAMESPACE).get("lease", "dragnet-operator").unwrap();
         assert!(lease["spec"]["holderIdentity"].as_str().unwrap().starts_with(holder), "{lease}");
     }

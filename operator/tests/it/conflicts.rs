@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use testcluster::{ApiServer, Kubectl};
+use testkit::eventually;
 
 use crate::process::{Operator, install_crds};
 
@@ -23,20 +24,19 @@ spec: {selector: {app.kubernetes.io/instance: other}}
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn operator_reclaims_its_fields_from_another_manager() {
-    let test = "operator_reclaims_its_fields_from_another_manager";
-    let Some(server) = ApiServer::start_or_skip(test) else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
-    let operator = Operator::start(&server, "one", &[]);
+    let _operator = Operator::start(&server, "one", &[]);
     kubectl.apply(ORCHESTRATOR).unwrap();
-    operator.eventually("there is a Service", || kubectl.try_get("service", "main-orchestrator").ok()?);
+    eventually("there is a Service", || kubectl.try_get("service", "main-orchestrator").ok()?);
 
     let rejection = apply_as_other(&kubectl, &[]).unwrap_err();
     assert!(rejection.contains("conflict with \"dragnet-operator\""), "{rejection}");
     assert!(rejection.contains(".spec.selector"), "{rejection}");
 
     apply_as_other(&kubectl, &["--force-conflicts"]).unwrap();
-    let service = operator.eventually("the selector is restored", || {
+    let service = eventually("the selector is restored", || {
         let service = kubectl.get("service", "main-orchestrator").ok()?;
         (service["spec"]["selector"]["app.kubernetes.io/instance"] == "main").then_some(service)
     });

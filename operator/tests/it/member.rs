@@ -2,15 +2,16 @@
 
 use std::{
     path::Path,
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
 };
 
 use serde_json::{Value, json};
-use testcluster::{ApiServer, Checkout, Kubectl};
+use testcluster::{ApiServer, Kubectl, S3Server};
+use testkit::{Process, eventually, workspace_program};
 
 use crate::{
     api::condition,
-    process::{Operator, free_port, install_crds},
+    process::{Operator, install_crds},
     user_certs::path_with_kubectl,
 };
 
@@ -19,59 +20,27 @@ const ADDRESSES: [&str; 3] = ["127.76.1.1", "127.76.1.2", "127.76.1.3"];
 /// Advertised address of the first pod of the Orchestrator `main`.
 const FIRST: &str = "main-orchestrator-0.main-orchestrator-peers.default.svc:7601";
 
-/// Killed when dropped.
-struct Program(Child);
-
-impl Program {
-    fn start(command: &mut Command) -> Self {
-        let quiet = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        Self(quiet.spawn().unwrap())
-    }
-
-    /// Starts an S3 server on a directory, with the bucket `dragnet`.
-    fn storage(dir: &Path, address: &str) -> Self {
-        let program = Checkout::find().unwrap().s3_server().unwrap();
-        std::fs::create_dir_all(dir.join("dragnet")).unwrap();
-        let options = ["--port", address, "--access", "keeper", "--secret", "kept-secret", "posix"];
-        Self::start(Command::new(program).args(options).arg(dir))
-    }
-
-    /// Starts a member that listens on `address` and advertises `advertise`.
-    fn member(dir: &Path, storage: &str, address: &str, advertise: &str, more: &[String]) -> Self {
-        let program = Path::new(env!("CARGO_BIN_EXE_operator")).with_file_name("orchestrator");
-        assert!(program.is_file(), "orchestrator is not built: cargo build --release");
-        Self::start(
-            Command::new(program)
-                .arg(format!("--dir={}", dir.join("data").display()))
-                .arg(format!("--listen={address}:7601"))
-                .arg(format!("--advertise={advertise}"))
-                .arg(format!("--storage=file://{}", dir.join("objects").display()))
-                .arg("--await-role")
-                .args(more)
-                .env("AWS_ENDPOINT", format!("http://{storage}"))
-                .envs([("AWS_ACCESS_KEY_ID", "keeper"), ("AWS_SECRET_ACCESS_KEY", "kept-secret")])
-                .envs([("AWS_ALLOW_HTTP", "true"), ("AWS_REGION", "us-east-1")]),
-        )
-    }
-}
-
-impl Drop for Program {
-    fn drop(&mut self) {
-        drop(self.0.kill());
-        drop(self.0.wait());
-    }
+/// Returns the command for a member that listens on `address` and advertises `advertise`.
+fn member(dir: &Path, address: &str, advertise: &str) -> Command {
+    let mut command = Command::new(workspace_program("orchestrator"));
+    command
+        .arg(format!("--dir={}", dir.join("data").display()))
+        .arg(format!("--listen={address}:7601"))
+        .arg(format!("--advertise={advertise}"))
+        .arg(format!("--storage=file://{}", dir.join("objects").display()))
+        .arg("--await-role");
+    command
 }
 
 /// Applies the Orchestrator `main`, and creates its pod as if it were running at `address`.
-fn make_pod(operator: &Operator, kubectl: &Kubectl, address: &str) {
+fn make_pod(kubectl: &Kubectl, address: &str) {
     let orchestrator = json!({
         "apiVersion": "dragnet.dev/v1alpha1", "kind": "Orchestrator",
         "metadata": { "name": "main", "namespace": "default" },
         "spec": { "replicas": 1, "storage": { "url": "s3://dragnet/objects" } }
     });
     kubectl.apply(&orchestrator.to_string()).unwrap();
-    let set =
-        operator.eventually("there is a StatefulSet", || kubectl.try_get("statefulset", "main-orchestrator").ok()?);
+    let set = eventually("there is a StatefulSet", || kubectl.try_get("statefulset", "main-orchestrator").ok()?);
     let mut metadata = set["spec"]["template"]["metadata"].clone();
     metadata["name"] = "main-orchestrator-0".into();
     let containers = json!([{ "name": "orchestrator", "image": "dragnet:test" }]);
@@ -84,24 +53,22 @@ fn make_pod(operator: &Operator, kubectl: &Kubectl, address: &str) {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn paused_orchestrator_is_still_backed_up() {
-    let test = "paused_orchestrator_is_still_backed_up";
-    let Some(server) = ApiServer::start_or_skip(test) else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
-    let operator = Operator::start(&server, "one", &[("DRAGNET_DEFAULT_ACCESS", "open")]);
+    let _operator = Operator::start(&server, "one", &[("DRAGNET_DEFAULT_ACCESS", "open")]);
     let dir = tempfile::tempdir().unwrap();
-    let address = format!("127.0.0.1:{}", free_port());
-    let _storage = Program::storage(&dir.path().join("s3"), &address);
-    let _member = Program::member(dir.path(), &address, ADDRESSES[0], FIRST, &[]);
-    make_pod(&operator, &kubectl, ADDRESSES[0]);
-    operator.eventually("the cluster is bootstrapped", || {
+    let Some(storage) = S3Server::start_or_skip("dragnet") else { return };
+    let _member = Process::spawn(member(dir.path(), ADDRESSES[0], FIRST).envs(storage.environment()));
+    make_pod(&kubectl, ADDRESSES[0]);
+    eventually("the cluster is bootstrapped", || {
         let orchestrator = kubectl.get("orchestrator", "main").ok()?;
         (condition(&orchestrator, "QuorumHealthy")?.0 == "True").then_some(())
     });
 
     let change = json!({ "spec": { "paused": true, "backup": { "url": "s3://dragnet/backups" } } });
     kubectl.patch("orchestrator", "main", &change).unwrap();
-    let orchestrator = operator.eventually("there is a backup", || {
+    let orchestrator = eventually("there is a backup", || {
         let orchestrator = kubectl.get("orchestrator", "main").ok()?;
         orchestrator["status"]["backup"]["lastUrl"].is_string().then_some(orchestrator)
     });
@@ -111,7 +78,7 @@ fn paused_orchestrator_is_still_backed_up() {
 
     let annotation = json!({ "metadata": { "annotations": { "dragnet.dev/backup": "before the upgrade" } } });
     kubectl.patch("orchestrator", "main", &annotation).unwrap();
-    let backup = operator.eventually("the requested backup is written", || {
+    let backup = eventually("the requested backup is written", || {
         let backup = kubectl.get("orchestrator", "main").ok()?["status"]["backup"].take();
         (backup["asked"] == "before the upgrade").then_some(backup)
     });
@@ -138,18 +105,17 @@ fn mount_identity(kubectl: &Kubectl, dir: &Path) {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn strict_cluster_bootstraps_and_requires_a_certificate() {
-    let test = "strict_cluster_bootstraps_and_requires_a_certificate";
-    let Some(server) = ApiServer::start_or_skip(test) else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
-    let operator = Operator::start(&server, "one", &[]);
+    let _operator = Operator::start(&server, "one", &[]);
     let dir = tempfile::tempdir().unwrap();
-    make_pod(&operator, &kubectl, ADDRESSES[2]);
+    make_pod(&kubectl, ADDRESSES[2]);
     let identity = dir.path().join("identity");
     mount_identity(&kubectl, &identity);
     let more = ["--access=strict".to_owned(), format!("--identity={}", identity.join("member").display())];
-    let _member = Program::member(dir.path(), "127.0.0.1:1", ADDRESSES[2], FIRST, &more);
-    operator.eventually("the cluster is bootstrapped", || {
+    let _member = Process::spawn(member(dir.path(), ADDRESSES[2], FIRST).args(more));
+    eventually("the cluster is bootstrapped", || {
         let orchestrator = kubectl.get("orchestrator", "main").ok()?;
         (condition(&orchestrator, "QuorumHealthy")?.0 == "True").then_some(())
     });
@@ -176,27 +142,25 @@ fn strict_cluster_bootstraps_and_requires_a_certificate() {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn other_member_at_a_reused_pod_ip_is_ignored() {
-    let test = "other_member_at_a_reused_pod_ip_is_ignored";
-    let Some(server) = ApiServer::start_or_skip(test) else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     let operator = Operator::start(&server, "one", &[("DRAGNET_DEFAULT_ACCESS", "open")]);
     let dir = tempfile::tempdir().unwrap();
     let other = FIRST.replace("main", "other");
-    let _member = Program::member(dir.path(), "127.0.0.1:1", ADDRESSES[1], &other, &[]);
+    let _member = Process::spawn(&mut member(dir.path(), ADDRESSES[1], &other));
     let listens = || std::net::TcpStream::connect((ADDRESSES[1], 7601)).ok();
-    operator.eventually("the member of another Orchestrator listens", listens);
-    make_pod(&operator, &kubectl, ADDRESSES[1]);
+    eventually("the member of another Orchestrator listens", listens);
+    make_pod(&kubectl, ADDRESSES[1]);
 
     let reconciles = || {
         let (_, text) = operator.get("/metrics")?;
         let line = text.lines().find(|line| line.contains("reconciles_total{kind=\"Orchestrator\"}"));
         line?.rsplit(' ').next()?.parse::<u64>().ok()
     };
-    let before = operator.eventually("the Orchestrator is reconciled", reconciles);
+    let before = eventually("the Orchestrator is reconciled", reconciles);
     // One reconcile chooses the ID, and one bootstraps the cluster.
-    operator
-        .eventually("the Orchestrator is reconciled several more times", || (reconciles()? > before + 3).then_some(()));
+    eventually("the Orchestrator is reconciled several more times", || (reconciles()? > before + 3).then_some(()));
     let orchestrator = kubectl.get("orchestrator", "main").unwrap();
     assert!(
         orchestrator["status"].get("clusterId").is_none(),

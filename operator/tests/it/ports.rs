@@ -5,16 +5,17 @@ use std::{
     io::{Read as _, Write as _},
     net::TcpStream,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::Command,
     sync::Arc,
 };
 
 use auth::{authority::Authority, credentials::Credentials, identity::Role, tls};
 use jiff::{SignedDuration, Timestamp};
-use testcluster::{ApiServer, Deadline, eventually};
+use testcluster::ApiServer;
+use testkit::{Process, TIMEOUT, eventually, free_port, workspace_program};
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned, pki_types::ServerName};
 
-use crate::process::{Operator, TIMEOUT, free_port, install_crds};
+use crate::process::{Operator, install_crds};
 
 const METRICS: &str = "a-token-for-metrics";
 const ADMIN: &str = "a-token-of-the-operator";
@@ -91,25 +92,8 @@ fn documentation_has_the_port_table() {
     );
 }
 
-/// Killed when dropped.
-struct Program(Child);
-
-impl Program {
-    /// Starts a program from Cargo's output directory.
-    fn start(name: &str, arguments: &[String], variables: &[(&str, &str)]) -> Self {
-        let program = Path::new(env!("CARGO_BIN_EXE_operator")).with_file_name(name);
-        assert!(program.is_file(), "{name} is not built: cargo build --release");
-        let mut command = Command::new(program);
-        command.args(arguments).envs(variables.iter().copied());
-        Self(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap())
-    }
-}
-
-impl Drop for Program {
-    fn drop(&mut self) {
-        drop(self.0.kill());
-        drop(self.0.wait());
-    }
+fn start(name: &str, arguments: &[String], variables: &[(&str, &str)]) -> Process {
+    Process::spawn(Command::new(workspace_program(name)).args(arguments).envs(variables.iter().copied()))
 }
 
 struct Caller {
@@ -193,7 +177,7 @@ fn exchange(port: u16, text: &str, caller: &Caller, authorities: Option<&Path>) 
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn each_port_serves_the_documented_clients() {
-    let Some(server) = ApiServer::start_or_skip("each_port_serves_the_documented_clients") else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     install_crds(&server.kubectl());
     let dir = tempfile::tempdir().unwrap();
     let at = |name: &str| dir.path().join(name);
@@ -230,7 +214,7 @@ fn each_port_serves_the_documented_clients() {
         let operator_env = [operator_env, &webhook_env[..]].concat();
         let operator = Operator::start(&server, &format!("guarded-{is_secured}"), &operator_env);
         let _programs = [
-            Program::start(
+            start(
                 "orchestrator",
                 &[
                     format!("--dir={}", path(&state)),
@@ -241,7 +225,7 @@ fn each_port_serves_the_documented_clients() {
                 ],
                 pod_env,
             ),
-            Program::start(
+            start(
                 "scan-worker",
                 &[
                     format!("--orchestrators={}", local(grpc)),
@@ -250,7 +234,7 @@ fn each_port_serves_the_documented_clients() {
                 ],
                 pod_env,
             ),
-            Program::start(
+            start(
                 "kv-server",
                 &[
                     format!("--dataset=file://{},name=known", path("versions")),
@@ -276,8 +260,8 @@ fn each_port_serves_the_documented_clients() {
         // The key-value server binds both ports before it responds on either.
         for (documented_port, _, _, audience) in TABLE.iter().filter(|row| row.3 != Audience::Users) {
             let authorities = (*audience == Audience::OverTls).then_some(trusted.as_path());
-            let responses = || Ok(http_status(port(*documented_port), "GET /healthz", anonymous, authorities));
-            eventually("the port responds", Deadline::after(TIMEOUT), responses).unwrap();
+            let responses = || http_status(port(*documented_port), "GET /healthz", anonymous, authorities);
+            eventually("the port responds", responses);
         }
         for (documented_port, program, requests, audience) in TABLE {
             let uses_tls = match audience {

@@ -1,30 +1,22 @@
 //! Runs the operator as a process against a dedicated API server.
 
 use std::{
-    fs::File,
-    io::{Read as _, Write as _},
-    net::TcpStream,
     path::{Path, PathBuf},
-    process::{Child, Command, ExitStatus, Stdio},
-    time::Duration,
+    process::{Command, ExitStatus},
 };
 
 use serde_json::Value;
 use tempfile::TempDir;
-use testcluster::{ApiServer, Checkout, Deadline, Kubectl, eventually};
-pub(crate) use testkit::free_port;
-
-/// A generous timeout, because test machines are busy.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
+use testcluster::{ApiServer, Checkout, Kubectl};
+use testkit::{Process, Signal, eventually, free_port, http};
 
 /// Namespace in which the chart installs the operator.
 pub(crate) const OPERATOR_NAMESPACE: &str = "dragnet-system";
 
 /// One operator replica with the chart's ServiceAccount, RBAC and environment. It is killed when dropped.
 pub(crate) struct Operator {
-    process: Child,
+    process: Process,
     http: u16,
-    log: PathBuf,
     _dir: TempDir,
 }
 
@@ -45,10 +37,10 @@ impl Operator {
 
     fn install(server: &ApiServer, name: &str, values: &[&str], variables: &[(&str, &str)]) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let log = dir.path().join("log");
         let http = free_port();
         let (kubeconfig, chart) = install(server, dir.path(), values);
-        let process = Command::new(env!("CARGO_BIN_EXE_operator"))
+        let mut command = Command::new(env!("CARGO_BIN_EXE_operator"));
+        command
             .envs(chart)
             .env("KUBECONFIG", kubeconfig)
             .env("DRAGNET_IMAGE", "dragnet:test")
@@ -56,25 +48,13 @@ impl Operator {
             .env("POD_NAME", name)
             .env("POD_NAMESPACE", OPERATOR_NAMESPACE)
             .env("DRAGNET_HTTP_LISTEN", format!("127.0.0.1:{http}"))
-            .envs(variables.iter().copied())
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(File::create(&log).unwrap())
-            .spawn()
-            .unwrap();
-        Self { process, http, log, _dir: dir }
+            .envs(variables.iter().copied());
+        Self { process: Process::spawn(&mut command), http, _dir: dir }
     }
 
     /// Returns the status and body of `GET path`, or `None` without a response.
     pub(crate) fn get(&self, path: &str) -> Option<(u16, String)> {
-        let mut stream = TcpStream::connect(("127.0.0.1", self.http)).ok()?;
-        stream.set_read_timeout(Some(Duration::from_secs(10))).ok()?;
-        let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).ok()?;
-        let mut response = String::new();
-        stream.read_to_string(&mut response).ok()?;
-        let (head, body) = response.split_once("\r\n\r\n")?;
-        Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
+        http::get(format!("127.0.0.1:{}", self.http), path)
     }
 
     /// Returns the port for health checks and metrics.
@@ -87,38 +67,21 @@ impl Operator {
     }
 
     pub(crate) fn wait_until_leading(&self) {
-        self.eventually("the operator is the leader", || self.is_leader().then_some(()));
-    }
-
-    /// Polls `check` until it returns a value. On timeout, prints the operator's log.
-    pub(crate) fn eventually<T>(&self, what: &str, mut check: impl FnMut() -> Option<T>) -> T {
-        let found = eventually(what, Deadline::after(TIMEOUT), || Ok(check()));
-        found.unwrap_or_else(|error| panic!("{error:#}; operator log:\n{}", self.log()))
+        eventually("the operator is the leader", || self.is_leader());
     }
 
     /// Stops the operator and waits for it to exit.
     pub(crate) fn stop(mut self) -> ExitStatus {
-        let id = self.process.id().to_string();
-        let status = Command::new("kill").args(["-TERM", &id]).status().unwrap();
-        assert!(status.success());
-        self.wait_for_exit()
+        self.process.stop(Signal::TERM)
     }
 
     /// Waits for the operator to exit by itself.
     pub(crate) fn wait_for_exit(&mut self) -> ExitStatus {
-        let process = &mut self.process;
-        eventually("the operator exits", Deadline::after(TIMEOUT), || Ok(process.try_wait()?)).unwrap()
+        self.process.wait()
     }
 
     pub(crate) fn log(&self) -> String {
-        std::fs::read_to_string(&self.log).unwrap_or_default()
-    }
-}
-
-impl Drop for Operator {
-    fn drop(&mut self) {
-        drop(self.process.kill());
-        drop(self.process.wait());
+        self.process.log()
     }
 }
 
@@ -138,7 +101,7 @@ fn install(server: &ApiServer, dir: &Path, values: &[&str]) -> (PathBuf, Vec<(St
     let user = format!("system:serviceaccount:{OPERATOR_NAMESPACE}:{account}");
     let is_allowed =
         || kubectl.in_namespace(OPERATOR_NAMESPACE).as_user(&user).run(&["auth", "can-i", "create", "leases"]);
-    eventually("the RBAC rules take effect", Deadline::after(TIMEOUT), || Ok(is_allowed().ok())).unwrap();
+    eventually("the RBAC rules take effect", is_allowed);
     let token = kubectl.in_namespace(OPERATOR_NAMESPACE).run(&["create", "token", account]).unwrap();
     let kubeconfig = dir.join("kubeconfig");
     std::fs::copy(server.kubeconfig(), &kubeconfig).unwrap();

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use testcluster::{ApiServer, Kubectl};
+use testkit::eventually;
 
 use crate::{
     api::condition,
@@ -78,15 +79,10 @@ fn message(object: &Value, name: &str) -> String {
 }
 
 /// Waits until the condition of an object has this status and reason, and returns the object.
-fn wait_for_condition(
-    operator: &Operator,
-    kubectl: &Kubectl,
-    object: (&str, &str),
-    wanted: (&str, &str, &str),
-) -> Value {
+fn wait_for_condition(kubectl: &Kubectl, object: (&str, &str), wanted: (&str, &str, &str)) -> Value {
     let (kind, name) = object;
     let (type_, status, reason) = wanted;
-    operator.eventually(&format!("{type_} of {kind} {name} is {status}: {reason}"), || {
+    eventually(&format!("{type_} of {kind} {name} is {status}: {reason}"), || {
         let found = kubectl.try_get(kind, name).ok()??;
         (condition(&found, type_)? == (status.to_owned(), reason.to_owned())).then_some(found)
     })
@@ -95,23 +91,21 @@ fn wait_for_condition(
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn compile_error_is_reported_without_a_webhook() {
-    let test = "compile_error_is_reported_without_a_webhook";
-    let Some(server) = ApiServer::start_or_skip(test) else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
-    let operator = Operator::start(&server, "one", &[]);
+    let _operator = Operator::start(&server, "one", &[]);
     kubectl.apply(BROKEN).unwrap();
-    let ruleset =
-        wait_for_condition(&operator, &kubectl, ("yararuleset", "web"), ("RulesValid", "False", "RulesBroken"));
+    let ruleset = wait_for_condition(&kubectl, ("yararuleset", "web"), ("RulesValid", "False", "RulesBroken"));
     let expected = "spec.sources[0] (web.yar), line 2, column 14: undefined identifier \"nonsense\"";
     assert!(message(&ruleset, "RulesValid").starts_with(expected), "{ruleset}");
     assert_eq!((&ruleset["status"]["state"], &ruleset["status"]["version"]), (&json!("Refused"), &Value::Null));
     assert_eq!(condition(&ruleset, "Complete").unwrap().0, "False");
 
     kubectl.apply(&BROKEN.replace("nonsense", "true")).unwrap();
-    let ruleset = wait_for_condition(&operator, &kubectl, ("yararuleset", "web"), ("RulesValid", "True", "AsExpected"));
+    let ruleset = wait_for_condition(&kubectl, ("yararuleset", "web"), ("RulesValid", "True", "AsExpected"));
     assert_eq!(ruleset["status"].get("problems"), None);
-    wait_for_condition(&operator, &kubectl, ("yararuleset", "web"), ("Ready", "False", "ReferenceNotFound"));
+    wait_for_condition(&kubectl, ("yararuleset", "web"), ("Ready", "False", "ReferenceNotFound"));
     assert!(message(&ruleset, "Ready").contains("there is no Orchestrator in namespace default"), "{ruleset}");
 
     kubectl.run(&["delete", "yararuleset", "web", "--timeout=30s"]).unwrap();
@@ -120,42 +114,38 @@ fn compile_error_is_reported_without_a_webhook() {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn config_map_changes_are_noticed() {
-    let Some(server) = ApiServer::start_or_skip("config_map_changes_are_noticed") else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
-    let operator = Operator::start(&server, "one", &[]);
+    let _operator = Operator::start(&server, "one", &[]);
     kubectl.apply(FROM_MAP).unwrap();
-    let ruleset =
-        wait_for_condition(&operator, &kubectl, ("yararuleset", "web"), ("RulesValid", "False", "ReferenceNotFound"));
+    let ruleset = wait_for_condition(&kubectl, ("yararuleset", "web"), ("RulesValid", "False", "ReferenceNotFound"));
     assert!(message(&ruleset, "RulesValid").contains("there is no ConfigMap \"rules\""), "{ruleset}");
     kubectl.run(&["create", "configmap", "rules", "--from-literal=web.yar=rule a { condition: x }"]).unwrap();
-    let ruleset =
-        wait_for_condition(&operator, &kubectl, ("yararuleset", "web"), ("RulesValid", "False", "RulesBroken"));
+    let ruleset = wait_for_condition(&kubectl, ("yararuleset", "web"), ("RulesValid", "False", "RulesBroken"));
     assert!(message(&ruleset, "RulesValid").contains("ConfigMap rules, key web.yar, line 1"), "{ruleset}");
     let good = json!({ "data": { "web.yar": "rule a { condition: true }" } });
     kubectl.patch("configmap", "rules", &good).unwrap();
-    wait_for_condition(&operator, &kubectl, ("yararuleset", "web"), ("RulesValid", "True", "AsExpected"));
+    wait_for_condition(&kubectl, ("yararuleset", "web"), ("RulesValid", "True", "AsExpected"));
 }
 
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn resources_with_a_missing_reference_are_reported_and_deletable() {
-    let test = "resources_with_a_missing_reference_are_reported_and_deletable";
-    let Some(server) = ApiServer::start_or_skip(test) else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
-    let operator = Operator::start(&server, "one", &[]);
+    let _operator = Operator::start(&server, "one", &[]);
     kubectl.apply(CORPUS).unwrap();
-    let corpus =
-        wait_for_condition(&operator, &kubectl, ("corpus", "incoming"), ("Ready", "False", "ReferenceNotFound"));
+    let corpus = wait_for_condition(&kubectl, ("corpus", "incoming"), ("Ready", "False", "ReferenceNotFound"));
     assert!(message(&corpus, "Ready").contains("create one"), "{corpus}");
     kubectl.run(&["delete", "corpus", "incoming", "--timeout=30s"]).unwrap();
 
     kubectl.apply(OUTBOUND).unwrap();
     let missing = ("Ready", "False", "ReferenceNotFound");
-    let destination = wait_for_condition(&operator, &kubectl, ("alertdestination", "chat"), missing);
+    let destination = wait_for_condition(&kubectl, ("alertdestination", "chat"), missing);
     assert_eq!(destination["spec"]["urlFrom"]["name"], "dragnet-alerts");
-    let ruleset = wait_for_condition(&operator, &kubectl, ("yararuleset", "fed"), missing);
+    let ruleset = wait_for_condition(&kubectl, ("yararuleset", "fed"), missing);
     assert_eq!(condition(&ruleset, "RulesValid").unwrap().0, "Unknown", "only the cluster compiles a feed");
     kubectl.run(&["delete", "alertdestination/chat", "yararuleset/fed", "--timeout=30s"]).unwrap();
 }
@@ -163,19 +153,19 @@ fn resources_with_a_missing_reference_are_reported_and_deletable() {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn resource_from_a_newer_version_can_be_deleted() {
-    let Some(server) = ApiServer::start_or_skip("resource_from_a_newer_version_can_be_deleted") else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
-    let operator = Operator::start(&server, "one", &[]);
+    let _operator = Operator::start(&server, "one", &[]);
     kubectl.apply(&BROKEN.replace("nonsense", "true")).unwrap();
-    wait_for_condition(&operator, &kubectl, ("yararuleset", "web"), ("RulesValid", "True", "AsExpected"));
+    wait_for_condition(&kubectl, ("yararuleset", "web"), ("RulesValid", "True", "AsExpected"));
 
     let class = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/priorityClass/enum/-";
     let newer = json!([{ "op": "add", "path": class, "value": "someday" }]).to_string();
     kubectl.run(&["patch", "crd", "yararulesets.dragnet.dev", "--type=json", "--patch", &newer]).unwrap();
     let change = json!({ "spec": { "priorityClass": "someday" } });
-    operator.eventually("the API server accepts the new value", || kubectl.patch("yararuleset", "web", &change).ok());
-    let ruleset = wait_for_condition(&operator, &kubectl, ("yararuleset", "web"), ("Ready", "False", "InvalidSpec"));
+    eventually("the API server accepts the new value", || kubectl.patch("yararuleset", "web", &change).ok());
+    let ruleset = wait_for_condition(&kubectl, ("yararuleset", "web"), ("Ready", "False", "InvalidSpec"));
     assert!(message(&ruleset, "Ready").contains("someday"), "{ruleset}");
     kubectl.run(&["delete", "yararuleset", "web", "--timeout=30s"]).unwrap();
 }
@@ -183,14 +173,14 @@ fn resource_from_a_newer_version_can_be_deleted() {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn dataset_gets_servers_a_build_and_a_token() {
-    let Some(server) = ApiServer::start_or_skip("dataset_gets_servers_a_build_and_a_token") else {
+    let Some(server) = ApiServer::start_or_skip() else {
         return;
     };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     let operator = Operator::start(&server, "one", &[]);
     kubectl.apply(DATASET).unwrap();
-    let set = operator.eventually("there is a StatefulSet", || kubectl.try_get("statefulset", "known-kv").ok()?);
+    let set = eventually("there is a StatefulSet", || kubectl.try_get("statefulset", "known-kv").ok()?);
     assert_eq!(set["spec"]["replicas"], 4);
     for (kind, name) in [
         ("service", "known-kv"),
@@ -198,15 +188,14 @@ fn dataset_gets_servers_a_build_and_a_token() {
         ("secret", "dragnet-identities"),
         ("poddisruptionbudget", "known-kv"),
     ] {
-        operator.eventually(&format!("there is {kind} {name}"), || kubectl.try_get(kind, name).ok()?);
+        eventually(&format!("there is {kind} {name}"), || kubectl.try_get(kind, name).ok()?);
     }
-    let map = operator.eventually("there is a topology", || kubectl.try_get("configmap", "known-kv-topology").ok()?);
+    let map = eventually("there is a topology", || kubectl.try_get("configmap", "known-kv-topology").ok()?);
     let topology: Value = serde_json::from_str(map["data"]["topology.json"].as_str().unwrap()).unwrap();
     assert_eq!((&topology["epoch"], topology["nodes"].as_array().unwrap().len()), (&json!(1), 4));
-    let job = operator.eventually("there is a Job", || kubectl.list("jobs", None).ok()?.pop());
+    let job = eventually("there is a Job", || kubectl.list("jobs", None).ok()?.pop());
     assert_eq!((&job["spec"]["completions"], &job["spec"]["completionMode"]), (&json!(2), &json!("Indexed")));
-    let dataset =
-        wait_for_condition(&operator, &kubectl, ("batchdataset", "known"), ("SourceBuilt", "False", "Building"));
+    let dataset = wait_for_condition(&kubectl, ("batchdataset", "known"), ("SourceBuilt", "False", "Building"));
     assert_eq!(dataset["status"]["servers"], "0/4");
     let token = || kubectl.get("secret", "dragnet-identities").unwrap()["data"]["known.kv-server.token"].clone();
     let before = token();
@@ -214,12 +203,12 @@ fn dataset_gets_servers_a_build_and_a_token() {
     assert_eq!(operator.stop().code(), Some(0), "the operator stops cleanly");
     // Simulate a restore from a backup.
     kubectl.patch("secret", "dragnet-identities", &json!({ "metadata": { "ownerReferences": null } })).unwrap();
-    let operator = Operator::start(&server, "two", &[]);
+    let _operator = Operator::start(&server, "two", &[]);
     kubectl.patch("batchdataset", "known", &json!({ "spec": { "replicas": 1 } })).unwrap();
-    operator.eventually("there are fewer servers", || {
+    eventually("there are fewer servers", || {
         (kubectl.get("statefulset", "known-kv").ok()?["spec"]["replicas"] == 2).then_some(())
     });
-    operator.eventually("the Secret has an owner", || {
+    eventually("the Secret has an owner", || {
         let secret = kubectl.get("secret", "dragnet-identities").ok()?;
         (secret["metadata"]["ownerReferences"][0]["kind"] == "BatchDataset").then_some(())
     });
@@ -231,16 +220,15 @@ fn dataset_gets_servers_a_build_and_a_token() {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn uncalled_webhook_is_reported() {
-    let Some(server) = ApiServer::start_or_skip("uncalled_webhook_is_reported") else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     kubectl.apply(&WEBHOOK.replace("[nothings]", "[yararulesets]").replace("[CREATE]", "[CREATE, UPDATE]")).unwrap();
     kubectl.apply(&BROKEN.replace("nonsense", "true")).unwrap();
     let variables = [("DRAGNET_WEBHOOK", "own"), ("DRAGNET_WEBHOOK_LISTEN", "127.0.0.1:0")];
-    let operator = Operator::start(&server, "one", &variables);
-    operator.eventually("the status reports the problem", || {
-        let ruleset =
-            wait_for_condition(&operator, &kubectl, ("yararuleset", "web"), ("RulesValid", "True", "AsExpected"));
+    let _operator = Operator::start(&server, "one", &variables);
+    eventually("the status reports the problem", || {
+        let ruleset = wait_for_condition(&kubectl, ("yararuleset", "web"), ("RulesValid", "True", "AsExpected"));
         message(&ruleset, "RulesValid").contains("does not call the webhook").then_some(())
     });
     let ruleset = kubectl.get("yararuleset", "web").unwrap();
@@ -250,20 +238,19 @@ fn uncalled_webhook_is_reported() {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn webhook_certificate_is_issued_once_and_published() {
-    let test = "webhook_certificate_is_issued_once_and_published";
-    let Some(server) = ApiServer::start_or_skip(test) else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     kubectl.apply(WEBHOOK).unwrap();
     let variables = [("DRAGNET_WEBHOOK", "own"), ("DRAGNET_WEBHOOK_LISTEN", "127.0.0.1:0")];
-    let ca_bundle = |operator: &Operator| {
-        operator.eventually("the configuration has a CA bundle", || {
+    let ca_bundle = || {
+        eventually("the configuration has a CA bundle", || {
             let configuration = kubectl.get("validatingwebhookconfiguration", "dragnet-operator").ok()?;
             configuration["webhooks"][0]["clientConfig"]["caBundle"].as_str().map(str::to_owned)
         })
     };
     let operator = Operator::start(&server, "one", &variables);
-    let bundle = ca_bundle(&operator);
+    let bundle = ca_bundle();
     let secret = kubectl.in_namespace(OPERATOR_NAMESPACE).get("secret", "dragnet-operator-webhook").unwrap();
     assert_eq!(secret["data"]["ca.crt"], bundle);
     let configuration = kubectl.get("validatingwebhookconfiguration", "dragnet-operator").unwrap();
@@ -276,24 +263,24 @@ fn webhook_certificate_is_issued_once_and_published() {
     let unset = json!([{ "op": "remove", "path": "/webhooks/0/clientConfig/caBundle" }]);
     let patch = ["patch", "validatingwebhookconfiguration", "dragnet-operator", "--type=json", "-p"];
     kubectl.run(&[&patch[..], &[&unset.to_string()]].concat()).unwrap();
-    let operator = Operator::start(&server, "two", &variables);
-    assert_eq!(ca_bundle(&operator), bundle, "another replica reuses the certificate");
+    let _operator = Operator::start(&server, "two", &variables);
+    assert_eq!(ca_bundle(), bundle, "another replica reuses the certificate");
 }
 
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn late_webhook_configuration_gets_the_ca_bundle() {
-    let Some(server) = ApiServer::start_or_skip("late_webhook_configuration_gets_the_ca_bundle") else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     let variables = [("DRAGNET_WEBHOOK", "own"), ("DRAGNET_WEBHOOK_LISTEN", "127.0.0.1:0")];
     let operator = Operator::start(&server, "one", &variables);
-    operator.eventually("the operator finds no configuration", || {
+    eventually("the operator finds no configuration", || {
         operator.log().contains("waiting for the webhook configuration").then_some(())
     });
 
     kubectl.apply(WEBHOOK).unwrap();
-    let bundle = operator.eventually("the configuration has a CA bundle", || {
+    let bundle = eventually("the configuration has a CA bundle", || {
         let configuration = kubectl.get("validatingwebhookconfiguration", "dragnet-operator").ok()?;
         configuration["webhooks"][0]["clientConfig"]["caBundle"].as_str().map(str::to_owned)
     });

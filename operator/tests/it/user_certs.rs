@@ -10,6 +10,7 @@ use auth::authority::Authority;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use testcluster::{ApiServer, Checkout};
+use testkit::{eventually, workspace_program};
 
 use crate::process::{OPERATOR_NAMESPACE, Operator, install_crds, rendered, rendered_with};
 
@@ -51,9 +52,7 @@ pub(crate) fn path_with_kubectl() -> OsString {
 
 /// Runs `dragnet login` as that user.
 fn log_in(dir: &Path, kubeconfig: &str) -> Output {
-    let program = Path::new(env!("CARGO_BIN_EXE_operator")).with_file_name("dragnet");
-    assert!(program.is_file(), "dragnet is not built: cargo build --release");
-    let mut command = Command::new(program);
+    let mut command = Command::new(workspace_program("dragnet"));
     command
         .args(["login", "--json", "--kubeconfig", kubeconfig])
         .env("PATH", path_with_kubectl())
@@ -64,14 +63,13 @@ fn log_in(dir: &Path, kubeconfig: &str) -> Output {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn users_get_the_role_that_matches_their_permissions() {
-    let test = "users_get_the_role_that_matches_their_permissions";
-    let Some(server) = ApiServer::start_or_skip(test) else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let (kubectl, dir) = (server.kubectl(), tempfile::tempdir().unwrap());
     install_crds(&kubectl);
     kubectl.apply(&rendered("rbac-people")).unwrap();
     let operator = Operator::start(&server, "one", &[]);
     kubectl.apply(ORCHESTRATOR).unwrap();
-    operator.eventually("the status names the signer", || {
+    eventually("the status names the signer", || {
         let orchestrator = kubectl.get("orchestrator", "main").ok()?;
         orchestrator["status"]["access"]["signer"].as_str().map(str::to_owned)
     });
@@ -109,14 +107,13 @@ fn users_get_the_role_that_matches_their_permissions() {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn namespaced_operator_stores_one_certificate_per_role() {
-    let test = "namespaced_operator_stores_one_certificate_per_role";
-    let Some(server) = ApiServer::start_or_skip(test) else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let (kubectl, dir) = (server.kubectl(), tempfile::tempdir().unwrap());
     install_crds(&kubectl);
-    let operator = Operator::start_for(&server, "one", "default", &[]);
+    let _operator = Operator::start_for(&server, "one", "default", &[]);
     kubectl.apply(ORCHESTRATOR).unwrap();
-    operator.eventually("the viewer Secret exists", || kubectl.try_get("secret", "dragnet-viewer").ok()?);
-    operator.eventually("the status has the authentication mode", || {
+    eventually("the viewer Secret exists", || kubectl.try_get("secret", "dragnet-viewer").ok()?);
+    eventually("the status has the authentication mode", || {
         kubectl.get("orchestrator", "main").ok()?["status"]["access"]["members"].as_str().map(str::to_owned)
     });
     let reader = json!({
@@ -136,13 +133,12 @@ fn namespaced_operator_stores_one_certificate_per_role() {
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn cert_manager_ca_signs_member_certificates() {
-    let test = "cert_manager_ca_signs_member_certificates";
-    let Some(server) = ApiServer::start_or_skip(test) else { return };
+    let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
-    let operator = Operator::start_with_issuer(&server, "one");
+    let _operator = Operator::start_with_issuer(&server, "one");
     kubectl.apply(ORCHESTRATOR).unwrap();
-    operator.eventually("the status reports the missing CA", || {
+    eventually("the status reports the missing CA", || {
         let orchestrator = kubectl.get("orchestrator", "main").ok()?;
         orchestrator["status"].to_string().contains("cert-manager has not issued the CA").then_some(())
     });
@@ -154,7 +150,7 @@ fn cert_manager_ca_signs_member_certificates() {
         "stringData": { "tls.crt": authority.certificates(), "tls.key": authority.key() },
     });
     kubectl.apply(&secret.to_string()).unwrap();
-    let trusted = operator.eventually("members have certificates", || {
+    let trusted = eventually("members have certificates", || {
         let secret = kubectl.try_get("secret", "dragnet-identities").ok()??;
         secret["data"]["main.member.crt"].is_string().then(|| secret["data"]["ca.crt"].clone())
     });

@@ -21,6 +21,7 @@ use protocol::{
 };
 use rustix::{process::geteuid, thread::Uid};
 use tempfile::TempDir;
+use testkit::skip;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -104,7 +105,7 @@ fn as_nobody<T: Send>(action: impl AsyncFnOnce() -> T + Send) -> T {
 #[ignore = "needs root; run by `make e2e`"]
 async fn other_local_users_are_rejected_with_a_hint() {
     if !geteuid().is_root() {
-        return testcluster::skip("access::other_local_users_are_rejected_with_a_hint", "needs root");
+        return skip("needs root");
     }
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::start_with(1, &["--local-auth", dir.path().to_str().unwrap()]).await;

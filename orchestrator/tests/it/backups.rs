@@ -2,14 +2,11 @@
 
 use std::{
     fs,
-    process::{Child, Command, Stdio},
     sync::{Arc, Mutex},
 };
 
 use protocol::v1;
-use tempfile::TempDir;
-use testcluster::{Checkout, must_not_skip};
-use testkit::free_address;
+use testcluster::S3Server;
 use tonic::Code;
 
 use crate::{
@@ -259,52 +256,15 @@ async fn a_cluster_can_be_restored_by_a_flag() {
     assert!(refused.message().contains("--backup-url"), "{refused:?}");
 }
 
-/// A real S3 server backed by a directory. Stops when dropped.
-struct S3 {
-    process: Child,
-    dir: TempDir,
-    endpoint: String,
-}
-
-impl S3 {
-    /// Starts a server with the bucket `backups`. Reports a skip and returns `None` if no server is installed.
-    async fn start_or_skip(test: &str) -> Option<Self> {
-        let program = match Checkout::find().and_then(|checkout| checkout.s3_server()) {
-            Ok(program) => program,
-            Err(reason) => {
-                assert!(!must_not_skip(), "{test} cannot run: {reason:#}");
-                eprintln!("skipped: {test}: {reason:#}");
-                return None;
-            }
-        };
-        let dir = tempfile::tempdir().unwrap();
-        fs::create_dir(dir.path().join("backups")).unwrap();
-        let address = free_address();
-        let mut command = Command::new(program);
-        command.args(["--port", &address, "--access", "keeper", "--secret", "kept-secret", "posix"]);
-        let process = command.arg(dir.path()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-        let s3 = Self { process, dir, endpoint: format!("http://{address}") };
-        eventually("the S3 server listens", async || tokio::net::TcpStream::connect(&address).await.ok()).await;
-        Some(s3)
-    }
-}
-
-impl Drop for S3 {
-    fn drop(&mut self) {
-        drop(self.process.kill());
-        drop(self.process.wait());
-    }
-}
-
 #[tokio::test]
 #[ignore = "needs an S3 server; run by `make e2e`"]
 async fn backups_use_separate_credentials() {
-    let Some(s3) = S3::start_or_skip("backups_use_separate_credentials").await else { return };
+    let Some(s3) = S3Server::start_or_skip("backups") else { return };
     let flags = ["--backup-url", "s3://backups/of/all", "--backup-interval-s", "1"];
     let mut cluster = Cluster::not_started(1, &flags);
-    let own = |name: &str, value: &str| (format!("DRAGNET_BACKUP_STORAGE_{name}"), value.to_owned());
-    let child = cluster
-        .command(0)
+    let own = s3.environment().into_iter().map(|(name, value)| (format!("DRAGNET_BACKUP_STORAGE_{name}"), value));
+    let mut command = cluster.command(0);
+    command
         .arg("--bootstrap")
         .envs([
             ("AWS_ENDPOINT", "https://127.0.0.1:1"),
@@ -312,11 +272,8 @@ async fn backups_use_separate_credentials() {
             ("AWS_SESSION_TOKEN", "other-token"),
         ])
         .envs([("AWS_ACCESS_KEY_ID", "other"), ("AWS_SECRET_ACCESS_KEY", "wrong")])
-        .envs([own("AWS_ENDPOINT", &s3.endpoint), own("AWS_ALLOW_HTTP", "true"), own("AWS_REGION", "us-east-1")])
-        .envs([own("AWS_ACCESS_KEY_ID", "keeper"), own("AWS_SECRET_ACCESS_KEY", "kept-secret")])
-        .spawn()
-        .unwrap();
-    cluster.adopt(0, child);
+        .envs(own);
+    cluster.spawn_command(0, &mut command);
 
     let backup = eventually("a backup is listed", async || {
         let listed = cluster.node(0).list_backups(v1::ListBackupsRequest::default()).await.ok()?;
@@ -325,5 +282,5 @@ async fn backups_use_separate_credentials() {
     .await;
 
     let name = backup.url.strip_prefix("s3://backups/of/all/").unwrap();
-    assert!(s3.dir.path().join("backups/of/all").join(name).is_file(), "{backup:?}");
+    assert!(s3.bucket().join("of/all").join(name).is_file(), "{backup:?}");
 }

@@ -248,8 +248,7 @@ async fn member_is_reached_by_name_after_its_ip_changes() {
     let write_hosts = |ip: &str| std::fs::write(&hosts, format!("127.0.0.1 localhost\n{ip} member.test\n")).unwrap();
     write_hosts("127.0.0.2");
     if !cluster.with_hosts(&hosts) {
-        eprintln!("skipped: this machine does not allow mount namespaces");
-        return;
+        return testkit::skip("this user cannot create a mount namespace");
     }
     let port = cluster.address(1).rsplit_once(':').unwrap().1.to_owned();
     let name = format!("member.test:{port}");

@@ -2,9 +2,8 @@
 
 use std::{
     ffi::OsStr,
-    fs::{self, File},
     path::{Path, PathBuf},
-    process::{Child, Command, ExitStatus, Stdio},
+    process::{Command, ExitStatus},
     time::Duration,
 };
 
@@ -15,33 +14,15 @@ use protocol::{
     v1::{self, cluster_client::ClusterClient, scan_client::ScanClient},
 };
 use tempfile::TempDir;
-use testkit::free_address;
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::TcpStream,
-    time::{Instant, sleep},
-};
-
-/// Timeout for conditions in tests. Generous enough for a busy machine.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Polls `probe` until it returns a value.
-pub(crate) async fn eventually<T>(condition: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
-    let started = Instant::now();
-    loop {
-        if let Some(value) = probe().await {
-            return value;
-        }
-        assert!(started.elapsed() < TIMEOUT, "timed out after {TIMEOUT:?} waiting until {condition}");
-        sleep(Duration::from_millis(20)).await;
-    }
-}
+use testkit::{Process, Signal, free_address, http};
+pub(crate) use testkit::{TIMEOUT, asynchronous::eventually};
 
 pub(crate) struct Cluster {
+    /// The processes that have run as each member, the current one last.
+    processes: Vec<Vec<Process>>,
     pub(crate) dir: TempDir,
     addresses: Vec<String>,
     http: Vec<String>,
-    processes: Vec<Option<Child>>,
     flags: Vec<String>,
     hosts: Option<PathBuf>,
     program: PathBuf,
@@ -81,18 +62,16 @@ impl Cluster {
     /// Allocates addresses and directories without starting any process.
     pub(crate) fn not_started(size: usize, flags: &[&str]) -> Self {
         let addresses = || (0..size).map(|_| free_address()).collect();
-        let mut cluster = Self {
+        Self {
             dir: tempfile::tempdir().unwrap(),
             http: addresses(),
             addresses: addresses(),
-            processes: Vec::new(),
+            processes: (0..size).map(|_| Vec::new()).collect(),
             flags: flags.iter().map(ToString::to_string).collect(),
             hosts: None,
             program: env!("CARGO_BIN_EXE_orchestrator").into(),
             dialer: Dialer::default(),
-        };
-        cluster.processes.resize_with(size, || None);
-        cluster
+        }
     }
 
     /// Sets the binary for members started from now on.
@@ -204,7 +183,8 @@ impl Cluster {
 
     /// Returns the status and body of a GET request.
     pub(crate) async fn get(&self, index: usize, path: &str) -> Option<(u16, String)> {
-        get(&self.http[index], path).await
+        let (address, path) = (self.http[index].clone(), path.to_owned());
+        tokio::task::spawn_blocking(move || http::get(address, &path)).await.unwrap()
     }
 
     pub(crate) async fn wait_for_voters(&self, size: usize) {
@@ -228,17 +208,19 @@ impl Cluster {
     }
 
     pub(crate) fn spawn(&mut self, index: usize, extra: &[&str]) {
-        let child = self.command(index).args(extra).spawn().unwrap();
-        self.processes[index] = Some(child);
+        self.spawn_command(index, self.command(index).args(extra));
     }
 
-    /// Takes ownership of a process that was started with a custom command.
-    pub(crate) fn adopt(&mut self, index: usize, child: Child) {
-        self.processes[index] = Some(child);
+    /// Starts a member with a custom command.
+    pub(crate) fn spawn_command(&mut self, index: usize, command: &mut Command) {
+        self.processes[index].push(Process::spawn(command));
+    }
+
+    fn process(&mut self, index: usize) -> &mut Process {
+        self.processes[index].last_mut().expect("the member has started")
     }
 
     pub(crate) fn command(&self, index: usize) -> Command {
-        let log = File::options().create(true).append(true).open(self.log_path(index)).unwrap();
         let program = self.program.as_os_str();
         let mut command = match &self.hosts {
             Some(hosts) => in_namespace(hosts, program),
@@ -251,10 +233,7 @@ impl Cluster {
             .args(["--http-listen", &self.http[index]])
             .args(&self.flags)
             // Scripted workers write no objects, which would all count as lost.
-            .env("DRAGNET_VERIFY_OBJECTS_PER_S", "0")
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log);
+            .env("DRAGNET_VERIFY_OBJECTS_PER_S", "0");
         command
     }
 
@@ -266,12 +245,8 @@ impl Cluster {
         format!("file://{}/objects", self.dir.path().display())
     }
 
-    fn log_path(&self, index: usize) -> PathBuf {
-        self.dir.path().join(format!("orchestrator-{index}.log"))
-    }
-
     pub(crate) fn log(&self, index: usize) -> String {
-        fs::read_to_string(self.log_path(index)).unwrap_or_default()
+        self.processes[index].iter().map(Process::log).collect()
     }
 
     pub(crate) fn addresses(&self) -> Vec<String> {
@@ -286,31 +261,24 @@ impl Cluster {
         LeaderClient::new(self.addresses()).with_dialer(self.dialer.clone())
     }
 
-    pub(crate) fn pid(&self, index: usize) -> rustix::process::Pid {
-        let child = self.processes[index].as_ref().expect("the member runs");
-        rustix::process::Pid::from_child(child)
-    }
-
     /// Kills a member with SIGKILL.
     pub(crate) fn kill(&mut self, index: usize) {
-        let mut child = self.processes[index].take().expect("the member runs");
-        child.kill().unwrap();
-        child.wait().unwrap();
+        self.process(index).kill();
     }
 
-    pub(crate) fn signal(&self, index: usize, signal: rustix::process::Signal) {
-        rustix::process::kill_process(self.pid(index), signal).unwrap();
+    pub(crate) fn signal(&self, index: usize, signal: Signal) {
+        self.processes[index].last().expect("the member has started").signal(signal);
     }
 
     /// Sends SIGTERM and returns the exit status.
     pub(crate) async fn stop(&mut self, index: usize) -> ExitStatus {
-        self.signal(index, rustix::process::Signal::TERM);
+        self.signal(index, Signal::TERM);
         self.wait_for_exit(index).await
     }
 
     pub(crate) async fn wait_for_exit(&mut self, index: usize) -> ExitStatus {
-        let mut child = self.processes[index].take().expect("the member runs");
-        eventually("the member exits", async || child.try_wait().unwrap()).await
+        let process = self.process(index);
+        eventually("the member exits", async || process.try_wait()).await
     }
 
     pub(crate) async fn status(&self, index: usize) -> Option<v1::StatusResponse> {
@@ -397,41 +365,12 @@ impl Cluster {
     }
 }
 
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for child in self.processes.iter_mut().flatten() {
-            drop(child.kill()); // it may have exited already
-            drop(child.wait());
-        }
-        if std::thread::panicking() {
-            for index in 0..self.addresses.len() {
-                eprintln!("--- orchestrator-{index}\n{}", self.log(index));
-            }
-        }
-    }
-}
-
 /// Returns a command that runs `program` with a different hosts file. Uses `exec`, so the process ID is preserved.
 fn in_namespace(hosts: &Path, program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new("unshare");
     command.args(["--map-root-user", "--mount", "sh", "-c", "mount --bind \"$0\" /etc/hosts && exec \"$@\""]);
     command.arg(hosts).arg(program);
     command
-}
-
-/// Makes one plain HTTP request. Returns `None` if there is no response.
-pub(crate) async fn get(address: &str, path: &str) -> Option<(u16, String)> {
-    let request = async {
-        let mut stream = TcpStream::connect(address).await?;
-        stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes()).await?;
-        let mut response = String::new();
-        stream.read_to_string(&mut response).await?;
-        Ok::<_, std::io::Error>(response)
-    };
-    let response = tokio::time::timeout(Duration::from_secs(5), request).await.ok()?.ok()?;
-    let (head, body) = response.split_once("\r\n\r\n")?;
-    let status = head.split(' ').nth(1)?.parse().ok()?;
-    Some((status, body.to_owned()))
 }
 
 pub(crate) async fn status_of(address: &str) -> Option<v1::StatusResponse> {

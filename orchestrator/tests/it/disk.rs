@@ -4,7 +4,7 @@
 use std::{
     fs,
     os::unix::process::CommandExt,
-    process::{Command, Stdio},
+    process::Command,
     sync::atomic::{AtomicU32, Ordering},
 };
 
@@ -14,7 +14,7 @@ use protocol::{
     v1,
     v1::scan_client::ScanClient,
 };
-use testkit::free_address;
+use testkit::{Process, can_mount_or_skip, free_address};
 use tokio::time::Duration;
 
 use crate::cluster::{Cluster, TIMEOUT, artifact, eventually, key, status_of};
@@ -34,16 +34,9 @@ exec "$ORCHESTRATOR" --dir "$DISK/node" --listen "$LISTEN" --storage "$STORAGE" 
 /// Runs its arguments with a tmpfs at `$0` that has room only for small objects.
 const SMALL_STORAGE: &str = r#"mount -t tmpfs -o size=128k tmpfs "$0" && exec "$@""#;
 
-fn namespaces_work() -> bool {
-    let status = Command::new("unshare").args(["-Urm", "true"]).stderr(Stdio::null()).status();
-    status.is_ok_and(|status| status.success())
-}
-
 #[tokio::test]
 async fn full_disk_exits_with_a_clear_error_and_keeps_acknowledged_writes() {
-    if !namespaces_work() {
-        println!("skipped: full disk test: this machine allows no user namespaces (unshare -Urm)");
-        assert!(std::env::var_os("CI").is_none(), "CI must not skip tests");
+    if !can_mount_or_skip() {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
@@ -51,16 +44,16 @@ async fn full_disk_exits_with_a_clear_error_and_keeps_acknowledged_writes() {
     fs::create_dir(&disk).unwrap();
     fs::create_dir(&logs).unwrap();
     let address = free_address();
-    let mut child = Command::new("unshare")
+    let mut command = Command::new("unshare");
+    command
         .args(["-Urm", "--kill-child", "sh", "-c", SCRIPT])
         .env("DISK", &disk)
         .env("LOGS", &logs)
         .env("ORCHESTRATOR", env!("CARGO_BIN_EXE_orchestrator"))
         .env("LISTEN", &address)
         .env("STORAGE", format!("file://{}/objects", dir.path().display()))
-        .process_group(0)
-        .spawn()
-        .unwrap();
+        .process_group(0);
+    let _node = Process::spawn(&mut command);
     eventually("the node is the leader", async || status_of(&address).await.filter(|status| status.ready)).await;
 
     // Each corpus has a long URL, so that the disk fills after a few thousand entries.
@@ -104,16 +97,11 @@ async fn full_disk_exits_with_a_clear_error_and_keeps_acknowledged_writes() {
     // One more entry may have been committed just before the process died, without being acknowledged.
     assert!(found == acknowledged || found == acknowledged + 1, "{found} found, {acknowledged} acknowledged");
     assert!(acknowledged > 100, "only {acknowledged} before the disk was full");
-
-    child.kill().unwrap();
-    child.wait().unwrap();
 }
 
 #[tokio::test]
 async fn push_to_full_storage_reports_the_cause_without_retrying() {
-    if !namespaces_work() {
-        println!("skipped: full storage test: this machine allows no user namespaces (unshare -Urm)");
-        assert!(std::env::var_os("CI").is_none(), "CI must not skip tests");
+    if !can_mount_or_skip() {
         return;
     }
     let mut cluster = Cluster::not_started(1, &[]);
@@ -123,7 +111,7 @@ async fn push_to_full_storage_reports_the_cause_without_retrying() {
     let mut command = Command::new("unshare");
     command.args(["-Urm", "sh", "-c", SMALL_STORAGE]).arg(&storage);
     command.arg(member.get_program()).args(member.get_args()).arg("--bootstrap");
-    cluster.adopt(0, command.stderr(Stdio::null()).spawn().unwrap());
+    cluster.spawn_command(0, &mut command);
     eventually("the node is the leader", async || cluster.status(0).await.filter(|status| status.ready)).await;
 
     let large = format!("/* {} */ rule large {{ condition: true }}", "x".repeat(256 << 10));

@@ -33,7 +33,7 @@ async fn exports_spans_to_the_configured_collector() {
     let mut cluster = Cluster::not_started(1, &[]);
     let mut command = cluster.command(0);
     command.args(["--bootstrap"]).env("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint).env("OTEL_BSP_SCHEDULE_DELAY", "100");
-    cluster.adopt(0, command.spawn().unwrap());
+    cluster.spawn_command(0, &mut command);
     eventually("the node is the leader", async || cluster.status(0).await.filter(|status| status.ready)).await;
     cluster.put_corpus("files").await;
 
@@ -60,7 +60,7 @@ async fn exports_spans_over_http() {
     let mut command = cluster.command(0);
     command.args(["--bootstrap"]).env("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint).env("OTEL_BSP_SCHEDULE_DELAY", "100");
     command.env("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf");
-    cluster.adopt(0, command.spawn().unwrap());
+    cluster.spawn_command(0, &mut command);
     eventually("the node is the leader", async || cluster.status(0).await.filter(|status| status.ready)).await;
     cluster.put_corpus("files").await;
     let exported = async || received.lock().unwrap().windows(8).any(|window| window == b"proposal").then_some(());
@@ -94,7 +94,7 @@ async fn exports_spans_over_tls_with_a_private_ca() {
             .env("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint)
             .env("OTEL_BSP_SCHEDULE_DELAY", "100");
         command.env("OTEL_EXPORTER_OTLP_PROTOCOL", protocol).env("OTEL_EXPORTER_OTLP_CERTIFICATE", &trusted);
-        cluster.adopt(0, command.spawn().unwrap());
+        cluster.spawn_command(0, &mut command);
         eventually("the node is the leader", async || cluster.status(0).await.filter(|status| status.ready)).await;
         cluster.put_corpus("files").await;
         let exported = async || received.lock().unwrap().windows(8).any(|window| window == b"proposal").then_some(());
@@ -108,7 +108,7 @@ async fn invalid_endpoint_is_logged_and_ignored() {
     let mut cluster = Cluster::not_started(1, &[]);
     let mut command = cluster.command(0);
     command.args(["--bootstrap"]).env("OTEL_EXPORTER_OTLP_ENDPOINT", "not a url");
-    cluster.adopt(0, command.spawn().unwrap());
+    cluster.spawn_command(0, &mut command);
     eventually("the node is the leader", async || cluster.status(0).await.filter(|status| status.ready)).await;
     assert!(cluster.log(0).contains("tracing is disabled"), "{}", cluster.log(0));
 }
@@ -124,7 +124,7 @@ async fn logs_are_json_without_a_terminal() {
 
     let mut text = cluster.command(0);
     text.args(["--await-bootstrap", "--log-format", "text"]);
-    cluster.adopt(0, text.spawn().unwrap());
+    cluster.spawn_command(0, &mut text);
     eventually("the node responds", async || cluster.status(0).await).await;
     assert!(cluster.log(0).lines().any(|line| line.contains(" INFO ") && !line.starts_with('{')), "{}", cluster.log(0));
 }

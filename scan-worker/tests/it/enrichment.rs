@@ -5,18 +5,19 @@ use std::{
     fs,
     os::unix::ffi::OsStrExt as _,
     path::Path,
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
     time::{Duration, SystemTime},
 };
 
 use auth::authority::Authority;
 use findings::{Enrichment, LookupResult};
 use protocol::v1;
-use testkit::{free_address, free_port, metrics::assert_documented};
+use testkit::{
+    Process, asynchronous::eventually, free_address, free_port, http, metrics::assert_documented, workspace_program,
+};
 
 use crate::{
     archives,
-    fake_leader::until,
     fixture::{Fixture, Results, Segment, delta, digest_of, kill, target},
     work_stealing::{LAST, Stalled, numbered},
 };
@@ -24,20 +25,16 @@ use crate::{
 const GOOD: &str = r#"{"package":"coreutils","version":"9.1-1","known_good":true,"prevalence":7}"#;
 
 struct Kv {
-    process: Child,
+    process: Process,
     port: u16,
 }
 
 impl Kv {
     async fn start() -> Self {
         let port = free_port();
-        let process = Command::new("redis-server")
-            .args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"])
-            .stdout(Stdio::null())
-            .spawn()
-            .expect("redis-server is installed");
-        let kv = Self { process, port };
-        until("redis-server", || (kv.command(&["PING"]).trim() == "PONG").then_some(())).await;
+        let flags = ["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"];
+        let kv = Self { process: Process::spawn(Command::new("redis-server").args(flags)), port };
+        eventually("redis-server responds", async || kv.command(&["PING"]).trim() == "PONG").await;
         kv
     }
 
@@ -74,13 +71,6 @@ impl Kv {
 
     fn flag_with_timeout(&self, deadline_ms: u32) -> String {
         format!("packages=redis://127.0.0.1:{}?deadline_ms={deadline_ms}", self.port)
-    }
-}
-
-impl Drop for Kv {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 
@@ -163,9 +153,7 @@ async fn rules_use_enrichment_and_findings_record_it() {
 
 /// Returns a command for the `dragnet` binary next to the worker's, running in `dir`.
 fn dragnet(dir: &Path) -> Command {
-    let program = Path::new(env!("CARGO_BIN_EXE_scan-worker")).with_file_name("dragnet");
-    assert!(program.is_file(), "dragnet is not built: cargo build --release");
-    let mut command = Command::new(program);
+    let mut command = Command::new(workspace_program("dragnet"));
     command.current_dir(dir).stdin(Stdio::null());
     command
 }
@@ -187,12 +175,12 @@ async fn authenticated_server(dir: &Path, content: &[u8]) -> Kv {
     for (flag, name) in [("--data-dir", "data"), ("--port-file", "ports"), ("--tls", "ours"), ("--users", "users")] {
         server.arg(flag).arg(dir.join(name));
     }
-    let mut kv = Kv { process: server.stdout(Stdio::null()).spawn().unwrap(), port: 0 };
-    let ports = until("the server's ports", || fs::read_to_string(dir.join("ports")).ok()).await;
+    let mut kv = Kv { process: Process::spawn(&mut server), port: 0 };
+    let ports = eventually("the server writes its ports", async || fs::read_to_string(dir.join("ports")).ok()).await;
     kv.port = ports.lines().next().unwrap().rsplit_once(':').unwrap().1.parse().unwrap();
     let authority = format!("{}/ours/ca.crt", dir.display());
     let get = ["--tls", "--cacert", &authority, "--user", "worker", "--pass", "right", "GET", &key];
-    until("the dataset is served", || kv.command(&get).contains("coreutils").then_some(())).await;
+    eventually("the dataset is served", async || kv.command(&get).contains("coreutils")).await;
     kv
 }
 
@@ -306,8 +294,7 @@ async fn killed_server_makes_lookups_unavailable_without_failing_scans() {
     // Grant enough jobs that some are still pending when the server is killed, even if this test is delayed.
     let leases: Vec<_> = (0..64).map(|_| grant(&fixture, &["packages"], &segment, vec![target(1, &rules)])).collect();
     fixture.leader.settled(leases[0]).await;
-    kv.process.kill().unwrap();
-    kv.process.wait().unwrap();
+    kv.process.kill();
     let mut unavailable = 0;
     for lease in leases {
         let results = Results(fixture.leader.settled(lease).await.results);
@@ -432,8 +419,10 @@ async fn wrong_candidate_is_counted_but_does_not_change_findings() {
     let lines = ["missing_in_current", "missing_in_candidate"]
         .map(|result| format!("dragnet_dark_read_comparisons_total{{dataset=\"packages\",result=\"{result}\"}} 1\n"));
     let has_both = |text: &String| lines.iter().all(|line| text.contains(line));
-    let text = until("both differences", || Some(get(&metrics, "/metrics")).filter(has_both)).await;
-    assert_documented("scan-worker", text.split_once("\r\n\r\n").unwrap().1);
+    let text =
+        eventually("both differences are counted", async || Some(http::get(&metrics, "/metrics")?.1).filter(has_both))
+            .await;
+    assert_documented("scan-worker", &text);
 }
 
 #[tokio::test]
@@ -448,7 +437,7 @@ async fn lookups_are_counted_in_metrics() {
     let segment = fixture.segment(0).await;
     let rules = fixture.rules(1, "rule evil { strings: $a = \"evil\" condition: $a }").await;
     scan(&fixture, &["packages", "senders"], &segment, vec![target(1, &rules)]).await;
-    let text = get(&metrics, "/metrics");
+    let (_, text) = http::get(&metrics, "/metrics").unwrap();
     for line in [
         "dragnet_enrichment_lookups_total{dataset=\"packages\"} 2",
         "dragnet_enrichment_hits_total{dataset=\"packages\"} 1",
@@ -457,17 +446,8 @@ async fn lookups_are_counted_in_metrics() {
     ] {
         assert!(text.contains(line), "{line} is not in\n{text}");
     }
-    assert_documented("scan-worker", text.split_once("\r\n\r\n").unwrap().1);
-    assert!(get(&metrics, "/healthz").ends_with("ok\n"));
-}
-
-fn get(address: &str, path: &str) -> String {
-    use std::io::{Read as _, Write as _};
-    let mut stream = std::net::TcpStream::connect(address).unwrap();
-    write!(stream, "GET {path} HTTP/1.0\r\n\r\n").unwrap();
-    let mut response = String::new();
-    stream.read_to_string(&mut response).unwrap();
-    response
+    assert_documented("scan-worker", &text);
+    assert_eq!(http::get(&metrics, "/healthz").unwrap().1, "ok\n");
 }
 
 #[tokio::test]

@@ -12,7 +12,11 @@ use futures::Stream;
 use protocol::v1::{
     self, LeaderMessage, leader_message as to_worker, scan_server, worker_message as from_worker, worker_server,
 };
-use tokio::{net::TcpListener, sync::mpsc, time::Instant};
+use testkit::{
+    TIMEOUT,
+    asynchronous::{eventually, eventually_within},
+};
+use tokio::{net::TcpListener, sync::mpsc};
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -85,16 +89,16 @@ impl FakeLeader {
 
     /// Waits until `poll` returns a value. Panics on timeout.
     pub(crate) async fn until<T>(&self, what: &str, mut poll: impl FnMut(&State) -> Option<T>) -> T {
-        until(what, || poll(&self.state())).await
+        eventually(&format!("the leader sees {what}"), async || poll(&self.state())).await
     }
 
     pub(crate) async fn settled(&self, lease: v1::LeaseId) -> v1::Settle {
-        self.settled_with_timeout(lease, TIMEOUT_S).await
+        self.settled_with_timeout(lease, TIMEOUT.as_secs()).await
     }
 
     pub(crate) async fn settled_with_timeout(&self, lease: v1::LeaseId, seconds: u64) -> v1::Settle {
-        let settled = || self.state().settled.values().find(|settle| settle.lease == Some(lease)).cloned();
-        until_with_timeout("the job's result", seconds, settled).await
+        let settled = async || self.state().settled.values().find(|settle| settle.lease == Some(lease)).cloned();
+        eventually_within(Duration::from_secs(seconds), "the job has a result", settled).await
     }
 
     pub(crate) async fn listed(&self, lease: v1::LeaseId) -> v1::SettleListing {
@@ -115,24 +119,6 @@ impl FakeLeader {
         state.to_grant.clear();
         state.credits = 0;
         state.last_index += 1;
-    }
-}
-
-const TIMEOUT_S: u64 = 120;
-
-/// Waits for a condition with a deadline.
-pub(crate) async fn until<T>(what: &str, poll: impl FnMut() -> Option<T>) -> T {
-    until_with_timeout(what, TIMEOUT_S, poll).await
-}
-
-async fn until_with_timeout<T>(what: &str, seconds: u64, mut poll: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + Duration::from_secs(seconds);
-    loop {
-        if let Some(value) = poll() {
-            return value;
-        }
-        assert!(Instant::now() < deadline, "timed out waiting for {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 

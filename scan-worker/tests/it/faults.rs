@@ -83,8 +83,7 @@ async fn full_disk_is_a_transient_failure() {
     fs::create_dir(&storage).unwrap();
     let mount = Command::new("mount").args(["-t", "tmpfs", "-o", "size=256k", "tmpfs"]).arg(&storage).status();
     if !mount.is_ok_and(|status| status.success()) {
-        eprintln!("skipped: cannot mount a tmpfs");
-        return;
+        return testkit::skip("mounting a tmpfs needs root");
     }
     let fixture = Fixture::with_storage(dir, &storage, &[], None).await;
     fixture.write("a", "one");

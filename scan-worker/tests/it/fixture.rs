@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
-    process::{Child, Command},
+    process::Command,
 };
 
 use corpus::{Manifest, Packer, Source};
@@ -12,25 +12,17 @@ use findings::{Finding, RuleFailureRecord};
 use protocol::v1::{self, ruleset_result::Verdict};
 use store::{Store, keys};
 use tempfile::TempDir;
+use testkit::{Process, asynchronous::eventually};
 use types::{CorpusKey, Digest, RulesetArtifact, RulesetKey, RulesetSource, RulesetVersion, SegmentOrdinal, Tenant};
 
-use crate::fake_leader::{FakeLeader, until};
+use crate::fake_leader::FakeLeader;
 
 pub(crate) struct Fixture {
+    pub(crate) worker: Process,
     pub(crate) dir: TempDir,
     pub(crate) store: Store,
     pub(crate) leader: FakeLeader,
-    pub(crate) worker: Worker,
     corpus_url: Option<String>,
-}
-
-pub(crate) struct Worker(pub(crate) Child);
-
-impl Drop for Worker {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }
 
 /// A stored segment with its manifest.
@@ -76,7 +68,7 @@ impl Fixture {
         let store = Store::open(&url).unwrap();
         let leader = FakeLeader::start(url).await;
         let mut command = worker_command(&leader, Path::new(env!("CARGO_BIN_EXE_scan-worker")), &[]);
-        let worker = Worker(command.envs(environment).spawn().unwrap());
+        let worker = Process::spawn(command.envs(environment));
         Self { dir, store, leader, worker, corpus_url: Some(corpus_url.to_owned()) }
     }
 
@@ -195,25 +187,24 @@ impl Fixture {
     /// Returns the scanners' PIDs. With PID namespaces, they are the worker's grandchildren.
     pub(crate) fn scanners(&self) -> Vec<u32> {
         let working = |child| Some(children_of(child)).filter(|working| !working.is_empty()).unwrap_or(vec![child]);
-        children_of(self.worker.0.id()).into_iter().flat_map(working).collect()
+        children_of(self.worker.id()).into_iter().flat_map(working).collect()
     }
 
     /// Waits for a scanner other than `not` whose CPU time shows that it is scanning a slow file.
     pub(crate) async fn busy_scanner(&self, not: Option<u32>) -> u32 {
-        until("a busy scanner", || {
+        eventually("a scanner is busy", async || {
             self.scanners().into_iter().find(|pid| Some(*pid) != not && cpu_ticks(*pid).is_some_and(|ticks| ticks > 15))
         })
         .await
     }
 
     pub(crate) async fn signal_and_wait(&mut self, signal: &str) -> std::process::ExitStatus {
-        kill(signal, self.worker.0.id());
-        let worker = &mut self.worker.0;
-        until("the worker's end", || worker.try_wait().unwrap()).await
+        kill(signal, self.worker.id());
+        eventually("the worker exits", async || self.worker.try_wait()).await
     }
 }
 
-pub(crate) fn start_worker(leader: &FakeLeader, dir: &Path, flags: &[&str], user: Option<u32>) -> Worker {
+pub(crate) fn start_worker(leader: &FakeLeader, dir: &Path, flags: &[&str], user: Option<u32>) -> Process {
     let mut program = PathBuf::from(env!("CARGO_BIN_EXE_scan-worker"));
     if user.is_some() {
         // The build directory may be inaccessible to other users.
@@ -225,7 +216,7 @@ pub(crate) fn start_worker(leader: &FakeLeader, dir: &Path, flags: &[&str], user
     if let Some(user) = user {
         command.uid(user).gid(user);
     }
-    Worker(command.spawn().unwrap())
+    Process::spawn(&mut command)
 }
 
 fn worker_command(leader: &FakeLeader, program: &Path, flags: &[&str]) -> Command {

@@ -2,38 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use testkit::{free_address, metrics::assert_documented};
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::TcpStream,
-};
+use testkit::{asynchronous::eventually, free_address, http::get, metrics::assert_documented};
 
-use crate::{
-    fake_leader::until,
-    fixture::{Fixture, kill, target},
-};
+use crate::fixture::{Fixture, kill, target};
 
 const SLOW: &str = r#"rule slow { condition: for all i in (1..20000000) : (i != 0) }"#;
-
-async fn get(address: &str, path: &str) -> Option<(u16, String)> {
-    let mut stream = TcpStream::connect(address).await.ok()?;
-    stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes()).await.ok()?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response).await.ok()?;
-    let (head, body) = response.split_once("\r\n\r\n")?;
-    Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
-}
-
-async fn eventually<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
-    let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(60);
-    loop {
-        if let Some(value) = probe().await {
-            return value;
-        }
-        assert!(tokio::time::Instant::now() < deadline, "timed out waiting until {what}");
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    }
-}
 
 fn samples(text: &str) -> BTreeMap<String, f64> {
     assert!(text.ends_with("# EOF\n"), "the scrape is truncated");
@@ -65,7 +38,7 @@ async fn worker_exports_documented_metrics() {
     fixture.leader.settled(lease).await;
 
     let samples = eventually("both jobs are counted", async || {
-        let samples = samples(&get(&address, "/metrics").await?.1);
+        let samples = samples(&get(&address, "/metrics")?.1);
         (samples.get("dragnet_worker_jobs_ended_total{kind=\"scan\",result=\"settled\"}") == Some(&2.0))
             .then_some(samples)
     })
@@ -86,34 +59,32 @@ async fn worker_exports_documented_metrics() {
         (value("jobs"), value("scanners"), value("connected"), value("draining")),
         (Some(0.0), Some(2.0), Some(1.0), Some(0.0))
     );
-    assert_documented("scan-worker", &get(&address, "/metrics").await.unwrap().1);
+    assert_documented("scan-worker", &get(&address, "/metrics").unwrap().1);
 }
 
 #[tokio::test]
 async fn a_worker_is_ready_while_it_has_a_leader_and_does_not_drain() {
     let address = free_address();
     let mut fixture = Fixture::new(&["--metrics-listen", &address]).await;
-    eventually("it is ready", async || get(&address, "/readyz").await.filter(|(status, _)| *status == 200)).await;
+    eventually("it is ready", async || get(&address, "/readyz").filter(|(status, _)| *status == 200)).await;
     fixture.leader.state().redirect_to = Some("127.0.0.1:1".parse().unwrap());
     fixture.leader.drop_stream();
     let (_, reason) =
-        eventually("it is not ready", async || get(&address, "/readyz").await.filter(|(status, _)| *status == 503))
-            .await;
+        eventually("it is not ready", async || get(&address, "/readyz").filter(|(status, _)| *status == 503)).await;
     assert_eq!(reason, "not connected to the leader\n");
-    assert_eq!(get(&address, "/healthz").await.unwrap().0, 200);
+    assert_eq!(get(&address, "/healthz").unwrap().0, 200);
     fixture.leader.state().redirect_to = None;
-    eventually("it is ready again", async || get(&address, "/readyz").await.filter(|(status, _)| *status == 200)).await;
+    eventually("it is ready again", async || get(&address, "/readyz").filter(|(status, _)| *status == 200)).await;
 
     fixture.write("a", "x");
     let segment = fixture.segment(0).await;
     let rules = fixture.rules(1, SLOW).await;
     let lease = fixture.grant_scan(&segment, vec![target(1, &rules)]);
     fixture.busy_scanner(None).await;
-    kill("-TERM", fixture.worker.0.id());
+    kill("-TERM", fixture.worker.id());
     let (_, reason) =
-        eventually("it drains", async || get(&address, "/readyz").await.filter(|(status, _)| *status == 503)).await;
+        eventually("it drains", async || get(&address, "/readyz").filter(|(status, _)| *status == 503)).await;
     assert_eq!(reason, "draining\n");
     fixture.leader.settled(lease).await;
-    let worker = &mut fixture.worker.0;
-    assert_eq!(until("the worker's end", || worker.try_wait().unwrap()).await.code(), Some(0));
+    assert_eq!(eventually("the worker exits", async || fixture.worker.try_wait()).await.code(), Some(0));
 }

@@ -3,11 +3,9 @@
 use std::{io::Write, process::Command};
 
 use protocol::v1::{self, FileException};
+use testkit::asynchronous::eventually;
 
-use crate::{
-    fake_leader::until,
-    fixture::{Fixture, Segment, kill, target},
-};
+use crate::fixture::{Fixture, Segment, kill, target};
 
 /// Returns rules that are CPU-bound on the file `slow` and trivial on all others.
 fn slow_rule(steps: u64) -> String {
@@ -66,7 +64,7 @@ async fn a_scanner_that_hangs_is_replaced_and_the_file_timed_out() {
     let results = crate::fixture::Results(fixture.leader.settled(lease).await.results);
     assert_eq!(results.excepted(1, &segment), [("slow".to_owned(), FileException::TimedOut)].into());
     assert_eq!(results.done(1).matched, 200);
-    until("the hung scanner's end", || (!fixture.scanners().contains(&hung)).then_some(())).await;
+    eventually("the hung scanner exits", async || !fixture.scanners().contains(&hung)).await;
     // The next job still works.
     let (_, results) =
         fixture.scan(&segment, vec![target(2, &fixture.rules(1, "rule every { condition: true }").await)]).await;
@@ -153,7 +151,7 @@ async fn scanners_die_with_their_worker() {
     fixture.grant_scan(&segment, vec![target(1, &rules)]);
     let busy = fixture.busy_scanner(None).await;
     fixture.signal_and_wait("-KILL").await;
-    until("the scanner's end", || (!is_alive(busy)).then_some(())).await;
+    eventually("the scanner exits", async || !is_alive(busy)).await;
 }
 
 #[tokio::test]

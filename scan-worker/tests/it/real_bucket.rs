@@ -25,8 +25,8 @@ impl Bucket {
 }
 
 /// Starts a worker whose corpus has 13 objects, one of them marked. Returns `None` if the test is skipped.
-async fn fixture(test: &str) -> Option<(Fixture, Bucket)> {
-    let server = S3Server::start_or_skip(test, "files")?;
+async fn fixture() -> Option<(Fixture, Bucket)> {
+    let server = S3Server::start_or_skip("files")?;
     let configure = |builder: AmazonS3Builder, (name, value): (&str, String)| {
         builder.with_config(name.to_ascii_lowercase().parse().unwrap(), value)
     };
@@ -44,7 +44,7 @@ async fn fixture(test: &str) -> Option<(Fixture, Bucket)> {
 #[tokio::test]
 #[ignore = "needs an S3 server; run by `make e2e`"]
 async fn a_bucket_is_scanned_and_rules_see_the_url_of_an_object() {
-    let Some((fixture, _bucket)) = fixture("a_bucket_is_scanned_and_rules_see_the_url_of_an_object").await else {
+    let Some((fixture, _bucket)) = fixture().await else {
         return;
     };
     let settle = fixture.list().await;
@@ -63,7 +63,7 @@ async fn a_bucket_is_scanned_and_rules_see_the_url_of_an_object() {
 #[tokio::test]
 #[ignore = "needs an S3 server; run by `make e2e`"]
 async fn changed_and_vanished_objects_are_gone_and_relisted() {
-    let Some((fixture, bucket)) = fixture("changed_and_vanished_objects_are_gone_and_relisted").await else {
+    let Some((fixture, bucket)) = fixture().await else {
         return;
     };
     fixture.list().await;
@@ -85,7 +85,7 @@ async fn changed_and_vanished_objects_are_gone_and_relisted() {
 #[tokio::test]
 #[ignore = "needs an S3 server; run by `make e2e`"]
 async fn large_objects_are_scanned_like_small_ones() {
-    let Some((fixture, bucket)) = fixture("large_objects_are_scanned_like_small_ones").await else { return };
+    let Some((fixture, bucket)) = fixture().await else { return };
     let mut large = vec![b'x'; 40 << 20];
     large.extend_from_slice(b"find me");
     bucket.put("in/large", large).await;

@@ -82,7 +82,7 @@ impl Fixture {
     /// Returns the CPU seconds used by the supervisor and by its scanners.
     fn cpu(&self) -> (f64, f64) {
         let seconds = |pid| cpu_ticks(pid).unwrap_or(0) as f64 / TICKS_PER_SECOND;
-        (seconds(self.worker.0.id()), self.scanners().into_iter().map(seconds).sum())
+        (seconds(self.worker.id()), self.scanners().into_iter().map(seconds).sum())
     }
 }
 

@@ -5,12 +5,10 @@ use std::fs;
 use corpus::Hashes;
 use protocol::v1::{self, FileException, leader_message::Message};
 use store::keys;
+use testkit::asynchronous::eventually;
 use types::{Digest, FileOrdinal};
 
-use crate::{
-    fake_leader::until,
-    fixture::{Fixture, Results, Segment, delta, kill, target},
-};
+use crate::fixture::{Fixture, Results, Segment, delta, kill, target};
 
 const FILES: u32 = 500;
 /// The segment's last file, which is in the first steal.
@@ -40,7 +38,7 @@ impl<'w> Stalled<'w> {
     async fn request_offer(&self, leases: Vec<v1::LeaseId>) -> v1::PieceOffer {
         let borrower = Some(v1::SessionId { index: 7, slot: 0 });
         self.owner.leader.state().send(Message::AskForPiece(v1::AskForPiece { borrower, leases }));
-        let offer = until("an offer", || self.owner.leader.state().offers.pop()).await;
+        let offer = eventually("the owner makes an offer", async || self.owner.leader.state().offers.pop()).await;
         assert_eq!(offer.borrower, borrower);
         offer
     }
@@ -59,7 +57,7 @@ impl<'w> Stalled<'w> {
     pub(crate) async fn steal(&self, offer: v1::PieceOffer) -> v1::PieceDone {
         let piece = v1::Piece { lease: offer.lease, job: Some(self.job.clone()), piece: offer.piece };
         self.thief.leader.state().send(Message::Piece(piece));
-        until("the thief's results", || self.thief.leader.state().pieces_done.pop()).await
+        eventually("the thief has results", async || self.thief.leader.state().pieces_done.pop()).await
     }
 
     /// Delivers a thief's results and waits until the owner has processed them.

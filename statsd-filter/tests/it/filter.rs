@@ -3,20 +3,17 @@
 #![expect(clippy::disallowed_types, reason = "these tests wait for real processes")]
 #![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
-use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
+use std::io::{self, ErrorKind};
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
-use std::process::{Child, Command, ExitStatus, Output, Stdio};
-use std::sync::mpsc::{Receiver, channel};
-use std::time::{Duration, Instant};
+use std::process::{Command, ExitStatus, Output};
+use std::time::Instant;
 
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 use tempfile::TempDir;
-
-/// Timeout for every wait. Long because the machine may be busy.
-const TIMEOUT: Duration = Duration::from_secs(60);
+use testkit::{Process, TIMEOUT, eventually, http};
 
 /// Returns a command for the binary, with the filter's environment variables removed.
 pub(crate) fn program() -> Command {
@@ -36,9 +33,7 @@ pub(crate) fn output(args: &[&str]) -> Output {
 
 /// A running filter, killed on drop.
 pub(crate) struct Filter {
-    child: Child,
-    log: Receiver<String>,
-    seen: Vec<String>,
+    process: Process,
     dir: TempDir,
 }
 
@@ -62,31 +57,16 @@ impl Filter {
 
     pub(crate) fn start_with(dir: TempDir, args: &[&str]) -> Self {
         let mut command = program();
-        command
-            .args(args)
-            .args(["--metrics-listen", "127.0.0.1:0"])
-            .stderr(Stdio::piped())
-            .env("NO_COLOR", "1")
-            .env("DRAGNET_LOG_FORMAT", "text");
-        let mut child = command.spawn().unwrap();
-        let (lines, log) = channel();
-        let stderr = BufReader::new(child.stderr.take().unwrap());
-        std::thread::spawn(move || stderr.lines().map_while(Result::ok).try_for_each(|line| lines.send(line)));
-        let mut filter = Self { child, log, seen: Vec::new(), dir };
+        command.args(args).args(["--metrics-listen", "127.0.0.1:0"]);
+        command.env("NO_COLOR", "1").env("DRAGNET_LOG_FORMAT", "text");
+        let mut filter = Self { process: Process::spawn(&mut command), dir };
         filter.wait_for_log("forwarding");
         filter
     }
 
     /// Returns the first log line that contains `text`, waiting for it if necessary.
     pub(crate) fn wait_for_log(&mut self, text: &str) -> String {
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            if let Some(line) = self.seen.iter().find(|line| line.contains(text)) {
-                return line.clone();
-            }
-            let line = self.log.recv_timeout(deadline.saturating_duration_since(Instant::now()));
-            self.seen.push(line.unwrap_or_else(|_| panic!("no log line with {text:?} in {:#?}", self.seen)));
-        }
+        self.process.wait_for_log(text)
     }
 
     fn address_after(&mut self, word: &str) -> SocketAddr {
@@ -102,7 +82,7 @@ impl Filter {
     /// Fetches the metrics page.
     pub(crate) fn page(&mut self) -> String {
         let address = self.address_after("metrics");
-        get(address, "/metrics")
+        http::get(address, "/metrics").unwrap().1
     }
 
     pub(crate) fn metric(&mut self, name: &str) -> u64 {
@@ -117,10 +97,7 @@ impl Filter {
     }
 
     pub(crate) fn wait_until(&mut self, what: &str, mut condition: impl FnMut(&mut Self) -> bool) {
-        let deadline = Instant::now() + TIMEOUT;
-        while !condition(self) {
-            assert!(Instant::now() < deadline, "timed out waiting for {what}: {}", self.page());
-        }
+        eventually(what, || if condition(self) { Ok(()) } else { Err(self.page()) });
     }
 
     pub(crate) fn file(&self, name: &str) -> PathBuf {
@@ -128,17 +105,17 @@ impl Filter {
     }
 
     pub(crate) fn pid(&self) -> u32 {
-        self.child.id()
+        self.process.id()
     }
 
     pub(crate) fn signal(&self, signal: Signal) {
-        kill(Pid::from_raw(self.child.id().cast_signed()), signal).unwrap();
+        kill(Pid::from_raw(self.process.id().cast_signed()), signal).unwrap();
     }
 
     /// Sends SIGSTOP and waits until all threads have stopped, because signal delivery is asynchronous.
     pub(crate) fn stop(&self) {
         self.signal(Signal::SIGSTOP);
-        let pid = Pid::from_raw(self.child.id().cast_signed());
+        let pid = Pid::from_raw(self.process.id().cast_signed());
         assert_eq!(waitpid(pid, Some(WaitPidFlag::WUNTRACED)), Ok(WaitStatus::Stopped(pid, Signal::SIGSTOP)));
     }
 
@@ -155,24 +132,8 @@ impl Filter {
 
     /// Waits for the process to exit.
     pub(crate) fn wait_for_exit(&mut self) -> ExitStatus {
-        self.child.wait().unwrap()
+        self.process.wait()
     }
-}
-
-impl Drop for Filter {
-    fn drop(&mut self) {
-        let _ended_already_is_fine = self.child.kill();
-        let _reaped_already_is_fine = self.child.wait();
-    }
-}
-
-/// Sends an HTTP GET for `path` and returns the body.
-pub(crate) fn get(address: SocketAddr, path: &str) -> String {
-    let mut stream = TcpStream::connect(address).unwrap();
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
-    let mut response = String::new();
-    stream.read_to_string(&mut response).unwrap();
-    response.split_once("\r\n\r\n").unwrap().1.to_owned()
 }
 
 /// Calls `receive`, retrying on `EINTR`. The kernel does not restart an interrupted call if the socket has a receive

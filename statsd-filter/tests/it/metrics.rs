@@ -1,8 +1,9 @@
 //! Tests of the filter's own metrics.
 
 use nix::sys::signal::Signal;
+use testkit::http;
 
-use crate::filter::{Agent, Client, Filter, get};
+use crate::filter::{Agent, Client, Filter};
 
 #[test]
 fn datagrams_that_the_kernel_dropped_are_counted() {
@@ -26,9 +27,9 @@ fn the_page_is_served_and_other_paths_are_not() {
     let page = filter.page();
     assert!(page.lines().all(|line| line.starts_with("# ") || line.starts_with("statsd_filter_")), "{page}");
     let line = filter.wait_for_log("metrics address=");
-    let address = line.rsplit_once('=').unwrap().1.parse().unwrap();
-    assert_eq!(get(address, "/healthz"), "ok\n");
-    assert!(get(address, "/other").starts_with("not found"));
+    let address = line.rsplit_once('=').unwrap().1;
+    assert_eq!(http::get(address, "/healthz").unwrap(), (200, "ok\n".to_owned()));
+    assert!(http::get(address, "/other").unwrap().1.starts_with("not found"));
 }
 
 #[test]

@@ -11,13 +11,14 @@ use scheduling::{
 };
 use store::{Store, keys};
 use tempfile::TempDir;
+use testkit::asynchronous::eventually;
 use tokio::task::JoinSet;
 use types::{
     AlertFormat, CorpusId, CorpusKey, CorpusSelection, CorpusSpec, DestinationKey, DestinationSpec, Digest, Exception,
     FileOrdinal, LeaseId, RulesetKey, SegmentOrdinal, Skipped, Tenant,
 };
 
-use crate::{host::Member, receiver::Receiver, wait_for};
+use crate::{host::Member, receiver::Receiver};
 
 pub(crate) const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 const FILES_PER_SEGMENT: u32 = 1_000;
@@ -106,13 +107,13 @@ impl Cluster {
     /// Waits until everything is counted, and the receipt is `[delivered, pending, held back, failed]`.
     pub(crate) async fn receipt(&self, name: &str, expected: [u64; 4]) -> Status {
         let is_expected = |it: &Status| [it.delivered, it.pending, it.held_back, it.failed] == expected;
-        let status = || self.engine.status(&key(name)).filter(|it| it.uncounted_entries == 0 && is_expected(it));
-        wait_for(&format!("{name} to have the receipt {expected:?}"), status).await
+        let status = async || self.engine.status(&key(name)).filter(|it| it.uncounted_entries == 0 && is_expected(it));
+        eventually(&format!("{name} has the receipt {expected:?}"), status).await
     }
 
     /// Waits until the last attempt failed with a message that contains `text`.
     pub(crate) async fn failure(&self, name: &str, text: &str) -> alerts::Failure {
-        wait_for(text, || self.engine.status(&key(name))?.failure.filter(|it| it.message.contains(text))).await
+        eventually(text, async || self.engine.status(&key(name))?.failure.filter(|it| it.message.contains(text))).await
     }
 
     /// Adds a version of the ruleset.

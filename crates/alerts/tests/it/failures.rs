@@ -4,12 +4,12 @@ use std::{fs, sync::atomic::Ordering};
 
 use alerts::Host as _;
 use scheduling::{AlertCommand, Command};
+use testkit::asynchronous::eventually;
 use types::{AlertFormat, DestinationSpec};
 
 use crate::{
     cluster::{Cluster, key, sorted},
     receiver::{Behavior, Receiver},
-    wait_for,
 };
 
 #[tokio::test]
@@ -34,7 +34,8 @@ async fn backlog_outlasts_an_outage_and_does_not_delay_other_destinations() {
     cluster.receipt("down", [0, 5400, 0, 0]).await;
     down.set(Behavior::Accept);
     cluster.receipt("down", [5400, 0, 0, 0]).await;
-    wait_for("the failure to clear", || cluster.engine.status(&key("down")).filter(|it| it.failure.is_none())).await;
+    eventually("the failure clears", async || cluster.engine.status(&key("down")).filter(|it| it.failure.is_none()))
+        .await;
     assert_eq!((down.ids(), fast.accepted().len()), (sorted(&[&ids]), 54));
     assert!(cluster.member.state.lock().unwrap().outbox(&key("down").tenant).unwrap().is_empty());
 }
@@ -45,11 +46,13 @@ async fn uncommitted_deliveries_are_repeated_only_by_a_new_leader_and_counted_on
     cluster.add("hook", &receiver);
     cluster.member.lacks_quorum.store(true, Ordering::SeqCst);
     let scanned = cluster.scan(0, &["a"; 3], &[]).await;
-    wait_for("a retry", || cluster.engine.status(&key("hook"))?.failure.filter(|it| it.attempts >= 2)).await;
+    eventually("it is retried", async || cluster.engine.status(&key("hook"))?.failure.filter(|it| it.attempts >= 2))
+        .await;
     assert_eq!(receiver.ids(), sorted(&[&scanned.ids]));
 
     cluster.member.is_follower.store(true, Ordering::SeqCst);
-    wait_for("the old leader to stop", || cluster.engine.status(&key("hook")).filter(|it| it.failure.is_none())).await;
+    eventually("the old leader stops", async || cluster.engine.status(&key("hook")).filter(|it| it.failure.is_none()))
+        .await;
     cluster.restart().await;
     cluster.member.lacks_quorum.store(false, Ordering::SeqCst);
     cluster.member.is_follower.store(false, Ordering::SeqCst);
@@ -85,7 +88,7 @@ async fn rejected_alert_fails_only_once_the_receiver_accepts_another() {
     let (cluster, receiver) = (Cluster::start(2).await, Receiver::start(Behavior::Reject("poison".to_owned())).await);
     cluster.add("hook", &receiver);
     let poison = cluster.scan(0, &["poison"], &[]).await;
-    wait_for("3 rejections", || (receiver.attempts() >= 3).then_some(())).await;
+    eventually("3 attempts are rejected", async || receiver.attempts() >= 3).await;
     cluster.failure("hook", "400 Bad Request").await;
     cluster.receipt("hook", [0, 1, 0, 0]).await;
 

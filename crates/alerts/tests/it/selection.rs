@@ -3,12 +3,12 @@
 use alerts::TestError;
 use outbound::{Secret, SigningKey};
 use scheduling::{AlertCommand, Command, SetTriage, TriageState};
+use testkit::asynchronous::eventually;
 use types::{AlertFilter, AlertFormat, DestinationSpec, Severity, Tenant};
 
 use crate::{
     cluster::{Cluster, SECRET, key, sorted},
     receiver::{Behavior, Receiver},
-    wait_for,
 };
 
 #[tokio::test]
@@ -97,7 +97,7 @@ async fn summary_and_cap_survive_a_new_leader() {
     cluster.restart().await;
     cluster.scan(3, &["new"; 4], &[]).await;
     cluster.scan(1, &["old"; 12], &[]).await;
-    let messages = wait_for("both notices", || Some(chat.accepted()).filter(|all| all.len() >= 4)).await;
+    let messages = eventually("both notices arrive", async || Some(chat.accepted()).filter(|all| all.len() >= 4)).await;
     assert!(messages[2].body.contains("Held back 5 findings of rule new"), "{}", messages[2].body);
     assert!(messages[3].body.contains("has caught up: 42 new findings"), "{}", messages[3].body);
     cluster.receipt("chat", [2, 0, 47, 0]).await;

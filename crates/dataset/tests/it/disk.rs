@@ -3,7 +3,7 @@
 use std::{
     env, fs,
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::Command,
 };
 
 use dataset::{FetchError, FetchOptions, build::Build};
@@ -17,10 +17,7 @@ fn on_a_small_disk(test: &str) -> Option<PathBuf> {
     if let Some(disk) = env::var_os(DISK) {
         return Some(disk.into());
     }
-    let probe = Command::new("unshare").args(["-Urm", "true"]).stderr(Stdio::null()).status();
-    if !probe.is_ok_and(|status| status.success()) {
-        println!("skipped: {test}: user namespaces are unavailable (unshare -Urm)");
-        assert!(env::var_os("CI").is_none(), "tests must not be skipped in CI");
+    if !testkit::can_mount_or_skip() {
         return None;
     }
     let dir = tempfile::tempdir().unwrap();

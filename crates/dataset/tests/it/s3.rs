@@ -3,9 +3,8 @@
 use std::{
     env, fs,
     future::pending,
-    net::{Ipv4Addr, TcpStream},
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::Command,
     time::Duration,
 };
 
@@ -16,8 +15,8 @@ use dataset::{
 use futures::TryStreamExt as _;
 use store::{Read, Store};
 use tempfile::TempDir;
-use testkit::free_port;
-use tokio::{task::JoinSet, time::Instant};
+use testcluster::S3Server;
+use tokio::task::JoinSet;
 
 use crate::{
     fixture::{Fixture, at_upload, build_config, error_chain, no_progress, run},
@@ -25,47 +24,8 @@ use crate::{
     partitioned::{listed, partition},
 };
 
-/// Environment variable that is set only in the re-executed child process. Its value is the S3 server's directory.
+/// Environment variable that is set only in the re-executed child process. Its value is the bucket's directory.
 const INNER: &str = "DRAGNET_TEST_S3";
-
-/// A running server with one bucket. Dropping it stops the server.
-struct Server {
-    process: Child,
-    dir: TempDir,
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
-fn gateway() -> Option<PathBuf> {
-    let cache = env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
-    let cache = cache.or_else(|| Some(PathBuf::from(env::var_os("HOME")?).join(".cache")));
-    let tools = cache.map(|cache| cache.join("dragnet/tools"));
-    let tools = tools.into_iter().flat_map(|tools| [tools.clone(), tools.join("bin")]);
-    let path = env::var_os("PATH").unwrap_or_default();
-    let partitions: Vec<PathBuf> = tools.chain(env::split_paths(&path)).collect();
-    partitions.into_iter().map(|dir| dir.join("versitygw")).find(|file| file.is_file())
-}
-
-impl Server {
-    fn start(gateway: &Path) -> (Self, u16) {
-        let dir = TempDir::new().unwrap();
-        fs::create_dir(dir.path().join("bucket")).unwrap();
-        let port = free_port();
-        let process = Command::new(gateway)
-            .args(["--access", "tester", "--secret", "testing-secret", "--port", &format!("127.0.0.1:{port}"), "posix"])
-            .arg(dir.path())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        (Self { process, dir }, port)
-    }
-}
 
 /// Re-executes `test` in a child process, because the store reads its endpoint from the process-wide environment.
 ///
@@ -74,26 +34,11 @@ async fn on_s3(test: &str) -> Option<String> {
     if env::var_os(INNER).is_some() {
         return Some("s3://bucket/datasets/facts".to_owned());
     }
-    let Some(gateway) = gateway() else {
-        println!("skipped: {test}: versitygw is missing; `make setup` installs it");
-        assert!(env::var_os("CI").is_none(), "tests must not be skipped in CI");
-        return None;
-    };
-    let (server, port) = Server::start(&gateway);
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err() {
-        assert!(Instant::now() < deadline, "timed out waiting for the server to listen");
-        tokio::task::yield_now().await;
-    }
+    let server = S3Server::start_or_skip("bucket")?;
     let status = Command::new(env::current_exe().unwrap())
         .args(["--exact", test, "--include-ignored", "--nocapture"])
-        .env(INNER, server.dir.path())
-        .env("AWS_ENDPOINT", format!("http://127.0.0.1:{port}"))
-        .env("AWS_ALLOW_HTTP", "true")
-        .env("AWS_REGION", "us-east-1")
-        .env("AWS_ACCESS_KEY_ID", "tester")
-        .env("AWS_SECRET_ACCESS_KEY", "testing-secret")
-        .env("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "false")
+        .env(INNER, server.bucket())
+        .envs(server.environment())
         .status()
         .unwrap();
     assert!(status.success(), "{test} failed against S3");
@@ -234,7 +179,7 @@ async fn source_on_s3_is_read_once_and_watched_for_changes() {
 async fn source_without_etags_is_compared_by_modification_time() {
     let Some(url) = on_s3("s3::source_without_etags_is_compared_by_modification_time").await else { return };
     let (repository, from) = (Repository::open(&url).unwrap(), Path::new("s3://bucket/rows"));
-    let file = PathBuf::from(env::var_os(INNER).unwrap()).join("bucket/rows/a.csv");
+    let file = PathBuf::from(env::var_os(INNER).unwrap()).join("rows/a.csv");
     fs::create_dir(file.parent().unwrap()).unwrap();
     fs::write(&file, "key,value\na,1\n").unwrap();
     assert_eq!(run(listed(from, 1, false).await, &repository).await.unwrap().manifest.keys, 1);
@@ -265,7 +210,7 @@ async fn unfinished_source_on_s3_is_detected() {
     store.put(name, "key,value\na,1\n".into()).await.unwrap();
     store.put("_SUCCESS", "".into()).await.unwrap();
     assert_eq!(spec.find_newer_than_marker().await, None);
-    let marker = PathBuf::from(env::var_os(INNER).unwrap()).join("bucket/rows/_SUCCESS");
+    let marker = PathBuf::from(env::var_os(INNER).unwrap()).join("rows/_SUCCESS");
     fs::File::open(marker).unwrap().set_modified(std::time::UNIX_EPOCH + Duration::from_secs(1)).unwrap();
     assert_eq!(spec.find_newer_than_marker().await, Some(from.join(name)));
 

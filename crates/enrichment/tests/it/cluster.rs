@@ -8,12 +8,21 @@ use std::{
 };
 
 use enrichment::{Datasets, Limits, Lookup, Options, Reason};
-use tokio::time::{Instant, sleep};
+use testkit::asynchronous::eventually;
 
 use crate::{
     fake::{Fake, slots, values},
-    server::{Server, TIMEOUT, datasets, found, lookup_until, metrics, missing, name, options},
+    server::{Server, datasets, found, lookup_until, metrics, missing, name, options},
 };
+
+/// Waits until the debug form of a command's reply contains `text`.
+async fn wait_for_reply(node: &Server, command: &[&str], text: &str) {
+    eventually(&format!("{command:?} returns {text}"), async || {
+        let reply = format!("{:?}", node.command::<redis::Value>(command).await);
+        reply.contains(text).then_some(()).ok_or(reply)
+    })
+    .await;
+}
 
 /// Two real nodes that each own half of the slots.
 struct Cluster {
@@ -27,16 +36,9 @@ impl Cluster {
         let () = nodes[0].command(&["CLUSTER", "ADDSLOTSRANGE", "0", "8191"]).await;
         let () = nodes[1].command(&["CLUSTER", "ADDSLOTSRANGE", "8192", "16383"]).await;
         nodes[0].meet(&nodes[1]).await;
-        let start = Instant::now();
         for node in &nodes {
-            loop {
-                let info: String = node.command(&["CLUSTER", "INFO"]).await;
-                if info.contains("cluster_state:ok") && info.contains("cluster_slots_assigned:16384") {
-                    break;
-                }
-                assert!(start.elapsed() < TIMEOUT, "timed out waiting for the cluster to form: {info}");
-                sleep(Duration::from_millis(20)).await;
-            }
+            wait_for_reply(node, &["CLUSTER", "INFO"], "cluster_slots_assigned:16384").await;
+            wait_for_reply(node, &["CLUSTER", "INFO"], "cluster_state:ok").await;
         }
         Self { nodes }
     }
@@ -47,28 +49,11 @@ impl Cluster {
         let replica = Server::start_node(&flags).await;
         replica.meet(&self.nodes[0]).await;
         let id: String = self.nodes[1].command(&["CLUSTER", "MYID"]).await;
-        let start = Instant::now();
-        let eventually = async |message: &str, node: &Server, command: &[&str], expected: &str| loop {
-            let reply: String = node.command(command).await;
-            if reply.contains(expected) {
-                break;
-            }
-            assert!(start.elapsed() < TIMEOUT, "{message}: {reply}");
-            sleep(Duration::from_millis(20)).await;
-        };
-        eventually("the new node knows the second", &replica, &["CLUSTER", "NODES"], &id).await;
+        wait_for_reply(&replica, &["CLUSTER", "NODES"], &id).await;
         let () = replica.command(&["CLUSTER", "REPLICATE", &id]).await;
-        eventually("replication has started", &replica, &["INFO", "replication"], "master_link_status:up").await;
-        let port = format!("int({})", replica.port);
+        wait_for_reply(&replica, &["INFO", "replication"], "master_link_status:up").await;
         for node in &self.nodes {
-            loop {
-                let reply: redis::Value = node.command(&["CLUSTER", "SLOTS"]).await;
-                if format!("{reply:?}").contains(&port) {
-                    break;
-                }
-                assert!(start.elapsed() < TIMEOUT, "timed out waiting for all nodes to list the replica: {reply:?}");
-                sleep(Duration::from_millis(20)).await;
-            }
+            wait_for_reply(node, &["CLUSTER", "SLOTS"], &format!("int({})", replica.port)).await;
         }
         replica
     }

@@ -7,14 +7,12 @@ use enrichment::{
     dark::{Counts, DarkReads, Side},
 };
 use rustix::process::Signal;
-use tokio::{
-    task::JoinSet,
-    time::{Instant, sleep},
-};
+use testkit::{TIMEOUT, asynchronous::eventually};
+use tokio::task::JoinSet;
 
 use crate::{
     fake::{Fake, values},
-    server::{Server, TIMEOUT, found, free_port, metrics, missing, name, options},
+    server::{Server, found, free_port, metrics, missing, name, options},
 };
 
 /// A client with a candidate, and its background task.
@@ -50,7 +48,7 @@ impl Client {
 
     /// Waits until `keys` sampled keys are accounted for, and returns the counts.
     async fn counts_of(&self, keys: u64) -> Counts {
-        wait_for(|| {
+        eventually("the keys are counted", async || {
             let counts = self.counts();
             let different = counts.different_value + counts.missing_in_current + counts.missing_in_candidate;
             counts.equal + different + counts.version_skew + counts.unavailable + counts.dropped >= keys
@@ -62,15 +60,7 @@ impl Client {
     /// Replaces the file, and waits until the metrics have `line`.
     async fn change_file(&self, content: &str, line: &str) {
         fs::write(self.dir.path().join("dark-reads.yaml"), content).unwrap();
-        wait_for(|| metrics(&self.datasets).lines().any(|exported| exported == line)).await;
-    }
-}
-
-async fn wait_for(condition: impl Fn() -> bool) {
-    let start = Instant::now();
-    while !condition() {
-        assert!(start.elapsed() < TIMEOUT, "timed out");
-        sleep(Duration::from_millis(5)).await;
+        eventually(line, async || metrics(&self.datasets).lines().any(|exported| exported == line)).await;
     }
 }
 

@@ -1,22 +1,15 @@
 //! Real `redis-server` processes.
 
-use std::{
-    process::{Child, Command, Stdio},
-    time::Duration,
-};
+use std::{process::Command, time::Duration};
 
 use enrichment::{Datasets, Limits, Lookup, Options, Source};
 use redis::{FromRedisValue, aio::MultiplexedConnection};
 pub(crate) use testkit::free_port;
-use testkit::free_ports;
-use tokio::time::{Instant, sleep};
+use testkit::{Process, Signal, TIMEOUT, asynchronous::eventually, free_ports};
 use types::Name;
 
-/// Timeout that allows a process to start on a busy machine.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
-
 pub(crate) struct Server {
-    process: Child,
+    process: Process,
     pub(crate) port: u16,
     _dir: tempfile::TempDir,
 }
@@ -47,19 +40,10 @@ impl Server {
 
     pub(crate) async fn start_at(port: u16, flags: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let process = Command::new("redis-server")
-            .args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--dir"])
-            .arg(dir.path())
-            .args(flags)
-            .stdout(Stdio::null())
-            .spawn()
-            .expect("redis-server is installed");
-        let server = Self { process, port, _dir: dir };
-        let start = Instant::now();
-        while server.try_connection().await.is_none() {
-            assert!(start.elapsed() < TIMEOUT, "timed out waiting for redis-server");
-            sleep(Duration::from_millis(10)).await;
-        }
+        let mut command = Command::new("redis-server");
+        command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--dir"]);
+        let server = Self { process: Process::spawn(command.arg(dir.path()).args(flags)), port, _dir: dir };
+        eventually("redis-server responds", async || server.try_connection().await).await;
         server
     }
 
@@ -90,16 +74,8 @@ impl Server {
         let () = self.command(&["SET", key, value]).await;
     }
 
-    pub(crate) fn signal(&self, signal: rustix::process::Signal) {
-        let pid = rustix::process::Pid::from_raw(self.process.id().cast_signed()).unwrap();
-        rustix::process::kill_process(pid, signal).unwrap();
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+    pub(crate) fn signal(&self, signal: Signal) {
+        self.process.signal(signal);
     }
 }
 
@@ -147,13 +123,9 @@ pub(crate) async fn lookup_until(
     keys: &[&str],
     is_expected: impl Fn(&[Lookup]) -> bool,
 ) -> Vec<Lookup> {
-    let start = Instant::now();
-    loop {
+    eventually("the lookup has the expected results", async || {
         let results = datasets.lookup(&name(), keys).await;
-        if is_expected(&results) {
-            return results;
-        }
-        assert!(start.elapsed() < TIMEOUT, "timed out; last results: {results:?}");
-        sleep(Duration::from_millis(10)).await;
-    }
+        if is_expected(&results) { Ok(results) } else { Err(format!("{results:?}")) }
+    })
+    .await
 }

@@ -216,8 +216,7 @@ fn residency_is_sampled_in_batches() {
         batches
     };
     if shard.resident_fraction(|| ControlFlow::Continue(())).unwrap().is_none() {
-        eprintln!("SKIPPED residency_is_sampled_in_batches: the file system does not report residency");
-        return;
+        return testkit::skip("the file system does not report residency");
     }
     assert!((4..=5).contains(&batches(u32::MAX)), "about 300 pages in batches of 64");
     assert_eq!(batches(2), 2);

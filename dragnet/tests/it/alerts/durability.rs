@@ -8,25 +8,9 @@ use super::{
     terms, text,
 };
 use crate::{
-    cluster::{Cluster, processes_using, wait_for},
+    cluster::{Cluster, Suspended, processes_using, wait_for},
     router::start_site,
 };
-
-/// A process that is stopped until this value is dropped.
-struct Suspended(u32);
-
-impl Suspended {
-    fn new(pid: u32) -> Self {
-        signal(pid, Signal::STOP);
-        Self(pid)
-    }
-}
-
-impl Drop for Suspended {
-    fn drop(&mut self) {
-        signal(self.0, Signal::CONT);
-    }
-}
 
 fn signal(pid: u32, signal: Signal) {
     kill_process(Pid::from_raw(pid.cast_signed()).unwrap(), signal).unwrap();

@@ -13,7 +13,7 @@ use std::{collections::BTreeSet, fs};
 
 use serde_json::Value;
 
-use crate::cluster::{Cluster, poll_until, stderr, stdout, wait_for};
+use crate::cluster::{Cluster, stderr, stdout, wait_for};
 
 const NEEDLE: &str = r#"rule needle : sharp { meta: severity = "high" strings: $a = "needle" condition: $a }"#;
 const THREAD: &str = r#"rule thread { meta: severity = "low" strings: $a = "thread" condition: $a }"#;
@@ -94,16 +94,12 @@ impl Fixture {
     /// Waits until the output of `alerts show` meets a condition, and returns it.
     #[track_caller]
     fn wait_until(&self, name: &str, condition: impl Fn(&Value) -> bool) -> Value {
-        let mut shown = Value::Null;
-        let is_met = poll_until(|| {
-            let Some(mut objects) = self.cluster.try_objects(&["alerts", "show", name]) else { return false };
-            shown = objects.remove(0);
+        wait_for("the destination is in the expected state", || {
+            let shown = self.cluster.try_objects(&["alerts", "show", name]).ok_or(Value::Null)?.remove(0);
             let (due, terms) = (&shown["receipt"]["due"], terms(&shown));
             assert_eq!(*due, terms.iter().sum::<u64>(), "{shown:#}");
-            condition(&shown)
-        });
-        assert!(is_met, "timed out: {shown:#}");
-        shown
+            if condition(&shown) { Ok(shown) } else { Err(shown) }
+        })
     }
 
     /// Waits until all alerts are counted, with these numbers of delivered, pending, held back and failed ones.

@@ -1,19 +1,13 @@
 //! A test site whose programs are started one by one, so that a test can kill and restart any of them.
 
-use std::{
-    collections::BTreeMap,
-    fmt::Write as _,
-    fs::{self, File},
-    path::PathBuf,
-    process::{Child, Output, Stdio},
-};
+use std::{collections::BTreeMap, fmt::Write as _, fs, path::PathBuf, process::Output};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
-use testkit::{free_address, free_ports};
+use testkit::{Process, Wait, free_address, free_ports};
 
-use crate::cluster::{dragnet, poll_until, stderr, stdout};
+use crate::cluster::{dragnet, stderr, stdout};
 
 pub(super) struct Site {
     programs: BTreeMap<String, Program>,
@@ -25,7 +19,7 @@ pub(super) struct Site {
 
 struct Program {
     args: Vec<String>,
-    child: Option<Child>,
+    child: Option<Process>,
 }
 
 impl Site {
@@ -71,21 +65,16 @@ impl Site {
     }
 
     fn start_stopped(&mut self) {
-        for (name, program) in self.programs.iter_mut().filter(|(_, program)| program.child.is_none()) {
-            let path = self.dir.path().join(format!("{name}.log"));
-            let log = File::options().create(true).append(true).open(path).unwrap();
-            let mut command = dragnet(&[]);
-            command.args(&program.args).current_dir(self.dir.path()).stdin(Stdio::null());
-            program.child = Some(command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
+        for program in self.programs.values_mut().filter(|program| program.child.is_none()) {
+            program.child = Some(Process::spawn(dragnet(&[]).args(&program.args).current_dir(self.dir.path())));
         }
     }
 
     /// Kills a program with SIGKILL.
     pub(super) fn kill(&mut self, name: &str) {
         let mut child = self.programs.get_mut(name).unwrap().child.take().unwrap();
-        assert_eq!(child.try_wait().unwrap(), None, "{name} had already exited");
-        child.kill().unwrap();
-        child.wait().unwrap();
+        assert_eq!(child.try_wait(), None, "{name} had already exited");
+        child.kill();
     }
 
     /// Returns the name of the program that leads a cell.
@@ -116,7 +105,7 @@ impl Site {
 
     /// Sends a signal to a program.
     pub(super) fn signal(&self, name: &str, signal: Signal) {
-        kill_process(Pid::from_child(self.programs[name].child.as_ref().unwrap()), signal).unwrap();
+        self.programs[name].child.as_ref().unwrap().signal(signal);
     }
 
     fn await_voters(&self) {
@@ -172,28 +161,8 @@ impl Site {
     }
 
     /// Waits until `condition` returns a value.
-    pub(super) fn wait_for<T>(&self, description: &str, mut condition: impl FnMut() -> Option<T>) -> T {
-        let mut value = None;
-        poll_until(|| {
-            value = condition();
-            value.is_some()
-        });
-        value.unwrap_or_else(|| panic!("timed out waiting until {description}: {:?}", self.run(&["tenant", "list"])))
-    }
-}
-
-impl Drop for Site {
-    fn drop(&mut self) {
-        for (name, program) in &mut self.programs {
-            if let Some(child) = &mut program.child {
-                let _ = child.kill(); // it may have exited
-                let _ = child.wait();
-            }
-            if std::thread::panicking() {
-                let log = fs::read_to_string(self.dir.path().join(format!("{name}.log"))).unwrap_or_default();
-                let lines: Vec<_> = log.lines().collect();
-                eprintln!("--- {name}\n{}", lines[lines.len().saturating_sub(20)..].join("\n"));
-            }
-        }
+    pub(super) fn wait_for<T>(&self, description: &str, condition: impl FnMut() -> Option<T>) -> T {
+        let value = Wait::DEFAULT.until(description, condition);
+        value.unwrap_or_else(|message| panic!("{message}: {:?}", self.run(&["tenant", "list"])))
     }
 }

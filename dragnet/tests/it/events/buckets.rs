@@ -1,13 +1,8 @@
 //! Tests events from third-party servers: versitygw's webhook, and moto's S3 and SQS.
 
-use std::{
-    env,
-    net::TcpStream,
-    path::PathBuf,
-    process::{Child, Command, Stdio},
-};
+use std::{env, net::TcpStream, path::PathBuf, process::Command};
 
-use testkit::{free_address, free_ports};
+use testkit::{Process, free_address, free_ports};
 
 use super::{add_corpus, create_token, push_rule, wait_for_counts, wait_for_finding, wait_until_listed};
 use crate::{
@@ -21,7 +16,7 @@ const SECRET: &str = "events-test-secret";
 /// A server on loopback that is killed when dropped.
 struct Server {
     address: String,
-    process: Option<Child>,
+    process: Option<Process>,
 }
 
 impl Server {
@@ -30,8 +25,8 @@ impl Server {
     }
 
     fn start(&mut self, command: &mut Command) {
-        self.process = Some(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("run tools/setup.sh"));
-        wait_for("the server listens", || TcpStream::connect(&self.address).is_ok());
+        let process = self.process.insert(Process::spawn(command));
+        process.wait_until("the server listens", || TcpStream::connect(&self.address));
     }
 
     /// Starts a cluster whose S3 and SQS clients use this server.
@@ -72,15 +67,6 @@ impl Server {
         self.client("change");
         wait_for_counts(cluster, "samples", [4, 2, 4, 0]);
         wait_for_finding(cluster, "samples", "overwritten");
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        if let Some(process) = &mut self.process {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
     }
 }
 

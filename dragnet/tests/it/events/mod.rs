@@ -5,7 +5,7 @@ mod local;
 
 use serde_json::Value;
 
-use crate::cluster::{Cluster, poll_until};
+use crate::cluster::{Cluster, wait_for};
 
 /// Pushes a rule that matches `needle`.
 fn push_rule(cluster: &Cluster) {
@@ -35,17 +35,22 @@ fn counts(cluster: &Cluster, name: &str) -> [u64; 4] {
 
 #[track_caller]
 fn wait_for_counts(cluster: &Cluster, name: &str, expected: [u64; 4]) {
-    assert!(poll_until(|| counts(cluster, name) == expected), "expected {expected:?}: {}", corpus(cluster, name));
+    wait_for(&format!("the counts are {expected:?}"), || {
+        (counts(cluster, name) == expected).then_some(()).ok_or_else(|| corpus(cluster, name))
+    });
 }
 
 #[track_caller]
 fn wait_for_finding(cluster: &Cluster, name: &str, path: &str) {
     let is_found = || cluster.ok(&["findings", "--corpus", name, "--json"]).contains(path);
-    assert!(poll_until(is_found), "no finding in {path}: {}", corpus(cluster, name));
+    wait_for(&format!("{path} has a finding"), || is_found().then_some(()).ok_or_else(|| corpus(cluster, name)));
 }
 
 /// Waits for the end of the first listing, after which only events can find files.
 #[track_caller]
 fn wait_until_listed(cluster: &Cluster, name: &str) {
-    assert!(poll_until(|| !corpus(cluster, name)["last_listed_at_ms"].is_null()), "{}", corpus(cluster, name));
+    wait_for("the corpus is listed", || {
+        let corpus = corpus(cluster, name);
+        if corpus["last_listed_at_ms"].is_null() { Err(corpus) } else { Ok(()) }
+    });
 }

@@ -1,9 +1,6 @@
 //! Tests that callers have the same rights through a router as on a cell, on a site that requires certificates.
 
-use std::{
-    fs,
-    process::{Child, Output, Stdio},
-};
+use std::{fs, process::Output};
 
 use auth::credentials::Credentials;
 use protocol::{
@@ -12,7 +9,7 @@ use protocol::{
     v1::{self, scan_client::ScanClient},
 };
 use tempfile::TempDir;
-use testkit::free_ports;
+use testkit::{Process, free_ports};
 use tonic::{Code, Request};
 
 use super::RULE;
@@ -20,9 +17,9 @@ use crate::cluster::{dragnet, stderr, stdout, wait_for};
 
 /// A router, a controller, and two cells without workers.
 pub(crate) struct SecuredSite {
+    processes: Vec<Process>,
     pub(crate) dir: TempDir,
     pub(crate) router: String,
-    processes: Vec<Child>,
 }
 
 impl SecuredSite {
@@ -64,7 +61,7 @@ impl SecuredSite {
 
     pub(crate) fn spawn(&mut self, line: &str) {
         let mut command = dragnet(&line.split_whitespace().collect::<Vec<_>>());
-        self.processes.push(command.current_dir(self.dir.path()).stdout(Stdio::null()).spawn().unwrap());
+        self.processes.push(Process::spawn(command.current_dir(self.dir.path())));
     }
 
     fn run(&self, line: &str) -> Output {
@@ -103,15 +100,6 @@ impl SecuredSite {
         let cluster = client::Cluster::new(vec![self.router.clone()], Default::default()).with_dialer(dialer);
         let found = tokio::runtime::Runtime::new().unwrap().block_on(cluster.look_up_token(&token.parse().unwrap()));
         found.map(|token| token.map(|token| token.owner)).map_err(|error| error.kind())
-    }
-}
-
-impl Drop for SecuredSite {
-    fn drop(&mut self) {
-        for process in &mut self.processes {
-            process.kill().unwrap();
-            process.wait().unwrap();
-        }
     }
 }
 

@@ -14,24 +14,7 @@ use super::{
     grpc::{connect, put_corpus, write},
     hunt, matched_files, placement, placement_file, start_site,
 };
-use crate::cluster::{processes_using, stderr, stdout, wait_for};
-
-/// A process that is suspended until this value is dropped.
-struct Suspended(Pid);
-
-impl Suspended {
-    fn new(pid: u32) -> Self {
-        let pid = Pid::from_raw(pid.cast_signed()).unwrap();
-        kill_process(pid, Signal::STOP).unwrap();
-        Self(pid)
-    }
-}
-
-impl Drop for Suspended {
-    fn drop(&mut self) {
-        kill_process(self.0, Signal::CONT).unwrap();
-    }
-}
+use crate::cluster::{Suspended, processes_using, stderr, stdout, wait_for};
 
 #[test]
 fn hung_cell_affects_only_its_own_tenants() {

@@ -23,7 +23,7 @@ fn planted_differences_are_counted_exactly_whichever_server_answers() {
         client.finish(&reads.repeat(100));
         assert_eq!(results(&proxy, 901.0), [301.0, 200.0, 100.0, 300.0, 0.0, 0.0], "live: {live}");
         assert_eq!(proxy.metric("dropped_total"), 0.0);
-        assert!(!proxy.server.log().contains("secret"), "values must not be logged");
+        assert!(!proxy.server.process.log().contains("secret"), "values must not be logged");
     }
 }
 

@@ -1,37 +1,30 @@
 //! Starts the proxy and its servers, and talks to them in raw bytes.
 
 use std::{
-    fs::{self, File},
+    fs,
     io::{Read as _, Write as _},
     net::TcpStream,
-    process::{Child, Command, Stdio},
+    process::Command,
     time::Duration,
 };
 
-use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
-use testkit::{free_port, free_ports};
+use testkit::{Process, free_port, free_ports, http};
 
 use crate::cluster::{dragnet, stderr, wait_for};
 
 /// A server on a loopback port. It is killed on drop.
 pub(super) struct Server {
     pub(super) port: u16,
-    pub(super) process: Child,
+    pub(super) process: Process,
     dir: TempDir,
 }
 
 impl Server {
     fn start(mut command: Command, port: u16, dir: TempDir) -> Self {
-        let log = File::create(dir.path().join("log")).unwrap();
-        command.current_dir(dir.path()).stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
-        let process = command.spawn().unwrap_or_else(|error| panic!("failed to start {command:?}: {error}"));
-        let mut server = Self { port, process, dir };
-        wait_for("the server is listening", || {
-            assert!(server.process.try_wait().unwrap().is_none(), "{command:?} exited: {}", server.log());
-            TcpStream::connect(("127.0.0.1", port)).is_ok()
-        });
-        server
+        let mut process = Process::spawn(command.current_dir(dir.path()));
+        process.wait_until("the server is listening", || TcpStream::connect(("127.0.0.1", port)));
+        Self { port, process, dir }
     }
 
     /// Starts Redis and runs `commands`, which are inline commands with one-line replies.
@@ -60,7 +53,8 @@ impl Server {
         let mut command = dragnet(&["kv-server", "--dataset", &url, "--data-dir", "data", "--disk-reserve", "1"]);
         command.args([format!("--listen=127.0.0.1:{port}"), format!("--admin-listen=127.0.0.1:{}", port + 1)]);
         let server = Self::start(command, port, dir);
-        wait_for("kv-server is ready", || http_get(port + 1, "/readyz").starts_with("HTTP/1.1 200"));
+        let admin = format!("127.0.0.1:{}", port + 1);
+        wait_for("kv-server is ready", || http::get(&admin, "/readyz").filter(|(status, _)| *status == 200));
         server
     }
 
@@ -76,25 +70,10 @@ impl Server {
         Client(stream)
     }
 
-    pub(super) fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.process), signal).unwrap();
-    }
-
-    pub(super) fn log(&self) -> String {
-        fs::read_to_string(self.dir.path().join("log")).unwrap()
-    }
-
     /// Returns a field of Redis's `INFO`, or an empty string if it is absent.
     pub(super) fn info(&self, field: &str) -> String {
         let info = self.connect().finish("INFO everything\n");
         info.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':')).unwrap_or_default().to_owned()
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        _ = self.process.kill();
-        _ = self.process.wait();
     }
 }
 
@@ -136,7 +115,7 @@ impl Proxy {
 
     /// Returns the sum of the samples whose name or labels contain `pattern`.
     pub(super) fn metric(&self, pattern: &str) -> f64 {
-        let scrape = http_get(self.server.port + 1, "/metrics");
+        let (_, scrape) = http::get(format!("127.0.0.1:{}", self.server.port + 1), "/metrics").unwrap();
         let lines = scrape.lines().filter(|line| line.starts_with("dragnet_") && line.contains(pattern));
         let values: Vec<f64> = lines.map(|line| line.rsplit(' ').next().unwrap().parse().unwrap()).collect();
         assert!(!values.is_empty(), "no metric matches {pattern}:\n{scrape}");
@@ -198,14 +177,4 @@ impl Client {
 pub(super) fn encode(arguments: &[&str]) -> String {
     let encoded: String = arguments.iter().map(|argument| format!("${}\r\n{argument}\r\n", argument.len())).collect();
     format!("*{}\r\n{encoded}", arguments.len())
-}
-
-/// Returns the whole HTTP response, or an empty string if the request fails.
-fn http_get(port: u16, path: &str) -> String {
-    let mut response = String::new();
-    _ = TcpStream::connect(("127.0.0.1", port)).and_then(|mut stream| {
-        write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
-        stream.read_to_string(&mut response)
-    });
-    response
 }

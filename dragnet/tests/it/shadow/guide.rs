@@ -4,14 +4,14 @@ use std::{
     env, fs,
     os::unix::process::CommandExt as _,
     path::Path,
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
 };
 
 use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
-use testkit::free_port;
+use testkit::{Process, free_port};
 
-use crate::cluster::{PROGRAM, poll_until, stderr, stdout};
+use crate::cluster::{PROGRAM, stderr, stdout, wait_for};
 
 const PAGE: &str = "../docs/guides/dark-reads.md";
 const SECTION: &str = "## Migrate from Redis to kv-server";
@@ -19,12 +19,12 @@ const SECTION: &str = "## Migrate from Redis to kv-server";
 const PORTS: [&str; 5] = ["7379", "7380", "7381", "9380", "9381"];
 
 /// The process groups of the commands that have run, including their background jobs. They are killed on drop.
-struct Groups(Vec<Child>);
+struct Groups(Vec<Process>);
 
 impl Drop for Groups {
     fn drop(&mut self) {
         for shell in &self.0 {
-            _ = kill_process_group(Pid::from_child(shell), Signal::KILL);
+            _ = kill_process_group(Pid::from_raw(shell.id().cast_signed()).unwrap(), Signal::KILL);
         }
     }
 }
@@ -55,21 +55,15 @@ fn migration_guide_works() {
         if let Some(("text", expected)) = blocks.get(index + 1) {
             // In the guide, a command that is followed by its output is read-only. It can therefore be retried until
             // the previous step has taken effect.
-            let mut printed = String::new();
-            let matches = poll_until(|| {
+            wait_for(&format!("{script}prints\n{expected}"), || {
                 let output = shell(script, dir.path()).output().unwrap();
-                printed = stdout(&output) + &stderr(&output);
-                printed.trim_end() == expected.trim_end()
+                let printed = stdout(&output) + &stderr(&output);
+                (printed.trim_end() == expected.trim_end()).then_some(()).ok_or(printed)
             });
-            assert!(matches, "{script}printed:\n{printed}");
             checks += 1;
         } else {
-            let log = dir.path().join(format!("{index}.log"));
-            let out = fs::File::create(&log).unwrap();
-            let mut command = shell(script, dir.path());
-            groups.0.push(command.process_group(0).stdout(out.try_clone().unwrap()).stderr(out).spawn().unwrap());
-            let status = groups.0.last_mut().unwrap().wait().unwrap();
-            assert!(status.success(), "{script}{}", fs::read_to_string(log).unwrap());
+            groups.0.push(Process::spawn(shell(script, dir.path()).process_group(0)));
+            assert!(groups.0.last_mut().unwrap().wait().success(), "{script}");
         }
     }
     assert!(checks >= 6, "only {checks} outputs were checked");

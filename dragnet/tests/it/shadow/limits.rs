@@ -67,11 +67,11 @@ fn shutdown_closes_idle_clients_and_finishes_requests() {
     idle.check("PING\n", "+PONG");
     busy.send("BLPOP jobs 0\n");
     wait_for("the client is blocked", || redis.info("blocked_clients") == "1");
-    proxy.server.signal(Signal::TERM);
+    proxy.server.process.signal(Signal::TERM);
     assert_eq!(idle.read_to_end(), "");
     redis.connect().check("RPUSH jobs one\n", ":1");
     assert_eq!(busy.read_to_end(), "*2\r\n$4\r\njobs\r\n$3\r\none\r\n");
-    assert!(proxy.server.process.wait().unwrap().success());
+    assert!(proxy.server.process.wait().success());
 }
 
 #[test]

@@ -50,7 +50,7 @@ fn live_reads_keep_their_order_and_do_not_need_the_current_server() {
     let mut client = proxy.connect();
     client.check("GET a\n", "$3 new");
     client.check("GET a\nWAIT 1 20\nMGET b a\nECHO x\nGET b\n", "$3 new :0 *2 $-1 $3 new $1 x $-1");
-    redis.signal(Signal::STOP);
+    redis.process.signal(Signal::STOP);
     client.check("GET a\n", "$3 new");
 }
 

@@ -47,7 +47,7 @@ fn replies_are_identical_with_a_wrong_hung_or_dead_candidate() {
     let expected = run_scripts(&redis, &redis);
     let proxy = Proxy::start(&redis.url(), &candidate.url(), "compare: 100");
     for (state, signal) in [("wrong", Signal::CONT), ("hung", Signal::STOP), ("dead", Signal::KILL)] {
-        candidate.signal(signal);
+        candidate.process.signal(signal);
         for ((actual, expected), script) in run_scripts(&redis, &proxy.server).iter().zip(&expected).zip(scripts()) {
             assert!(actual == expected, "{state} candidate, {script:.200}\n{actual:.2000}\n{expected:.2000}");
         }

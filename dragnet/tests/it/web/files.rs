@@ -1,13 +1,9 @@
 //! Tests reading stored files, and scanning and uploading new ones, through the HTTP API.
 
-use std::{
-    fs,
-    path::Path,
-    process::{Child, Command, Stdio},
-};
+use std::{fs, path::Path, process::Command};
 
 use serde_json::{Value, json};
-use testkit::{free_address, free_ports};
+use testkit::{Process, free_address, free_ports};
 use types::Digest;
 use url::form_urlencoded::byte_serialize;
 
@@ -235,21 +231,12 @@ fn new_files_are_scanned_and_stored_only_in_an_approved_location() {
     assert_server_options_apply(&web);
 }
 
-struct Server(Child);
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.0.kill().unwrap();
-        self.0.wait().unwrap();
-    }
-}
-
 /// Starts a second server, which has a size limit and no storage for uploads.
 fn assert_server_options_apply(web: &Web) {
     let (cluster, listen) = (format!("127.0.0.1:{}", web.cluster.port), free_address());
     let state = absolute(web, "second");
     let args = ["web", "--cluster", &cluster, "--listen", &listen, "--state-dir", &state, "--max-upload-size", "1KiB"];
-    let _server = Server(web.cluster.command(&args).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
+    let _server = Process::spawn(&mut web.cluster.command(&args));
     let anonymous = Client::new(&format!("http://{listen}"));
     wait_for("the second server listens", || anonymous.is_served());
     let admin = anonymous.log_in(&web.cluster.ok(&["web", "login", "--state-dir", &state]));

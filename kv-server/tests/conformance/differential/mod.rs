@@ -24,7 +24,7 @@ use generate::{Conversation, Generator, Request};
 use testkit::Rng;
 
 use crate::kv_server::{Datasets, KvServer};
-use crate::process::skip;
+use crate::process::skip_without;
 use crate::redis_server::Redis;
 use crate::scenario::Data;
 use crate::wire::{Connection, Reply};
@@ -42,7 +42,7 @@ const SHRINK_TIMEOUT: Duration = Duration::from_secs(30);
 #[test]
 fn replies_match_redis_byte_for_byte() {
     let data = Data::new();
-    let Some(redis) = Redis::with_data(&data, None) else { return skip("the differential test", "redis-server") };
+    let Some(redis) = Redis::with_data(&data, None) else { return skip_without("redis-server") };
     let ours = Datasets::new(&data).serve(&[]);
     let (seed, requests) = (number("DIFFERENTIAL_SEED", SEED), number("DIFFERENTIAL_REQUESTS", REQUESTS));
 
@@ -80,7 +80,7 @@ fn replies_match_redis_byte_for_byte() {
 #[test]
 fn every_redis_write_command_is_refused_and_counted() {
     let data = Data::new();
-    let Some(redis) = Redis::with_data(&data, None) else { return skip("the write command test", "redis-server") };
+    let Some(redis) = Redis::with_data(&data, None) else { return skip_without("redis-server") };
     let ours = Datasets::new(&data).serve(&[]);
     let mut theirs = Connection::open(redis.port).unwrap();
     let writes = theirs.call(&["COMMAND", "LIST", "FILTERBY", "ACLCAT", "write"]).unwrap();
@@ -102,14 +102,14 @@ fn every_redis_write_command_is_refused_and_counted() {
 #[test]
 fn enforces_limits_that_redis_does_not_have() {
     let data = Data::new();
-    let Some(redis) = Redis::with_data(&data, None) else { return skip("the limits test", "redis-server") };
+    let Some(redis) = Redis::with_data(&data, None) else { return skip_without("redis-server") };
     let ours = Datasets::new(&data).serve(&["--output-limit", "1MiB"]);
     intended::LIMITS.iter().for_each(|limit| assert_limit(limit, redis.port, ours.port));
 }
 
 #[test]
 fn keys_is_limited_to_a_million_keys() {
-    let Some(redis) = Redis::with_data(&Data::new(), None) else { return skip("the KEYS limit test", "redis-server") };
+    let Some(redis) = Redis::with_data(&Data::new(), None) else { return skip_without("redis-server") };
     let keys: Vec<String> = (0..1_000_001).map(|number| format!("{number:07}")).collect();
     let mut theirs = Connection::open(redis.port).unwrap();
     theirs.call(&["REPLICAOF", "NO", "ONE"]).unwrap();
@@ -155,7 +155,7 @@ fn docs_list_every_limit() {
 #[test]
 fn command_metadata_matches_redis() {
     let Some(redis) = Redis::with_data(&Data::new(), None) else {
-        return skip("the command metadata test", "redis-server");
+        return skip_without("redis-server");
     };
     let ours = Datasets::new(&Data::new()).serve(&[]);
     let (theirs, ours) = (described(redis.port), described(ours.port));
@@ -194,7 +194,7 @@ fn command_metadata_matches_redis() {
 
 #[test]
 fn wait_replies_like_a_primary() {
-    let Some(redis) = Redis::with_data(&Data::new(), None) else { return skip("the WAIT test", "redis-server") };
+    let Some(redis) = Redis::with_data(&Data::new(), None) else { return skip_without("redis-server") };
     let server = Datasets::new(&Data::new()).serve(&[]);
     let (mut theirs, mut ours) = (Connection::open(redis.port).unwrap(), Connection::open(server.port).unwrap());
     theirs.call(&["REPLICAOF", "NO", "ONE"]).unwrap();

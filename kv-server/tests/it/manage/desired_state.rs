@@ -4,9 +4,10 @@ use std::fs;
 
 use kv_admin::{Desired, ErrorCode};
 use serde_json::json;
+use testkit::http;
 
 use super::{
-    fixture::{Fixture, Server, http, http_with},
+    fixture::{Fixture, Server},
     owned::two_versions,
     owner::{DESIRED_PATH, rejection, serve},
 };
@@ -65,8 +66,7 @@ fn invalid_file_is_reported_and_changes_nothing() {
         let mut server = fixture.owned_server("kv-0", &[]);
         server.wait_for_tag("v1");
         assert_eq!(desired_of(&server), Some(serve("a", 1, first)));
-        let log = server.process.log.clone();
-        server.process.wait_until("the error is logged", || fs::read_to_string(&log).unwrap().contains(logged));
+        server.process.wait_for_log(logged);
     }
 }
 
@@ -78,16 +78,16 @@ fn request_needs_the_admin_token_and_a_valid_body() {
     let server = fixture.owned_server("kv-0", &["--admin-token-file", token.to_str().unwrap()]);
     let authorized = "Authorization: Bearer a-secret-of-24-characters\r\n";
     let body = json!(serve("a", 1, first)).to_string();
-    let put = |path: &str, body: &str, headers: &str| http_with(&server.admin, "PUT", path, body, headers);
+    let put = |path: &str, body: &str, headers: &str| http::request_with(&server.admin, "PUT", path, body, headers);
 
-    assert_eq!(rejection(http(&server.admin, "PUT", DESIRED_PATH, &body)), (401, ErrorCode::Unauthorized));
+    assert_eq!(rejection(http::request(&server.admin, "PUT", DESIRED_PATH, &body)), (401, ErrorCode::Unauthorized));
     let wrong = "Authorization: Bearer another-secret-of-30-characters\r\n";
     assert_eq!(rejection(put(DESIRED_PATH, &body, wrong)), (401, ErrorCode::Unauthorized));
     let browser = format!("{authorized}Origin: https://example.com\r\n");
     assert_eq!(rejection(put(DESIRED_PATH, &body, &browser)), (403, ErrorCode::Forbidden));
     assert_eq!(rejection(put(DESIRED_PATH, "{}", authorized)), (400, ErrorCode::InvalidRequest));
     assert_eq!(rejection(put("/datasets/other/desired", &body, authorized)), (404, ErrorCode::UnknownDataset));
-    let (_, status) = http_with(&server.admin, "GET", "/datasets/facts", "", authorized).unwrap();
+    let (_, status) = http::request_with(&server.admin, "GET", "/datasets/facts", "", authorized).unwrap();
     assert!(status.contains(r#""desired":null"#), "{status}");
 
     assert_eq!(put(DESIRED_PATH, &body, authorized).unwrap().0, 200);

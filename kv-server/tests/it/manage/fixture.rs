@@ -1,14 +1,12 @@
 //! Fixtures: a dataset in a directory, and real server processes that serve it.
 
 use std::{
-    fs::{self, File},
+    fs,
     io::{BufRead as _, BufReader, Read as _, Write as _},
     net::TcpStream,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::Command,
     sync::Arc,
-    thread::sleep,
-    time::Duration,
 };
 
 use dataset::{
@@ -18,11 +16,8 @@ use dataset::{
 };
 use service::clock::unix_millis;
 use tempfile::TempDir;
-use tokio::time::Instant;
+use testkit::{Process, TIMEOUT, http};
 use types::{Name, Timestamp};
-
-/// Timeout for all waits. Generous enough for a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) const KEYS: usize = 200;
 
@@ -176,11 +171,9 @@ impl Server {
         ]);
         command.arg("--data-dir").arg(data_dir).arg("--port-file").arg(&port_file).args(extra);
         command.args(["--threads", "1", "--disk-reserve", "1"]).envs(environment.iter().copied());
-        let mut process = Process::start(command, dir);
-        let mut ports = String::new();
-        process.wait_until("the ports are bound", || {
-            ports = fs::read_to_string(&port_file).unwrap_or_default();
-            ports.lines().count() == 2
+        let mut process = Process::spawn(&mut command);
+        let ports = process.wait_until("the ports are bound", || {
+            fs::read_to_string(&port_file).ok().filter(|ports| ports.lines().count() == 2)
         });
         let port = |name: &str| {
             let line = ports.lines().find_map(|line| line.strip_prefix(name)).unwrap();
@@ -216,13 +209,13 @@ impl Server {
     }
 
     pub(super) fn status(&self) -> serde_json::Value {
-        let (code, body) = http(&self.admin, "GET", "/datasets/facts", "").expect("the server responds");
+        let (code, body) = http::get(&self.admin, "/datasets/facts").expect("the server responds");
         assert_eq!(code, 200, "{body}");
         serde_json::from_str(&body).unwrap()
     }
 
     pub(super) fn post(&self, path: &str, body: &str) -> (u16, serde_json::Value) {
-        let (code, body) = http(&self.admin, "POST", path, body).expect("the server responds");
+        let (code, body) = http::request(&self.admin, "POST", path, body).expect("the server responds");
         (code, serde_json::from_str(&body).unwrap_or(serde_json::Value::Null))
     }
 
@@ -232,19 +225,15 @@ impl Server {
         what: &str,
         wanted: impl Fn(&serde_json::Value) -> bool,
     ) -> serde_json::Value {
-        let admin = self.admin.clone();
-        let mut last = serde_json::Value::Null;
         self.process.wait_until(what, || {
-            let Some((200, body)) = http(&admin, "GET", "/datasets/facts", "") else { return false };
-            last = serde_json::from_str(&body).unwrap();
-            wanted(&last)
-        });
-        last
+            let Some((200, body)) = http::get(&self.admin, "/datasets/facts") else { return Err(String::new()) };
+            Some(serde_json::from_str(&body).unwrap()).filter(&wanted).ok_or(body)
+        })
     }
 
     /// Returns the value of a metric. `labels` must match the exposition text exactly.
     pub(super) fn metric(&self, name: &str, labels: &str) -> f64 {
-        let (_, text) = http(&self.admin, "GET", "/metrics", "").unwrap();
+        let (_, text) = http::get(&self.admin, "/metrics").unwrap();
         let line = format!("dragnet_kv_dataset_{name}{{{labels}}} ");
         let value = text.lines().find_map(|text| text.strip_prefix(&line));
         value.unwrap_or_else(|| panic!("no {line} in\n{text}")).trim().parse().unwrap()
@@ -291,85 +280,4 @@ impl Client {
             _ => Err(line),
         }
     }
-}
-
-/// A child process that is killed on drop. Its log is printed when a wait fails.
-pub(super) struct Process {
-    pub(super) child: Child,
-    pub(super) log: PathBuf,
-}
-
-impl Process {
-    pub(super) fn start(mut command: Command, dir: &Path) -> Self {
-        let number = names(dir).iter().filter(|name| name.ends_with(".log")).count();
-        let log = dir.join(format!("{number}.log"));
-        let file = File::create(&log).unwrap();
-        command.stdin(Stdio::null()).stdout(file.try_clone().unwrap()).stderr(file);
-        Self { child: command.spawn().expect("the program starts"), log }
-    }
-
-    pub(super) fn log(&self) -> String {
-        fs::read_to_string(&self.log).unwrap_or_default()
-    }
-
-    pub(super) fn wait_until(&mut self, what: &str, mut condition: impl FnMut() -> bool) {
-        let started = Instant::now();
-        while !condition() {
-            if let Some(status) = self.child.try_wait().unwrap() {
-                panic!("waiting until {what}: the process exited with {status}:\n{}", self.log());
-            }
-            assert!(started.elapsed() < TIMEOUT, "timed out waiting until {what}:\n{}", self.log());
-            sleep(Duration::from_millis(2));
-        }
-    }
-
-    /// Sends SIGKILL and waits for the process to exit.
-    pub(super) fn kill(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-
-    /// Sends SIGTERM and returns the exit code.
-    pub(super) fn terminate(&mut self) -> Option<i32> {
-        let status = Command::new("kill").arg(self.child.id().to_string()).status().unwrap();
-        assert!(status.success());
-        self.exit_code()
-    }
-
-    /// Waits for the process to exit and returns its exit code.
-    pub(super) fn exit_code(&mut self) -> Option<i32> {
-        let started = Instant::now();
-        loop {
-            if let Some(status) = self.child.try_wait().unwrap() {
-                return status.code();
-            }
-            assert!(started.elapsed() < TIMEOUT, "the process did not exit:\n{}", self.log());
-            sleep(Duration::from_millis(2));
-        }
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        self.kill();
-    }
-}
-
-/// Sends an HTTP request and returns the status and body, or `None` if it fails.
-pub(super) fn http(address: &str, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
-    http_with(address, method, path, body, "")
-}
-
-pub(super) fn http_with(address: &str, method: &str, path: &str, body: &str, headers: &str) -> Option<(u16, String)> {
-    let mut stream = TcpStream::connect(address).ok()?;
-    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-    let length = body.len();
-    let request = format!(
-        "{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\nContent-Length: {length}\r\n{headers}\r\n{body}"
-    );
-    stream.write_all(request.as_bytes()).ok()?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response).ok()?;
-    let (head, body) = response.split_once("\r\n\r\n")?;
-    Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
 }

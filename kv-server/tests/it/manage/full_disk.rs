@@ -19,9 +19,7 @@ impl SmallDisk {
         match mounted {
             Ok(output) if output.status.success() => Some(Self(at.to_owned())),
             refused => {
-                let ci = std::env::var_os("CI").is_some_and(|value| value == "true");
-                assert!(!ci, "failed to mount a tmpfs: {refused:?}");
-                eprintln!("SKIPPED full_disk: mounting a tmpfs needs root: {refused:?}");
+                testkit::skip(format!("mounting a tmpfs needs root: {refused:?}"));
                 None
             }
         }

@@ -6,13 +6,11 @@ use std::{
     process::Command,
 };
 
-use rustix::{
-    fs::{CWD, FileType, Mode, OFlags, mknodat, open},
-    io::Errno,
-};
+use rustix::fs::{CWD, FileType, Mode, OFlags, mknodat, open};
+use testkit::{Process, Signal, eventually, http};
 
 use super::{
-    fixture::{Client, Fixture, Process, Server, http},
+    fixture::{Client, Fixture, Server},
     sidecar::manager,
 };
 
@@ -45,30 +43,30 @@ fn server_with_hung_disk() -> (Fixture, Server, PathBuf) {
 fn hung_disk_does_not_block_liveness_reads_or_metrics() {
     let (_fixture, mut server, state_file) = server_with_hung_disk();
     for _ in 0..3 {
-        assert_eq!(http(&server.admin, "GET", "/healthz", "").unwrap(), (200, "ok\n".to_owned()));
+        assert_eq!(http::get(&server.admin, "/healthz").unwrap(), (200, "ok\n".to_owned()));
     }
     // Version metrics may be omitted, because the blocked switch holds their lock.
-    let (status, text) = http(&server.admin, "GET", "/metrics", "").unwrap();
+    let (status, text) = http::get(&server.admin, "/metrics").unwrap();
     assert_eq!(status, 200);
     assert!(text.contains("\ndragnet_kv_hits_total ") && text.ends_with("# EOF\n"), "{text}");
     // A status request blocks, but other requests do not.
     let mut blocked_client = Client::connect(&server.kv);
     blocked_client.send(&["KV.DATASETS"]).unwrap();
     assert!(server.redis(&["GET", "key-7"]).unwrap().starts_with("v2:"));
-    assert_eq!(http(&server.admin, "GET", "/healthz", "").unwrap().0, 200);
+    assert_eq!(http::get(&server.admin, "/healthz").unwrap().0, 200);
 
     // Unblock the write, so that the pending requests complete.
     let _reader = std::fs::File::open(&state_file).unwrap();
     assert!(blocked_client.reply().unwrap().contains("facts"));
     server.process.wait_until("all metrics are back", || {
-        http(&server.admin, "GET", "/metrics", "").is_some_and(|(_, text)| text.contains("dragnet_kv_dataset_up"))
+        http::get(&server.admin, "/metrics").is_some_and(|(_, text)| text.contains("dragnet_kv_dataset_up"))
     });
 }
 
 #[test]
 fn server_with_a_hung_disk_exits_on_sigterm() {
     let (_fixture, mut server, _state_file) = server_with_hung_disk();
-    assert_eq!(server.process.terminate(), Some(0), "{}", server.process.log());
+    assert_eq!(server.process.stop(Signal::TERM).code(), Some(0));
 }
 
 #[test]
@@ -80,25 +78,16 @@ fn sidecar_with_a_hung_disk_exits_on_sigterm() {
     server.wait_for_status("the manager is idle", |status| status["state"] == "serving");
     let _state_file = hang(&fixture, "announced.json");
     fixture.build("v2");
-    let log = sidecar.log.clone();
-    let announced = || std::fs::read_to_string(&log).unwrap().matches("\"announcement changed\"").count() == 2;
-    sidecar.wait_until("the manager starts saving the announcement", announced);
-    assert_eq!(sidecar.terminate(), Some(0), "{}", sidecar.log());
+    eventually("the manager starts saving the announcement", || {
+        sidecar.log().matches("\"announcement changed\"").count() == 2
+    });
+    assert_eq!(sidecar.stop(Signal::TERM).code(), Some(0));
 }
 
 /// Waits until the process reads from a FIFO. The process stays blocked as long as the returned write end is open.
 fn until_read(process: &mut Process, pipe: &Path) -> OwnedFd {
-    let mut writer = None;
-    process.wait_until("the process opens the FIFO", || {
-        match open(pipe, OFlags::WRONLY | OFlags::NONBLOCK, Mode::empty()) {
-            Err(Errno::NXIO) => false, // no reader yet
-            opened => {
-                writer = Some(opened.unwrap());
-                true
-            }
-        }
-    });
-    writer.unwrap()
+    // Opening fails until there is a reader.
+    process.wait_until("the process opens the FIFO", || open(pipe, OFlags::WRONLY | OFlags::NONBLOCK, Mode::empty()))
 }
 
 /// Returns the command for a server on ephemeral ports.
@@ -115,9 +104,9 @@ fn server_blocked_opening_a_directory_exits_on_sigterm() {
     std::fs::create_dir(&records).unwrap();
     let current = records.join("CURRENT"); // the first file that RocksDB reads
     pipe(&current);
-    let mut server = Process::start(server("--rocksdb", records.to_str().unwrap()), dir.path());
+    let mut server = Process::spawn(&mut server("--rocksdb", records.to_str().unwrap()));
     let _writer = until_read(&mut server, &current);
-    assert_eq!(server.terminate(), Some(0), "{}", server.log());
+    assert_eq!(server.stop(Signal::TERM).code(), Some(0));
 }
 
 #[test]
@@ -128,9 +117,9 @@ fn server_blocked_reading_its_state_exits_on_sigterm() {
     pipe(&state_file);
     let mut command = server("--dataset", &fixture.url);
     command.arg("--data-dir").arg(fixture.data_dir());
-    let mut server = Process::start(command, fixture.dir.path());
+    let mut server = Process::spawn(&mut command);
     let _writer = until_read(&mut server, &state_file);
-    assert_eq!(server.terminate(), Some(0), "{}", server.log());
+    assert_eq!(server.stop(Signal::TERM).code(), Some(0));
 }
 
 #[test]
@@ -141,5 +130,5 @@ fn sidecar_blocked_reading_its_state_exits_on_sigterm() {
     pipe(&state_file);
     let mut sidecar = manager(&fixture, &server, &[]);
     let _writer = until_read(&mut sidecar, &state_file);
-    assert_eq!(sidecar.terminate(), Some(0), "{}", sidecar.log());
+    assert_eq!(sidecar.stop(Signal::TERM).code(), Some(0));
 }

@@ -1,10 +1,11 @@
 //! Tests `kill -9` at every step: the restarted server serves one complete version and reaches the target.
 
-use std::{fs, ops::ControlFlow, path::PathBuf};
+use std::{fs, ops::ControlFlow, path::PathBuf, time::Duration};
 
 use dataset::VersionId;
+use testkit::{Wait, http};
 
-use super::fixture::{Client, Fixture, KEYS, Server, http, names};
+use super::fixture::{Client, Fixture, KEYS, Server, names};
 
 /// Returns the served version, checking that all keys of one request agree. Returns `None` if nothing is served.
 fn served_version(server: &Server) -> Option<String> {
@@ -29,10 +30,13 @@ fn killed_at(condition: impl Fn(&Fixture, &dyn Fn() -> serde_json::Value) -> boo
         let mut server = fixture.server(&["--download-rate", "24MiB"]);
         let admin = server.admin.clone();
         let status = || {
-            let response = http(&admin, "GET", "/datasets/facts", "");
+            let response = http::get(&admin, "/datasets/facts");
             response.map_or(serde_json::Value::Null, |(_, body)| serde_json::from_str(&body).unwrap())
         };
-        server.process.wait_until("the condition holds or the update has finished", || {
+        // Some conditions hold only briefly.
+        let pause = Duration::from_millis(2);
+        let often = Wait { min_pause: pause, max_pause: pause, ..Wait::DEFAULT };
+        let waited = often.until("the condition holds or the update has finished", || {
             let mut now = condition(&fixture, &status);
             let over = fixture.local().contains(&second.to_string()) && {
                 let status = status();
@@ -43,15 +47,13 @@ fn killed_at(condition: impl Fn(&Fixture, &dyn Fn() -> serde_json::Value) -> boo
             killed += u32::from(now);
             now || over
         });
+        waited.unwrap();
         server.process.kill();
 
         // The low download rate ensures that this server can serve only a version that is already on disk.
         let mut server = fixture.server(&["--download-rate", "10kB"]);
-        let (kv, mut served) = (server.kv.clone(), None);
-        server.process.wait_until("a complete version is served", || {
-            served = Client::connect(&kv).call(&["GET", "key-0"]).ok();
-            served.is_some()
-        });
+        let read = || Client::connect(&server.kv).call(&["GET", "key-0"]);
+        server.process.wait_until("a complete version is served", read);
         assert!(served_version(&server).is_some());
         server.process.kill();
         if killed == 0 {

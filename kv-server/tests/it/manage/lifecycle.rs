@@ -7,9 +7,10 @@ use std::{
     thread,
 };
 
+use testkit::{Process, http};
 use types::Timestamp;
 
-use super::fixture::{Client, Fixture, KEYS, Process, Server, http, http_with};
+use super::fixture::{Client, Fixture, KEYS, Server};
 
 #[test]
 fn a_new_version_is_served_without_a_failed_request() {
@@ -246,7 +247,7 @@ fn restart_serves_without_storage_and_then_catches_up() {
     server.wait_for_tag("v1");
     let status = server.wait_for_status("storage fails", |status| status["last_error"]["kind"] == "storage");
     assert_eq!(status["serving"], first.to_string());
-    assert_eq!(http(&server.admin, "GET", "/readyz", "").unwrap().0, 200);
+    assert_eq!(http::get(&server.admin, "/readyz").unwrap().0, 200);
     assert!(status["announcement_read_at_ms"].is_null());
     assert!(server.metric("announcement_age_seconds", "dataset=\"facts\"") >= 0.0, "the age counts from startup");
 
@@ -314,7 +315,7 @@ fn verification_is_throttled_low_priority_and_cancellable() {
     let verifying =
         |status: &serde_json::Value| status["state"] == "verifying" && status["version"] == second.to_string();
     server.wait_for_status("verification is running", verifying);
-    let id = server.process.child.id();
+    let id = server.process.id();
     server
         .process
         .wait_until("the verification thread is running", || niceness(id).iter().any(|(name, _)| name == "kv-verify"));
@@ -323,7 +324,7 @@ fn verification_is_throttled_low_priority_and_cancellable() {
     assert!(of("kv-verify") > of("kv-loop-0"), "{threads:?}");
 
     // Every metric has samples now, including the progress of the download.
-    let (_, metrics) = http(&server.admin, "GET", "/metrics", "").unwrap();
+    let (_, metrics) = http::get(&server.admin, "/metrics").unwrap();
     testkit::metrics::assert_documented("kv-server", &metrics);
     // At this rate, verification takes 4 minutes. It must be cancelled when the version is marked bad.
     fixture.block_on(fixture.repository.rollback("wrong numbers", Timestamp(1))).unwrap();
@@ -368,14 +369,8 @@ fn rejects_a_second_server_in_the_same_directory() {
     server.wait_for_tag("v1");
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_kv-server"));
     command.args(["--dataset", &fixture.url, "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--data-dir"]);
-    let mut second = Process::start(
-        {
-            command.arg(fixture.data_dir());
-            command
-        },
-        fixture.dir.path(),
-    );
-    assert_eq!(second.exit_code(), Some(1));
+    let mut second = Process::spawn(command.arg(fixture.data_dir()));
+    assert_eq!(second.wait().code(), Some(1));
     assert!(second.log().contains("another server uses"), "{}", second.log());
     assert_eq!(server.tag("key-1").unwrap(), "v1");
 }
@@ -385,13 +380,13 @@ fn a_server_is_ready_once_it_serves_every_dataset() {
     let fixture = Fixture::new();
     fs::create_dir_all(fixture.storage()).unwrap();
     let mut server = fixture.server(&[]);
-    let (code, body) = http(&server.admin, "GET", "/readyz", "").unwrap();
+    let (code, body) = http::get(&server.admin, "/readyz").unwrap();
     assert_eq!(code, 503, "{body}");
-    assert_eq!(http(&server.admin, "GET", "/healthz", "").unwrap().0, 200);
+    assert_eq!(http::get(&server.admin, "/healthz").unwrap().0, 200);
     assert!(server.redis(&["GET", "key-1"]).unwrap_err().starts_with("-LOADING"));
     fixture.build("v1");
     server.wait_for_tag("v1");
-    assert_eq!(http(&server.admin, "GET", "/readyz", "").unwrap().0, 200);
+    assert_eq!(http::get(&server.admin, "/readyz").unwrap().0, 200);
 }
 
 #[test]
@@ -400,7 +395,7 @@ fn admin_api_requires_the_token_and_validates_requests() {
     let token = fixture.dir.path().join("token");
     fs::write(&token, "a-secret-of-24-characters\n").unwrap();
     let server = fixture.server(&["--admin-token-file", token.to_str().unwrap()]);
-    let call = |method, path, headers: &str| http_with(&server.admin, method, path, "", headers).unwrap().0;
+    let call = |method, path, headers: &str| http::request_with(&server.admin, method, path, "", headers).unwrap().0;
     assert_eq!(call("GET", "/datasets", ""), 401);
     assert_eq!(call("POST", "/datasets/facts/rollback", "Authorization: Bearer nearly\r\n"), 401);
     assert_eq!(call("GET", "/datasets", "Authorization: Bearer a-secret-of-24-characters\r\n"), 200);
@@ -410,7 +405,7 @@ fn admin_api_requires_the_token_and_validates_requests() {
     let server = fixture.server(&[]);
     let large = "x".repeat(2 << 20);
     // The server may reject the request and close before the whole body is sent.
-    let response = http(&server.admin, "PUT", "/topology", &large);
+    let response = http::request(&server.admin, "PUT", "/topology", &large);
     assert!(response.is_none_or(|(code, _)| code == 413));
     let (code, _) = server.post("/datasets/facts/switch", "{\"version\":7}");
     assert_eq!(code, 400);

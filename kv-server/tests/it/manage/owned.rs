@@ -5,9 +5,10 @@ use std::{fs, path::Path};
 use dataset::VersionId;
 use kv_admin::{ErrorCode, State};
 use serde_json::json;
+use testkit::http;
 
 use super::{
-    fixture::{Fixture, http},
+    fixture::Fixture,
     owner::{rejection, serve},
     sidecar::manager,
 };
@@ -28,7 +29,7 @@ fn server_without_a_desired_state_reports_the_announcement_and_serves_nothing() 
 
     fixture.write_desired(&serve("a", 1, first));
     server.wait_for_tag("v1");
-    assert_eq!(http(&server.admin, "GET", "/readyz", "").unwrap().0, 200);
+    assert_eq!(http::get(&server.admin, "/readyz").unwrap().0, 200);
 }
 
 #[test]
@@ -84,7 +85,7 @@ fn owner_rolls_back_despite_a_pin_in_storage() {
 
     assert_eq!(server.push(&serve("a", 2, second)).observed.serving, Some(second));
     for path in ["/datasets/facts/switch", "/datasets/facts/rollback"] {
-        assert_eq!(rejection(http(&server.admin, "POST", path, "")), (409, ErrorCode::Owned));
+        assert_eq!(rejection(http::request(&server.admin, "POST", path, "")), (409, ErrorCode::Owned));
     }
     assert_eq!(server.push(&serve("a", 3, first)).observed.serving, Some(first));
     server.wait_for_tag("v1");
@@ -131,7 +132,7 @@ fn sidecar_obeys_the_owner_of_its_server() {
     sidecar.kill();
     assert_eq!(server.push(&serve("a", 3, first)).observed.serving, Some(first));
     let outdated = json!({ "do": "switch", "version": second }).to_string();
-    let response = http(&server.admin, "POST", "/datasets/facts/manage", &outdated);
+    let response = http::request(&server.admin, "POST", "/datasets/facts/manage", &outdated);
     assert_eq!(rejection(response), (409, ErrorCode::NotDesired));
     drop(server);
     assert_eq!(fixture.owned_server("kv-0", &["--manager", "sidecar"]).tag("key-1").unwrap(), "v1");

@@ -5,8 +5,9 @@ use std::{fs, path::PathBuf};
 use dataset::VersionId;
 use kv_admin::{DESIRED_FILE_ENV, Desired, ErrorCode, ErrorResponse, SERVER_NAME_ENV, Selection, State, Status};
 use serde_json::{Value, json};
+use testkit::http;
 
-use super::fixture::{Fixture, Server, http};
+use super::fixture::{Fixture, Server};
 
 pub(super) const DESIRED_PATH: &str = "/datasets/facts/desired";
 
@@ -52,7 +53,7 @@ impl Fixture {
 
 impl Server {
     pub(super) fn try_push(&self, desired: &Desired) -> Option<(u16, String)> {
-        http(&self.admin, "PUT", DESIRED_PATH, &json!(desired).to_string())
+        http::request(&self.admin, "PUT", DESIRED_PATH, &json!(desired).to_string())
     }
 
     pub(super) fn push(&self, desired: &Desired) -> Status {
@@ -72,7 +73,7 @@ impl Server {
             status.report.state == State::AwaitingOwner && status.report.announcement_read_at_ms.is_some()
         });
         assert!(self.redis(&["GET", "key-1"]).unwrap_err().starts_with("-LOADING"));
-        assert_eq!(rejection(http(&self.admin, "GET", "/readyz", "")), (503, ErrorCode::NotReady));
+        assert_eq!(rejection(http::get(&self.admin, "/readyz")), (503, ErrorCode::NotReady));
         status
     }
 }

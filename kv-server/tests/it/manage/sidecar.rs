@@ -2,13 +2,15 @@
 
 use std::process::Command;
 
-use super::fixture::{Fixture, Process, Server, http_with};
+use testkit::{Process, http};
+
+use super::fixture::{Fixture, Server};
 
 pub(super) fn manager(fixture: &Fixture, server: &Server, extra: &[&str]) -> Process {
     let mut command = Command::new(env!("CARGO_BIN_EXE_kv-server"));
     command.args(["manage", "--server", &format!("http://{}", server.admin), "--dataset", &fixture.url, "--data-dir"]);
     command.arg(fixture.data_dir()).args(["--poll-interval", "50ms", "--disk-reserve", "1"]).args(extra);
-    Process::start(command, fixture.dir.path())
+    Process::spawn(&mut command)
 }
 
 #[test]
@@ -84,12 +86,12 @@ fn only_one_sidecar_runs_and_it_outlives_its_server() {
     let mut sidecar = manager(&fixture, &server, &[]);
     server.wait_for_tag("v1");
     let mut second = manager(&fixture, &server, &[]);
-    assert_eq!(second.exit_code(), Some(1));
+    assert_eq!(second.wait().code(), Some(1));
     assert!(second.log().contains("another manager uses"), "{}", second.log());
 
     server.process.kill();
     fixture.build("v2");
-    assert!(sidecar.child.try_wait().unwrap().is_none(), "the manager outlives its server");
+    assert!(sidecar.try_wait().is_none(), "the manager outlives its server");
 }
 
 /// Returns a server that serves the first version and has no manager, plus a second version of about 40 MB.
@@ -165,7 +167,7 @@ fn sidecar_uses_a_rotated_token() {
     std::fs::write(&file, "another-secret-of-30-characters\n").unwrap();
     let call = |token: &str| {
         let header = format!("Authorization: Bearer {token}\r\n");
-        http_with(&server.admin, "GET", "/datasets/facts", "", &header).unwrap().0
+        http::request_with(&server.admin, "GET", "/datasets/facts", "", &header).unwrap().0
     };
     assert_eq!(call("another-secret-of-30-characters"), 200);
     assert_eq!(call("a-secret-of-24-characters"), 401);

@@ -4,8 +4,7 @@ use std::{
     fs,
     io::{Read as _, Write as _},
     net::{Shutdown, TcpListener, TcpStream},
-    path::{Path, PathBuf},
-    process::Command,
+    path::Path,
     sync::{
         Arc,
         atomic::{AtomicU8, AtomicU64, Ordering},
@@ -14,25 +13,9 @@ use std::{
     time::Duration,
 };
 
-use testkit::free_port;
+use testcluster::S3Server;
 
-use super::fixture::{Fixture, Process, Server};
-
-const USER: &str = "dragnet-test";
-const SECRET: &str = "dragnet-test-secret";
-
-/// Returns the versitygw binary that `tools/setup.sh` installs. Without it, these tests are skipped, or fail in CI.
-fn versitygw() -> Option<PathBuf> {
-    let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
-    let cache = cache.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".cache")))?;
-    let tools = cache.join("dragnet/tools");
-    let found = [tools.join("versitygw"), tools.join("bin/versitygw")].into_iter().find(|path| path.is_file());
-    if found.is_none() {
-        assert!(std::env::var("CI").ok().as_deref() != Some("true"), "versitygw is not installed");
-        eprintln!("SKIPPED storage: no versitygw in {}", tools.display());
-    }
-    found
-}
+use super::fixture::{Fixture, Server};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
@@ -151,31 +134,22 @@ fn forward(mut client: TcpStream, to: &str, controls: &Controls) -> std::io::Res
 
 /// A server that reads a dataset from S3 through the proxy, and serves its first version.
 struct Scenario {
+    server: Server,
     fixture: Fixture,
     proxy: Proxy,
-    server: Server,
-    _gateway: Process,
+    s3: S3Server,
 }
 
 impl Scenario {
     fn new() -> Option<Self> {
-        let program = versitygw()?;
+        let s3 = S3Server::start_or_skip("bucket")?;
         let (fixture, _) = Fixture::with_first_version();
         // Buckets are directories, so files written there are immediately visible as objects.
-        let (root, internal) = (fixture.dir.path().join("buckets"), fixture.dir.path().join("versions"));
-        fs::create_dir_all(root.join("bucket")).unwrap();
-        fs::create_dir_all(&internal).unwrap();
-        let port = free_port();
-        let address = format!("127.0.0.1:{port}");
-        let mut command = Command::new(program);
-        command.args(["--access", USER, "--secret", SECRET, "--port", &address, "posix"]).arg(&root);
-        let mut gateway = Process::start(command, fixture.dir.path());
-        gateway.wait_until("the gateway listens", || TcpStream::connect(&address).is_ok());
-        copy(&fixture.storage(), &root.join("bucket/facts"));
-        let proxy = Proxy::start(address);
-        let mut server = start(&fixture, &proxy);
+        copy(&fixture.storage(), &s3.bucket().join("facts"));
+        let proxy = Proxy::start(s3.address().to_owned());
+        let mut server = start(&fixture, &s3, &proxy);
         server.wait_for_tag("v1");
-        Some(Self { fixture, proxy, server, _gateway: gateway })
+        Some(Self { server, fixture, proxy, s3 })
     }
 
     /// Builds a version of about 12 MiB and announces it in S3.
@@ -186,7 +160,7 @@ impl Scenario {
     }
 
     fn publish(&self) {
-        copy(&self.fixture.storage(), &self.fixture.dir.path().join("buckets/bucket/facts"));
+        copy(&self.fixture.storage(), &self.s3.bucket().join("facts"));
     }
 
     fn downloaded(&self) -> u64 {
@@ -194,15 +168,10 @@ impl Scenario {
     }
 }
 
-fn start(fixture: &Fixture, proxy: &Proxy) -> Server {
-    let endpoint = format!("http://{}", proxy.address);
-    let environment = [
-        ("AWS_ENDPOINT", endpoint.as_str()),
-        ("AWS_ALLOW_HTTP", "true"),
-        ("AWS_ACCESS_KEY_ID", USER),
-        ("AWS_SECRET_ACCESS_KEY", SECRET),
-        ("AWS_REGION", "us-east-1"),
-    ];
+fn start(fixture: &Fixture, s3: &S3Server, proxy: &Proxy) -> Server {
+    let mut variables = s3.environment();
+    variables.push(("AWS_ENDPOINT", format!("http://{}", proxy.address))); // the last value applies
+    let environment: Vec<_> = variables.iter().map(|(name, value)| (*name, value.as_str())).collect();
     let extra = ["--storage-timeout", "2s", "--retry-backoff", "500ms"];
     Server::start("s3://bucket/facts", &fixture.data_dir(), &extra, &environment)
 }
@@ -314,10 +283,7 @@ fn slow_chunk_is_retried_without_failing_the_download() {
     let Some(mut scenario) = Scenario::new() else { return };
     scenario.proxy.set(Mode::Stalls);
     scenario.announce_second();
-    let log = scenario.server.process.log.clone();
-    scenario.server.process.wait_until("a chunk is retried", || {
-        fs::read_to_string(&log).is_ok_and(|text| text.contains("failed to download a chunk"))
-    });
+    scenario.server.process.wait_for_log("failed to download a chunk");
     scenario.proxy.set(Mode::Healthy);
     scenario.server.wait_for_tag("v2");
     assert_eq!(scenario.server.metric("failures_total", "dataset=\"facts\",kind=\"storage\""), 0.0);
@@ -339,6 +305,6 @@ fn a_rollback_does_not_wait_for_storage_that_hangs() {
     assert_eq!(scenario.server.tag("key-5").unwrap(), "v1");
     // Startup does not need storage either.
     scenario.server.process.kill();
-    scenario.server = start(&scenario.fixture, &scenario.proxy);
+    scenario.server = start(&scenario.fixture, &scenario.s3, &scenario.proxy);
     scenario.server.wait_for_tag("v1");
 }

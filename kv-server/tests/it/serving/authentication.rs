@@ -10,9 +10,10 @@ use std::{
 
 use auth::{authority::Authority, tls};
 use jiff::{SignedDuration, Timestamp};
+use testkit::eventually;
 use tokio_rustls::rustls::{ClientConnection, StreamOwned, pki_types::ServerName};
 
-use super::fixture::{Server, request, wait_for};
+use super::fixture::{Server, request};
 
 const WRONG: &str = "-WRONGPASS invalid username-password pair or user is disabled.\r\n";
 
@@ -37,7 +38,7 @@ fn users_authenticate_until_they_are_removed() {
     client.expect("ACL WHOAMI", "$2\r\nbo\r\n");
 
     std::fs::remove_file(dir.path().join("bo")).unwrap();
-    wait_for("the user bo is removed", || client.call("GET key:00001").starts_with("-NOAUTH").then_some(()));
+    eventually("the user bo is removed", || client.call("GET key:00001").starts_with("-NOAUTH"));
     client.expect("AUTH bo two", WRONG);
     client.expect("AUTH ada one", "+OK\r\n");
 }
@@ -48,7 +49,7 @@ fn local_auth_restricts_both_ports_to_the_owner_and_the_group() {
     /// The user and group `nobody`.
     const NOBODY: u32 = 65_534;
     if !rustix::process::geteuid().is_root() {
-        return eprintln!("skipped: only root can connect as another account");
+        return testkit::skip("only root can connect as another account");
     }
     let dir = tempfile::tempdir().unwrap();
     let server = Server::with_1000_keys(&["--local-auth", dir.path().to_str().unwrap()]);
@@ -138,7 +139,7 @@ fn certificate_rotates_without_a_restart() {
     let mut before = connect(&server, dir.path());
     ping(&mut before).unwrap();
     issue(dir.path()); // signed by a different CA
-    wait_for("the server presents the new certificate", || ping(&mut connect(&server, dir.path())).ok());
+    eventually("the server presents the new certificate", || ping(&mut connect(&server, dir.path())).ok());
     assert_eq!(ping(&mut before).unwrap(), b"+PONG\r\n", "existing connections stay open");
 }
 

@@ -1,5 +1,7 @@
 //! Tests for hash slots spread over several nodes.
 
+use testkit::eventually;
+
 use super::fixture::{Connection, Server, request};
 
 const FIRST: &str = "1111111111111111111111111111111111111111";
@@ -138,7 +140,5 @@ fn applies_only_newer_topologies() {
     assert_eq!(server.admin("PUT", "/topology", &topology(8, "[0,8191]")).0, 200);
     client.expect("GET bar", "$-1\r\n");
     std::fs::write(dir.path().join("topology.json"), topology(9, "[0,100]")).unwrap();
-    super::fixture::wait_for("the file is read again", || {
-        (client.call("GET bar").starts_with("-CLUSTERDOWN")).then_some(())
-    });
+    eventually("the file is read again", || client.call("GET bar").starts_with("-CLUSTERDOWN"));
 }

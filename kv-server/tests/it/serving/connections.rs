@@ -2,7 +2,9 @@
 
 use std::io::Write as _;
 
-use super::fixture::{Server, request, wait_for};
+use testkit::{Signal, eventually};
+
+use super::fixture::{Server, request};
 
 #[test]
 fn rejects_connections_over_the_limit() {
@@ -13,7 +15,7 @@ fn rejects_connections_over_the_limit() {
     assert_eq!(server.connect().read_to_end(), "-ERR max number of clients reached\r\n");
     assert_eq!(server.metric("dragnet_kv_rejected_connections_total"), 1.0);
     drop(first);
-    wait_for("a new connection is accepted", || {
+    eventually("a new connection is accepted", || {
         let mut third = server.connect();
         third.stream.write_all(b"PING\r\n").ok()?;
         (third.reply_or_eof() == "+PONG\r\n").then_some(())
@@ -64,9 +66,9 @@ fn sigterm_drains_connections_and_exits_successfully() {
     let mut server = Server::with_1000_keys(&[]);
     let mut idle = server.connect();
     idle.expect("PING", "+PONG\r\n");
-    server.terminate();
+    server.process.signal(Signal::TERM);
     assert_eq!(idle.read_to_end(), "");
-    assert!(server.wait_for_exit().success(), "{}", server.log());
+    assert!(server.process.wait().success(), "{}", server.log());
 }
 
 #[test]
@@ -74,6 +76,6 @@ fn client_that_does_not_read_cannot_block_shutdown() {
     let mut server = Server::with_1000_keys(&["--drain-timeout", "1s"]);
     let mut non_reader = server.connect();
     non_reader.send(request(&[&["MGET"][..], &["key:00001"; 1000]].concat()).repeat(200));
-    server.terminate();
-    assert!(server.wait_for_exit().success(), "{}", server.log());
+    server.process.signal(Signal::TERM);
+    assert!(server.process.wait().success(), "{}", server.log());
 }

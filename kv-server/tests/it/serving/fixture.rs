@@ -4,17 +4,13 @@ use std::{
     fs,
     io::{ErrorKind, Read, Write},
     net::{SocketAddr, TcpStream},
-    path::{Path, PathBuf},
-    process::{Child, Command, ExitStatus, Stdio},
-    thread::sleep,
-    time::{Duration, SystemTime},
+    path::Path,
+    process::Command,
 };
 
 use shard::{WriteOptions, Writer};
 use tempfile::TempDir;
-
-/// Timeout for all waits. Generous enough for a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(60);
+use testkit::{Process, TIMEOUT, http};
 
 /// Writes a RocksDB directory. `records` must be in ascending key order.
 pub(super) fn write_shard<K: AsRef<[u8]>, V: AsRef<[u8]>>(dir: &Path, records: impl IntoIterator<Item = (K, V)>) {
@@ -33,10 +29,9 @@ pub(super) fn numbered(count: usize) -> impl Iterator<Item = (String, String)> {
 
 /// A running `kv-server`, killed on drop.
 pub(super) struct Server {
-    process: Child,
+    pub(super) process: Process,
     pub(super) address: SocketAddr,
     admin: SocketAddr,
-    log: PathBuf,
     _dir: TempDir,
 }
 
@@ -59,27 +54,13 @@ impl Server {
     }
 
     pub(super) fn start_with(dir: TempDir, arguments: &[&str], environment: &[(&str, &str)]) -> Self {
-        let (ports, log) = (dir.path().join("ports"), dir.path().join("log"));
-        let process = Command::new(env!("CARGO_BIN_EXE_kv-server"))
-            .args(["--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--threads", "2", "--port-file"])
-            .arg(&ports)
-            .args(arguments)
-            .envs(environment.iter().copied())
-            .stdin(Stdio::null())
-            .stderr(fs::File::create(&log).unwrap())
-            .spawn()
-            .unwrap();
-        let mut server =
-            Self { process, address: ([127, 0, 0, 1], 0).into(), admin: ([127, 0, 0, 1], 0).into(), log, _dir: dir };
-        let text = wait_for("the server writes its port file", || {
-            if let Some(status) = server.process.try_wait().unwrap() {
-                panic!("the server exited with {status}: {}", server.log());
-            }
-            fs::read_to_string(&ports).ok()
-        });
+        let ports = dir.path().join("ports");
+        let mut command = Command::new(env!("CARGO_BIN_EXE_kv-server"));
+        command.args(["--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--threads", "2", "--port-file"]);
+        let mut process = Process::spawn(command.arg(&ports).args(arguments).envs(environment.iter().copied()));
+        let text = process.wait_until("the server writes its port file", || fs::read_to_string(&ports));
         let port = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)).unwrap().trim().parse().unwrap();
-        (server.address, server.admin) = (port("kv"), port("admin"));
-        server
+        Self { process, address: port("kv"), admin: port("admin"), _dir: dir }
     }
 
     pub(super) fn connect(&self) -> Connection {
@@ -87,23 +68,12 @@ impl Server {
     }
 
     pub(super) fn log(&self) -> String {
-        fs::read_to_string(&self.log).unwrap_or_default()
+        self.process.log()
     }
 
     /// Sends an admin request and returns the status and body.
     pub(super) fn admin(&self, method: &str, path: &str, body: &str) -> (u16, String) {
-        let mut stream = TcpStream::connect(self.admin).unwrap();
-        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-        let length = body.len();
-        write!(
-            stream,
-            "{method} {path} HTTP/1.1\r\nHost: kv\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{body}"
-        )
-        .unwrap();
-        let mut text = String::new();
-        stream.read_to_string(&mut text).unwrap();
-        let (head, body) = text.split_once("\r\n\r\n").unwrap();
-        (head.split(' ').nth(1).unwrap().parse().unwrap(), body.to_owned())
+        http::request(self.admin, method, path, body).expect("the server responds")
     }
 
     /// Returns the value of a metric. `name` includes the labels, exactly as in the exposition text.
@@ -118,35 +88,6 @@ impl Server {
         let status = fs::read_to_string(format!("/proc/{}/status", self.process.id())).unwrap();
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
         line.trim().strip_suffix("kB").unwrap().trim().parse::<u64>().unwrap() * 1024
-    }
-
-    pub(super) fn terminate(&self) {
-        let killed = Command::new("kill").arg(self.process.id().to_string()).status().unwrap();
-        assert!(killed.success());
-    }
-
-    pub(super) fn wait_for_exit(&mut self) -> ExitStatus {
-        let process = &mut self.process;
-        wait_for("the server exits", || process.try_wait().unwrap())
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
-/// Polls until `poll` returns a value.
-pub(super) fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
-    let started = SystemTime::now();
-    loop {
-        if let Some(value) = poll() {
-            return value;
-        }
-        assert!(started.elapsed().unwrap_or_default() < TIMEOUT, "timed out waiting until {what}");
-        sleep(Duration::from_millis(10));
     }
 }
 

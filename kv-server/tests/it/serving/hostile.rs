@@ -2,7 +2,9 @@
 
 use std::io::Write as _;
 
-use super::fixture::{Server, request, wait_for, write_shard};
+use testkit::eventually;
+
+use super::fixture::{Server, request, write_shard};
 
 const TOO_LARGE: &str = "-ERR reply larger than --output-limit\r\n";
 
@@ -124,8 +126,8 @@ fn client_that_does_not_read_uses_bounded_memory() {
     }
     let grown = server.resident_bytes().saturating_sub(before);
     assert!(grown < 100 << 20, "{grown} bytes");
-    wait_for("clients that do not read are disconnected", || {
-        (server.metric("dragnet_kv_closed_connections_total{reason=\"stalled\"}") == 20.0).then_some(())
+    eventually("clients that do not read are disconnected", || {
+        server.metric("dragnet_kv_closed_connections_total{reason=\"stalled\"}") == 20.0
     });
 }
 
@@ -290,7 +292,7 @@ fn queued_transactions_count_towards_the_memory_budget() {
     let mut small = queue(1000);
     let large: Vec<_> = (0..8).map(|_| queue(3 << 20)).collect();
     let closed = || server.metric("dragnet_kv_closed_connections_total{reason=\"memory\"}");
-    wait_for("connections over the memory budget are closed", || (closed() >= 4.0).then_some(()));
+    eventually("connections over the memory budget are closed", || closed() >= 4.0);
     small.expect("PING", "+QUEUED\r\n");
     drop(large);
 }
@@ -302,7 +304,7 @@ fn unauthenticated_client_times_out_despite_activity() {
     std::fs::write(&password, "open sesame\n").unwrap();
     let server = Server::with_1000_keys(&["--password-file", password.to_str().unwrap(), "--stall-timeout", "1s"]);
     let mut client = server.connect();
-    wait_for("the server closes the connection", || {
+    eventually("the server closes the connection", || {
         // the connection may be closed, which the next line detects
         let _ = client.stream.write_all(b"GET key:00001\r\n");
         let reply = client.reply_or_eof();

@@ -1,6 +1,8 @@
 //! Tests for the Prometheus metrics.
 
-use super::fixture::{Server, wait_for};
+use testkit::eventually;
+
+use super::fixture::Server;
 
 #[test]
 fn reports_bytes_and_latency_by_command_and_batch() {
@@ -15,7 +17,7 @@ fn reports_bytes_and_latency_by_command_and_batch() {
     }
     client.expect("PING", "+PONG\r\n"); // ensures that earlier requests are counted
     let as_f64 = |bytes: usize| f64::from(u32::try_from(bytes).unwrap());
-    wait_for("the last batch is counted", || (server.metric("dragnet_kv_batch_seconds_count") == 2.0).then_some(()));
+    eventually("the last batch is counted", || server.metric("dragnet_kv_batch_seconds_count") == 2.0);
     assert_eq!(server.metric("dragnet_kv_received_bytes_total"), as_f64(sent.len() + "PING\r\n".len()));
     assert_eq!(server.metric("dragnet_kv_sent_bytes_total"), as_f64(received + "+PONG\r\n".len()));
     for (command, count) in [("get", 2.0), ("strlen", 1.0), ("ping", 1.0)] {

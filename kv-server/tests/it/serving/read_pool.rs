@@ -1,6 +1,8 @@
 //! Tests for reads that may block on the disk.
 
-use super::fixture::{Server, numbered, request, wait_for, write_shard};
+use testkit::{Signal, eventually};
+
+use super::fixture::{Server, numbered, request, write_shard};
 
 /// Starts a server with so little memory that every record is read from disk.
 fn server_with_little_memory() -> (tempfile::TempDir, Server) {
@@ -59,10 +61,10 @@ fn disconnect_during_a_disk_read_leaks_no_connection() {
         let mut client = server.connect();
         client.send(request(&["GET", &format!("key:{:05}", index * 97)]));
     }
-    wait_for("all connections are closed", || (server.metric("dragnet_kv_open_connections") == 0.0).then_some(()));
+    eventually("all connections are closed", || server.metric("dragnet_kv_open_connections") == 0.0);
     server.connect().expect("GET key:00001", "$10\r\nvalue of 1\r\n");
-    server.terminate();
-    assert!(server.wait_for_exit().success(), "{}", server.log());
+    server.process.signal(Signal::TERM);
+    assert!(server.process.wait().success(), "{}", server.log());
 }
 
 /// Starts a server and returns a pattern that takes 250,000 steps per key, so that a scan takes seconds.
@@ -87,7 +89,7 @@ fn scans_leave_a_thread_for_reads() {
         scanner.send(format!("{before}KEYS {pattern}\r\n"));
     }
     let waiting = || server.metric("dragnet_kv_waiting");
-    wait_for("all scans are in the read pool", || (waiting() == 16.0).then_some(()));
+    eventually("all scans are in the read pool", || waiting() == 16.0);
     let mut client = server.connect();
     for number in [17, 400, 800] {
         let value = format!("value of {number}");

@@ -173,25 +173,37 @@ fn pins_follow_the_spec_and_manual_pins_are_kept() {
     assert_eq!(pins.plan(&unpinned, &placement("b")), []);
 }
 
+fn starting() -> SiteStatus {
+    status_after(&site(json!({})), |observed| {
+        (observed.router, observed.placement) = (Workload::default(), Err("no router".to_owned()));
+    })
+}
+
+fn with_lost_cell() -> SiteStatus {
+    status_after(&running(), |it| it.placement.as_mut().unwrap().cells[1].error = "refused".to_owned())
+}
+
+#[test]
+#[ignore = "needs glua; run by `make e2e`"]
+fn argo_cd_reports_site_health() {
+    argo::assert_conditions_health(Kind::Site, &starting().conditions, "Progressing");
+    argo::assert_conditions_health(Kind::Site, &running().status.unwrap().conditions, "Healthy");
+    argo::assert_conditions_health(Kind::Site, &with_lost_cell().conditions, "Degraded");
+}
+
 #[test]
 fn new_site_progresses_until_it_is_healthy() {
-    let starting = status_after(&site(json!({})), |observed| {
-        (observed.router, observed.placement) = (Workload::default(), Err("no router".to_owned()));
-    });
-    assert_eq!(summary(&starting), ["False WaitingForPods", "True WaitingForPods", "False AsExpected"]);
-    argo::assert_conditions_health(Kind::Site, &starting.conditions, "Progressing");
+    assert_eq!(summary(&starting()), ["False WaitingForPods", "True WaitingForPods", "False AsExpected"]);
     let healthy = running().status.unwrap();
     assert_eq!(summary(&healthy), ["True AsExpected", "False AsExpected", "False AsExpected"]);
     assert_eq!((healthy.ready_cells.as_deref(), healthy.placed_tenants), (Some("2/2"), 1));
-    argo::assert_conditions_health(Kind::Site, &healthy.conditions, "Healthy");
 }
 
 #[test]
 fn lost_cell_degrades_a_site_that_stays_ready() {
-    let status = status_after(&running(), |it| it.placement.as_mut().unwrap().cells[1].error = "refused".to_owned());
+    let status = with_lost_cell();
     assert_eq!(summary(&status), ["True AsExpected", "False AsExpected", "True CellUnreachable"]);
     assert_eq!((status.ready_cells.as_deref(), status.cells[1].error.as_deref()), (Some("1/2"), Some("refused")));
-    argo::assert_conditions_health(Kind::Site, &status.conditions, "Degraded");
 }
 
 #[test]

@@ -1,13 +1,10 @@
 //! Tests of a tenant client against a real single-node orchestrator.
 
-use std::{
-    net::TcpListener,
-    process::{Child, Command, Stdio},
-};
+use std::{net::TcpListener, process::Command};
 
 use protocol::v1;
 use tempfile::TempDir;
-use testkit::free_address;
+use testkit::{Process, free_address, workspace_program};
 use types::RulesetSource;
 
 use super::{endpoints_at, tenant_key, with_timeout};
@@ -22,16 +19,13 @@ use crate::{
 
 /// Killed when dropped.
 struct Orchestrator {
-    process: Child,
+    _process: Process,
     address: String,
     dir: TempDir,
 }
 
 impl Orchestrator {
     fn start() -> Self {
-        let tests = std::env::current_exe().unwrap();
-        let program = tests.parent().unwrap().parent().unwrap().join("orchestrator");
-        assert!(program.is_file(), "{} is not built: cargo build --release --workspace --bins", program.display());
         let dir = tempfile::tempdir().unwrap();
         let at = |name: &str| {
             std::fs::create_dir(dir.path().join(name)).unwrap();
@@ -40,18 +34,14 @@ impl Orchestrator {
         let address = free_address();
         let keyring = at("keyring");
         std::fs::write(format!("{keyring}/current.key"), crate::pki::random_token().unwrap()).unwrap();
-        let process = Command::new(program)
+        let mut command = Command::new(workspace_program("orchestrator"));
+        command
             .env("DRAGNET_KEYRING", keyring)
             .args(["--bootstrap", "--listen", &address, "--dir", &at("node")])
             .args(["--advertise", &member_address("team", "main", 0)])
-            .arg(format!("--storage=file://{}", at("objects")))
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
+            .arg(format!("--storage=file://{}", at("objects")));
         at("incoming");
-        Self { process, address, dir }
+        Self { _process: Process::spawn(&mut command), address, dir }
     }
 
     fn corpus(&self) -> v1::PutCorpusRequest {
@@ -62,13 +52,6 @@ impl Orchestrator {
             listing_interval_ms: 60_000,
             ..v1::PutCorpusRequest::default()
         }
-    }
-}
-
-impl Drop for Orchestrator {
-    fn drop(&mut self) {
-        drop(self.process.kill());
-        drop(self.process.wait());
     }
 }
 

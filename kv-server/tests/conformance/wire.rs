@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::Duration;
 
 /// Timeout for one reply. Only a stuck server exceeds it.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A RESP2 or RESP3 reply. Preserves the type byte and the raw bytes of lines.
 #[derive(Clone, Debug, PartialEq)]

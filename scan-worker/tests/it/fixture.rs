@@ -193,7 +193,7 @@ impl Fixture {
     /// Waits for a scanner other than `not` whose CPU time shows that it is scanning a slow file.
     pub(crate) async fn busy_scanner(&self, not: Option<u32>) -> u32 {
         eventually("a scanner is busy", async || {
-            self.scanners().into_iter().find(|pid| Some(*pid) != not && cpu_ticks(*pid).is_some_and(|ticks| ticks > 15))
+            self.scanners().into_iter().find(|pid| Some(*pid) != not && cpu_ticks(*pid).is_some_and(|ticks| ticks > 30))
         })
         .await
     }

@@ -6,7 +6,7 @@ use testkit::{asynchronous::eventually, free_address, http::get, metrics::assert
 
 use crate::fixture::{Fixture, kill, target};
 
-const SLOW: &str = r#"rule slow { condition: for all i in (1..20000000) : (i != 0) }"#;
+const SLOW: &str = r#"rule slow { condition: for all i in (1..60000000) : (i != 0) }"#;
 
 fn samples(text: &str) -> BTreeMap<String, f64> {
     assert!(text.ends_with("# EOF\n"), "the scrape is truncated");

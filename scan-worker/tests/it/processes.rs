@@ -104,13 +104,13 @@ async fn slow_rule_is_reported_and_other_rules_keep_their_findings() {
 
 #[tokio::test]
 async fn file_exceeding_memory_limit_is_marked_crashed() {
-    let fixture = Fixture::new(&["--memory-limit-mib", "192"]).await;
+    let fixture = Fixture::new(&["--memory-limit-mib", "192", "--file-timeout", "1h"]).await;
     fixture.write("bomb", vec![b'a'; 900_000]);
     fixture.write("other", "a");
     let segment = fixture.segment(0).await;
-    // Each of about 1 million matches takes 0.5 KB.
-    let bomb = r#"rule bomb { strings: $a = /a{600}/ condition: $a }"#;
-    let alone = fixture.rules(1, bomb).await;
+    // Each of about 1 million matches takes 0.5 KB. A literal uses up the memory sooner than a regular expression.
+    let bomb = format!(r#"rule bomb {{ strings: $a = "{}" condition: $a }}"#, "a".repeat(600));
+    let alone = fixture.rules(1, &bomb).await;
     let with_another = fixture.rules(1, &format!("{bomb} rule every {{ condition: true }}")).await;
     let (_, results) = fixture.scan(&segment, vec![target(1, &alone), target(2, &with_another)]).await;
     assert_eq!(results.excepted(1, &segment), [("bomb".to_owned(), FileException::Crashed)].into());

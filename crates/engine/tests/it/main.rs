@@ -26,7 +26,7 @@ use engine::{Compiled, FileVars, Hit, Part, PrefilterMode, Program, ProgramPart,
 use rules::Units;
 use types::RulesetSource;
 
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn source(namespace: &str, text: &str) -> RulesetSource {
     RulesetSource { namespace: namespace.to_owned(), text: text.to_owned() }

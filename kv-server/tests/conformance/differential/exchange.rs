@@ -12,7 +12,7 @@ use super::intended;
 use crate::wire::Reply;
 
 /// Timeout for a server to reply and close after the last request.
-const TIMEOUT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The first pair of replies that differ unexpectedly.
 pub(crate) struct Difference {

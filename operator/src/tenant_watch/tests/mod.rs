@@ -217,9 +217,7 @@ fn tenant_key() -> TenantKey {
 }
 
 async fn with_timeout<T>(description: &str, future: impl Future<Output = T>) -> T {
-    timeout(Duration::from_secs(30), future)
-        .await
-        .unwrap_or_else(|_| panic!("timed out after 30 s waiting until {description}"))
+    timeout(testkit::TIMEOUT, future).await.unwrap_or_else(|_| panic!("timed out waiting until {description}"))
 }
 
 #[tokio::test]

@@ -1,0 +1,4 @@
+//! Tests of the custom resource definitions.
+
+mod columns;
+mod rules;

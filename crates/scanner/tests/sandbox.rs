@@ -43,7 +43,10 @@ fn main() -> ExitCode {
         run_sandboxed(&targets, mode);
         return ExitCode::SUCCESS;
     }
-    // Support test listing by `cargo test`.
+    // Test runners ask for the ignored tests, of which there are none, and for the list of tests.
+    if arguments.iter().any(|argument| argument == "--ignored") {
+        return ExitCode::SUCCESS;
+    }
     if arguments.iter().any(|argument| argument == "--list") {
         println!("sandbox_denies_access_and_rules_compile: test");
         return ExitCode::SUCCESS;

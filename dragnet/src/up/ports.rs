@@ -64,15 +64,15 @@ mod tests {
 
     #[tokio::test]
     async fn port_conflict_error_suggests_a_fix() {
-        let holder = TcpListener::bind("127.0.0.1:0").unwrap();
-        let taken = holder.local_addr().unwrap().port();
+        let taken = testkit::free_port();
+        let holder = TcpListener::bind(("127.0.0.1", taken)).unwrap();
         let error = check_free(taken, 1, &[], Duration::ZERO, false).await.unwrap_err().to_string();
         assert!(error.contains(&format!("port {taken} ")) && error.contains("--port"), "{error}");
         let error = check_free(taken, 1, &[], Duration::ZERO, true).await.unwrap_err().to_string();
         assert!(error.contains("stop that program"), "{error}");
         drop(holder);
         check_free(taken, 1, &[], Duration::ZERO, false).await.unwrap();
-        let other = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let other = testkit::free_port();
         let _held = TcpListener::bind(("127.0.0.1", other)).unwrap();
         assert!(
             check_free(taken, 1, &[other], Duration::ZERO, false)

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use types::Digest;
 
 use crate::{
-    cluster::{Cluster, dragnet, stderr, stdout, wait_for},
+    cluster::{Cluster, dragnet, eventually, stderr, stdout},
     enrichment,
 };
 
@@ -49,7 +49,7 @@ fn hunt(cluster: &Cluster, rules: &str) -> Value {
 
 /// Waits for a receipt without pending files that satisfies `is_wanted`, and checks that it adds up.
 fn receipt_when(cluster: &Cluster, is_wanted: impl Fn(&Value) -> bool) -> Value {
-    let receipt = wait_for("the receipt is as expected", || {
+    let receipt = eventually("the receipt is as expected", || {
         let receipt = cluster.objects(&["receipt"]).remove(0);
         if receipt["pending_files"] == 0 && is_wanted(&receipt) { Ok(receipt) } else { Err(receipt) }
     });

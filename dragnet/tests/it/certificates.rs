@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use testkit::{Process, free_address};
 
-use crate::cluster::{dragnet, stderr, stdout, wait_for};
+use crate::cluster::{dragnet, eventually, stderr, stdout};
 
 /// An orchestrator, and certificates for `boss` (admin), `cora` and `anna` (curator and analyst of tenant `red`) and
 /// `bert` (curator of tenant `blue`).
@@ -37,7 +37,7 @@ impl SecuredCluster {
         let listen = self.address.clone();
         self.spawn(&format!("orchestrator --dir n1 --listen {listen} --storage {storage} --bootstrap {access}"));
         let identity = if access.is_empty() { "" } else { "--identity boss" };
-        wait_for("the cluster responds", || self.run(&format!("corpus list {identity}")).status.success());
+        eventually("the cluster responds", || self.run(&format!("corpus list {identity}")).status.success());
     }
 
     fn start_worker(&mut self, name: &str, flags: &str) {
@@ -105,14 +105,14 @@ fn worker_does_not_follow_a_link_out_of_the_approved_location() {
     cluster.ok("approval add approved --identity cora");
     cluster.ok("corpus add mine approved/mine --list-every 100ms --identity anna");
     cluster.ok("rules push text.yar --identity anna");
-    wait_for("the file is found", || cluster.matched_files("--identity anna") == ["first"]);
+    eventually("the file is found", || cluster.matched_files("--identity anna") == ["first"]);
     let stored = format!("scan --on-cluster --stored {}/approved/mine/first --identity anna", cluster.root.display());
     assert!(cluster.ok(&stored).contains("text"));
 
     fs::rename(cluster.root.join("approved/mine"), cluster.root.join("outside")).unwrap();
     cluster.write("outside/secret", "marker");
     symlink("../outside", cluster.root.join("approved/mine")).unwrap();
-    wait_for("the listing fails", || cluster.ok("corpus show mine --identity anna").contains("approved location"));
+    eventually("the listing fails", || cluster.ok("corpus show mine --identity anna").contains("approved location"));
     assert_eq!(cluster.matched_files("--identity anna"), ["first"]);
     cluster.fails(&stored, "first");
     assert!(cluster.ok("rules test text.yar --corpus mine --identity anna").contains("approved location"));
@@ -131,14 +131,14 @@ fn revoked_approval_suspends_a_corpus_until_it_is_renewed() {
     cluster.fails("corpus remove official --identity anna", "added by a curator");
     cluster.ok("rules push text.yar --identity anna");
     let found = |corpus: &str| cluster.matched_files(&format!("--corpus {corpus} --identity anna"));
-    wait_for("the file is found", || found("mine") == ["first"]);
+    eventually("the file is found", || found("mine") == ["first"]);
     assert_eq!(cluster.column("approval list --identity anna", "/used_by"), [json!(["mine"])]);
     assert_eq!(cluster.ok("approval list --json --identity bert"), "");
 
     cluster.fails("approval revoke approved/mine --identity cora", "no approval has the exact URL");
     assert_eq!(cluster.column("approval revoke approved --identity cora", "/suspended"), [json!(["mine"])]);
     cluster.write("approved/mine/second", "marker");
-    wait_for("the curator's corpus is still scanned", || found("official") == ["first", "second"]);
+    eventually("the curator's corpus is still scanned", || found("official") == ["first", "second"]);
     assert_eq!(found("mine"), ["first"]);
     assert!(cluster.ok("corpus show mine --identity anna").contains("suspended"));
     cluster.ok("corpus remove official --identity cora");
@@ -147,7 +147,7 @@ fn revoked_approval_suspends_a_corpus_until_it_is_renewed() {
     assert_eq!(cluster.column("rules test text.yar --identity anna", "/matches"), [json!([])]);
 
     assert_eq!(cluster.column("approval add approved --identity cora", "/resumed"), [json!(["mine"])]);
-    wait_for("the corpus resumes", || found("mine") == ["first", "second"]);
+    eventually("the corpus resumes", || found("mine") == ["first", "second"]);
     let calls = cluster.column("audit --tenant red --identity boss", "/call");
     assert!(calls.contains(&json!("Approvals/Revoke")) && calls.contains(&json!("Approvals/Approve")), "{calls:?}");
 }
@@ -175,12 +175,12 @@ fn tenant_scoped_worker_scans_only_its_tenant() {
     }
     cluster.start_worker("redpool", "--tenant red");
     // Blue's listing has been due for longer than red's. If this worker served blue, that listing would have run first.
-    wait_for("red's file is found", || cluster.matched_files("--identity cora") == ["of-red"]);
+    eventually("red's file is found", || cluster.matched_files("--identity cora") == ["of-red"]);
     assert_eq!(cluster.column("corpus list --identity bert", "/last_listed_at_ms"), [Value::Null]);
     assert!(cluster.ok("hunt list --tenant blue --identity boss").contains("no worker is connected"));
     assert!(cluster.ok("scan --on-cluster red/of-red --identity cora").contains("text"));
     cluster.fails("scan --on-cluster blue/of-blue --identity bert", "no worker is connected");
 
     cluster.start_worker("shared", "");
-    wait_for("blue's file is found", || cluster.matched_files("--identity bert") == ["of-blue"]);
+    eventually("blue's file is found", || cluster.matched_files("--identity bert") == ["of-blue"]);
 }

@@ -9,7 +9,7 @@ use std::{
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
-pub(crate) use testkit::eventually as wait_for;
+pub(crate) use testkit::eventually;
 use testkit::{Process, free_ports};
 
 /// Number of consecutive ports that `up` needs if it runs KV servers or cells.

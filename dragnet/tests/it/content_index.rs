@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 
-use crate::{cluster::wait_for, corpus_fixture::CorpusFixture};
+use crate::{cluster::eventually, corpus_fixture::CorpusFixture};
 
 /// Returns the number of index objects.
 fn indexes(fixture: &CorpusFixture) -> usize {
@@ -35,7 +35,7 @@ fn backfilled_index_excludes_files_and_hides_no_change() {
     assert_eq!((hunt(&fixture, "before"), indexes(&fixture)), ([1, 9, 0], 0), "the index is off by default");
 
     fixture.ok(&["corpus", "set", "files", "--index"]);
-    wait_for("the index is backfilled", || fixture.corpus()["indexed_segments"] == 1);
+    eventually("the index is backfilled", || fixture.corpus()["indexed_segments"] == 1);
     assert_eq!((hunt(&fixture, "after"), indexes(&fixture)), ([1, 9, 9], 1));
 
     fs::remove_dir_all(fixture.path("objects/index")).unwrap();
@@ -43,7 +43,7 @@ fn backfilled_index_excludes_files_and_hides_no_change() {
 
     rewrite(&fixture, "files/0", "needle");
     fixture.hunt("rewritten");
-    wait_for("the rewritten file is found", || fixture.counts("rewritten")[1] >= 2);
+    eventually("the rewritten file is found", || fixture.counts("rewritten")[1] >= 2);
     assert!(fixture.ok(&["findings", "--ruleset", "rewritten"]).contains("files/0"));
 }
 
@@ -58,14 +58,14 @@ fn compaction_merges_indexes_without_reading_files() {
     for number in 2..=SEGMENTS {
         fixture.write("staged", "clean!");
         fixture.rename("staged", &format!("files/{number}"));
-        wait_for("the new segment is indexed", || fixture.corpus()["indexed_segments"] == number);
+        eventually("the new segment is indexed", || fixture.corpus()["indexed_segments"] == number);
     }
 
     // Move the files away to show that compaction merges the existing indexes. Rebuilding an index would fail without
     // the files.
     fixture.rename("files", "away");
     fixture.ok(&["corpus", "set", "files", "--compaction"]);
-    wait_for("the segments are merged", || fixture.corpus()["segments"] == 1);
+    eventually("the segments are merged", || fixture.corpus()["segments"] == 1);
     assert_eq!(fixture.corpus()["indexed_segments"], 1);
     fixture.rename("away", "files");
     fixture.next_listing();

@@ -6,7 +6,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use testkit::{Process, Signal, free_address};
 
-use crate::cluster::{PROGRAM, dragnet, stderr, stdout, wait_for};
+use crate::cluster::{PROGRAM, dragnet, eventually, stderr, stdout};
 
 pub(crate) struct CorpusFixture {
     _orchestrator: Process,
@@ -64,7 +64,7 @@ impl CorpusFixture {
         command.args(["scan-worker", "--orchestrators", &self.address, "--scanners", "1", "--name", name]);
         // SIGTERM lets a worker end its session, so that its jobs need not wait for the timeout.
         let worker = Process::spawn(command.current_dir(self.dir.path())).stopped_by(Signal::TERM);
-        wait_for("the worker has a session", || {
+        eventually("the worker has a session", || {
             stdout(&dragnet(&["status", "--json", "--cluster", &self.address]).output().unwrap()).contains(name)
         });
         worker
@@ -94,7 +94,7 @@ impl CorpusFixture {
     }
 
     pub(crate) fn catch_up(&self) {
-        wait_for("every hunt has caught up", || {
+        eventually("every hunt has caught up", || {
             let mut hunts = self.objects(&["receipt"]).into_iter();
             hunts.find(|hunt| hunt["state"] != "caught_up" && hunt["state"] != "retired").map_or(Ok(()), Err)
         });
@@ -108,7 +108,7 @@ impl CorpusFixture {
     pub(crate) fn next_listing(&self) {
         for _ in 0..2 {
             let before = self.corpus()["last_listed_at_ms"].clone();
-            wait_for("a listing", || self.corpus()["last_listed_at_ms"] != before);
+            eventually("a listing", || self.corpus()["last_listed_at_ms"] != before);
         }
     }
 

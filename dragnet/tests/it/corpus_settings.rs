@@ -17,7 +17,7 @@ use tonic::{
 };
 
 use crate::{
-    cluster::{ALL_PORTS, Cluster, stderr, stdout, wait_for},
+    cluster::{ALL_PORTS, Cluster, eventually, stderr, stdout},
     web::{Client, Web},
 };
 
@@ -124,7 +124,7 @@ fn patches_are_validated_authorized_and_audited() {
     web.login("admin", Some("blue")).patch(&mine, &change).error(403);
     assert!(analyst.patch(&curated, &change).error(403).contains("added by a curator"));
     assert_eq!(analyst.patch(&mine, &change).ok()["max_file_bytes"], 9);
-    wait_for("the change is audited", || {
+    eventually("the change is audited", || {
         let page = web.admin().get("/tenants/default/audit?call=Scan/UpdateCorpus&refused=false").ok();
         page["items"][0]["user"] == "analyst" && page["items"][0]["change"] == "max_file_bytes 536870912 -> 9"
     });

@@ -7,7 +7,7 @@ use testkit::http;
 use types::Digest;
 
 use crate::{
-    cluster::{Cluster, wait_for},
+    cluster::{Cluster, eventually},
     enrichment::{build_named, findings},
 };
 
@@ -19,7 +19,7 @@ const FILES: [&str; 3] = ["before the switch", "after the switch", "live"];
 
 /// Waits until the HTTP endpoint at `address` returns a body that contains `text`.
 fn wait_for_text(address: &Value, path: &str, text: &str) {
-    wait_for(text, || http::get(address.as_str().unwrap(), path).is_some_and(|(_, body)| body.contains(text)));
+    eventually(text, || http::get(address.as_str().unwrap(), path).is_some_and(|(_, body)| body.contains(text)));
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn candidate_is_compared_and_then_answers_without_a_restart() {
     let cluster = Cluster::start_with(&[&["--orchestrators", "1"][..], &datasets].concat());
     let ready: Value = cluster.up_output().lines().find_map(|line| serde_json::from_str(line).ok()).unwrap();
     let wait_for_versions = |versions: [&str; 2]| {
-        wait_for("the versions are served", || {
+        eventually("the versions are served", || {
             let (_, body) = http::get(ready["kv_admin"][0].as_str().unwrap(), "/datasets").unwrap_or_default();
             let status: Value = serde_json::from_str(&body).unwrap_or_default();
             let served = status["datasets"].as_array().into_iter().flatten();
@@ -54,7 +54,7 @@ fn candidate_is_compared_and_then_answers_without_a_restart() {
     let scan = |index: usize| {
         fs::write(dir.path().join("staged"), FILES[index]).unwrap();
         fs::rename(dir.path().join("staged"), files.join(index.to_string())).unwrap();
-        wait_for("the file is scanned", || findings(&cluster).len() > index);
+        eventually("the file is scanned", || findings(&cluster).len() > index);
         let (_, rule, enrichment) = findings(&cluster).remove(index);
         format!("{rule} from {}", enrichment["source"].as_str().unwrap())
     };

@@ -13,7 +13,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use testkit::{Process, free_port};
 
-use crate::cluster::{dragnet, stderr, stdout, wait_for};
+use crate::cluster::{dragnet, eventually, stderr, stdout};
 
 struct Fixture {
     dir: TempDir,
@@ -76,7 +76,7 @@ impl BlockedBuild {
         let from = rows.to_str().unwrap();
         let arguments = ["dataset", "build", "--from", from, "--key", "key", "--value", "value", "--to", &fixture.url];
         let build = Self { process: Process::spawn(&mut dragnet(&arguments)), pipe };
-        wait_for("the build has created its directory", || !build_dirs(fixture).is_empty());
+        eventually("the build has created its directory", || !build_dirs(fixture).is_empty());
         build
     }
 }
@@ -186,7 +186,7 @@ fn build_stays_within_its_memory_limit() {
     let mut command = dragnet(&[&arguments[..], &["--memory", "32MiB", "--shards", "2", "--json"]].concat());
     let mut build = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut max_rss = 0;
-    wait_for("the build ends", || {
+    eventually("the build ends", || {
         max_rss = peak(build.id()).unwrap_or(0).max(max_rss);
         build.try_wait().unwrap().is_some()
     });
@@ -339,7 +339,7 @@ fn show_reports_server_state_if_the_storage_fails() {
     let password = fixture.write("password", "open sesame\n");
     let server = Server::start(&fixture, &password);
     let logged_in = ["--server", &server.address, "--password-file", &password];
-    wait_for("the version is served", || {
+    eventually("the version is served", || {
         fixture.json("show", &logged_in)[0]["server"]["datasets"][0]["serving"].is_string()
     });
     let show = |expected: &[&str]| {
@@ -383,13 +383,13 @@ fn authenticated_server_reports_the_corrupt_file_of_the_next_version() {
     let server = Server::start(&fixture, &password);
     let logged_in = ["--server", &server.address, "--password-file", &password];
     let state = || fixture.json("show", &logged_in)[0]["server"]["datasets"][0].clone();
-    wait_for("the first version is served", || state()["serving"].is_string());
+    eventually("the first version is served", || state()["serving"].is_string());
 
     let second = &objects(&fixture.build("key,value\na,2\n", &["--no-announce", "--json"]))[0];
     let second = second["version"].as_str().unwrap();
     let damaged = fixture.corrupt(second);
     assert!(fixture.run("announce", &[second]).status.success());
-    wait_for("the second version failed", || state()["last_error"].is_object());
+    eventually("the second version failed", || state()["last_error"].is_object());
 
     let file = damaged.strip_prefix(fixture.dir.path().join("facts")).unwrap().to_str().unwrap();
     let error = &state()["last_error"];

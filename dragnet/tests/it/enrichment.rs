@@ -7,7 +7,7 @@ use serde_json::Value;
 use testkit::http;
 use types::Digest;
 
-use crate::cluster::{Cluster, dragnet, processes_using, stderr, stdout, wait_for};
+use crate::cluster::{Cluster, dragnet, eventually, processes_using, stderr, stdout};
 
 const RULES: &str = r#"
 rule unpackaged { condition: not known_good }
@@ -63,7 +63,7 @@ pub(crate) fn up(dir: &tempfile::TempDir, contents: &[(&str, Value)], servers: u
     let ready: Value = cluster.up_output().lines().find_map(|line| serde_json::from_str(line).ok()).unwrap();
     assert_eq!(ready["datasets"], serde_json::json!(["packages"]));
     for admin in ready["kv_admin"].as_array().unwrap() {
-        wait_for("the dataset is served", || {
+        eventually("the dataset is served", || {
             http::get(admin.as_str().unwrap(), "/datasets")
                 .and_then(|(_, body)| serde_json::from_str::<Value>(&body).ok())
                 .is_some_and(|reported| reported["datasets"][0]["serving"].is_string())
@@ -129,7 +129,7 @@ fn losing_kv_servers_mid_sweep_loses_enrichment_but_no_results() {
     let rules = cluster.write_dir("asking", &[("asking.yar", RULES)]);
     cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
     cluster.ok(&["corpus", "add", "files", files.to_str().unwrap(), "--list-every", "300ms", "--dataset", "packages"]);
-    wait_for("something is found", || !cluster.objects(&["findings"]).is_empty());
+    eventually("something is found", || !cluster.objects(&["findings"]).is_empty());
     // Also kill any replacement that `up` starts.
     let servers = || processes_using(&cluster.data().join("kv-server-1"));
     assert!(!servers().is_empty());
@@ -139,7 +139,7 @@ fn losing_kv_servers_mid_sweep_loses_enrichment_but_no_results() {
         kill_process(Pid::from_raw(pid.cast_signed()).unwrap(), Signal::KILL).unwrap();
     }
     write(FILES / 2..FILES);
-    wait_for("all files are scanned", || {
+    eventually("all files are scanned", || {
         cluster.objects(&["receipt"]).iter().all(|receipt| receipt["matched"] == FILES && receipt["pending_files"] == 0)
     });
 
@@ -186,7 +186,7 @@ fn corpus_add_warns_about_unusable_datasets() {
     let files = cluster.write_dir("files", &[("a", "x")]);
     let add = ["corpus", "add", "files", files.to_str().unwrap(), "--dataset", "packages", "--dataset", "typing-error"];
     // The dataset has only just been served, and the worker retries every 2 s.
-    wait_for("a warning about the value", || stderr(&cluster.run(&add)).contains(r#"known_good is "perhaps" for"#));
+    eventually("a warning about the value", || stderr(&cluster.run(&add)).contains(r#"known_good is "perhaps" for"#));
     let reported = stderr(&cluster.run(&add));
     assert!(
         reported.contains("warning: dataset typing-error: no worker has an address for this dataset"),

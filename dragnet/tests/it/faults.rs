@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs, path::Path};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::cluster::{Cluster, is_alive, processes_using, wait_for};
+use crate::cluster::{Cluster, eventually, is_alive, processes_using};
 
 const FILES: usize = 1_200;
 
@@ -36,13 +36,13 @@ fn start_sweep(flags: &[&str]) -> Cluster {
     fill(&files);
     let files = files.to_str().unwrap().to_owned();
     cluster.ok(&["corpus", "add", "files", &files, "--list-every", "1s"]);
-    wait_for("the corpus is listed", || {
+    eventually("the corpus is listed", || {
         let shown = cluster.objects(&["corpus", "show", "files"]);
         shown[0]["files"] == FILES
     });
     let rules = cluster.write_dir("needles", &[("needles.yar", RULES)]);
     cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
-    wait_for("a worker scans", || {
+    eventually("a worker scans", || {
         let worker = worker_of(&cluster);
         scanners_of(worker).into_iter().any(|scanner| cpu_ticks(scanner) > 3)
     });
@@ -74,7 +74,7 @@ fn worker_of(cluster: &Cluster) -> u32 {
         String::from_utf8_lossy(&line).contains("--orchestrators")
     };
     let mut worker = None;
-    wait_for("the worker runs", || {
+    eventually("the worker runs", || {
         worker = children_of(cluster.up_pid()).into_iter().find(is_worker);
         worker.is_some()
     });
@@ -111,7 +111,7 @@ fn killing_the_worker_mid_sweep_loses_and_duplicates_nothing() {
 
     kill(worker);
 
-    wait_for("the worker's scanners exit", || !scanners.iter().any(|scanner| is_alive(*scanner)));
+    eventually("the worker's scanners exit", || !scanners.iter().any(|scanner| is_alive(*scanner)));
     check_all_found_once(&cluster);
     assert_ne!(worker_of(&cluster), worker);
 }
@@ -131,7 +131,7 @@ fn killing_a_scanner_mid_sweep_loses_no_results() {
 fn killing_the_leader_mid_sweep_loses_and_duplicates_nothing() {
     let cluster = start_sweep(&[]);
     let mut address = String::new();
-    wait_for("a leader is elected", || {
+    eventually("a leader is elected", || {
         let objects = cluster.try_objects(&["status"]).unwrap_or_default();
         let reported = objects.first().and_then(|object| object["cluster"]["leader_address"].as_str());
         address = reported.unwrap_or_default().to_owned();
@@ -156,7 +156,7 @@ fn orchestrator_without_its_directory_rejoins_as_a_new_member() {
     fs::rename(&lost, &gone).unwrap();
     fs::remove_dir_all(gone).unwrap();
 
-    wait_for("three voters, one of them new", || {
+    eventually("three voters, one of them new", || {
         let Some(objects) = cluster.try_objects(&["status"]) else { return false };
         let members: Vec<_> = objects.iter().filter_map(|object| object.get("member")).collect();
         let new = members.iter().any(|member| member["node_id"].as_u64().is_some_and(|id| id > 3));

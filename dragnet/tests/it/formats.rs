@@ -12,7 +12,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use testkit::Process;
 
-use crate::cluster::{Cluster, dragnet, stderr, stdout, wait_for};
+use crate::cluster::{Cluster, dragnet, eventually, stderr, stdout};
 
 const NEEDLE: &str = r#"rule needle { meta: severity = "high" strings: $a = /needle [a-z]+/ condition: $a }"#;
 const HAY: &str = r#"rule hay { strings: $a = "hay" condition: $a }"#;
@@ -86,7 +86,7 @@ impl Hunt {
     /// Waits until the cluster has this many findings, and returns their IDs.
     fn wait_findings(&self, count: usize) -> BTreeSet<String> {
         let mut found = Vec::new();
-        wait_for(&format!("there are {count} findings"), || {
+        eventually(&format!("there are {count} findings"), || {
             found = ids(&stdout(&self.0.run(&["findings", "--format", "ecs"])));
             found.len() == count
         });
@@ -137,7 +137,7 @@ fn cursor_prints_each_finding_once(hunt: &mut Hunt) {
     let mut command = hunt.0.command(&[&resume[..], &["--follow"]].concat());
     let mut follower = Process::spawn_with_stdout(&mut command, Some(File::create(&out).unwrap()));
     let followed = || ids(&fs::read_to_string(&out).unwrap());
-    wait_for("the second finding is printed", || followed().len() == 1);
+    eventually("the second finding is printed", || followed().len() == 1);
     assert!(stderr(&hunt.0.run(&resume)).contains("in use by another process"));
     hunt.0.stop();
     hunt.0.up(&["--scanners", "1"]);

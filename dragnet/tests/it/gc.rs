@@ -3,7 +3,7 @@
 use std::{fs, path::Path};
 
 use crate::{
-    cluster::{Cluster, stderr, wait_for},
+    cluster::{Cluster, eventually, stderr},
     hunting::run_sample_hunt,
 };
 
@@ -74,7 +74,7 @@ fn up_remembers_its_retention_period() {
     let dir = cluster.write_dir("words", &[("words.yar", "rule later { condition: true }")]);
     cluster.ok(&["rules", "push", dir.to_str().unwrap()]);
     let versions = || cluster.objects(&["sql", "select version from versions"]);
-    wait_for("the first version is deleted", || versions() == [serde_json::json!({ "version": 2 })]);
+    eventually("the first version is deleted", || versions() == [serde_json::json!({ "version": 2 })]);
     assert!(stderr(&cluster.run(&["up", "--retention", "30"])).contains("add a unit, as in 30d"));
 }
 

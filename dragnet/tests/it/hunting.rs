@@ -12,7 +12,7 @@ use std::{
 
 use protocol::v1::{self, scan_client::ScanClient};
 
-use crate::cluster::{Cluster, dragnet, stderr, stdout, wait_for};
+use crate::cluster::{Cluster, dragnet, eventually, stderr, stdout};
 
 const RULES: &str = r#"
 rule says_needle : text
@@ -134,7 +134,7 @@ fn findings_escape_control_characters() {
 fn rules_explain_reports_rule_costs() {
     let cluster = cluster_with_hunt();
     // The first cost report may arrive before the last file is scanned.
-    wait_for("workers report", || {
+    eventually("workers report", || {
         cluster.objects(&["rules", "explain", "words"]).iter().all(|rule| !rule["cost"].is_null())
     });
     let rules = cluster.objects(&["rules", "explain", "words", "says_needle"]);
@@ -152,7 +152,7 @@ fn changed_and_deleted_files_lose_their_old_findings() {
     let files = cluster.dir.path().join("files");
     fs::write(files.join("one.txt"), "the needle moved, in another haystack").unwrap();
     fs::remove_file(files.join(OsStr::from_bytes(b"bad\xff.txt"))).unwrap();
-    wait_for("the change is listed and scanned", || {
+    eventually("the change is listed and scanned", || {
         let shown = cluster.objects(&["corpus", "show", "files"]);
         let receipts = cluster.objects(&["receipt"]);
         shown[0]["gone_files"] == 2 && receipts[0]["pending_files"] == 0
@@ -356,7 +356,7 @@ fn listing_failure_appears_in_every_report() {
     let cluster = cluster_with_hunt();
     assert!(cluster.ok(&["hunt", "watch", "--timeout", "60s"]).contains("1 hunt caught up"));
     fs::rename(cluster.dir.path().join("files"), cluster.dir.path().join("moved")).unwrap();
-    wait_for("the listing fails", || cluster.objects(&["receipt"])[0]["listing_error"].is_string());
+    eventually("the listing fails", || cluster.objects(&["receipt"])[0]["listing_error"].is_string());
     assert!(cluster.ok(&["receipt"]).contains("\n  listing failed: "));
     assert!(cluster.ok(&["hunt", "list"]).contains("listing failed"));
     assert!(cluster.ok(&["findings"]).contains("so far; listing corpus files failed"));
@@ -381,7 +381,7 @@ fn failure_to_write_findings_is_reported_without_an_eta() {
     cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
 
     let hunt = || cluster.objects(&["hunt", "list"]).remove(0);
-    wait_for("an attempt fails", || hunt()["last_error"].is_string());
+    eventually("an attempt fails", || hunt()["last_error"].is_string());
     let waiting = hunt();
     assert_eq!(waiting["waits_because"], "attempts failed");
     assert!(waiting["done_in_s"].is_null(), "{waiting}");
@@ -390,7 +390,7 @@ fn failure_to_write_findings_is_reported_without_an_eta() {
     assert!(text.contains(line), "{text}");
 
     fs::remove_file(findings).unwrap();
-    wait_for("the hunt catches up", || hunt()["state"] == "caught_up");
+    eventually("the hunt catches up", || hunt()["state"] == "caught_up");
     assert!(hunt()["last_error"].is_null());
 }
 

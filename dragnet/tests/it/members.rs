@@ -6,7 +6,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use testkit::{Process, free_ports};
 
-use crate::cluster::{dragnet, stderr, stdout, wait_for};
+use crate::cluster::{dragnet, eventually, stderr, stdout};
 
 struct Nodes {
     processes: Vec<Process>,
@@ -26,7 +26,7 @@ impl Nodes {
             nodes.processes.push(Process::spawn(&mut command));
         }
         for number in 0..count {
-            wait_for("the node responds", || {
+            eventually("the node responds", || {
                 let status = dragnet(&["status", "--json", "--cluster", &nodes.address(number)]).output().unwrap();
                 stdout(&status).contains("\"reachable\":true")
             });
@@ -103,7 +103,7 @@ fn bootstrap_change_members_back_up_and_restore() {
     let restored = nodes.ok(&["cluster", "restore", &nodes.address(3), "--from", &location, "--name", "green"]);
     assert!(restored.contains("from cluster blue") && restored.contains("restored as cluster green"), "{restored}");
     let green = nodes.address(3);
-    wait_for("the new cluster has a leader", || {
+    eventually("the new cluster has a leader", || {
         let members = dragnet(&["cluster", "members", "--cluster", &green]).output().unwrap();
         members.status.success() && stdout(&members).contains("cluster green")
     });
@@ -126,7 +126,7 @@ fn backup_from_the_last_surviving_member_restores_a_new_cluster() {
     let snapshot_index =
         |address: &str| nodes.objects(&["cluster", "snapshot", address]).remove(0)["index"].as_u64().unwrap();
     let committed = snapshot_index(&nodes.address(0));
-    wait_for("the survivor has applied the change", || snapshot_index(&survivor) >= committed);
+    eventually("the survivor has applied the change", || snapshot_index(&survivor) >= committed);
     let has_corpus = |address: &str| {
         let corpora = dragnet(&["corpus", "list", "--json", "--cluster", address]).output().unwrap();
         stdout(&corpora).contains("kept")
@@ -142,5 +142,5 @@ fn backup_from_the_last_surviving_member_restores_a_new_cluster() {
     assert_eq!(listed, [backup["backup"].clone()], "the survivor should list the backup");
     let new = nodes.address(3);
     nodes.ok(&["cluster", "restore", &new, "--from", &location, "--name", "green"]);
-    wait_for("the new cluster has the corpus", || has_corpus(&new));
+    eventually("the new cluster has the corpus", || has_corpus(&new));
 }

@@ -4,7 +4,7 @@ use std::fs;
 
 use testkit::can_mount_or_skip;
 
-use crate::{cluster::wait_for, corpus_fixture::CorpusFixture};
+use crate::{cluster::eventually, corpus_fixture::CorpusFixture};
 
 fn with_needles(directory: &str, files: u32) -> CorpusFixture {
     let fixture = CorpusFixture::start();
@@ -16,7 +16,7 @@ fn with_needles(directory: &str, files: u32) -> CorpusFixture {
 
 fn listing_error(fixture: &CorpusFixture) -> String {
     let mut error = None;
-    wait_for("a listing fails", || {
+    eventually("a listing fails", || {
         error = fixture.corpus()["listing_error"].as_str().map(str::to_owned);
         error.is_some()
     });
@@ -28,7 +28,7 @@ fn directory_missing_during_a_hunt_is_scanned_once_when_it_returns() {
     let fixture = with_needles("files/share", 3);
     let _worker = fixture.worker("worker-a");
     fixture.list_every("1h");
-    wait_for("the first listing", || !fixture.corpus()["last_listed_at_ms"].is_null());
+    eventually("the first listing", || !fixture.corpus()["last_listed_at_ms"].is_null());
     fixture.rename("files/share", "away");
     fixture.hunt("first");
     assert_eq!(fixture.corpus()["gone_files"], 3, "an early listing should confirm the loss");
@@ -50,7 +50,7 @@ fn empty_directory_at_the_root_fails_the_listing_on_any_worker() {
     fixture.rename("files", "volume");
     fs::create_dir(fixture.path("files")).unwrap();
     let _second = fixture.worker("worker-b");
-    wait_for("the error names the mount", || listing_error(&fixture).contains("mount its volume"));
+    eventually("the error names the mount", || listing_error(&fixture).contains("mount its volume"));
 
     fixture.rename("volume", "files");
     fixture.next_listing();
@@ -66,7 +66,7 @@ fn replaced_root_is_accepted_once_it_holds_a_file() {
     fs::create_dir(fixture.path("empty")).unwrap();
     fixture.rename("files", "old");
     fixture.rename("empty", "files");
-    wait_for("the error says what to do", || listing_error(&fixture).contains("create any file"));
+    eventually("the error says what to do", || listing_error(&fixture).contains("create any file"));
 
     fixture.write("files/.keep", "");
     fixture.next_listing();
@@ -88,7 +88,7 @@ fn worker_with_the_volume_scans_files_that_another_cannot_see() {
         let _blind = fixture.worker("worker-blind");
         let _mounted = fixture.worker_with_mount("worker-mounted", mount_point);
         fixture.list_every("500ms");
-        wait_for("the files are listed", || fixture.corpus()["files"] == 1_500);
+        eventually("the files are listed", || fixture.corpus()["files"] == 1_500);
         fixture.hunt("first");
         fixture.next_listing();
         assert_eq!(fixture.counts("first"), [1_500, 1_500, 0], "{mount_point}");
@@ -119,10 +119,10 @@ fn watch_leaves_a_worker_that_lacks_the_volume() {
     let _unmounted = fixture.worker("unmounted");
     drop(first);
     let error = || fixture.corpus()["events_error"].as_str().map(str::to_owned).unwrap_or_default();
-    wait_for("the watch fails", || error().contains("mount its volume"));
+    eventually("the watch fails", || error().contains("mount its volume"));
 
     let _mounted = fixture.worker_with_mount("second", "files");
-    wait_for("the watch moves", || fixture.corpus()["watched_by"] == "second" && error().is_empty());
+    eventually("the watch moves", || fixture.corpus()["watched_by"] == "second" && error().is_empty());
     fixture.write("volume/new", "needle");
-    wait_for("the new file matches", || fixture.counts("rules") == [2, 2, 0]);
+    eventually("the new file matches", || fixture.counts("rules") == [2, 2, 0]);
 }

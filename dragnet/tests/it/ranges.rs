@@ -9,7 +9,7 @@ use std::{
 use testcluster::S3Server;
 use testkit::Process;
 
-use crate::{cluster::wait_for, corpus_fixture::CorpusFixture};
+use crate::{cluster::eventually, corpus_fixture::CorpusFixture};
 
 fn worker(fixture: &CorpusFixture, name: &str, mut env: Vec<(&str, String)>) -> Process {
     env.push(("DRAGNET_RANGE_FILES", "16".to_owned()));
@@ -75,7 +75,9 @@ fn growing_directory_is_split_and_every_file_is_stored_once() {
 
     // Simulate an unmounted volume with an empty directory. No key range may report its files as gone.
     fs::create_dir(fixture.path("files")).unwrap();
-    wait_for("a range fails", || fixture.corpus()["listing_error"].as_str().is_some_and(|it| it.contains("mount its")));
+    eventually("a range fails", || {
+        fixture.corpus()["listing_error"].as_str().is_some_and(|it| it.contains("mount its"))
+    });
     fixture.rename("away", "files");
     assert_stored_after_listing(&fixture, [82, 3]);
 
@@ -101,7 +103,7 @@ fn events_are_compared_with_catalogs_and_newer_segments() {
     let _worker = worker(&fixture, "worker-a", Vec::new());
     write_files(&fixture.path("files"), 0..40);
     add_corpus(&fixture, "files", &["--list-every", "24h", "--events", "inotify"]);
-    wait_for("the corpus is listed and watched", || {
+    eventually("the corpus is listed and watched", || {
         let corpus = fixture.corpus();
         corpus["files"] == 40 && corpus["pending_ranges"] == 0 && corpus["watched_by"] == "worker-a"
     });
@@ -115,12 +117,12 @@ fn events_are_compared_with_catalogs_and_newer_segments() {
     put("files/a/000");
     put("files/new");
     fs::remove_file(fixture.path("files/a.001")).unwrap();
-    wait_for("the changes are stored", || stored(&fixture) == [42, 2]);
+    eventually("the changes are stored", || stored(&fixture) == [42, 2]);
 
     fs::remove_dir_all(fixture.path("objects/catalogs")).unwrap();
     ["files/a/000", "files/a/004", "files/new"].into_iter().for_each(touch);
     put("files/é 003");
-    wait_for("only the changed file is stored", || stored(&fixture) == [43, 3]);
+    eventually("only the changed file is stored", || stored(&fixture) == [43, 3]);
 
     add_corpus(&fixture, "files", &["--list-every", "200ms"]);
     assert_stored_after_listing(&fixture, [43, 3]);

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use testcluster::S3Server;
 use testkit::{Process, free_address};
 
-use crate::cluster::{dragnet, stderr, stdout, wait_for};
+use crate::cluster::{dragnet, eventually, stderr, stdout};
 
 /// Processes that run in a temporary folder until the test ends.
 struct Programs {
@@ -61,7 +61,7 @@ impl Programs {
         }
         let flags = format!("--listen {} --storage {storage} --access strict --identity member", self.address);
         self.start(&format!("orchestrator --dir node --bootstrap {flags}"), environment);
-        wait_for("the member is the leader", || self.run("--identity admin corpus list").status.success());
+        eventually("the member is the leader", || self.run("--identity admin corpus list").status.success());
     }
 
     fn local_storage_url(&self) -> String {
@@ -123,7 +123,7 @@ fn findings_and_exceptions_come_through_the_leader() {
     // The leader repairs a lost manifest within 1 s of noticing it. If the repair finishes before the commands run,
     // delete the manifests again and retry.
     let exceptions = "--identity admin receipt --exceptions";
-    wait_for("both commands run before the repair", || {
+    eventually("both commands run before the repair", || {
         if !stdout(&remote(exceptions)).contains("too_large   files/large") {
             return false;
         }
@@ -191,11 +191,11 @@ fn status_shows_the_leaders_view_of_an_unreachable_member() {
         let mut rows = rows.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()["member"].take());
         rows.find(|row| row["address"] == second.as_str()).unwrap_or_default()
     };
-    wait_for("the second member votes", || {
+    eventually("the second member votes", || {
         let row = second_row(&programs);
         row["role"] == "follower" && row["reachable"] == true && row["reported_by_leader"] == true
     });
-    wait_for("both voters are counted", || programs.ok("--identity ada status").contains("2 of 2 voters reachable"));
+    eventually("both voters are counted", || programs.ok("--identity ada status").contains("2 of 2 voters reachable"));
 
     programs.children[1].kill();
     assert_eq!(second_row(&programs)["role"], "down", "the leader's last heartbeat is from before the kill");

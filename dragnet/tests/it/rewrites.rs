@@ -5,7 +5,7 @@ use std::{
     os::unix::fs::PermissionsExt as _,
 };
 
-use crate::{cluster::wait_for, corpus_fixture::CorpusFixture};
+use crate::{cluster::eventually, corpus_fixture::CorpusFixture};
 
 /// Replaces a file's content and restores its modification time.
 fn rewrite(fixture: &CorpusFixture, name: &str, content: &str) {
@@ -76,7 +76,7 @@ fn rewrite_is_noticed_even_if_another_ruleset_scans_the_file_first() {
         rewrite(&fixture, "files/rewritten", "needle");
         fixture.hunt("second");
         fixture.list_every("100ms");
-        wait_for("the first ruleset finds it", || fixture.counts("first") == [4, 2, 0]);
+        eventually("the first ruleset finds it", || fixture.counts("first") == [4, 2, 0]);
         let sha256 = types::Digest::of(b"needle").to_string();
         assert!(fixture.objects(&["findings", "--gone"]).iter().all(|file| file["sha256"] == *sha256));
     }
@@ -105,7 +105,7 @@ fn file_scanned_late_gets_a_hash_for_change_detection() {
     fixture.ok(&["corpus", "add", "files", "files", "--list-every", "100ms", "--max-file-size", "1KiB"]);
     fixture.hunt("first");
     fixture.list_every("100ms");
-    wait_for("the large file is scanned", || fixture.objects(&["receipt"])[0]["clean"] == 2);
+    eventually("the large file is scanned", || fixture.objects(&["receipt"])[0]["clean"] == 2);
     chmod(&fixture, "files/large");
     fixture.next_listing();
     assert_eq!(fixture.counts("first"), [2, 0, 0]);
@@ -154,5 +154,5 @@ fn limit_raised_while_a_hunt_had_ended_applies_when_it_resumes() {
     fixture.ok(&["rules", "retire", "rules"]);
     fixture.ok(&["corpus", "add", "files", "files", "--max-file-size", "2000"]);
     fixture.hunt("rules");
-    wait_for("the file matches", || fixture.counts("rules") == [1, 1, 0]);
+    eventually("the file matches", || fixture.counts("rules") == [1, 1, 0]);
 }

@@ -10,7 +10,7 @@ use std::{
 use serde_json::{Value, json};
 use testkit::free_ports;
 
-use crate::cluster::{Cluster, stderr, stdout, wait_for};
+use crate::cluster::{Cluster, eventually, stderr, stdout};
 
 const RULES: &str = r#"rule needle { strings: $a = "needle" condition: $a }
     rule hay { strings: $a = "haystack" condition: $a }
@@ -21,7 +21,7 @@ fn add_corpus(cluster: &Cluster, dir: &Path, flags: &[&str]) {
     let name = dir.file_name().unwrap().to_str().unwrap();
     cluster.ok(&[&["corpus", "add", name, dir.to_str().unwrap(), "--list-every", "1h"], flags].concat());
     let is_listed = |corpus: &Value| corpus["name"] == name && !corpus["last_listed_at_ms"].is_null();
-    wait_for("the corpus is listed", || cluster.objects(&["corpus", "list"]).iter().any(is_listed));
+    eventually("the corpus is listed", || cluster.objects(&["corpus", "list"]).iter().any(is_listed));
 }
 
 fn run(cluster: &Cluster, rules: &str, flags: &str) -> Output {

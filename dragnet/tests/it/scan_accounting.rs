@@ -79,7 +79,7 @@ fn a_file_that_reports_size_zero_is_scanned_to_its_end() {
     let value = format!("{}tiger-beetle", "x".repeat(100_000));
     let mut cat = Command::new("cat").env_clear().env("A", &value).stdin(Stdio::piped()).spawn().unwrap();
     let (path, content) = (format!("/proc/{}/environ", cat.id()), format!("A={value}\0"));
-    crate::cluster::wait_for("cat has started", || fs::read(&path).unwrap() == content.as_bytes());
+    crate::cluster::eventually("cat has started", || fs::read(&path).unwrap() == content.as_bytes());
     let sha256 = json!(Digest::of(content.as_bytes()).to_string());
 
     let (found, receipt) = parse(&scan(&dir, &["--json", &path]));

@@ -5,7 +5,7 @@ use std::{fs, path::Path, process::Command};
 use serde_json::{Value, json};
 
 use crate::{
-    cluster::{Cluster, stderr, stdout, wait_for},
+    cluster::{Cluster, eventually, stderr, stdout},
     web::Web,
 };
 
@@ -22,7 +22,7 @@ fn content_index_serves_searches_estimates_and_pushes() {
     let add = ["corpus", "add", "files", files.to_str().unwrap(), "--list-every", "1h", "--max-file-size", "2KiB"];
     cluster.ok(&add);
     let corpus = || web.admin().get("/tenants/default/corpora/files").ok();
-    wait_for("the corpus is listed", || !corpus()["last_listed_at"].is_null());
+    eventually("the corpus is listed", || !corpus()["last_listed_at"].is_null());
 
     let (names, counts) = search(cluster, &[NEEDLE]);
     assert_eq!(names, ["exact", "packed.zip member"]);
@@ -30,7 +30,7 @@ fn content_index_serves_searches_estimates_and_pushes() {
 
     let settings = json!({"url": files, "max_file_bytes": 2048, "listing_interval_ms": 3_600_000, "index_percent": 8});
     assert_eq!(web.admin().put("/tenants/default/corpora/files", &settings).ok()["index_percent"], 8);
-    wait_for("the corpus is indexed", || corpus()["indexed_segments"] == corpus()["segments"]);
+    eventually("the corpus is indexed", || corpus()["indexed_segments"] == corpus()["segments"]);
 
     searches_exclude_files(cluster);
     pages_cover_every_file_once(&web);
@@ -173,7 +173,7 @@ fn selective_rules_are_pushed_first(web: &Web) {
 
     cluster.ok(&["rules", "push", sharp]);
     let hunt = || web.admin().get("/tenants/default/hunts/sharp/files").ok();
-    wait_for("the hunt has caught up", || hunt()["state"] == "caught_up");
+    eventually("the hunt has caught up", || hunt()["state"] == "caught_up");
     assert!(hunt()["index_excluded"].as_u64().unwrap() > PLAIN_FILES * 9 / 10, "{}", hunt());
 }
 
@@ -187,13 +187,13 @@ fn later_pages_do_not_repeat_a_file_that_got_a_higher_ordinal() {
     }
     let admin = web.admin();
     let segments = |name: &str| admin.get(&format!("/tenants/default/corpora/{name}")).ok()["segments"].clone();
-    wait_for("both corpora are listed", || segments("first") == 1 && segments("second") == 1);
+    eventually("both corpora are listed", || segments("first") == 1 && segments("second") == 1);
     let first = admin.post(SEARCH, &json!({"pattern": NEEDLE})).ok();
 
     // Like a merge, replacing the file moves it to a segment after the cursor.
     fs::remove_file(dir.join("file")).unwrap();
     fs::write(dir.join("file"), format!("{NEEDLE} again")).unwrap();
-    wait_for("the file is in a new segment", || segments("first").as_u64() > Some(1));
+    eventually("the file is in a new segment", || segments("first").as_u64() > Some(1));
     let second = admin.post(SEARCH, &json!({"pattern": NEEDLE, "cursor": first["next_cursor"]})).ok();
     assert_eq!(
         json!([first["items"][0]["corpus"], second["items"][0]["corpus"], second["next_cursor"]]),

@@ -7,7 +7,7 @@ use std::{
 
 use serde_json::Value;
 
-use crate::cluster::{Cluster, stderr, stdout, wait_for};
+use crate::cluster::{Cluster, eventually, stderr, stdout};
 
 const RULE: &str = r#"rule alpha { strings: $a = "alpha" condition: $a }"#;
 /// SHA-256 of `alpha`.
@@ -37,7 +37,7 @@ impl Fixture {
     }
 
     fn wait_until_found(&self, names: &[&str]) {
-        wait_for(&format!("exactly {names:?} are found"), || {
+        eventually(&format!("exactly {names:?} are found"), || {
             let Some(lines) = self.cluster.try_objects(&["findings"]) else { return false };
             let name = |line: &Value| line["path"].as_str().unwrap().rsplit('/').next().unwrap().to_owned();
             let mut found: Vec<_> = lines.iter().map(name).collect();
@@ -58,7 +58,7 @@ impl Fixture {
 
     fn wait_for_missing_marker(&self) {
         let reports_marker = |status: Value| status["storage_trouble"].as_str().is_some_and(|it| it.contains("marker"));
-        wait_for("status names the missing marker", || reports_marker(self.status()));
+        eventually("status names the missing marker", || reports_marker(self.status()));
     }
 
     /// Simulates an unmount by leaving an empty directory. Returns the volume's new path.
@@ -84,7 +84,7 @@ fn nothing_is_written_while_the_storage_is_unmounted_even_after_a_restart() {
     let mut fixture = Fixture::new("200ms");
     let volume = fixture.unmount();
     fs::write(fixture.files.join("c"), "alpha c").unwrap();
-    wait_for("status names the worker's failure", || fixture.status()["worker_storage_trouble"].is_string());
+    eventually("status names the worker's failure", || fixture.status()["worker_storage_trouble"].is_string());
     fixture.cluster.stop();
     fixture.cluster.up(&[]);
     fixture.wait_for_missing_marker();
@@ -120,13 +120,13 @@ fn permanently_lost_storage_is_replaced_on_request() {
     fixture.wait_for_missing_marker();
 
     assert_eq!(fixture.cluster.objects(&["cluster", "storage", "--adopt"])[0]["adopted"], true);
-    wait_for("the lost ruleset is reported", || {
+    eventually("the lost ruleset is reported", || {
         stdout(&fixture.cluster.run(&["cluster", "storage"])).contains("dragnet rules push")
     });
     fixture.push(RULE);
 
     fixture.wait_until_found(&["a", "b"]);
-    wait_for("everything is repaired", || fixture.status()["damaged_objects"] == 0);
+    eventually("everything is repaired", || fixture.status()["damaged_objects"] == 0);
     assert_eq!(fixture.receipt()["stored_files"], 2);
 }
 
@@ -148,7 +148,7 @@ fn corrupt_object_is_repaired_and_does_not_hide_other_findings() {
         assert!(stdout(&output).contains("files/c"), "{command:?}: {}", stdout(&output));
         assert!(stderr(&output).contains("2 findings in 1 object could not be read"), "{}", stderr(&output));
     }
-    wait_for("status counts the object", || fixture.status()["damaged_objects"] == 1);
+    eventually("status counts the object", || fixture.status()["damaged_objects"] == 1);
     fixture.cluster.ok(&["rules", "resume", "rules"]);
 
     fixture.wait_until_found(&["a", "b", "c"]);
@@ -163,7 +163,7 @@ fn lost_objects_are_repaired_in_the_background() {
         fs::remove_file(fixture.only_object(dir)).unwrap();
     }
 
-    wait_for("all are written again", || dirs.iter().all(|it| files_below(&fixture.objects.join(it)).len() == 1));
+    eventually("all are written again", || dirs.iter().all(|it| files_below(&fixture.objects.join(it)).len() == 1));
 
     fixture.wait_until_found(&["a", "b"]);
     assert_eq!(fixture.receipt()["stored_files"], 2, "the manifest was rebuilt, so no file counts twice");
@@ -173,7 +173,7 @@ fn lost_objects_are_repaired_in_the_background() {
 fn lost_hashes_are_computed_again() {
     let fixture = Fixture::new("1h");
     fs::remove_file(fixture.only_object("hashes")).unwrap();
-    wait_for("the file is found by its hash", || {
+    eventually("the file is found by its hash", || {
         stdout(&fixture.cluster.run(&["scan", "--on-cluster", "--stored", SHA256])).contains("files/a")
     });
 }
@@ -188,7 +188,7 @@ fn a_repair_keeps_the_time_of_intact_findings() {
     let (before, object) = (times(), fixture.only_object("findings"));
 
     fs::remove_file(fixture.only_object("hashes")).unwrap();
-    wait_for("the segment is scanned again", || {
+    eventually("the segment is scanned again", || {
         files_below(&fixture.objects.join("findings")).iter().any(|path| *path != object)
     });
 
@@ -206,10 +206,10 @@ fn an_unmounted_corpus_is_reported_although_its_manifests_are_lost() {
     fs::create_dir(&fixture.files).unwrap();
     fixture.cluster.up(&[]);
 
-    wait_for("the listing fails", || fixture.cluster.ok(&["corpus", "show", "files"]).contains("mount its volume"));
+    eventually("the listing fails", || fixture.cluster.ok(&["corpus", "show", "files"]).contains("mount its volume"));
     fs::rename(volume, &fixture.files).unwrap();
 
-    wait_for("the manifest is rebuilt", || !files_below(&fixture.objects.join("manifests")).is_empty());
+    eventually("the manifest is rebuilt", || !files_below(&fixture.objects.join("manifests")).is_empty());
     fixture.wait_until_found(&["a", "b"]);
     assert_eq!(fixture.receipt()["stored_files"], 2);
 }

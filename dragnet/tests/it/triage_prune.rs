@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, stderr, wait_for};
+use crate::cluster::{Cluster, eventually, stderr};
 
 /// Starts a cluster whose corpora `kept` and `removed` had one triaged finding each, and removes the second corpus.
 /// Returns the IDs of the two findings.
@@ -35,7 +35,7 @@ fn listed(cluster: &Cluster, args: &[&str]) -> Vec<String> {
 fn prune_removes_obsolete_triage_but_not_that_of_deleted_files() {
     let (cluster, [kept, removed]) = start();
     fs::remove_file(cluster.dir.path().join("kept/match")).unwrap();
-    wait_for("the file is gone", || cluster.objects(&["findings"]).is_empty());
+    eventually("the file is gone", || cluster.objects(&["findings"]).is_empty());
 
     assert_eq!(listed(&cluster, &["triage", "prune", "--dry-run"]), [removed]);
     assert_eq!(listed(&cluster, &["triage", "list"]).len(), 2);
@@ -56,10 +56,10 @@ fn prune_removes_nothing_if_findings_may_be_missing() {
     let (dir, away) = (cluster.dir.path().join("kept"), cluster.dir.path().join("away"));
     let dry_run = || cluster.run(&["triage", "prune", "--dry-run"]);
     fs::rename(&dir, &away).unwrap();
-    wait_for("the listing fails", || stderr(&dry_run()).contains("listing corpus kept failed"));
+    eventually("the listing fails", || stderr(&dry_run()).contains("listing corpus kept failed"));
     assert_refused();
     fs::rename(&away, &dir).unwrap();
-    wait_for("the hunt has caught up", || dry_run().status.success());
+    eventually("the hunt has caught up", || dry_run().status.success());
 
     // A paused hunt does not repair its findings.
     cluster.ok(&["rules", "pause", "words"]);

@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use testkit::free_ports;
 
-use crate::cluster::{Cluster, dragnet, is_alive, processes_using, stderr, wait_for};
+use crate::cluster::{Cluster, dragnet, eventually, is_alive, processes_using, stderr};
 
 #[test]
 fn rejects_a_second_up_in_the_same_directory() {
@@ -74,7 +74,7 @@ fn children_exit_when_up_is_killed() {
     let children = processes_using(&cluster.data());
     assert!(!children.is_empty());
     cluster.kill_up();
-    wait_for("the children of `up` exit", || processes_using(&cluster.data()).is_empty());
+    eventually("the children of `up` exit", || processes_using(&cluster.data()).is_empty());
     // The directory is unlocked at once, and the ports are free once the children have exited.
     cluster.up(&[]);
 }
@@ -85,8 +85,10 @@ fn crashed_process_is_restarted() {
     let member = cluster.data().join("orchestrator-1");
     let first = processes_using(&member)[0];
     kill_process(Pid::from_raw(first.cast_signed()).unwrap(), Signal::KILL).unwrap();
-    wait_for("the member is restarted", || processes_using(&member).iter().any(|pid| *pid != first && is_alive(*pid)));
-    wait_for("the member is the leader again", || cluster.run(&["status"]).status.success());
+    eventually("the member is restarted", || {
+        processes_using(&member).iter().any(|pid| *pid != first && is_alive(*pid))
+    });
+    eventually("the member is the leader again", || cluster.run(&["status"]).status.success());
     assert!(
         cluster.up_output().contains("orchestrator-1 exited (signal 9), restarting in 1 s"),
         "{}",
@@ -112,7 +114,7 @@ fn cluster_tolerates_and_reports_one_unresponsive_member() {
     let pid = processes_using(&cluster.data().join(format!("orchestrator-{number}")))[0];
     let signal = |signal| kill_process(Pid::from_raw(pid.cast_signed()).unwrap(), signal).unwrap();
     signal(Signal::STOP);
-    wait_for("all its threads are stopped", || {
+    eventually("all its threads are stopped", || {
         let tasks = fs::read_dir(format!("/proc/{pid}/task")).unwrap();
         let is_stopped = |stat: String| stat.rsplit_once(") ").is_some_and(|(_name, rest)| rest.starts_with('T'));
         tasks.flatten().all(|task| fs::read_to_string(task.path().join("stat")).is_ok_and(is_stopped))

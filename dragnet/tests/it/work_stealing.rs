@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::Value;
 use testkit::{Process, free_ports, http};
 
-use crate::cluster::{dragnet, stderr, stdout, wait_for};
+use crate::cluster::{dragnet, eventually, stderr, stdout};
 
 /// Rules that take a few milliseconds per file, so that one segment takes seconds.
 const SLOW: &str = r#"rule seven { strings: $a = "7" condition: $a }
@@ -45,7 +45,7 @@ fn idle_worker_steals_work_from_the_only_segment() {
         assert!(output.status.success(), "{args:?}: {}", stderr(&output));
         stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     };
-    wait_for("both workers have a session", || {
+    eventually("both workers have a session", || {
         let status = stdout(&run(&["status"]));
         status.contains(&first) && status.contains(&second)
     });

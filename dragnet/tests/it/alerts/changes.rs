@@ -3,7 +3,7 @@
 use std::{fs, io::Write as _};
 
 use super::{Fixture, NEEDLE, THREAD, receiver::Receiver};
-use crate::cluster::wait_for;
+use crate::cluster::eventually;
 
 fn append(fixture: &Fixture, text: &str) {
     let path = fixture.cluster.dir.path().join("files/log");
@@ -14,7 +14,7 @@ fn append(fixture: &Fixture, text: &str) {
 fn wait_current(fixture: &Fixture, findings: usize) {
     let content = fs::read(fixture.cluster.dir.path().join("files/log")).unwrap();
     let sha256 = types::Digest::of(&content).to_string();
-    wait_for("the current content is scanned", || {
+    eventually("the current content is scanned", || {
         let files = fixture.objects("findings");
         files.len() == 1 && files[0]["sha256"] == *sha256 && files[0]["rules"].as_array().unwrap().len() == findings
     });
@@ -37,7 +37,7 @@ fn growing_file_alerts_only_for_new_matches() {
 
     // A file that returns after a deletion is a new event.
     fs::remove_file(fixture.cluster.dir.path().join("files/log")).unwrap();
-    wait_for("the log is gone", || fixture.objects("findings").is_empty());
+    eventually("the log is gone", || fixture.objects("findings").is_empty());
     append(&fixture, "needle\n");
     wait_current(&fixture, 1);
     fixture.wait_receipt("hook", [3, 0, 0, 0]);
@@ -56,7 +56,7 @@ fn finding_of_a_deleted_file_survives_updates_rescans_repairs_and_merges() {
     let ids = fixture.finding_ids("");
     assert_eq!(ids.len(), 1);
     fs::remove_dir_all(fixture.cluster.dir.path().join("files/00")).unwrap();
-    wait_for("the deleted file is gone", || corpus()["gone_files"] == 1);
+    eventually("the deleted file is gone", || corpus()["gone_files"] == 1);
     let assert_kept = |step: &str| {
         fixture.wait_scanned(16);
         assert_eq!((fixture.finding_ids("--gone"), fixture.finding_ids("").len()), (ids.clone(), 0), "{step}");
@@ -75,6 +75,6 @@ fn finding_of_a_deleted_file_survives_updates_rescans_repairs_and_merges() {
     fixture.push("words", &[THREAD]);
     assert_kept("its object was lost");
     fixture.ok("corpus set files --compaction");
-    wait_for("the segments are merged", || corpus()["segments"] == 1);
+    eventually("the segments are merged", || corpus()["segments"] == 1);
     assert_kept("a merge");
 }

@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::Value;
 
 use super::{Fixture, NEEDLE, THREAD, receiver::Receiver};
-use crate::cluster::wait_for;
+use crate::cluster::eventually;
 
 /// Enough segments for a merge to start at once.
 const SEGMENTS: u64 = 16;
@@ -51,12 +51,12 @@ fn merge_keeps_results_and_retention_drops_deleted_files() {
     fixture.ok(&format!("triage set false_positive {}", ids.first().unwrap()));
     let root = fixture.cluster.dir.path().join("files");
     fs::remove_dir_all(root.join("02")).unwrap();
-    wait_for("the deleted file is gone", || corpus(&fixture)["gone_files"] == 1);
+    eventually("the deleted file is gone", || corpus(&fixture)["gone_files"] == 1);
     let before = results(&fixture);
     assert_eq!((&corpus(&fixture)["segments"], before[1].len(), before[2].len()), (&SEGMENTS.into(), 8, 1));
 
     fixture.ok("corpus set files --compaction");
-    wait_for("the segments are merged", || corpus(&fixture)["segments"] == 1);
+    eventually("the segments are merged", || corpus(&fixture)["segments"] == 1);
     assert_eq!(results(&fixture), before);
 
     // Listings must not treat the merged files as new, and a new ruleset version must alert only for its new rule.
@@ -70,13 +70,13 @@ fn merge_keeps_results_and_retention_drops_deleted_files() {
     // A replay reads the merged segment, and repeats the IDs of findings and of unscanned files.
     let is_unscanned = |alert: &&Value| alert["type"] == "dragnet.unscanned_file";
     fixture.ok("alerts replay hook");
-    wait_for("the unscanned file is replayed", || receiver.alerts("/hook").iter().filter(is_unscanned).count() >= 2);
+    eventually("the unscanned file is replayed", || receiver.alerts("/hook").iter().filter(is_unscanned).count() >= 2);
     assert_eq!(receiver.values("/hook", "/id").len(), 17);
 
     for entry in fs::read_dir(&root).unwrap().map(Result::unwrap).filter(|entry| entry.file_name() != "new") {
         fs::remove_dir_all(entry.path()).unwrap();
     }
-    wait_for("retention has dropped the deleted files", || {
+    eventually("retention has dropped the deleted files", || {
         fixture.ok("cluster gc --older-than 1ms");
         corpus(&fixture)["files"] == 1
     });

@@ -9,7 +9,7 @@ use super::{
     receiver::{Behaviour, Receiver},
     text,
 };
-use crate::cluster::wait_for;
+use crate::cluster::eventually;
 
 /// Returns the IDs of the alerts with the given value of `discovery`.
 fn discovered(alerts: &[Value], discovery: &str) -> BTreeSet<String> {
@@ -73,9 +73,9 @@ fn destinations_apply_their_own_format_and_filter() {
 
     // Slack gets one summary of the retrohunt, and 2 of the 3 live findings.
     fixture.add_files("old", 4, "thread");
-    wait_for("the files are listed", || fixture.objects("corpus show files")[0]["files"] == 4);
+    eventually("the files are listed", || fixture.objects("corpus show files")[0]["files"] == 4);
     fixture.push("words", &[&NEEDLE.replace("\"needle\"", "/needle [a-z]+/"), THREAD]);
-    wait_for("the summary arrives", || !receiver.alerts("/slack").is_empty());
+    eventually("the summary arrives", || !receiver.alerts("/slack").is_empty());
     fixture.add_files("<!channel>", 3, "needle confidential");
     fixture.add_files("large", 1, &"needle ".repeat(200));
     fixture.wait_scanned(8);
@@ -91,7 +91,7 @@ fn destinations_apply_their_own_format_and_filter() {
     assert_eq!(receiver.values("/ecs", "/event/id"), threads);
     assert_eq!(receiver.values("/splunk", "/event/id"), &needles | &threads);
     assert_eq!(receiver.requests("/splunk")[0].header("authorization"), "Splunk hec-token");
-    wait_for("the notice about the cap arrives", || receiver.requests("/slack").len() == 4);
+    eventually("the notice about the cap arrives", || receiver.requests("/slack").len() == 4);
     let slack = receiver.requests("/slack");
     assert!(slack[3].body.contains("Held back 1 finding of rule needle"), "{slack:#?}");
     assert!(slack[0].body.contains("thread: 4") && slack[1].body.contains("&lt;!channel&gt;"), "{slack:#?}");

@@ -8,7 +8,7 @@ use super::{
     terms, text,
 };
 use crate::{
-    cluster::{Cluster, Suspended, processes_using, wait_for},
+    cluster::{Cluster, Suspended, eventually, processes_using},
     router::start_site,
 };
 
@@ -31,7 +31,7 @@ fn every_finding_is_delivered_although_the_leader_and_the_receiver_fail_during_a
     fixture.push("needles", &[NEEDLE]);
     fixture.add_files("first", 200, "needle and thread");
     fixture.wait_scanned(200);
-    wait_for("a request is in flight", || receiver.requests("/hook").len() > 3);
+    eventually("a request is in flight", || receiver.requests("/hook").len() > 3);
 
     // Suspend the worker so that the second hunt cannot finish, and suspend `up` so that it cannot restart the leader.
     let worker = Suspended::new(processes_using(&cluster.data().join("worked-out"))[0]);
@@ -42,7 +42,7 @@ fn every_finding_is_delivered_although_the_leader_and_the_receiver_fail_during_a
     receiver.stop();
     fixture.add_files("second", 100, "needle and thread");
     drop(worker);
-    wait_for("another member leads", || leader(cluster).is_some_and(|leader| leader != killed));
+    eventually("another member leads", || leader(cluster).is_some_and(|leader| leader != killed));
     drop(supervisor);
 
     let failing = fixture.wait_until("hook", |shown| shown["state"] == "retrying");

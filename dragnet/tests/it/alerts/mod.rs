@@ -13,7 +13,7 @@ use std::{collections::BTreeSet, fs};
 
 use serde_json::Value;
 
-use crate::cluster::{Cluster, stderr, stdout, wait_for};
+use crate::cluster::{Cluster, eventually, stderr, stdout};
 
 const NEEDLE: &str = r#"rule needle : sharp { meta: severity = "high" strings: $a = "needle" condition: $a }"#;
 const THREAD: &str = r#"rule thread { meta: severity = "low" strings: $a = "thread" condition: $a }"#;
@@ -80,7 +80,7 @@ impl Fixture {
     /// Waits until every hunt has scanned `files` files.
     fn wait_scanned(&self, files: u64) {
         let is_done = |hunt: &Value| hunt["stored_files"] == files && hunt["state"] == "caught_up";
-        wait_for(&format!("{files} files are scanned"), || {
+        eventually(&format!("{files} files are scanned"), || {
             self.cluster.try_objects(&["receipt"]).is_some_and(|hunts| hunts.iter().all(is_done))
         });
     }
@@ -94,7 +94,7 @@ impl Fixture {
     /// Waits until the output of `alerts show` meets a condition, and returns it.
     #[track_caller]
     fn wait_until(&self, name: &str, condition: impl Fn(&Value) -> bool) -> Value {
-        wait_for("the destination is in the expected state", || {
+        eventually("the destination is in the expected state", || {
             let shown = self.cluster.try_objects(&["alerts", "show", name]).ok_or(Value::Null)?.remove(0);
             let (due, terms) = (&shown["receipt"]["due"], terms(&shown));
             assert_eq!(*due, terms.iter().sum::<u64>(), "{shown:#}");

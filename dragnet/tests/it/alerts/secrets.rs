@@ -12,7 +12,7 @@ use super::{
     Fixture, NEEDLE,
     receiver::{Behaviour, Receiver},
 };
-use crate::cluster::{Cluster, stdout, wait_for};
+use crate::cluster::{Cluster, eventually, stdout};
 
 const URL_PATH: &str = "/hooks/path-secret";
 const URL_QUERY: &str = "key=query-secret";
@@ -92,7 +92,9 @@ fn assert_keyring_is_private(fixture: &Fixture) {
     let modes = [keyring.join("current.key"), keyring].map(|path| fs::metadata(path).unwrap().permissions().mode());
     assert_eq!(modes.map(|mode| mode & 0o077), [0, 0]);
     fixture.ok("corpus add keys data/keyring");
-    wait_for("the keyring is refused as a corpus", || fixture.ok("corpus list --json").contains("Dragnet's own state"));
+    eventually("the keyring is refused as a corpus", || {
+        fixture.ok("corpus list --json").contains("Dragnet's own state")
+    });
 }
 
 /// Restarts the cluster without its encryption key, as after a restore on another machine. Then puts the key back, and

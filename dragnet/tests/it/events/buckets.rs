@@ -6,7 +6,7 @@ use testkit::{Process, free_address, free_ports};
 
 use super::{add_corpus, create_token, push_rule, wait_for_counts, wait_for_finding, wait_until_listed};
 use crate::{
-    cluster::{Cluster, stderr, stdout, wait_for},
+    cluster::{Cluster, eventually, stderr, stdout},
     web::Web,
 };
 
@@ -98,5 +98,5 @@ fn sqs_queue_finds_objects_and_is_emptied() {
     let queue = server.client("create");
     let cluster = server.start_cluster(&["--no-web"]);
     server.assert_corpus_follows(&cluster, &queue);
-    wait_for("all messages are deleted", || server.client("count") == "0");
+    eventually("all messages are deleted", || server.client("count") == "0");
 }

@@ -10,7 +10,7 @@ use super::{
     add_corpus, corpus, counts, create_token, push_rule, wait_for_counts, wait_for_finding, wait_until_listed,
 };
 use crate::{
-    cluster::{Cluster, wait_for},
+    cluster::{Cluster, eventually},
     web::Web,
 };
 
@@ -36,7 +36,7 @@ fn inotify_follows_a_directory(cluster: &Cluster) {
     add_corpus(cluster, "watched", dir.to_str().unwrap(), "inotify");
     // A new watch causes a listing, which may find the first files before their events do.
     let mut files = 1;
-    wait_for("an event stores a file", || {
+    eventually("an event stores a file", || {
         let staged = cluster.write_dir("staged", &[("file", "hay")]).join("file");
         fs::rename(staged, dir.join(files.to_string())).unwrap();
         files += 1;
@@ -46,7 +46,7 @@ fn inotify_follows_a_directory(cluster: &Cluster) {
     fs::rename(tree, dir.join("deep")).unwrap();
     wait_for_finding(cluster, "watched", "deep/a b+c.exe");
     fs::remove_file(dir.join("old")).unwrap();
-    wait_for("each file is stored once, and one is gone", || counts(cluster, "watched")[..2] == [files + 1, 1]);
+    eventually("each file is stored once, and one is gone", || counts(cluster, "watched")[..2] == [files + 1, 1]);
 }
 
 fn endpoint_looks_up_keys(web: &Web, token: &str) {
@@ -111,7 +111,7 @@ fn refused_events_cause_a_listing(web: &Web) {
     wait_until_listed(cluster, "refused");
     let valid = create_token(cluster, "analyst");
     let expiring = cluster.ok(&["token", "create", "expiring", "--role", "analyst", "--expires", "2s"]);
-    wait_for("the token expires", || !cluster.ok(&["token", "list"]).contains("expiring"));
+    eventually("the token expires", || !cluster.ok(&["token", "list"]).contains("expiring"));
 
     cluster.write_dir("refused", &[("dropped", "needle")]);
     web.with_token(expiring.trim()).post(events, &json!({"keys": ["dropped"]})).error(401);
@@ -119,6 +119,6 @@ fn refused_events_cause_a_listing(web: &Web) {
     assert!(cluster.ok(&["corpus", "show", "refused"]).contains("API token has expired"));
 
     web.with_token(&valid).post(events, &json!({"keys": ["old"]})).ok();
-    wait_for("the error is cleared", || corpus(cluster, "refused")["events_error"].is_null());
+    eventually("the error is cleared", || corpus(cluster, "refused")["events_error"].is_null());
     assert!(cluster.ok(&["corpus", "show", "refused"]).contains("its API token is valid until"));
 }

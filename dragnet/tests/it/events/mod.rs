@@ -5,7 +5,7 @@ mod local;
 
 use serde_json::Value;
 
-use crate::cluster::{Cluster, wait_for};
+use crate::cluster::{Cluster, eventually};
 
 /// Pushes a rule that matches `needle`.
 fn push_rule(cluster: &Cluster) {
@@ -35,7 +35,7 @@ fn counts(cluster: &Cluster, name: &str) -> [u64; 4] {
 
 #[track_caller]
 fn wait_for_counts(cluster: &Cluster, name: &str, expected: [u64; 4]) {
-    wait_for(&format!("the counts are {expected:?}"), || {
+    eventually(&format!("the counts are {expected:?}"), || {
         (counts(cluster, name) == expected).then_some(()).ok_or_else(|| corpus(cluster, name))
     });
 }
@@ -43,13 +43,13 @@ fn wait_for_counts(cluster: &Cluster, name: &str, expected: [u64; 4]) {
 #[track_caller]
 fn wait_for_finding(cluster: &Cluster, name: &str, path: &str) {
     let is_found = || cluster.ok(&["findings", "--corpus", name, "--json"]).contains(path);
-    wait_for(&format!("{path} has a finding"), || is_found().then_some(()).ok_or_else(|| corpus(cluster, name)));
+    eventually(&format!("{path} has a finding"), || is_found().then_some(()).ok_or_else(|| corpus(cluster, name)));
 }
 
 /// Waits for the end of the first listing, after which only events can find files.
 #[track_caller]
 fn wait_until_listed(cluster: &Cluster, name: &str) {
-    wait_for("the corpus is listed", || {
+    eventually("the corpus is listed", || {
         let corpus = corpus(cluster, name);
         if corpus["last_listed_at_ms"].is_null() { Err(corpus) } else { Ok(()) }
     });

@@ -7,7 +7,7 @@ use outbound::FeedCredentials;
 use types::{Digest, FeedSource};
 
 use super::server::{Server, TOKEN};
-use crate::cluster::{processes_using, wait_for};
+use crate::cluster::{eventually, processes_using};
 
 const RULE: &str = "rule a { condition: true }";
 
@@ -147,5 +147,5 @@ fn fetch_ends_at_its_size_and_time_limits() {
     let (stall, limits) = (server.url("stall"), Limits { time: Duration::from_millis(500), ..limits });
     let repository = FeedSource::Git { url: stall.clone(), reference: String::new(), path: String::new() };
     assert!(fetch(repository, limits).unwrap_err().starts_with("fetching the source took more than"));
-    wait_for("git and its helpers have ended", || processes_using(Path::new(&stall)).is_empty());
+    eventually("git and its helpers have ended", || processes_using(Path::new(&stall)).is_empty());
 }

@@ -5,7 +5,7 @@ use std::{fs, process::Command};
 use serde_json::{Value, json};
 
 use super::server::{Server, TOKEN};
-use crate::cluster::{Cluster, stderr, stdout, wait_for};
+use crate::cluster::{Cluster, eventually, stderr, stdout};
 
 struct Fixture {
     cluster: Cluster,
@@ -27,7 +27,7 @@ impl Fixture {
             cluster.ok(&["corpus", "add", name, dir.to_str().unwrap(), "--list-every", "1h"]);
         }
         let is_listed = |corpus: &Value| !corpus["last_listed_at_ms"].is_null();
-        wait_for("the corpora are listed", || cluster.objects(&["corpus", "list"]).iter().all(is_listed));
+        eventually("the corpora are listed", || cluster.objects(&["corpus", "list"]).iter().all(is_listed));
         Self { cluster, server }
     }
 
@@ -66,7 +66,7 @@ impl Fixture {
     }
 
     fn wait_for_revision(&self, name: &str, revision: &str) {
-        wait_for("the revision is applied", || self.feed(name)["applied"]["revision"] == revision);
+        eventually("the revision is applied", || self.feed(name)["applied"]["revision"] == revision);
     }
 }
 
@@ -109,7 +109,7 @@ fn commits_become_versions(fixture: &Fixture) {
     let version = fixture.current_version("team");
     assert_eq!((&version["units_new"], &version["units_carried"]), (&json!(1), &json!(3)));
     let has_finding = || fixture.cluster.ok(&["findings", "--json"]).contains(r#""identifier":"delta""#);
-    wait_for("the new rule has found its file", has_finding);
+    eventually("the new rule has found its file", has_finding);
 
     let commit = fixture.server.commit(&[("README", "no rule changes")]);
     assert_eq!(
@@ -195,7 +195,7 @@ fn zip_is_polled_at_its_interval(fixture: &Fixture) {
     let last_poll = || fixture.feed("vendor")["last_polled_at_ms"].as_u64();
     for _ in 0..2 {
         let before = last_poll();
-        wait_for("the feed is polled", || last_poll() > before);
+        eventually("the feed is polled", || last_poll() > before);
     }
     assert_eq!(fixture.current_version("vendor")["version"], 3, "new settings must not undo a push");
 }

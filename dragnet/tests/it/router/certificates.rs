@@ -13,7 +13,7 @@ use testkit::{Process, free_ports};
 use tonic::{Code, Request};
 
 use super::RULE;
-use crate::cluster::{dragnet, stderr, stdout, wait_for};
+use crate::cluster::{dragnet, eventually, stderr, stdout};
 
 /// A router, a controller, and two cells without workers.
 pub(crate) struct SecuredSite {
@@ -51,7 +51,7 @@ impl SecuredSite {
         site.spawn(&format!(
             "router --site site.yaml --listen {router} --access strict --identity front --cell-identities routers"
         ));
-        wait_for("a tenant can be placed", || site.run("tenant pin blue b --identity boss").status.success());
+        eventually("a tenant can be placed", || site.run("tenant pin blue b --identity boss").status.success());
         site
     }
 
@@ -128,7 +128,7 @@ fn callers_have_exactly_their_own_rights() {
     let tenants = site.ok("tenant list --identity boss");
     assert!(!tenants.contains("green") && !tenants.contains("pink"), "denied writes created a tenant: {tenants}");
 
-    wait_for("the cell has recorded the denials", || {
+    eventually("the cell has recorded the denials", || {
         let audit = site.ok("audit --identity ada --json");
         let has = |call, text| audit.lines().any(|line| line.contains(call) && line.contains(text));
         assert!(has("Scan/PutRuleset", "/admin/ada via spiffe://"), "{audit}");
@@ -143,7 +143,7 @@ fn misconfigured_router_grants_nothing_and_loses_nothing() {
     site.spawn(&format!("router --site site.yaml --listen 127.0.0.1:{port} --cell-identities routers"));
     for command in ["tenant pin pink a", "tenant list", "approval add s3://samples --tenant pink"] {
         let line = format!("{command} --cluster 127.0.0.1:{port}");
-        wait_for("the open router refuses", || {
+        eventually("the open router refuses", || {
             let output = site.run(&line);
             assert!(!output.status.success(), "{line}");
             stderr(&output).contains("stronger authentication")
@@ -161,6 +161,6 @@ fn misconfigured_router_grants_nothing_and_loses_nothing() {
         "router --site swapped.yaml --listen {} --access strict --identity front --cell-identities routers",
         site.router
     ));
-    wait_for("the router has started", || std::net::TcpStream::connect(&site.router).is_ok());
+    eventually("the router has started", || std::net::TcpStream::connect(&site.router).is_ok());
     assert_eq!(site.list_rulesets("boss", "blue", None), Err(Code::Unavailable));
 }

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use testkit::free_ports;
 
-use crate::cluster::{ALL_PORTS, Cluster, wait_for};
+use crate::cluster::{ALL_PORTS, Cluster, eventually};
 
 const RULE: &str = r#"rule needle { strings: $a = "needle" condition: $a }"#;
 
@@ -59,5 +59,5 @@ fn placement_file(site: &Cluster) -> std::path::PathBuf {
 
 fn move_tenant(site: &Cluster, tenant: &str, cell: &str) {
     site.ok(&["tenant", "move", tenant, "--to", cell]);
-    wait_for("the placement has the new cell", || placement(site)[tenant] == cell);
+    eventually("the placement has the new cell", || placement(site)[tenant] == cell);
 }

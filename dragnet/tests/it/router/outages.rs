@@ -14,7 +14,7 @@ use super::{
     grpc::{connect, put_corpus, write},
     hunt, matched_files, placement, placement_file, start_site,
 };
-use crate::cluster::{Suspended, processes_using, stderr, stdout, wait_for};
+use crate::cluster::{Suspended, eventually, processes_using, stderr, stdout};
 
 #[test]
 fn hung_cell_affects_only_its_own_tenants() {
@@ -44,7 +44,7 @@ fn hung_cell_affects_only_its_own_tenants() {
     assert_eq!(placement(&site)["green"], "a");
 
     drop(hung);
-    wait_for("the cell is back", || site.run(&["corpus", "list", "--tenant", "blue"]).status.success());
+    eventually("the cell is back", || site.run(&["corpus", "list", "--tenant", "blue"]).status.success());
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn tenants_are_served_while_the_placement_is_unreadable() {
     fs::write(placement_file(&site), "damaged").unwrap();
     let log = site.data().join("logs/router.log");
     let failures = || fs::read_to_string(&log).unwrap().matches("placement.json").count();
-    wait_for("the router has failed to read the placement", || failures() > 0);
+    eventually("the router has failed to read the placement", || failures() > 0);
     site.ok(&["rules", "pause", "words", "--tenant", "red"]);
 
     // A new router has no cached placement, and asks the cells.
@@ -64,7 +64,7 @@ fn tenants_are_served_while_the_placement_is_unreadable() {
     let is_router = |pid: &&u32| processes_using(format!("127.0.0.1:{}", site.port).as_ref()).contains(pid);
     let router = routers.iter().find(is_router).unwrap();
     kill_process(Pid::from_raw(router.cast_signed()).unwrap(), Signal::KILL).unwrap();
-    wait_for("the router has restarted", || failures() > before);
+    eventually("the router has restarted", || failures() > before);
     assert_eq!(matched_files(&site, "red", &[]), ["red.txt"]);
 
     fs::write(placement_file(&site), intact).unwrap();

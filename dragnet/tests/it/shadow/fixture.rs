@@ -11,7 +11,7 @@ use std::{
 use tempfile::TempDir;
 use testkit::{Process, free_port, free_ports, http};
 
-use crate::cluster::{dragnet, stderr, wait_for};
+use crate::cluster::{dragnet, eventually, stderr};
 
 /// A server on a loopback port. It is killed on drop.
 pub(super) struct Server {
@@ -54,7 +54,7 @@ impl Server {
         command.args([format!("--listen=127.0.0.1:{port}"), format!("--admin-listen=127.0.0.1:{}", port + 1)]);
         let server = Self::start(command, port, dir);
         let admin = format!("127.0.0.1:{}", port + 1);
-        wait_for("kv-server is ready", || http::get(&admin, "/readyz").filter(|(status, _)| *status == 200));
+        eventually("kv-server is ready", || http::get(&admin, "/readyz").filter(|(status, _)| *status == 200));
         server
     }
 
@@ -123,7 +123,7 @@ impl Proxy {
     }
 
     pub(super) fn wait_for_metric(&self, pattern: &str, value: f64) {
-        wait_for(&format!("{pattern} is {value}"), || self.metric(pattern) == value);
+        eventually(&format!("{pattern} is {value}"), || self.metric(pattern) == value);
     }
 }
 

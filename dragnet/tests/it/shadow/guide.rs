@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
 use testkit::{Process, free_port};
 
-use crate::cluster::{PROGRAM, stderr, stdout, wait_for};
+use crate::cluster::{PROGRAM, eventually, stderr, stdout};
 
 const PAGE: &str = "../docs/guides/dark-reads.md";
 const SECTION: &str = "## Migrate from Redis to kv-server";
@@ -55,7 +55,7 @@ fn migration_guide_works() {
         if let Some(("text", expected)) = blocks.get(index + 1) {
             // In the guide, a command that is followed by its output is read-only. It can therefore be retried until
             // the previous step has taken effect.
-            wait_for(&format!("{script}prints\n{expected}"), || {
+            eventually(&format!("{script}prints\n{expected}"), || {
                 let output = shell(script, dir.path()).output().unwrap();
                 let printed = stdout(&output) + &stderr(&output);
                 (printed.trim_end() == expected.trim_end()).then_some(()).ok_or(printed)

@@ -5,7 +5,7 @@ use std::fs;
 use rustix::process::Signal;
 
 use super::fixture::{Proxy, Server, encode};
-use crate::cluster::{dragnet, stderr, wait_for};
+use crate::cluster::{dragnet, eventually, stderr};
 
 fn peak_memory_kib(server: &Server) -> u64 {
     let status = fs::read_to_string(format!("/proc/{}/status", server.process.id())).unwrap();
@@ -53,7 +53,7 @@ fn replies_for_a_slow_client_are_not_buffered() {
     let before = peak_memory_kib(&proxy.server);
     let mut client = proxy.connect();
     client.send(&("GET large\n".repeat(100) + "SET done 1\n"));
-    wait_for("the server has produced all replies", || redis.connect().line("EXISTS done") == ":1");
+    eventually("the server has produced all replies", || redis.connect().line("EXISTS done") == ":1");
     assert!(client.finish("").len() > 100_000_000);
     let growth = peak_memory_kib(&proxy.server) - before;
     assert!(growth < 30_000, "{growth} KiB");
@@ -66,7 +66,7 @@ fn shutdown_closes_idle_clients_and_finishes_requests() {
     let (mut idle, mut busy) = (proxy.connect(), proxy.connect());
     idle.check("PING\n", "+PONG");
     busy.send("BLPOP jobs 0\n");
-    wait_for("the client is blocked", || redis.info("blocked_clients") == "1");
+    eventually("the client is blocked", || redis.info("blocked_clients") == "1");
     proxy.server.process.signal(Signal::TERM);
     assert_eq!(idle.read_to_end(), "");
     redis.connect().check("RPUSH jobs one\n", ":1");

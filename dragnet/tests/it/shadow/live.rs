@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use super::fixture::{Proxy, Server, encode};
-use crate::cluster::wait_for;
+use crate::cluster::eventually;
 
 /// Starts a proxy at `live: 100`. The key `a` is `old` on the current server and `new` on the candidate.
 fn all_live(setup: &[&str]) -> (Proxy, Server, Server) {
@@ -62,7 +62,7 @@ fn idle_timeout_of_the_current_server_spares_a_busy_client() {
     let mut idle = redis.connect();
     idle.check("CONFIG SET timeout 2\n", "+OK");
     idle.0.set_nonblocking(true).unwrap();
-    wait_for("Redis has closed the idle client", || {
+    eventually("Redis has closed the idle client", || {
         client.check("GET a\n", "$3 new");
         idle.0.peek(&mut [0]).is_ok()
     });
@@ -153,5 +153,5 @@ fn every_write_command_of_redis_is_refused() {
     for name in writes.map(|command| command[0].as_str().unwrap()) {
         client.check(&format!("{name} a STORE SET\n"), "-READONLY");
     }
-    wait_for("the writes are counted", || proxy.metric("refused_writes_total") > 90.0);
+    eventually("the writes are counted", || proxy.metric("refused_writes_total") > 90.0);
 }

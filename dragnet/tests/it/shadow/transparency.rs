@@ -6,7 +6,7 @@ use rustix::process::Signal;
 use testkit::free_port;
 
 use super::fixture::{Proxy, Server, encode};
-use crate::cluster::{stderr, wait_for};
+use crate::cluster::{eventually, stderr};
 
 /// Pipelines that each run on a new connection.
 fn scripts() -> Vec<String> {
@@ -51,9 +51,9 @@ fn replies_are_identical_with_a_wrong_hung_or_dead_candidate() {
         for ((actual, expected), script) in run_scripts(&redis, &proxy.server).iter().zip(&expected).zip(scripts()) {
             assert!(actual == expected, "{state} candidate, {script:.200}\n{actual:.2000}\n{expected:.2000}");
         }
-        wait_for("a difference is counted", || proxy.metric("different_value") > 0.0);
+        eventually("a difference is counted", || proxy.metric("different_value") > 0.0);
     }
-    wait_for("the candidate is unavailable", || proxy.metric("unavailable") > 0.0);
+    eventually("the candidate is unavailable", || proxy.metric("unavailable") > 0.0);
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn messages_arrive_without_a_request() {
     let (mut subscriber, mut monitor, mut blocked) = (proxy.connect(), proxy.connect(), proxy.connect());
     subscriber.check("SUBSCRIBE news\n", "*3 $9 subscribe $4 news :1");
     blocked.send("BLPOP jobs 0\n");
-    wait_for("the client is blocked", || redis.info("blocked_clients") == "1");
+    eventually("the client is blocked", || redis.info("blocked_clients") == "1");
     monitor.check("MONITOR\n", "+OK");
 
     proxy.connect().check("PUBLISH news hi\nRPUSH jobs one\n", ":1 :1");
@@ -77,7 +77,7 @@ fn replication_stream_passes_through() {
     let redis = Server::redis(&["SET a 1", "CONFIG SET repl-diskless-sync-delay 0"]);
     let proxy = Proxy::start(&redis.url(), &redis.url(), "compare: 100");
     let replica = Server::redis(&[&format!("REPLICAOF 127.0.0.1 {}", proxy.server.port)]);
-    wait_for("the replica has the key", || replica.connect().line("EXISTS a") == ":1");
+    eventually("the replica has the key", || replica.connect().line("EXISTS a") == ":1");
 }
 
 #[test]
@@ -115,9 +115,9 @@ fn closing_either_side_closes_the_other() {
     let proxy = Proxy::start(&redis.url(), &redis.url(), "compare: 100");
     let mut blocked = proxy.connect();
     blocked.send("BLPOP jobs 0\n");
-    wait_for("the client is blocked", || redis.info("blocked_clients") == "1");
+    eventually("the client is blocked", || redis.info("blocked_clients") == "1");
     drop(blocked);
-    wait_for("the server has dropped the client", || redis.info("blocked_clients") == "0");
+    eventually("the server has dropped the client", || redis.info("blocked_clients") == "0");
 
     let mut idle = proxy.connect();
     idle.check("PING\n", "+PONG");

@@ -8,7 +8,7 @@ use types::Digest;
 use url::form_urlencoded::byte_serialize;
 
 use super::{Client, Web};
-use crate::cluster::{ALL_PORTS, Cluster, stderr, stdout, wait_for};
+use crate::cluster::{ALL_PORTS, Cluster, eventually, stderr, stdout};
 
 const RULE: &str = r#"rule needle { meta: severity = "High" strings: $a = "needle" condition: $a }"#;
 const T: &str = "/tenants/red";
@@ -40,7 +40,7 @@ fn push_rules(web: &Web) {
 /// Waits until the hash has `count` findings, and returns its summary.
 fn summary(client: &Client, sha256: Digest, count: u64) -> Value {
     let get = || client.get(&format!("{T}/files/{sha256}")).json();
-    wait_for("the file has its findings", || get()["total_findings"] == count);
+    eventually("the file has its findings", || get()["total_findings"] == count);
     get()
 }
 
@@ -238,7 +238,7 @@ fn assert_server_options_apply(web: &Web) {
     let args = ["web", "--cluster", &cluster, "--listen", &listen, "--state-dir", &state, "--max-upload-size", "1KiB"];
     let _server = Process::spawn(&mut web.cluster.command(&args));
     let anonymous = Client::new(&format!("http://{listen}"));
-    wait_for("the second server listens", || anonymous.is_served());
+    eventually("the second server listens", || anonymous.is_served());
     let admin = anonymous.log_in(&web.cluster.ok(&["web", "login", "--state-dir", &state]));
     assert_eq!(admin.upload(&format!("{T}/scans?name=a"), [0; 1024]).ok()["size"], 1024);
     assert!(admin.upload(&format!("{T}/scans?name=a"), [0; 1025]).error(413).contains("1024 bytes"));

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use types::Digest;
 
 use super::{Client, Web};
-use crate::cluster::wait_for;
+use crate::cluster::eventually;
 
 const FINDINGS: &str = "/tenants/red/findings";
 const RULES: &str = r#"
@@ -44,7 +44,7 @@ fn get(client: &Client, suffix: &str) -> Value {
 }
 
 fn wait_for_total(client: &Client, query: &str, total: u64) {
-    wait_for(&format!("{total} findings match {query}"), || {
+    eventually(&format!("{total} findings match {query}"), || {
         let page = get(client, query);
         page["total"] == total && page["coverage"]["complete"] == true
     });
@@ -213,7 +213,7 @@ fn unreadable_objects_are_reported_and_a_damaged_index_is_rebuilt() {
         fs::write(object, "corrupt").unwrap();
     }
     let analyst = web.login("analyst", Some("red"));
-    wait_for("the object is reported", || get(&analyst, "")["coverage"]["unreadable"] == 5);
+    eventually("the object is reported", || get(&analyst, "")["coverage"]["unreadable"] == 5);
     let coverage = &get(&analyst, "/facets")["coverage"];
     assert_eq!(coverage["complete"], false);
     assert_eq!(coverage["warnings"][0], "5 findings could not be read from object storage");

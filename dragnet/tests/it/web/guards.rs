@@ -9,7 +9,7 @@ use reqwest::Method;
 use serde_json::json;
 
 use super::{Client, Web};
-use crate::cluster::wait_for;
+use crate::cluster::eventually;
 
 const TOKENS: &str = "/tenants/default/tokens";
 
@@ -104,7 +104,7 @@ fn failed_logins_are_limited(web: &Web) {
     let anonymous = web.anonymous();
     let token = web.with_token(web.admin().post(TOKENS, &json!({"name": "known"})).ok()["secret"].as_str().unwrap());
     token.get("/session").ok();
-    wait_for("failed logins are limited", || (0..70).any(|_| anonymous.open_link("#guess").status == 429));
+    eventually("failed logins are limited", || (0..70).any(|_| anonymous.open_link("#guess").status == 429));
     // Other clients behind the same proxy are not locked out.
     token.get("/session").ok();
     web.admin().get("/session").ok();

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{Client, Web};
-use crate::cluster::{stderr, wait_for};
+use crate::cluster::{eventually, stderr};
 
 #[test]
 fn links_start_sessions_that_end() {
@@ -38,7 +38,7 @@ fn link_works_once(web: &Web) {
 }
 
 fn expired_link_is_refused(web: &Web) {
-    wait_for("a link expires before it is opened", || {
+    eventually("a link expires before it is opened", || {
         web.anonymous().open_link(&web.link(&["--expires", "1ms"])).text().contains("has expired")
     });
 }
@@ -56,7 +56,7 @@ fn session_ends_at_logout(web: &Web) {
 
 fn session_expires(web: &Web) {
     let user = web.anonymous().log_in(&web.link(&["--session", "100ms"]));
-    wait_for("the session expires", || user.get("/session").status != 200);
+    eventually("the session expires", || user.get("/session").status != 200);
     assert!(user.get("/tenants/default/corpora").error(401).contains("expired"));
 }
 
@@ -83,7 +83,7 @@ fn users_have_their_own_role_tenant_and_name() {
     assert!(may("Scan/ListHunts") && !may("Scan/ListFindings"));
 
     for caller in ["spiffe://local/ns/red/curator/curator via account ", "spiffe://local/ns/red/viewer/viewer via "] {
-        wait_for("the change and the denial are audited", || {
+        eventually("the change and the denial are audited", || {
             web.cluster.ok(&["audit", "--tenant", "red", "--json"]).contains(caller)
         });
     }

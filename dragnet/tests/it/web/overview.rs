@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use testkit::free_ports;
 
 use super::{Client, Web, hunts::start_hunt};
-use crate::cluster::{ALL_PORTS, Cluster, wait_for};
+use crate::cluster::{ALL_PORTS, Cluster, eventually};
 
 const AUDIT: &str = "/tenants/red/audit";
 
@@ -19,7 +19,7 @@ fn check_audit_log(web: &Web) {
     web.admin().put("/tenants/blue/corpora/secret", &blue).ok();
     web.login("curator", Some("red")).get(AUDIT).error(403);
     web.login("admin", Some("blue")).get(AUDIT).error(403);
-    wait_for("the denial is recorded", || !items(&admin, "refused=true&user=curator").is_empty());
+    eventually("the denial is recorded", || !items(&admin, "refused=true&user=curator").is_empty());
 
     let all = items(&admin, "");
     let calls: Vec<_> = all.iter().map(|record| record["call"].as_str().unwrap()).collect();

@@ -5,7 +5,7 @@ use std::thread;
 use serde_json::{Value, json};
 
 use super::{Client, Web};
-use crate::cluster::wait_for;
+use crate::cluster::eventually;
 
 const T: &str = "/tenants/default";
 
@@ -61,7 +61,7 @@ fn saving_creates_versions_and_never_overwrites_a_newer_one() {
     let version = |number: u32| analyst.get(&format!("{path}/versions/{number}"));
     assert_eq!(version(1).ok()["sources"], sources(&rule("first")));
     assert!(version(3).error(404).contains("the current version is 2"));
-    wait_for("version 1 is deleted", || {
+    eventually("version 1 is deleted", || {
         web.cluster.ok(&["cluster", "gc", "--older-than", "1ms"]);
         version(1).status == 404
     });
@@ -85,7 +85,7 @@ fn ruleset_of_48_mib_is_saved_and_hunts() {
     let saved =
         web.admin().put(&format!("{T}/rulesets/words"), &json!({ "sources": sources(&text), "base_version": 0 }));
     assert_eq!(saved.ok()["ruleset"]["versions"][0]["source_bytes"], text.len());
-    wait_for("the rule matches", || web.cluster.objects(&["findings"]).len() == 1);
+    eventually("the rule matches", || web.cluster.objects(&["findings"]).len() == 1);
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn drafts_are_checked_and_tested() {
     }
     let request = json!({ "sources": sources(&rule("needle")), "known_good": "clean" });
     let test = |client: &Client, request: &Value| client.post(&format!("{T}/rules/test"), request);
-    wait_for("both corpora are listed", || {
+    eventually("both corpora are listed", || {
         web.cluster.objects(&["corpus", "list"]).iter().all(|corpus| corpus["files"] == 2)
     });
     let report = test(&analyst, &request).ok();

@@ -7,7 +7,7 @@ use serde_json::json;
 use testkit::free_ports;
 
 use super::Client;
-use crate::{cluster::wait_for, router::certificates::SecuredSite};
+use crate::{cluster::eventually, router::certificates::SecuredSite};
 
 /// Writes a certificate for the web server, and returns a client that trusts only its new CA.
 fn renew_certificate(site: &SecuredSite, url: &str) -> Client {
@@ -35,7 +35,7 @@ fn users_reach_a_secured_site_with_their_own_rights() {
     );
     site.fails(&format!("{command} --identity boss"), "needs the role router");
     site.spawn(&format!("{command} --identity web"));
-    wait_for("the web server listens", || anonymous.is_served());
+    eventually("the web server listens", || anonymous.is_served());
 
     let link = |role| {
         site.ok(&format!("web login --key-file web.key --public-url {url} --user {role} --role {role} --tenant red"))
@@ -57,13 +57,13 @@ fn users_reach_a_secured_site_with_their_own_rights() {
     let routers = "via spiffe://dragnet.local/router/web via spiffe://dragnet.local/router/front";
     assert!(audit.contains(&format!("/ns/red/curator/curator with token {id} {routers}")), "{audit}");
 
-    wait_for("the viewer is rate limited", || (0..30).any(|_| viewer.get("/session").status == 429));
+    eventually("the viewer is rate limited", || (0..30).any(|_| viewer.get("/session").status == 429));
     curator.get("/session").ok();
     let metrics = Client::new(&format!("http://127.0.0.1:{}", port + 1)).page("/metrics").text();
     assert!(metrics.contains(r#"dragnet_web_requests_total{route="/api/v1/session",status="429"}"#), "{metrics}");
 
     let renewed = renew_certificate(&site, &url);
-    wait_for("the new certificate is served", || renewed.is_served());
+    eventually("the new certificate is served", || renewed.is_served());
 }
 
 #[test]
@@ -74,8 +74,8 @@ fn router_without_certificates_does_not_open_a_secured_site() {
     site.spawn(&format!("router --site site.yaml --listen {router} --cell-identities routers"));
     site.spawn(&format!("web --cluster {router} --state-dir state --listen 127.0.0.1:{port}"));
     let anonymous = Client::new(&format!("http://127.0.0.1:{port}"));
-    wait_for("the web server listens", || anonymous.is_served());
+    eventually("the web server listens", || anonymous.is_served());
     let admin = anonymous.log_in(&site.ok("web login --state-dir state"));
-    wait_for("the router reaches a cell", || admin.get("/tenants/blue/corpora").status != 503);
+    eventually("the router reaches a cell", || admin.get("/tenants/blue/corpora").status != 503);
     assert!(admin.get("/tenants/blue/corpora").error(403).contains("stronger authentication"));
 }

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::Web;
-use crate::cluster::wait_for;
+use crate::cluster::eventually;
 
 const TOKENS: &str = "/tenants/red/tokens";
 
@@ -35,7 +35,7 @@ fn token_acts_as_its_owner_in_one_tenant_until_it_is_revoked() {
     web.login("viewer", Some("red")).delete(&format!("{TOKENS}/{id}")).error(404);
 
     assert_eq!(program.delete(&format!("{TOKENS}/{id}")).status, 204);
-    wait_for("the token is rejected", || program.get(TOKENS).status == 401);
+    eventually("the token is rejected", || program.get(TOKENS).status == 401);
     let audit = web.cluster.ok(&["audit", "--json"]);
     assert!(audit.contains(&format!("/analyst/analyst with token {id} via")) && !audit.contains(secret), "{audit}");
 

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::{Web, login::tenants, summary};
 use crate::{
-    cluster::{Cluster, processes_using, wait_for},
+    cluster::{Cluster, eventually, processes_using},
     router::start_site,
 };
 
@@ -47,7 +47,7 @@ fn cluster_runs_without_the_web_server() {
 
     // The directory with the key cannot be scanned, and so cannot be read through findings.
     cluster.ok(&["corpus", "add", "key", cluster.data().join("web").to_str().unwrap()]);
-    wait_for("the listing is refused", || cluster.ok(&["corpus", "list", "--json"]).contains("Dragnet's own state"));
+    eventually("the listing is refused", || cluster.ok(&["corpus", "list", "--json"]).contains("Dragnet's own state"));
 }
 
 #[test]

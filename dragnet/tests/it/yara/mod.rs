@@ -15,7 +15,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use testcluster::Checkout;
 
-use crate::cluster::{PROGRAM, dragnet, stderr, stdout, wait_for};
+use crate::cluster::{PROGRAM, dragnet, eventually, stderr, stdout};
 
 const RULES: &str = r#"import "elf"
 rule words : one two {
@@ -359,13 +359,13 @@ fn file_that_crashes_its_scanner_twice_does_not_affect_others() {
         .unwrap();
     for _ in 0..2 {
         let mut busy = None;
-        wait_for("a scanner is busy with the file", || {
+        eventually("a scanner is busy with the file", || {
             busy = scanners(child.id()).into_iter().find(|pid| cpu_ticks(*pid) > 20);
             busy.is_some()
         });
         let pid = busy.unwrap();
         kill_process(Pid::from_raw(pid.cast_signed()).unwrap(), Signal::KILL).unwrap();
-        wait_for("the scanner has exited", || !scanners(child.id()).contains(&pid));
+        eventually("the scanner has exited", || !scanners(child.id()).contains(&pid));
     }
     let output = child.wait_with_output().unwrap();
     let mut lines: Vec<_> = fs::read_to_string(fixture.path("out")).unwrap().lines().map(str::to_owned).collect();

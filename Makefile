@@ -9,14 +9,7 @@ export ROCKSDB_LIB_DIR ?= $(shell tools/rocksdb.sh --where)
 export ROCKSDB_STATIC ?= 1
 endif
 
-export RUSTC_WRAPPER ?= $(CURDIR)/tools/rustc-wrapper.sh
-
-# These targets optimize less, to build sooner. `build`, `install`, `dist` and `bench` use the Cargo profile unchanged.
-demo: export RUSTC_WORKSPACE_WRAPPER = $(CURDIR)/tools/rustc-demo.sh
-test check e2e check-and-e2e: export RUSTC_WORKSPACE_WRAPPER = $(CURDIR)/tools/rustc-test.sh
-
-# Incremental compilation writes gigabytes and adds up to 10% to a first build. The demo and CI build only once.
-demo: export CARGO_INCREMENTAL = 0
+# Incremental compilation writes gigabytes and adds up to 10% to a first build. CI builds only once.
 ifdef CI
 export CARGO_INCREMENTAL ?= 0
 endif
@@ -30,12 +23,12 @@ PREFIX ?= $(HOME)/.local
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z0-9]+:.*## / { printf "  make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-# The `dragnet` binary contains every program that the demo starts. `make test` reuses its compiled dependencies.
+# The `dragnet` binary contains every program that the demo starts. `make test` reuses its whole build.
 demo: ## build Dragnet and run a guided hunt on this machine
 	@tools/setup.sh build
 	@echo "building Dragnet; the first build takes about 10 minutes on 2 cores"
-	@cargo build --locked --release --package dragnet
-	@"$(BIN)/dragnet" up --demo
+	@cargo build --locked --package dragnet
+	@"$(CARGO_TARGET_DIR)/debug/dragnet" up --demo
 
 cluster: setup build ## start a local Kubernetes cluster that runs the quickstart; needs root
 	@e2e/cluster/play.sh "$(BIN)"
@@ -76,11 +69,11 @@ endif
 setup: ## install all build and test dependencies on Debian, or list the missing ones
 	@tools/setup.sh
 
-build: ## build the programs
+build: ## build the programs, optimized
 	@tools/setup.sh build
 	@cargo build --locked --release --workspace --bins
 
-dist: ## build a fully optimized .deb and .tar.gz in target/dist
+dist: ## build a .deb and a .tar.gz, with link-time optimization, in target/dist
 	@tools/setup.sh package
 	@cargo build --locked --profile dist --package dragnet
 	@tools/package.sh dist "$(CARGO_TARGET_DIR)/dist/dragnet" target/dist
@@ -92,5 +85,5 @@ install: ## install dragnet in PREFIX (default: ~/.local)
 	@tools/package.sh install "$(BIN)/dragnet" "$(PREFIX)"
 
 env: ## print the environment variables for running cargo directly
-	@printf "export %s='%s'\\n" CARGO_TARGET_DIR '$(CARGO_TARGET_DIR)' RUSTC_WRAPPER '$(RUSTC_WRAPPER)' \
+	@printf "export %s='%s'\\n" CARGO_TARGET_DIR '$(CARGO_TARGET_DIR)' \
 		$(if $(ROCKSDB_LIB_DIR),ROCKSDB_LIB_DIR '$(ROCKSDB_LIB_DIR)' ROCKSDB_STATIC '$(ROCKSDB_STATIC)')

@@ -8,8 +8,8 @@
 #   tools/setup.sh          that, and what tests and benches need: peers, foreign clients, a server for object
 #                           storage, Prometheus' own check of alerts, Spark, a Kubernetes cluster
 #
-# On Debian and its kin, missing packages are installed when we are root or sudo asks for no password; else the one command to
-# run is printed. Rust is never installed from here: that is the user's toolchain.
+# On Debian and its derivatives, missing packages are installed with sudo, which may ask for a password in a terminal. If
+# that is not possible, the command to run is printed. Rust is never installed from here: that is the user's toolchain.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -83,8 +83,9 @@ find_missing() {
     # Clients that the key-value server must get along with; the tests install them by their lock files. Spark also needs Java.
     have java && have javac || missing+=(default-jdk-headless)
     have mvn || missing+=(maven)
+    have promtool || missing+=(prometheus) # tests the alerts
     have chromium || missing+=(chromium) # for the tests of the web UI
-    # Nodes of the cluster that tests run on: containers, their networks, keys. The rest is built from published Go modules.
+    # Nodes of the cluster that tests run on: containers, their networks, keys. The rest is from conda-forge.
     have containerd || missing+=(containerd)
     have runc || missing+=(runc)
     [ -x /usr/lib/cni/bridge ] || missing+=(containernetworking-plugins)
@@ -92,18 +93,27 @@ find_missing() {
     have ip && have ss || missing+=(iproute2)
 }
 
+ask_for_sudo() {
+    [ -t 0 ] || return 1
+    say "sudo is needed to install ${missing[*]}"
+    sudo -v
+}
+
 install_missing() {
     local as_root=()
     if [ "$(id -u)" -ne 0 ]; then
-        have sudo && sudo -n true 2>/dev/null ||
+        if ! { have sudo && { sudo -n true 2>/dev/null || ask_for_sudo; }; }; then
+            # One list serves both of the README's commands.
+            [ "$for" != build ] || for=test find_missing
             fail "please run: sudo apt-get update && sudo apt-get install -y --no-install-recommends ${missing[*]}"
-        as_root=(sudo -n)
+        fi
+        as_root=(sudo)
     fi
     local apt=("${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -q -o Dpkg::Use-Pty=0)
     local install=("${apt[@]}" install -y --no-install-recommends "${missing[@]}")
     say "installing ${missing[*]}"
     local service services=()
-    for service in redis-server containerd; do
+    for service in redis-server containerd prometheus; do
         case " ${missing[*]} " in *" $service "*) services+=("$service.service") ;; esac
     done
     [ "${#services[@]}" -eq 0 ] || without_starting "${as_root[@]}"
@@ -127,26 +137,42 @@ without_starting() {
     "$@" chmod +x "$policy"
 }
 
-# Programs of others for tests, from the Go modules' registry, beside everything else that we keep in the cache.
-versitygw=github.com/versity/versitygw/cmd/versitygw@v1.8.0              # an S3 server
-promtool=github.com/prometheus/prometheus/cmd/promtool@v0.316.0          # Prometheus itself, over the alerts
-glua=github.com/yuin/gopher-lua/cmd/glua@v1.1.1                          # the Lua of Argo CD, over its health check
+tools=${XDG_CACHE_HOME:-$HOME/.cache}/dragnet/tools
+
+# Installs packages from conda-forge in an environment of their own, and links their programs into `tools`.
+install_conda() { # NAME PACKAGE=VERSION...
+    local prefix=$tools/conda/$1
+    shift
+    [ "$(cat "$prefix/installed" 2>/dev/null)" != "$*" ] || return 0
+    have micromamba || fail "micromamba is needed to install $*: see https://mamba.readthedocs.io/en/latest/installation/micromamba-installation.html"
+    say "installing $*"
+    rm -rf "$prefix"
+    micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "$@" || return 1
+    ln -sf "$prefix"/bin/* "$tools/"
+    echo "$*" >"$prefix/installed"
+}
+
+# Builds the test programs that neither Debian nor conda-forge has.
 install_go_programs() {
-    local tools=${XDG_CACHE_HOME:-$HOME/.cache}/dragnet/tools module name
-    for module in "$versitygw" "$promtool" "$glua"; do
-        name=${module##*/} name=${name%@*}
-        [ ! -x "$tools/$name" ] || continue
-        say "building $name, which takes some minutes"
-        # The tag is promtool's: without the clouds in which a Prometheus looks for what to ask.
-        GOFLAGS='-buildvcs=false -gcflags=all=-dwarf=false' GOGC=off GOMEMLIMIT=3GiB GOBIN=$tools \
-            go install -trimpath -tags remove_all_sd -ldflags '-s -w' "$module" || fail "go could not install $module"
-    done
+    local modules=(
+        github.com/versity/versitygw/cmd/versitygw@v1.8.0  # an S3 server
+        github.com/yuin/gopher-lua/cmd/glua@v1.1.1         # the Lua interpreter of Argo CD's health checks
+        github.com/yannh/kubeconform/cmd/kubeconform@v0.8.0
+    )
+    local module wanted
+    wanted="${modules[*]} $(cat e2e/cluster/programs/*/*.go | sha256sum)"
+    [ "$(cat "$tools/go-installed" 2>/dev/null)" != "$wanted" ] || return 0
+    say "building Go programs, which takes a few minutes"
+    local -x CGO_ENABLED=0 GOBIN=$tools GOFLAGS='-buildvcs=false -trimpath -gcflags=all=-dwarf=false' GOGC=400
+    for module in "${modules[@]}"; do go install -ldflags '-s -w' "$module" || fail "go could not install $module"; done
+    go -C e2e/cluster/programs install -ldflags '-s -w' ./... || fail "go could not build e2e/cluster/programs"
+    echo "$wanted" >"$tools/go-installed"
 }
 
 # Installs buf, which checks protobuf compatibility, from its publisher's npm package.
 buf=@bufbuild/buf@1.76.0
 install_buf() {
-    local prefix=${XDG_CACHE_HOME:-$HOME/.cache}/dragnet/tools/buf
+    local prefix=$tools/buf
     [ "$("$prefix/node_modules/.bin/buf" --version 2>/dev/null)" != "${buf##*@}" ] || return 0
     say "installing $buf"
     npm install --prefix "$prefix" --no-audit --no-fund --silent "$buf" || fail "npm could not install $buf"
@@ -155,7 +181,7 @@ install_buf() {
 # Installs the field definitions of the Elastic Common Schema, which the tests of output formats read.
 ecs=@elastic/ecs@9.4.0
 install_ecs() {
-    local prefix=${XDG_CACHE_HOME:-$HOME/.cache}/dragnet/tools/ecs
+    local prefix=$tools/ecs
     ! grep -qsF "\"version\": \"${ecs##*@}\"" "$prefix/node_modules/@elastic/ecs/package.json" || return 0
     say "installing $ecs"
     npm install --prefix "$prefix" --ignore-scripts --no-audit --no-fund --silent "$ecs" || fail "npm could not install $ecs"
@@ -175,7 +201,7 @@ install_ui_tools() {
 
 # Installs Python packages in a virtual environment. The copy of the requirements marks it as complete.
 install_python_tools() { # NAME REQUIREMENTS DESCRIPTION
-    local venv=${XDG_CACHE_HOME:-$HOME/.cache}/dragnet/tools/$1 requirements=$2
+    local venv=$tools/$1 requirements=$2
     ! { cmp -s "$requirements" "$venv/requirements.txt" && [ -x "$venv/bin/python" ]; } || return 0
     local found
     found=$(python3 -c 'import platform; print(platform.python_version())')
@@ -200,17 +226,10 @@ check_go() {
     have go || PATH=$PATH:/usr/local/go/bin
     export GOTOOLCHAIN=${GOTOOLCHAIN:-auto}
     local how="see https://go.dev/doc/install; unpacked to /usr/local/go, or anywhere on PATH before another, it is found"
-    have go || fail "Go 1.21 or newer is needed by tests, for an S3 server, a Kubernetes cluster and Go clients: $how"
+    have go || fail "Go 1.21 or newer is needed by tests, for an S3 server, a volume provisioner and Go clients: $how"
     local found
     found=$(go env GOVERSION)
     at_least "${found#go}" 1.21 || fail "Go 1.21 or newer is needed by tests, this is ${found#go}: $how"
-}
-
-# A Kubernetes cluster for tests, from the same registry.
-build_cluster() {
-    ! e2e/cluster/build.sh --check || return 0
-    say "building the programs of a Kubernetes cluster, which takes ten minutes the first time"
-    e2e/cluster/build.sh >/dev/null || fail "the programs of a Kubernetes cluster could not be built"
 }
 
 # Whether version $1 is at least version $2.
@@ -242,7 +261,12 @@ if [ "${#missing[@]}" -gt 0 ]; then
 fi
 check_rust
 [ "$(uname -s)" != Linux ] || tools/rocksdb.sh || fail "RocksDB could not be built"
+nextest=(nextest cargo-nextest=0.9.132)
+if [ "$for" = test ] && have micromamba; then
+    install_conda "${nextest[@]}" || say "continuing without cargo-nextest"
+fi
 if [ "$for" = check ] || [ "$for" = everything ]; then
+    install_conda check cargo-deny=0.19.0 actionlint=1.7.12
     install_buf
     install_ui_tools
     install_python_tools python examples/spark/tests/requirements.txt "PySpark and the Python linters, which take about 600 MB"
@@ -255,6 +279,8 @@ if [ "$for" = everything ]; then
     check_java
     check_go
     install_go_programs
-    build_cluster
+    install_conda "${nextest[@]}"
+    install_conda cluster kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0 etcd=3.4.16 coredns=1.8.4
+    [ "$(command -v promtool)" = "$tools/promtool" ] || ln -sf "$(command -v promtool)" "$tools/promtool"
 fi
 say "everything needed is here"

@@ -17,7 +17,7 @@ use testcluster::{Checkout, skip};
 
 use crate::objects::{documents, files_below};
 
-const KUBERNETES: &str = "k8s.io/kubernetes@v1.36.3";
+const KUBERNETES: &str = "k8s.io/kubernetes@v1.34.3";
 const PROMETHEUS: &str = "github.com/prometheus-operator/prometheus-operator@v0.92.1";
 const CERT_MANAGER: &str = "github.com/cert-manager/cert-manager@v1.19.1";
 

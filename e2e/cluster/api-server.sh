@@ -13,7 +13,7 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 
 [[ $# == 1 ]] || fail "say in which folder"
 for program in etcd kube-apiserver kubectl; do
-    [[ -x $programs/$program ]] || fail "$program is missing: e2e/cluster/build.sh makes it"
+    [[ -x $programs/$program ]] || fail "$program is missing: make setup"
 done
 mkdir -p "$1"
 folder=$(cd "$1" && pwd)

@@ -10,7 +10,7 @@
 #   cluster.sh status            nodes and pods
 #   cluster.sh down              end it; nothing stays
 #
-# CLUSTER_NAME tells several clusters apart. With CLUSTER_FAMILY=ipv6 all of one is IPv6 and nothing IPv4, but for loopback. The programs are made by build.sh; needs root.
+# CLUSTER_NAME tells several clusters apart. With CLUSTER_FAMILY=ipv6 all of one is IPv6 and nothing IPv4, but for loopback. Needs `make setup` and root.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 . "$here/paths.sh"
@@ -60,7 +60,6 @@ DNS:kubernetes.default.svc.cluster.local,DNS:localhost,IP:127.0.0.1,IP:$api_addr
     client controller-manager /CN=system:kube-controller-manager "$server"
     client scheduler /CN=system:kube-scheduler "$server"
     client proxy /CN=system:kube-proxy "$server"
-    client provisioner /O=system:masters/CN=provisioner "$server"
 }
 
 control_plane() {
@@ -99,14 +98,15 @@ leaderElection: {leaderElect: false}
 YAML
     launch "$prefix" kube-scheduler kube-scheduler --config "$folder/scheduler.yaml" \
         --authentication-kubeconfig "$keys/scheduler.kubeconfig" --authorization-kubeconfig "$keys/scheduler.kubeconfig"
-    launch "$prefix" provisioner provisioner --kubeconfig "$keys/provisioner.kubeconfig" --root "$folder/volumes"
+    launch "$prefix" provisioner provisioner --socket "$folder/api.socket" --root "$folder/volumes"
 }
 
 up() { # COUNT
     local number node name
     [[ $EUID -eq 0 ]] || fail "needs root, for network namespaces and containers"
-    for name in containerd runc ip iptables openssl; do command -v "$name" >/dev/null || fail "$name is missing: make setup"; done
-    "$here/build.sh" --check || fail "its programs are not built: make setup"
+    for name in containerd runc ip iptables openssl kubelet provisioner; do
+        command -v "$name" >/dev/null || fail "$name is missing: make setup"
+    done
     [[ ! -e $folder/run ]] || fail "one is up already; '$0 down' ends it"
     mkdir -p "$folder"/{keys,log,run,etcd,images,volumes}
     chmod 711 "$folder"

@@ -6,8 +6,8 @@
 #   image.sh dragnet FOLDER NAME OUT.tar    all of ours from FOLDER, with what they need of this machine: shared libraries and their
 #                                           loader, certificates of public authorities. No shell, no package manager.
 #
-# A NAME without a tag gets one, made of the content. Prints the whole name. An image of ours is also called `dragnet` with the
-# version of this checkout, as the chart and the quickstart name it where nothing else is said.
+# A NAME without a tag gets one, made of the content. Prints the whole name. An image of ours is also called `dragnet` with its
+# version, as the chart and the quickstart name it where nothing else is said.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 root=$here/../..
@@ -57,7 +57,7 @@ case $1 in
     dragnet)
         "$root/tools/image-root.sh" "$2" "$files"
         pack "$3" '{"User":"65532:65532","WorkingDir":"/","Env":["PATH=/","SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt"]}' "$4" \
-            "dragnet:$(sed -n '/^\[workspace.package\]/,/^$/ s/^version = "\(.*\)"/\1/p' "$root/Cargo.toml")"
+            "dragnet:$("$2/dragnet" --version | cut -d' ' -f2)"
         ;;
     *) fail "an image of what? \`program\` or \`dragnet\`" ;;
 esac

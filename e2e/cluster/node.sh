@@ -108,6 +108,7 @@ oomScoreAdj: 0
 nodeStatusUpdateFrequency: 2s
 nodeStatusReportFrequency: 5m
 nodeLeaseDurationSeconds: 8 # renewed every 2 s, which is cheaper than reporting an unchanged status
+featureGates: {KubeletCrashLoopBackOffMax: true}
 crashLoopBackOff: {maxContainerRestartPeriod: 1s}
 authentication: {x509: {clientCAFile: $keys/ca.crt}, webhook: {enabled: true}, anonymous: {enabled: false}}
 authorization: {mode: Webhook}

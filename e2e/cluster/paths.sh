@@ -1,8 +1,7 @@
 # Sourced by the scripts beside it: where things are. All that outlives a cluster is in one cache, outside of the checkout.
 
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/dragnet/cluster
-programs=$cache/bin  # made by build.sh
-mkdir -p "$programs"
+programs=${cache%/*}/tools  # filled by tools/setup.sh
 PATH=$programs:$PATH:/usr/sbin:/sbin
 
 # Memory for time: by default Go collects garbage when the heap has doubled, which is a good part of what an API server does.

@@ -9,7 +9,6 @@ root=$(cd "$here/../.." && pwd)
 [[ $# == 1 ]] || { sed -n '2,/^set/ { /^#/ s/^# \{0,1\}//p }' "$0"; exit 64; }
 folder=$1
 cluster=$here/cluster.sh
-tools=$cache/../tools
 
 image=$(mktemp)
 trap 'rm -f "$image"' EXIT
@@ -19,7 +18,7 @@ echo 'Giving them the image.'
 name=$("$here/image.sh" dragnet "$folder" dragnet.test/dragnet "$image")
 "$cluster" load "$image"
 # The object storage of the quickstart, as its published image has it.
-"$here/image.sh" program "$tools/versitygw" ghcr.io/versity/versitygw:v1.8.0 "$image" /usr/local/bin/versitygw >/dev/null
+"$here/image.sh" program "$programs/versitygw" ghcr.io/versity/versitygw:v1.8.0 "$image" /usr/local/bin/versitygw >/dev/null
 "$cluster" load "$image"
 
 echo 'Installing Dragnet.'

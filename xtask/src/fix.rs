@@ -20,7 +20,7 @@ pub(crate) fn run(only_generated: bool) -> Result<()> {
 fn fix_code() -> Result<()> {
     // Run clippy first, because its fixes may need formatting. The working tree usually has uncommitted changes, so
     // allow them.
-    let clippy = ["clippy", "--fix", "--allow-dirty", "--allow-staged", "--release", "--workspace", "--all-targets"];
+    let clippy = ["clippy", "--fix", "--allow-dirty", "--allow-staged", "--workspace", "--all-targets"];
     cargo(&clippy).run()?;
     cargo(&["fmt", "--all"]).run()?;
     cargo(&["fmt", "--manifest-path", fuzz::MANIFEST]).run()?;
@@ -32,7 +32,7 @@ fn fix_code() -> Result<()> {
 fn regenerate() -> Result<()> {
     let root = Workspace::load()?.workspace_root;
     // Build with `--workspace`, as everywhere else, so that features match and nothing is compiled twice.
-    cargo(&["build", "--release", "--workspace", "--bin", "crds"]).run()?;
+    cargo(&["build", "--workspace", "--bin", "crds"]).run()?;
     let crds = env::current_exe().context("failed to find the xtask executable")?.with_file_name("crds");
     program(&crds.to_string_lossy(), &[&root.join("crds").to_string_lossy()]).run()?;
     charts::write(&root)

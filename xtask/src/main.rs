@@ -1,15 +1,14 @@
 //! Development commands. `cargo xtask verify` runs every CI check, and `cargo xtask fix` applies automatic fixes.
 //!
 //! ```text
-//! verify ─► steps ─► cargo fmt, clippy, build, test, doc      fix ─► cargo fmt, clippy --fix
-//!              ├───► licences, protobuf, shellcheck, python    └───► generated files: crds/, charts, references
+//! verify ─► steps ─► cargo fmt, clippy, nextest, doc, deny    fix ─► cargo fmt, clippy --fix
+//!              ├───► buf, shellcheck, actionlint, python       └───► generated files: crds/, charts, references
 //!              └───► tidy (repository rules that the compiler cannot check)
 //! ```
 
 mod charts;
 mod fix;
 mod fuzz;
-mod licences;
 mod mutations;
 mod prefilter;
 mod process;
@@ -17,10 +16,8 @@ mod protobuf;
 mod python;
 mod shellcheck;
 mod sim;
-mod skipped;
 mod steps;
-mod test_counts;
-mod test_runner;
+mod summary;
 mod test_steps;
 mod tidy;
 mod ui;
@@ -33,7 +30,6 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 
 use crate::steps::{Step, Suite};
-use crate::test_runner::RunTest;
 
 #[derive(Parser)]
 #[command(name = "cargo xtask", about = "Dragnet's own build commands")]
@@ -82,32 +78,32 @@ enum Command {
     },
     /// Test mixed-version clusters of this checkout and earlier releases
     Upgrade {
-        /// Commits of the earlier releases [default: those with a log in orchestrator/testdata]
+        /// Commits of the earlier releases [default: those in tools/releases.txt]
         commits: Vec<String>,
     },
-    /// Cargo test runner that runs only the selected packages' test binaries
-    #[command(hide = true)]
-    RunTest(RunTest),
 }
 
 fn main() -> ExitCode {
     let outcome = match Args::parse().command {
         Command::Verify { suite, mut steps } => {
             steps.extend(suite.into_iter().flat_map(Suite::steps));
-            verify::run(&steps).map(|()| ExitCode::SUCCESS)
+            verify::run(&steps)
         }
-        Command::Fix { generated } => fix::run(generated).map(|()| ExitCode::SUCCESS),
-        Command::Prefilter { times } => prefilter::run(times).map(|()| ExitCode::SUCCESS),
+        Command::Fix { generated } => fix::run(generated),
+        Command::Prefilter { times } => prefilter::run(times),
         Command::Sim { seed, seeds } => {
             let seeds = seeds.unwrap_or(if seed.is_some() { 1 } else { 5_000 });
-            sim::run(seed.unwrap_or(1_000), seeds).map(|()| ExitCode::SUCCESS)
+            sim::run(seed.unwrap_or(1_000), seeds)
         }
-        Command::Mutations { names } => mutations::run(&names).map(|()| ExitCode::SUCCESS),
-        Command::Upgrade { commits } => upgrade::run(&commits).map(|()| ExitCode::SUCCESS),
-        Command::RunTest(test) => test.run(),
+        Command::Mutations { names } => mutations::run(&names),
+        Command::Upgrade { commits } => {
+            let commits = commits.iter().map(String::as_str).collect::<Vec<_>>();
+            test_steps::build()
+                .and_then(|()| upgrade::test(&if commits.is_empty() { upgrade::releases() } else { commits }))
+        }
     };
     match outcome {
-        Ok(code) => code,
+        Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("xtask: {error:#}");
             ExitCode::FAILURE

@@ -127,13 +127,11 @@ impl Checkout {
         path(Path::new(&self.tree).parent().context("the checkout has no parent directory")?)
     }
 
-    /// Returns a `cargo test` command for `package`. Uses the dev profile, because build time dominates for these
-    /// tests.
+    /// Returns a `cargo test` command for `package`.
     fn cargo(&self, package: &str, extra_args: &[&str]) -> Process {
         let manifest = format!("{}/Cargo.toml", self.tree);
         let test = ["test", "--locked", "--manifest-path", &manifest, "--package", package, "--lib"];
-        let process = cargo(&[&test, extra_args].concat()).with_env("CARGO_TARGET_DIR", &self.target);
-        process.with_env("CARGO_PROFILE_DEV_DEBUG", "0")
+        cargo(&[&test, extra_args].concat()).with_env("CARGO_TARGET_DIR", &self.target)
     }
 
     /// Checks that each mutation's test exists and passes on unmodified code. Otherwise, a failure after patching would

@@ -9,7 +9,7 @@ const SEEDS: u64 = 240;
 const FILES: u64 = 4_000;
 
 pub(crate) fn run(times: u64) -> Result<()> {
-    let test = ["test", "--release", "--workspace", "--test", "it", "--", "--nocapture", "preconditions::", "forms::"];
+    let test = ["test", "--workspace", "--test", "it", "--", "--nocapture", "preconditions::", "forms::"];
     let more = |usual: u64| usual.saturating_mul(times).to_string();
     cargo(&test).with_env("DRAGNET_NEED_SEEDS", &more(SEEDS)).with_env("DRAGNET_FORM_FILES", &more(FILES)).run()
 }

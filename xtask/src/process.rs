@@ -2,7 +2,7 @@
 
 use std::env;
 use std::ffi::OsString;
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
@@ -42,41 +42,19 @@ impl Process {
         Ok(())
     }
 
-    /// Runs to completion. Prints each line of standard output as it arrives and passes it to `observe`.
+    /// Runs to completion. Prints each line of output as it arrives and passes it to `observe`.
     pub(crate) fn run_observed(mut self, mut observe: impl FnMut(&str)) -> Result<()> {
-        self.announce();
-        let mut child = self
-            .command
-            .stdout(Stdio::piped())
-            .spawn()
-            .with_context(|| format!("failed to start `{}`", self.display))?;
-        let mut output = BufReader::new(child.stdout.take().expect("piped above"));
-        let mut line = Vec::new();
-        // Read bytes rather than `lines()`, so that a test that prints invalid UTF-8 does not abort the run.
-        while output.read_until(b'\n', &mut line).context("failed to read the output")? > 0 {
-            std::io::stdout().write_all(&line).context("failed to print")?;
-            observe(String::from_utf8_lossy(&line).trim_end());
-            line.clear();
-        }
-        let status = child.wait().with_context(|| format!("failed to wait for `{}`", self.display))?;
-        ensure!(status.success(), "`{}` failed with {status}", self.display);
-        Ok(())
-    }
-
-    /// Like [`run_observed`](Self::run_observed), but prefixes each printed line with `label`. For commands that run
-    /// concurrently.
-    pub(crate) fn run_labelled(mut self, label: &str, mut observe: impl FnMut(&str)) -> Result<()> {
         self.announce();
         // Use one pipe for stdout and stderr to keep their lines in order.
         let (output, input) = std::io::pipe().context("failed to create a pipe")?;
         let shared = input.try_clone().context("failed to duplicate a pipe")?;
-        self.command.stdout(input).stderr(shared);
-        let mut child = self.command.spawn().with_context(|| format!("failed to start `{}`", self.display))?;
-        drop(std::mem::replace(&mut self.command, Command::new(""))); // closes our write ends of the pipe
+        let child = self.command.stdout(input).stderr(shared).spawn();
+        let mut child = child.with_context(|| format!("failed to start `{}`", self.display))?;
+        drop(self.command); // closes our write ends of the pipe
         for line in BufReader::new(output).split(b'\n') {
             let line = line.context("failed to read the output")?;
             let line = String::from_utf8_lossy(&line);
-            println!("{label}{line}");
+            println!("{line}");
             observe(line.trim_end());
         }
         let status = child.wait().with_context(|| format!("failed to wait for `{}`", self.display))?;

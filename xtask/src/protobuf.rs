@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 
 use crate::process::program;
 use crate::upgrade;
-use crate::workspace::{Workspace, cache, path};
+use crate::workspace::{Workspace, path, tool};
 
 const PROTO_DIR: &str = "crates/protocol/proto";
 
@@ -16,17 +16,15 @@ const CONFIG: &str = r#"{"version":"v2","breaking":{"use":["PACKAGE"]}}"#;
 
 pub(crate) fn check(workspace: &Workspace) -> Result<()> {
     let root = path(&workspace.workspace_root)?;
-    let buf = path(&cache()?.join("tools/buf/node_modules/.bin/buf"))?;
+    let buf = tool("buf/node_modules/.bin/buf")?;
     let current = format!("{root}/{PROTO_DIR}");
     let archives = workspace.workspace_root.join("target");
     fs::create_dir_all(&archives).context("failed to create the target directory")?;
-    for release in upgrade::releases(&workspace.workspace_root)? {
-        if !upgrade::has_commit(&root, &release)? {
-            println!("SKIPPED: protobuf: this checkout lacks the commit of release {release}");
-            continue;
-        }
+    for release in upgrade::releases() {
         let archive = path(&archives.join(format!("proto-{release}.tar")))?;
-        program("git", &["-C", &root, "archive", "--output", &archive, &format!("{release}:{PROTO_DIR}")]).run()?;
+        let extract =
+            program("git", &["-C", &root, "archive", "--output", &archive, &format!("{release}:{PROTO_DIR}")]);
+        extract.run().context("in a shallow clone, run `git fetch --unshallow`")?;
         program(&buf, &["breaking", &current, "--against", &archive, "--config", CONFIG]).run()?;
     }
     Ok(())

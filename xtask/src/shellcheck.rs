@@ -12,13 +12,11 @@ use crate::workspace::{Workspace, path};
 /// list.
 const EXEMPT: &[&str] = &[
     "e2e/cluster/api-server.sh",
-    "e2e/cluster/build.sh",
     "e2e/cluster/cluster.sh",
     "e2e/cluster/keys.sh",
     "e2e/cluster/node.sh",
     "e2e/cluster/paths.sh",
     "e2e/cluster/play.sh",
-    "e2e/cluster/previous.sh",
     "tools/package.sh",
     "tools/rocksdb.sh",
     "tools/sbom.sh",

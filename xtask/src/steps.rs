@@ -6,9 +6,8 @@ use anyhow::Result;
 use clap::ValueEnum;
 
 use crate::process::{cargo, program};
-use crate::test_counts::TestCounts;
-use crate::workspace::Workspace;
-use crate::{fuzz, licences, protobuf, python, shellcheck, test_steps, tidy, ui};
+use crate::workspace::{Workspace, tool};
+use crate::{fuzz, protobuf, python, shellcheck, test_steps, tidy, ui, upgrade};
 
 /// A group of steps that one `make` target runs. CI runs all three.
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -30,6 +29,7 @@ impl Suite {
                 Step::Tidy,
                 Step::Licences,
                 Step::Shellcheck,
+                Step::Workflows,
                 Step::Python,
                 Step::Ui,
                 Step::Protobuf,
@@ -38,6 +38,7 @@ impl Suite {
             ],
             Self::E2e => &[
                 Step::Build,
+                Step::Releases,
                 Step::Upgrade,
                 Step::System,
                 Step::Spark,
@@ -53,11 +54,11 @@ impl Suite {
 
 /// A step of `verify`.
 ///
-/// Steps that compile the workspace use `--release` and share one target directory. Each heavy dependency is therefore
-/// compiled only once for the binaries and tests, and type-checked only once for clippy and the docs. The steps also
-/// use `--locked`, because a check must not change `Cargo.lock`.
+/// The steps use `--locked`, because a check must not change `Cargo.lock`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Step {
+    /// Build the earlier releases for the upgrade tests
+    Releases,
     /// Check formatting
     Format,
     /// Check repository conventions
@@ -66,6 +67,8 @@ pub(crate) enum Step {
     Licences,
     /// Run ShellCheck on shell scripts
     Shellcheck,
+    /// Run actionlint on the workflows
+    Workflows,
     /// Run ruff and mypy on the Python code
     Python,
     /// Run Prettier, ESLint and tsc on the web UI, and check that its committed bundle is current
@@ -80,8 +83,6 @@ pub(crate) enum Step {
     Build,
     /// Run the unit and integration tests that are not marked `#[ignore]`
     Tests,
-    /// Test a mixed-version cluster of the first release and this checkout
-    Upgrade,
     /// Run the `#[ignore]` tests, which need root or third-party programs
     System,
     /// Test the Spark module and its guide with PySpark
@@ -93,6 +94,8 @@ pub(crate) enum Step {
     /// Run the end-to-end tests on Kubernetes
     #[value(alias = "stories")]
     Kubernetes,
+    /// Test mixed-version clusters with the first and the last release
+    Upgrade,
     /// Build the fuzz targets
     FuzzBuild,
     /// Run each fuzz target for 1 minute
@@ -108,15 +111,16 @@ impl Step {
     /// Returns whether the step can run at low priority alongside other steps. This requires that the step has no
     /// timeouts and that no other step depends on its timing.
     pub(crate) fn can_run_in_background(self) -> bool {
-        self == Self::FuzzBuild || Suite::Check.steps().contains(&self)
+        matches!(self, Self::Releases | Self::FuzzBuild) || Suite::Check.steps().contains(&self)
     }
 
-    /// Runs the step and adds its test results, if any, to `counts`.
-    pub(crate) fn run(self, counts: &mut TestCounts) -> Result<()> {
+    pub(crate) fn run(self) -> Result<()> {
         match self {
             Self::Format => format(),
             Self::Tidy => tidy::check(&Workspace::load()?),
-            Self::Licences => licences::check(&Workspace::load()?),
+            Self::Licences => program(&tool("cargo-deny")?, &["--locked", "check", "licenses"]).run(),
+            Self::Workflows => program(&tool("actionlint")?, &[]).run(),
+            Self::Releases => upgrade::build_releases(),
             Self::Shellcheck => shellcheck::check(&Workspace::load()?),
             Self::Python => python::check(),
             Self::Ui => ui::check(),
@@ -124,12 +128,12 @@ impl Step {
             Self::Clippy => clippy(),
             Self::Docs => docs(),
             Self::Build => test_steps::build(),
-            Self::Tests => test_steps::default_tests(counts),
-            Self::Upgrade => test_steps::first_release(counts),
-            Self::Kubernetes => test_steps::kubernetes(counts),
-            Self::System => test_steps::system_tests(counts),
-            Self::Spark => python::test(counts),
-            Self::Browser => ui::test(counts),
+            Self::Tests => test_steps::default_tests(),
+            Self::Upgrade => upgrade::test(&upgrade::tested_releases()),
+            Self::Kubernetes => test_steps::kubernetes(),
+            Self::System => test_steps::system_tests(),
+            Self::Spark => python::test(),
+            Self::Browser => ui::test(),
             Self::Schemathesis => python::schemathesis(),
             Self::FuzzBuild => fuzz::build().map(drop),
             Self::Fuzz => fuzz::run(),
@@ -151,11 +155,11 @@ fn format() -> Result<()> {
 }
 
 fn clippy() -> Result<()> {
-    cargo(&["clippy", "--locked", "--release", "--workspace", "--all-targets", "--", "-D", "warnings"]).run()
+    cargo(&["clippy", "--locked", "--workspace", "--all-targets", "--", "-D", "warnings"]).run()
 }
 
 fn docs() -> Result<()> {
-    let process = cargo(&["doc", "--locked", "--release", "--workspace", "--no-deps", "--quiet"]);
+    let process = cargo(&["doc", "--locked", "--workspace", "--no-deps", "--quiet"]);
     // Set the same environment variables as `cargo clippy -- -D warnings`, so that cargo reuses the clippy step's
     // results instead of checking the crates again.
     let sysroot = program("rustc", &["--print", "sysroot"]).output()?;

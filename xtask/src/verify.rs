@@ -17,7 +17,6 @@ use clap::ValueEnum;
 use serde::Serialize;
 
 use crate::steps::Step;
-use crate::test_counts::TestCounts;
 
 const REPORT: &str = "target/verify.json";
 
@@ -27,8 +26,6 @@ struct StepResult {
     step: String,
     seconds: f64,
     passed: bool,
-    #[serde(skip)]
-    counts: TestCounts,
 }
 
 pub(crate) fn run(selected: &[Step]) -> Result<()> {
@@ -99,29 +96,20 @@ fn run_steps(steps: &[Step]) -> Vec<StepResult> {
 
 fn run_step(step: Step) -> StepResult {
     eprintln!("\n== {step}");
-    let (started, mut counts) = (Instant::now(), TestCounts::default());
-    let outcome = step.run(&mut counts);
+    let started = Instant::now();
+    let outcome = step.run();
     if let Err(error) = &outcome {
         eprintln!("== {step} FAILED: {error:#}");
     }
-    StepResult { step: step.to_string(), seconds: started.elapsed().as_secs_f64(), passed: outcome.is_ok(), counts }
+    StepResult { step: step.to_string(), seconds: started.elapsed().as_secs_f64(), passed: outcome.is_ok() }
 }
 
 fn summarize(results: &[StepResult], seconds: f64) -> Result<()> {
-    let mut sum = TestCounts::default();
     println!();
-    for StepResult { step, seconds, passed, counts } in results {
+    for StepResult { step, seconds, passed } in results {
         println!("== {step:<10} {seconds:>7.1} s{}", if *passed { "" } else { "  FAILED" });
-        sum.include(counts);
     }
     println!("== all steps  {seconds:>7.1} s");
-    if sum != TestCounts::default() {
-        // Repeat the failures here in case only the end of the log is kept.
-        for message in results.iter().flat_map(|step| step.counts.failure_messages()) {
-            println!("failed: {message}");
-        }
-        println!("\n{sum}");
-    }
     fs::create_dir_all("target").context("failed to create the target directory")?;
     let text = serde_json::to_string_pretty(results).context("failed to serialize the report")?;
     fs::write(REPORT, text + "\n").with_context(|| format!("failed to write {REPORT}"))

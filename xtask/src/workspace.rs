@@ -4,7 +4,7 @@ use std::env;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
 use crate::process::{cargo, program};
@@ -20,10 +20,8 @@ pub(crate) struct Workspace {
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Package {
     pub(crate) name: String,
-    pub(crate) version: String,
     /// The source of a third-party package, or `None` for a workspace member.
     pub(crate) source: Option<String>,
-    pub(crate) license: Option<String>,
     pub(crate) manifest_path: PathBuf,
     pub(crate) dependencies: Vec<Dependency>,
     pub(crate) targets: Vec<Target>,
@@ -94,6 +92,13 @@ impl Workspace {
 pub(crate) fn cache() -> Result<PathBuf> {
     let cache = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).or_else(|| Some(env::home_dir()?.join(".cache")));
     Ok(cache.context("failed to find the home directory; set XDG_CACHE_HOME")?.join("dragnet"))
+}
+
+/// Returns the path of a program that the setup script installs.
+pub(crate) fn tool(name: &str) -> Result<String> {
+    let tool = cache()?.join("tools").join(name);
+    ensure!(tool.is_file(), "{name} is not installed: run `make setup`");
+    path(&tool)
 }
 
 pub(crate) fn path(path: &Path) -> Result<String> {

@@ -34,7 +34,7 @@ impl Checkout {
             Some(cache) => PathBuf::from(cache),
             None => env::home_dir().context("failed to find the home directory")?.join(".cache"),
         };
-        Ok(Self { repository: repository.to_owned(), programs: cache.join("dragnet/cluster/bin") })
+        Ok(Self { repository: repository.to_owned(), programs: cache.join("dragnet/tools") })
     }
 
     /// Returns the root of the checkout.
@@ -72,7 +72,7 @@ impl Checkout {
     /// # Errors
     /// If it has not been built.
     pub fn tool(&self, name: &str) -> Result<PathBuf> {
-        let program = self.programs.join("../../tools").join(name);
+        let program = self.programs.join(name);
         ensure!(program.is_file(), "{name} is not built: run `make setup`");
         Ok(program)
     }

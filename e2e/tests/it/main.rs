@@ -1,8 +1,8 @@
 //! End-to-end tests of user workflows and failures on Kubernetes, using this checkout's binaries and charts on real
 //! nodes.
 //!
-//! `cargo test --release --workspace --test it -- rescan` runs the tests whose names contain `rescan`, and `--list`
-//! lists all tests.
+//! The tests are ignored by default. After `cargo build`, `cargo test --test kubernetes -- --ignored rescan` runs those
+//! whose names contain `rescan`, and `--list` lists all of them.
 //!
 //! To use an external cluster, set `KUBECONFIG`, and set `DRAGNET_E2E_IMAGE` to an image that its nodes can pull.
 //! Dragnet is removed from that cluster afterwards. `DRAGNET_E2E_KEEP=1` keeps local clusters and external
@@ -17,5 +17,5 @@ mod setup;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    runner::run(scenarios::ALL, scenarios::PREPARATIONS)
+    runner::run(scenarios::ALL)
 }

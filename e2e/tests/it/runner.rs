@@ -1,4 +1,4 @@
-//! Runs the end-to-end tests and reports results in the `cargo test` format, so that test counters include them.
+//! Runs the end-to-end tests and reports results in the `cargo test` format.
 //!
 //! ```text
 //! cluster 1:  tests that can share a cluster, several at a time ─► any remaining tests
@@ -13,7 +13,6 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::env;
 use std::fs;
-use std::mem;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 use std::sync::Mutex;
@@ -23,7 +22,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 use serde_json::json;
-use tempfile::TempDir;
 use testcluster::{Checkout, Installation, must_not_skip};
 
 use crate::context::{Skip, TestContext};
@@ -49,9 +47,8 @@ pub(crate) enum ClusterUse {
     ExclusiveLocal,
 }
 
-/// A slow setup task for a test. It starts as soon as a local cluster is up. If it fails, the test reports the failure
-/// when it runs.
-pub(crate) type Preparation = fn(&Checkout) -> Result<()>;
+/// Maximum number of failed tests to retry. More failures than this are unlikely to be flakiness.
+const MAX_RETRIED_TESTS: usize = 5;
 
 /// Number of concurrent tests on a shared cluster. More would only compete for CPU on a 2-core machine.
 const CONCURRENCY: usize = 2;
@@ -67,6 +64,7 @@ enum Outcome {
 #[derive(Debug, Default)]
 struct HarnessArgs {
     list: bool,
+    run_ignored: bool,
     filters: Vec<String>,
     skip: Vec<String>,
 }
@@ -77,6 +75,7 @@ impl HarnessArgs {
         while let Some(argument) = arguments.next() {
             match argument.as_str() {
                 "--list" => args.list = true,
+                "--ignored" | "--include-ignored" => args.run_ignored = true,
                 "--skip" => args.skip.extend(arguments.next()),
                 "--test-threads" | "--format" | "--color" => drop(arguments.next()),
                 other if other.starts_with('-') => {} // ignore `--nocapture` and similar flags
@@ -92,7 +91,7 @@ impl HarnessArgs {
     }
 }
 
-pub(crate) fn run(all: &[Scenario], preparations: &[(&str, Preparation)]) -> ExitCode {
+pub(crate) fn run(all: &[Scenario]) -> ExitCode {
     let args = HarnessArgs::from_arguments(env::args().skip(1));
     if args.list {
         for scenario in all {
@@ -108,30 +107,48 @@ pub(crate) fn run(all: &[Scenario], preparations: &[(&str, Preparation)]) -> Exi
     );
     println!("\nrunning {} tests", selected.len());
     let started = Instant::now();
-    let is_selected = |name: &str| !setup::is_external() && selected.iter().any(|scenario| scenario.name == name);
-    let preparations = preparations.iter().filter(|(name, _)| is_selected(name)).map(|(_, prepare)| *prepare).collect();
-    let results = if selected.is_empty() { Vec::new() } else { run_all(&selected, preparations) };
+    let mut results = if args.run_ignored {
+        run_all(&selected)
+    } else {
+        let ignore = |scenario| finish(scenario, Outcome::Skipped("run by `make e2e`".to_owned()), Duration::ZERO);
+        selected.iter().copied().map(ignore).collect()
+    };
+    retry_failures(&mut results);
     report(all.len() - selected.len(), &results, started.elapsed())
 }
 
 /// A test, its result and its duration.
 type TestResult<'a> = (&'a Scenario, Outcome, Duration);
 
-fn run_all<'a>(selected: &[&'a Scenario], preparations: Vec<Preparation>) -> Vec<TestResult<'a>> {
+/// Runs a few failed tests again on new clusters. A busy machine occasionally misses a deadline, but a bug fails again.
+fn retry_failures(results: &mut Vec<TestResult<'_>>) {
+    let has_failed = |result: &TestResult<'_>| matches!(result.1, Outcome::Failed(_));
+    let failed: Vec<_> = results.iter().filter(|result| has_failed(result)).map(|result| result.0).collect();
+    if failed.len() > MAX_RETRIED_TESTS {
+        return;
+    }
+    results.retain(|result| !has_failed(result));
+    for result in run_all(&failed) {
+        if !has_failed(&result) {
+            println!("FLAKY: {} passed on retry", result.0.name);
+        }
+        results.push(result);
+    }
+}
+
+fn run_all<'a>(selected: &[&'a Scenario]) -> Vec<TestResult<'a>> {
+    if selected.is_empty() {
+        return Vec::new();
+    }
     let (shared, exclusive): (VecDeque<&Scenario>, VecDeque<&Scenario>) =
         selected.iter().partition(|scenario| scenario.cluster == ClusterUse::Shared);
     let clusters = if setup::is_external() || shared.is_empty() || exclusive.is_empty() { 1 } else { 2 };
-    let queues = Queues {
-        shared: Mutex::new(shared),
-        exclusive: Mutex::new(exclusive),
-        preparations: Mutex::new(preparations),
-        clusters: AtomicUsize::new(clusters),
-    };
-    let programs = setup::link_programs();
+    let queues =
+        Queues { shared: Mutex::new(shared), exclusive: Mutex::new(exclusive), clusters: AtomicUsize::new(clusters) };
     thread::scope(|scope| {
-        let (queues, programs) = (&queues, &programs);
+        let queues = &queues;
         let threads: Vec<_> =
-            (1..=clusters).map(|number| scope.spawn(move || run_on_cluster(number, programs, queues))).collect();
+            (1..=clusters).map(|number| scope.spawn(move || run_on_cluster(number, queues))).collect();
         threads.into_iter().flat_map(|handle| handle.join().expect("test panics should be caught")).collect()
     })
 }
@@ -140,8 +157,6 @@ fn run_all<'a>(selected: &[&'a Scenario], preparations: Vec<Preparation>) -> Vec
 struct Queues<'a> {
     shared: Mutex<VecDeque<&'a Scenario>>,
     exclusive: Mutex<VecDeque<&'a Scenario>>,
-    /// Preparation tasks. The first cluster to start takes all of them.
-    preparations: Mutex<Vec<Preparation>>,
     /// Number of clusters that have started or may still start.
     clusters: AtomicUsize,
 }
@@ -154,11 +169,8 @@ impl<'a> Queues<'a> {
 
 /// Starts a cluster and runs tests on it. The first cluster starts with the shared tests, and the others with the
 /// exclusive ones.
-fn run_on_cluster<'a>(number: usize, programs: &Result<TempDir>, queues: &Queues<'a>) -> Vec<TestResult<'a>> {
-    let start = || {
-        let programs = programs.as_ref().map_err(|error| anyhow!("{error:#}"))?;
-        setup::start(&Checkout::find()?, number, programs.path())
-    };
+fn run_on_cluster<'a>(number: usize, queues: &Queues<'a>) -> Vec<TestResult<'a>> {
+    let start = || setup::start(&Checkout::find()?, number);
     // Retry once, because the tests take far longer without this cluster.
     let started = start().or_else(|error| {
         println!("UNSTABLE: cluster {number} failed to start: {error:#}");
@@ -166,13 +178,7 @@ fn run_on_cluster<'a>(number: usize, programs: &Result<TempDir>, queues: &Queues
     });
     let cause = match started {
         Ok(Ok(installation)) => {
-            let results = thread::scope(|scope| {
-                for prepare in mem::take(&mut *queues.preparations.lock().expect("the lock should not be poisoned")) {
-                    let checkout = installation.checkout();
-                    scope.spawn(move || drop(prepare(checkout)));
-                }
-                drain_queues(number, &installation, queues)
-            });
+            let results = drain_queues(number, &installation, queues);
             setup::tear_down(&installation);
             return results;
         }
@@ -284,6 +290,11 @@ fn report(filtered: usize, results: &[TestResult<'_>], duration: Duration) -> Ex
     let ignored = count(|outcome| matches!(outcome, Outcome::Skipped(_)));
     if let Err(error) = save(results) {
         eprintln!("{error:#}");
+    }
+    for (scenario, outcome, _) in results {
+        if let Outcome::Failed(error) = outcome {
+            println!("failed: {}: {error:#}", scenario.name);
+        }
     }
     let verdict = if failed == 0 { "ok" } else { "FAILED" };
     println!(

@@ -1,11 +1,9 @@
 //! Sets up and tears down the cluster and the Dragnet installation that tests share.
 
 use std::env;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use tempfile::TempDir;
 use testcluster::{Checkout, Cluster, Image, Installation, IpFamily, SYSTEM_NAMESPACE};
 
 /// Name prefix for local clusters and their network namespaces, cgroups and directories.
@@ -17,26 +15,14 @@ pub(crate) fn is_external() -> bool {
 }
 
 /// Returns the directory in which cargo built this checkout's binaries.
-pub(crate) fn build_dir() -> Result<PathBuf> {
+fn build_dir() -> Result<PathBuf> {
     let program = env::current_exe().context("failed to find the test executable")?;
     program.ancestors().nth(2).map(Path::to_owned).context("the test executable is not in a target directory")
 }
 
-/// Links the binaries into a temporary directory, because building the previous commit for the upgrade test replaces
-/// the originals.
-pub(crate) fn link_programs() -> Result<TempDir> {
-    let built = build_dir()?;
-    let dir = tempfile::Builder::new().prefix("e2e-programs.").tempdir_in(&built)?;
-    for name in ["orchestrator", "scan-worker", "kv-server", "dragnet", "operator", "statsd-filter"] {
-        let program = built.join(name);
-        fs::hard_link(&program, dir.path().join(name))
-            .with_context(|| format!("failed to link {}; build the workspace first", program.display()))?;
-    }
-    Ok(dir)
-}
-
 /// Starts a cluster and installs Dragnet. The inner error is a reason to skip the tests on this machine.
-pub(crate) fn start(checkout: &Checkout, number: usize, programs: &Path) -> Result<Result<Installation, String>> {
+pub(crate) fn start(checkout: &Checkout, number: usize) -> Result<Result<Installation, String>> {
+    let programs = &build_dir()?;
     let installation = match Cluster::external(checkout) {
         Some(cluster) => {
             let image = env::var("DRAGNET_E2E_IMAGE").ok().and_then(|name| Image::parse(&name));

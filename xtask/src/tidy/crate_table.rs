@@ -180,9 +180,7 @@ mod tests {
         let dependency = |name: &&str| Dependency { name: (*name).to_owned(), kind: None };
         Package {
             name: dir.file_name().unwrap().to_str().unwrap().to_owned(),
-            version: "0.1.0".to_owned(),
             source: None,
-            license: Some("Apache-2.0".to_owned()),
             manifest_path: dir.join("Cargo.toml"),
             dependencies: dependencies.iter().map(dependency).collect(),
             targets: Vec::new(),

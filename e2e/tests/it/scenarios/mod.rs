@@ -20,7 +20,7 @@ mod site;
 mod upgrade;
 mod volume;
 
-use crate::runner::{Preparation, Scenario};
+use crate::runner::Scenario;
 
 /// All tests, in the order in which they start. The longest come first, so that the clusters finish together.
 pub(crate) const ALL: &[Scenario] = &[
@@ -45,6 +45,3 @@ pub(crate) const ALL: &[Scenario] = &[
     upgrade::SCENARIO,
     reinstall::SCENARIO,
 ];
-
-/// Preparation tasks that can run before their tests, by test name.
-pub(crate) const PREPARATIONS: &[(&str, Preparation)] = &[(upgrade::SCENARIO.name, upgrade::prebuild)];

@@ -1,20 +1,20 @@
-//! Tests an upgrade from the previous commit's charts and image during a hunt.
+//! Tests an upgrade from the last release's charts and image during a hunt.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsStr;
+use std::fs;
+use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
+use testcluster::Checkout;
 use testcluster::fixtures::{CLUSTER, EDITED_RULES, RULES, credentials, orchestrator, restricted_namespace, ruleset};
-use testcluster::{Checkout, Image, output};
 
 use super::hunt::{self, Size};
-use crate::context::{Skip, TestContext, check_receipts, secs, text};
+use crate::context::{TestContext, check_receipts, secs, text};
 use crate::runner::{ClusterUse, Scenario};
-use crate::setup;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "upgrade_from_the_previous_commit_keeps_all_data",
+    name: "upgrade_from_the_last_release_keeps_all_data",
     timeout: secs(3600),
     cluster: ClusterUse::ExclusiveLocal,
     run,
@@ -23,38 +23,21 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 /// Additional idle Orchestrators. The upgrade must restart them one at a time.
 const OTHERS: [&str; 2] = ["second", "third"];
 
-/// Exit code of `previous.sh` when no earlier commit has charts.
-const NO_SUCH_COMMIT: i32 = 3;
-
-/// Builds the previous version while other tests run. The upgrade test itself reports a failed build.
-pub(crate) fn prebuild(checkout: &Checkout) -> Result<()> {
-    output(previous(checkout, "--build".as_ref())?, None).map(drop)
-}
-
-/// Returns a command for `previous.sh` with the argument `first` and this checkout's cargo target directory.
-fn previous(checkout: &Checkout, first: &OsStr) -> Result<Command> {
-    let built = setup::build_dir()?;
-    let target = built.parent().context("the binaries are not in a target directory")?;
-    let mut command = Command::new("bash");
-    command.arg(checkout.script("previous.sh")).arg(first).arg(target);
-    Ok(command)
+/// Builds the last release unless it is cached. Returns the directory with its programs and charts.
+fn build_last_release(checkout: &Checkout) -> Result<PathBuf> {
+    let tools = checkout.repository().join("tools");
+    let releases = fs::read_to_string(tools.join("releases.txt"))?;
+    let mut command = Command::new(tools.join("build-release.sh"));
+    command.arg(releases.split_whitespace().last().context("releases.txt is empty")?);
+    Ok(testcluster::run(command, None)?.trim_end().into())
 }
 
 fn run(ctx: &mut TestContext<'_>) -> Result<()> {
-    let dir = tempfile::tempdir()?;
-    let previous = output(previous(ctx.installation().checkout(), dir.path().as_os_str())?, None)?;
-    if previous.status.code() == Some(NO_SUCH_COMMIT) {
-        bail!(Skip("no earlier commit has charts, so there is nothing to upgrade from"));
-    }
-    if !previous.status.success() {
-        bail!("previous.sh: {}", String::from_utf8_lossy(&previous.stderr));
-    }
-    let image =
-        Image::parse(String::from_utf8_lossy(&previous.stdout).trim()).context("previous.sh printed no image")?;
-    ctx.installation().cluster().load(&dir.path().join("image.tar"))?;
+    let release = build_last_release(ctx.installation().checkout())?;
+    let image = ctx.installation().cluster().load_dragnet(&release)?;
 
     ctx.reinstall_on_close();
-    ctx.installation().install(&dir.path().join("charts"), &image, &[])?;
+    ctx.installation().install(&release.join("charts"), &image, &[])?;
     let hunt = hunt::start(ctx, &Size { members: 3, workers: 2, files: 1000, kilobytes: 8 })?;
     let others = create_others(ctx)?;
     hunt.wait_until_complete(ctx, 120)?;
@@ -86,11 +69,7 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     hunt.wait_until_complete(ctx, 120)?;
     ctx.apply(&ruleset("marks", EDITED_RULES))?;
     ctx.wait_for_condition("yararuleset", "marks", "Complete", "True", 120)?;
-    check_receipts(&ctx.dragnet(&["receipt", "marks"])?, hunt.files)?;
-
-    let mut command = Command::new("bash");
-    command.arg(ctx.installation().checkout().script("previous.sh")).arg("--keep").arg(setup::build_dir()?);
-    testcluster::run(command, None).map(drop)
+    check_receipts(&ctx.dragnet(&["receipt", "marks"])?, hunt.files)
 }
 
 /// Creates [`OTHERS`] in their own namespace and waits until they are ready.

@@ -1,0 +1,3 @@
+module dragnet.test/cluster
+
+go 1.21

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use crate::Kubectl;
 use crate::checkout::{Checkout, bash};
 use crate::proxy_client::ProxyClient;
-use crate::skip::skip;
+use crate::skip;
 
 /// etcd and kube-apiserver on loopback, without controllers or nodes.
 ///

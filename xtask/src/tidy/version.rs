@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use crate::workspace::Workspace;
 
@@ -12,11 +12,10 @@ const CHECKED: &[&str] = &["Containerfile", "README.md", "docs", "examples"];
 const PREFIXES: &[&str] = &["dragnet:", "dragnet-", "dragnet_"];
 
 pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>> {
-    let current = &workspace.members().find(|member| member.name == "dragnet").context("no package dragnet")?.version;
     let mut problems = Vec::new();
     for file in workspace.files()? {
         let Some(text) = workspace.text(&file)? else { continue };
-        problems.extend(problem(&file, &text, current));
+        problems.extend(problem(&file, &text, env!("CARGO_PKG_VERSION")));
     }
     Ok(problems)
 }

@@ -20,7 +20,6 @@ pub(crate) struct Workspace {
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Package {
     pub(crate) name: String,
-    pub(crate) version: String,
     /// The source of a third-party package, or `None` for a workspace member.
     pub(crate) source: Option<String>,
     pub(crate) manifest_path: PathBuf,

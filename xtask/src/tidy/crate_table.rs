@@ -180,7 +180,6 @@ mod tests {
         let dependency = |name: &&str| Dependency { name: (*name).to_owned(), kind: None };
         Package {
             name: dir.file_name().unwrap().to_str().unwrap().to_owned(),
-            version: String::new(),
             source: None,
             manifest_path: dir.join("Cargo.toml"),
             dependencies: dependencies.iter().map(dependency).collect(),

@@ -49,10 +49,10 @@ impl Checkout {
         self.repository.join("e2e/cluster").join(name)
     }
 
-    /// Returns the path of a cluster binary, such as `kubectl`.
+    /// Returns the path of a program that `make setup` installs, such as `kubectl`.
     ///
     /// # Errors
-    /// If it has not been built.
+    /// If it is not installed.
     pub fn program(&self, name: &str) -> Result<PathBuf> {
         let program = self.programs.join(name);
         ensure!(program.is_file(), "{name} is not built: run `make setup`");
@@ -62,19 +62,9 @@ impl Checkout {
     /// Returns the path of the S3 server that `make setup` installs.
     ///
     /// # Errors
-    /// If it has not been built.
+    /// If it is not installed.
     pub fn s3_server(&self) -> Result<PathBuf> {
-        self.tool("versitygw")
-    }
-
-    /// Returns the path of a third-party tool that `make setup` builds, such as `promtool`.
-    ///
-    /// # Errors
-    /// If it has not been built.
-    pub fn tool(&self, name: &str) -> Result<PathBuf> {
-        let program = self.programs.join(name);
-        ensure!(program.is_file(), "{name} is not built: run `make setup`");
-        Ok(program)
+        self.program("versitygw")
     }
 
     /// Returns the reason why this machine cannot run an API server, or `None` if it can.

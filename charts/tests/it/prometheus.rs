@@ -19,7 +19,7 @@ const TARGET_LABELS: &[&str] = &["namespace", "pod", "container", "endpoint", "i
 
 /// Runs `promtool`, or skips the test if it is not built.
 fn promtool(arguments: &[&str], file: &Path) {
-    let program = match Checkout::find().and_then(|place| place.tool("promtool")) {
+    let program = match Checkout::find().and_then(|place| place.program("promtool")) {
         Ok(program) => program,
         Err(reason) => return skip(reason),
     };

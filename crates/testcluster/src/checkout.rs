@@ -55,7 +55,7 @@ impl Checkout {
     /// If it is not installed.
     pub fn program(&self, name: &str) -> Result<PathBuf> {
         let program = self.programs.join(name);
-        ensure!(program.is_file(), "{name} is not built: run `make setup`");
+        ensure!(program.is_file(), "{name} is not installed: run `make setup`");
         Ok(program)
     }
 
@@ -140,6 +140,6 @@ mod tests {
     #[test]
     fn missing_binary_error_suggests_make_setup() {
         let checkout = Checkout { repository: PathBuf::new(), programs: PathBuf::from("/nowhere") };
-        assert_eq!(checkout.api_server_skip_reason().unwrap(), "etcd is not built: run `make setup`");
+        assert_eq!(checkout.api_server_skip_reason().unwrap(), "etcd is not installed: run `make setup`");
     }
 }

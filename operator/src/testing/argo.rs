@@ -24,7 +24,7 @@ pub(crate) fn assert_conditions_health(kind: Kind, conditions: &[Condition], exp
     let object =
         |generation: u32| json!({ "metadata": { "generation": generation }, "status": { "conditions": conditions } });
     let location = Checkout::find().unwrap();
-    let program = match location.tool("glua") {
+    let program = match location.program("glua") {
         Ok(program) => program,
         Err(reason) => return skip(reason),
     };

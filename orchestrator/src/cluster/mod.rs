@@ -1,6 +1,7 @@
 //! Cluster membership: the node's identity, joining, voter changes, the log format, readiness and the
 //! monitoring of other members.
 
+pub(crate) mod authors;
 pub(crate) mod identity;
 pub(crate) mod join;
 pub(crate) mod log_version;

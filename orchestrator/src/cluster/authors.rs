@@ -19,7 +19,7 @@ const UPGRADE: &str = "upgrade";
 ///
 /// The author comes from the audit record of the corpus's creation. Without that record, the author is assumed to be an
 /// analyst if the corpus lies within an older corpus's location.
-pub(super) fn plan(state: &State) -> Option<Command> {
+pub(crate) fn plan(state: &State) -> Option<Command> {
     let unrecorded: Vec<_> =
         state.corpora().filter(|(id, _)| state.clearance(*id).is_none() && state.is_corpus_writable(*id)).collect();
     if unrecorded.is_empty() {

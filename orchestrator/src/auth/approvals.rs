@@ -4,8 +4,6 @@
 //! standalone clusters without certificates. In those cases, the check runs on a copy of the state with inferred
 //! authors.
 
-mod adoption;
-
 use std::sync::Arc;
 
 use auth::identity::Role;
@@ -15,7 +13,7 @@ use types::{CorpusKey, CorpusSpec};
 
 use super::Caller;
 use crate::{
-    cluster::{LogVersions, Replica},
+    cluster::{LogVersions, Replica, authors},
     proposer::{Proposer, rejection_status},
 };
 
@@ -104,7 +102,7 @@ impl Approvals {
     /// Infers and records the missing authors of corpora.
     pub(crate) async fn adopt_corpora(&self) -> Result<(), Status> {
         self.replica.ensure_leader().await?;
-        if let Some(command) = adoption::plan(&self.replica.view.clone_state().1) {
+        if let Some(command) = authors::plan(&self.replica.view.clone_state().1) {
             self.proposer.propose(command, None).await?;
             tracing::info!("recorded approvals for existing corpora");
         }
@@ -114,7 +112,7 @@ impl Approvals {
     /// Returns a copy of the state as it would be after [`Self::adopt_corpora`].
     pub(crate) fn state_with_authors(&self) -> State {
         let (_, mut state) = self.replica.view.clone_state();
-        if let Some(command) = adoption::plan(&state) {
+        if let Some(command) = authors::plan(&state) {
             simulate(&mut state, command);
         }
         state

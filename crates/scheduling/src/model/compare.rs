@@ -1,6 +1,7 @@
 //! Compares the state with the reference model: every stored row and every derived number.
 
 use std::{
+    cmp::Ordering,
     collections::BTreeMap,
     fmt::{Debug, Display},
 };
@@ -22,31 +23,49 @@ struct Differences(Vec<String>);
 impl Differences {
     fn compare<T: PartialEq + Debug>(&mut self, what: impl Display, state: &T, model: &T) {
         if state != model {
-            let truncate = |value: &T| format!("{value:?}").chars().take(MAX_VALUE_CHARS).collect::<String>();
-            self.0.push(format!("{what}: {} instead of {}", truncate(state), truncate(model)));
+            self.report(&what, state, model);
         }
     }
 
-    /// Compares two sequences of keyed rows, both in key order.
+    fn report(&mut self, what: &dyn Display, state: &dyn Debug, model: &dyn Debug) {
+        let truncate = |value: &dyn Debug| format!("{value:?}").chars().take(MAX_VALUE_CHARS).collect::<String>();
+        self.0.push(format!("{what}: {} instead of {}", truncate(state), truncate(model)));
+    }
+
+    /// Compares two sequences of keyed rows.
     fn compare_all<K: Ord + Debug, T: PartialEq + Debug>(
         &mut self,
         what: &str,
         state: impl Iterator<Item = (K, T)>,
         model: impl Iterator<Item = (K, T)>,
     ) {
-        let (state, model): (Vec<_>, Vec<_>) = (state.collect(), model.collect());
-        if state == model {
+        let mut rows = Vec::new();
+        state.for_each(|row| rows.push(row));
+        let in_state = rows.len();
+        model.for_each(|row| rows.push(row));
+        if rows[..in_state] == rows[in_state..] {
             return;
         }
-        let mut expected: BTreeMap<K, T> = model.into_iter().collect();
-        for (key, actual) in state {
-            let expected_value = expected.remove(&key);
-            self.compare(format_args!("{what} {key:?}"), &Some(actual), &expected_value);
-        }
-        for (key, missing) in expected {
-            self.compare(format_args!("{what} {key:?}"), &None, &Some(missing));
+        for (row, partner) in pair_rows(in_state, rows.len(), &|a, b| rows[a].0.cmp(&rows[b].0)) {
+            let (key, value) = (&rows[row].0, Some(&rows[row].1));
+            let partner = partner.map(|partner| &rows[partner].1);
+            let (actual, expected) = if row < in_state { (value, partner) } else { (None, value) };
+            self.compare(format_args!("{what} {key:?}"), &actual, &expected);
         }
     }
+}
+
+/// Pairs each of the first `split` rows with a later row that has the same key. Other rows have no partner.
+///
+/// This works on indices, because a map or a sort for each type of row is slow to compile.
+fn pair_rows(split: usize, len: usize, compare: &dyn Fn(usize, usize) -> Ordering) -> Vec<(usize, Option<usize>)> {
+    let mut rows: Vec<usize> = (0..len).collect();
+    rows.sort_by(|&a, &b| compare(a, b));
+    let (mut rows, mut pairs) = (rows.into_iter().peekable(), Vec::new());
+    while let Some(row) = rows.next() {
+        pairs.push((row, rows.next_if(|&next| row < split && next >= split && compare(row, next).is_eq())));
+    }
+    pairs
 }
 
 impl Model {
@@ -82,13 +101,12 @@ impl Model {
     }
 
     fn compare_tenancies(&self, state: &State, differences: &mut Differences) {
-        let CellRows { site, tenancies, manifests, chunks, restored, lease_offset } = CellRows::from_state(state);
+        let CellRows { site, tenancies, manifests, chunks, lease_offset } = CellRows::from_state(state);
         differences.compare("site", &site, &self.cell.site);
         differences.compare("lease offset", &lease_offset, &self.cell.lease_offset);
         differences.compare_all("tenancy", tenancies.iter(), self.cell.tenancies.iter());
         differences.compare_all("staged manifest", manifests.iter(), self.cell.manifests.iter());
         differences.compare_all("staged chunk", chunks.iter(), self.cell.chunks.iter());
-        differences.compare("restored copies", &restored, &self.cell.restored);
         let prefixes = state.tenants().into_iter().filter_map(|it| Some((it, state.allowed_prefixes(it)?)));
         let rows = self.prefixes.iter().map(|(tenant, prefixes)| (tenant, prefixes.as_slice()));
         differences.compare_all("allowed prefixes", prefixes, rows);
@@ -287,5 +305,23 @@ impl Model {
             (*id, (row.worker.clone(), row.opened_at, leases.collect::<Vec<_>>()))
         });
         differences.compare_all("session", sessions, rows);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Differences;
+
+    #[test]
+    fn reports_changed_missing_and_extra_rows_in_any_order() {
+        let mut differences = Differences::default();
+        let (state, model) = ([(4, 'd'), (1, 'a'), (2, 'x')], [(1, 'a'), (2, 'b'), (3, 'c')]);
+        differences.compare_all("row", state.into_iter(), model.into_iter());
+        let expected = [
+            "row 2: Some('x') instead of Some('b')",
+            "row 3: None instead of Some('c')",
+            "row 4: Some('d') instead of None",
+        ];
+        assert_eq!(differences.0, expected);
     }
 }

@@ -17,9 +17,7 @@ const EXEMPT: &[&str] = &[
     "e2e/cluster/node.sh",
     "e2e/cluster/paths.sh",
     "e2e/cluster/play.sh",
-    "tools/package.sh",
     "tools/rocksdb.sh",
-    "tools/sbom.sh",
     "tools/setup.sh",
 ];
 

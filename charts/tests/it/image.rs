@@ -59,7 +59,7 @@ fn build_context_has_every_referenced_file() {
             seen.push(word.to_owned());
         }
     }
-    assert_eq!(seen, ["tools/image-root.sh"]);
+    assert_eq!(seen, ["tools/rocksdb.sh", "tools/image-root.sh"]);
 
     // Also check the files that the script references. `$here` is the script's directory.
     let script = read("tools/image-root.sh");

@@ -30,6 +30,9 @@ pub(crate) struct Header {
     pub(crate) taken_at: String,
     pub(crate) program_version: String,
     pub(crate) storage_url: String,
+    /// Whether the member's release records revocations in the storage. False before release 0.4.
+    #[serde(default)]
+    pub(crate) records_revocations: bool,
 }
 
 impl Header {
@@ -85,6 +88,7 @@ mod tests {
             taken_at: "2026-11-22T20:15:00Z".to_owned(),
             program_version: "0.1.0".to_owned(),
             storage_url: "file:///objects".to_owned(),
+            records_revocations: true,
         }
     }
 

@@ -17,6 +17,8 @@ pub(crate) use restore::{RestoreOptions, first_index_since_restore, restore};
 
 use std::io;
 
+use crate::storage::revocations;
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error("no backup location; specify one in the request or set --backup-url")]
@@ -36,6 +38,14 @@ pub(crate) enum Error {
     Behind { url: String, cluster_id: String },
     #[error("{cluster_id:?} is the name of the cluster that was backed up; choose a new name for the restored cluster")]
     SameCluster { cluster_id: String },
+    #[error(
+        "cannot read the revoked API tokens and locations, because the object storage {url} lacks {marker}; mount \
+         the storage of the cluster that was backed up, or if it is permanently lost, create an empty object with that \
+         key and check `dragnet token list` and `dragnet approval list` after the restore"
+    )]
+    WrongStorage { url: String, marker: String },
+    #[error("failed to read the revoked API tokens and locations from the object storage {url}")]
+    Revocations { url: String, source: revocations::Error },
     #[error("failed to encode the state")]
     Pack { source: io::Error },
     #[error("failed to write the restored state to {dir}")]
@@ -49,12 +59,15 @@ impl Error {
     pub(crate) fn is_retryable(&self) -> bool {
         match self {
             Self::Open { source, .. } | Self::Storage { source, .. } => source.is_retryable(),
+            Self::Revocations { source: revocations::Error::Storage(source), .. } => source.is_retryable(),
             Self::Disk { .. } => true,
             Self::NoLocation
             | Self::Missing { .. }
             | Self::Damaged { .. }
             | Self::Behind { .. }
             | Self::SameCluster { .. }
+            | Self::WrongStorage { .. }
+            | Self::Revocations { .. }
             | Self::Pack { .. }
             | Self::Identity(_) => false,
         }

@@ -4,12 +4,17 @@ use std::{collections::BTreeMap, fs, io, path::Path};
 
 use openraft::{BasicNode, Membership, storage::RaftLogStorage, vote::RaftLeaderId};
 use scheduling::{AuditAction, CellCommand, Command, Event, Stamp, State};
+use store::{Store, keys};
 use types::Digest;
 
 use super::{Backup, BackupLocation, Error, file};
 use crate::{
-    cluster::identity::{self, Identity, Origin},
+    cluster::{
+        authors,
+        identity::{self, Identity, Origin},
+    },
     raft::{LogId, SnapshotMeta, StoredMembership, Vote, log_store::LogStore, snapshot},
+    storage::revocations::{self, Revocations},
 };
 
 /// Alignment of the first Raft log index after a restore.
@@ -40,6 +45,8 @@ pub(crate) struct RestoreOptions<'a> {
     pub(crate) from_cluster_id: &'a str,
     /// Name of the new cluster. If empty, a random name is generated.
     pub(crate) cluster_id: &'a str,
+    /// URL of the new cluster's object storage, which holds the records of revocations.
+    pub(crate) storage_url: &'a str,
 }
 
 /// Writes the first member's log, snapshot and identity to `dir`. The identity is written last, so an interrupted
@@ -54,18 +61,26 @@ pub(crate) async fn restore(
     let url = backup.url.clone();
     let read = tokio::task::spawn_blocking(move || file::unpack(&bytes)).await;
     let read = read.unwrap_or_else(|panicked| Err(panicked.to_string()));
-    let (header, state) = read.map_err(|reason| Error::Damaged { url, reason })?;
+    let (header, mut state) = read.map_err(|reason| Error::Damaged { url, reason })?;
     if header.cluster_id == cluster_id {
         return Err(Error::SameCluster { cluster_id });
     }
     let index = first_index(header.index, &cluster_id);
+    let revocations = read_revocations(options.storage_url, &header).await?;
+    let revoked = repeat_revocations(&mut state, index, &header, &revocations);
+    if !header.records_revocations {
+        tracing::warn!(
+            "the backup is from a release that did not record revocations, so revoked access may be valid again; check \
+             `dragnet token list` and `dragnet approval list`"
+        );
+    }
     let (mut state, node_id) = reset_for_new_cluster(state, index);
     // Record the restore only if the backup has an audit archive, so that a backup from an older release keeps its log
     // format.
     if state.audit_archive().is_some() {
         let change = format!(
             "restored from a backup at log index {}; later records of the lost cluster are missing unless it had \
-             archived them; all API tokens and approved locations were revoked; backup {}",
+             archived them; revocations repeated: {revoked}; backup {}",
             header.index, backup.url
         );
         let action = AuditAction::automatic("Cluster/Restore").about_cluster(&*header.cluster_id).with_change(change);
@@ -104,9 +119,42 @@ async fn fetch(options: &RestoreOptions<'_>) -> Result<(Backup, bytes::Bytes), E
     Ok((backup, bytes))
 }
 
+async fn read_revocations(url: &str, header: &file::Header) -> Result<Revocations, Error> {
+    // Without the marker, an unmounted volume would look like a storage without revocations. Clusters of earlier
+    // releases may have no marker.
+    let marker = if header.records_revocations { keys::marker(&header.cluster_id) } else { String::new() };
+    let read = async {
+        let store = Store::open_existing(url)?.requiring_marker(&marker);
+        store.check_marker().await?;
+        Revocations::read(&store).await
+    };
+    read.await.map_err(|source| match source {
+        revocations::Error::Storage(store::Error::MarkerMissing { url, marker }) => Error::WrongStorage { url, marker },
+        source => Error::Revocations { url: url.to_owned(), source },
+    })
+}
+
+/// Revokes the API tokens and approved locations that were revoked after the backup. Returns their number.
+fn repeat_revocations(state: &mut State, index: u64, header: &file::Header, revocations: &Revocations) -> usize {
+    let stamp = Stamp { index, at: state.now(), first_slot: 0 };
+    // A corpus without a recorded author would approve its location again once the author is inferred.
+    let mut with_authors = state.clone();
+    if let Some(command) = authors::plan(state) {
+        with_authors.apply(stamp, command);
+    }
+    let commands = revocations.missing_from(&with_authors, Some((&header.cluster_id, header.index)));
+    if commands.iter().any(|command| matches!(command, Command::Approvals(_))) {
+        *state = with_authors;
+    }
+    let count = commands.len();
+    for command in commands {
+        state.apply_to_restored(stamp, command);
+    }
+    count
+}
+
 /// Prepares a restored state for the new cluster. Ends all sessions and their leases, and allocates a node ID that was
-/// unused at the time of the backup. Corpora with events are listed again. API tokens and approved locations are
-/// revoked.
+/// unused at the time of the backup. Corpora with events are listed again.
 ///
 /// If the cluster is a cell, also suspends all tenants, which may have moved to other cells since the backup.
 fn reset_for_new_cluster(mut state: State, index: u64) -> (State, u64) {
@@ -115,7 +163,6 @@ fn reset_for_new_cluster(mut state: State, index: u64) -> (State, u64) {
     let sessions = state.sessions().map(|(id, _)| id).collect();
     state.apply(stamp, Command::EndSessions { sessions });
     state.invalidate_listings();
-    state.revoke_restored_access();
     let allocated = state.apply(stamp, Command::AllocateNode);
     let node = allocated.iter().find_map(|event| match event {
         Event::NodeAllocated { node } => Some(node.0),
@@ -165,7 +212,8 @@ mod tests {
         fs::copy(fixture, snapshots.join(NAME)).unwrap();
         fs::write(snapshots.join("9.snapshot"), "from an interrupted restore").unwrap();
         let url = format!("file://{}", snapshots.display());
-        let options = RestoreOptions { url: &url, from_cluster_id: "", cluster_id: "" };
+        let storage_url = &format!("file://{}", dir.path().display());
+        let options = RestoreOptions { url: &url, from_cluster_id: "", cluster_id: "", storage_url };
         restore(dir.path(), "127.0.0.1:1", options).await.unwrap();
         assert_eq!([NAME, "9.snapshot"].map(|name| snapshots.join(name).exists()), [true, false]);
     }

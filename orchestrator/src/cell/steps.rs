@@ -1,11 +1,16 @@
 //! Performs the steps of moving a tenant between cells, and writes an audit record for each step.
 
-use protocol::{ConvertError, v1};
-use scheduling::{AuditAction, CellCommand, MoveStep};
+use protocol::{ConvertError, client, v1};
+use scheduling::{AuditAction, CellCommand, Command, MoveStep};
 use tonic::Status;
+use types::Tenant;
 
-use super::{Cell, MoveId, parse_digest, parse_name};
-use crate::leader::moves::describe_step;
+use super::{Cell, MoveId, blocking, parse_digest, parse_name, storage_failure};
+use crate::{
+    backup::first_index_since_restore,
+    leader::moves::describe_step,
+    storage::revocations::{self, Revocations},
+};
 
 impl Cell {
     pub(crate) async fn advance(
@@ -19,8 +24,36 @@ impl Cell {
         if !request.requested_by.is_empty() {
             change += &format!("; requested by {}", request.requested_by);
         }
-        let command = CellCommand::Advance { tenant: tenant.clone(), epoch, step };
-        self.change_tenancy(&tenant, command, action.with_change(change)).await
+        let is_activation = matches!(step, MoveStep::Activate { .. });
+        let revocations = if is_activation { self.revocations_of_staged_copy(&tenant).await? } else { Vec::new() };
+        let (command, action) =
+            (CellCommand::Advance { tenant: tenant.clone(), epoch, step }, action.with_change(change));
+        if revocations.is_empty() {
+            return self.change_tenancy(&tenant, command, action).await;
+        }
+        let action = action.about(&tenant, &tenant.0);
+        self.proposer.propose_followed_by(Command::Cell(command), Some(action), revocations).await?;
+        Ok(self.tenancy_response(&tenant))
+    }
+
+    /// Returns the recorded revocations that the sealed copy of an incoming tenant lacks.
+    ///
+    /// A restored cell may activate a copy for the second time. The restore could not revoke anything in the copy,
+    /// which must keep its digest.
+    async fn revocations_of_staged_copy(&self, tenant: &Tenant) -> Result<Vec<Command>, Status> {
+        let (index, state) = self.current_state().await?;
+        let is_restored = first_index_since_restore(index) > 0;
+        let Some(staging) = state.staging(tenant).filter(|_| is_restored).cloned() else { return Ok(Vec::new()) };
+        let revocations = Revocations::read(&self.store).await.map_err(|error| match error {
+            revocations::Error::Storage(error) => storage_failure(error),
+            error @ revocations::Error::Corrupt { .. } => client::failing_persistently(error.to_string()),
+        })?;
+        if revocations.is_empty() {
+            return Ok(Vec::new());
+        }
+        // The step itself rejects a copy that cannot be assembled.
+        let missing = move || staging.assemble().map(|copy| revocations.missing_from(&copy.to_scratch_state(), None));
+        Ok(blocking(missing).await?.unwrap_or_default())
     }
 }
 

@@ -83,7 +83,11 @@ impl Cell {
         action: AuditAction,
     ) -> Result<v1::TenancyResponse, Status> {
         self.propose(command, Some(action.about(tenant, &tenant.0))).await?;
-        Ok(v1::TenancyResponse { tenancy: Some(self.replica.view.read(|state| to_wire(state, tenant))) })
+        Ok(self.tenancy_response(tenant))
+    }
+
+    pub(super) fn tenancy_response(&self, tenant: &Tenant) -> v1::TenancyResponse {
+        v1::TenancyResponse { tenancy: Some(self.replica.view.read(|state| to_wire(state, tenant))) }
     }
 }
 

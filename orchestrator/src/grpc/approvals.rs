@@ -3,12 +3,12 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use protocol::v1::{self, approvals_server};
-use scheduling::{ApprovalCommand, AuditAction, Clearance, Command, State};
-use tonic::{Request, Response, Status};
+use scheduling::{ApprovalCommand, AuditAction, Clearance, Command, State, location};
+use tonic::{Code, Request, Response, Status};
 use types::Tenant;
 
 use super::{gate, scan::check_url};
-use crate::{auth::admit, node::Node};
+use crate::{auth::admit, node::Node, storage::revocations::Access};
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
 
@@ -33,7 +33,14 @@ impl approvals_server::Approvals for Service {
         self.0.approvals.adopt_corpora().await?;
         let action = about_location(caller.audit_action("Approvals/Revoke"), &tenant, &url);
         let command = ApprovalCommand::Revoke { tenant: tenant.clone(), url: url.clone() };
-        let events = self.0.proposer.propose(Command::Approvals(command), Some(action)).await?;
+        let (storage, access) = (&self.0.storage, Access::Location(location::normalize(&url)));
+        let events = match self.0.proposer.propose(Command::Approvals(command), Some(action.clone())).await {
+            Ok(events) => storage.record_revocation(&action, access).await.map(|()| events)?,
+            Err(status) if status.code() == Code::NotFound => {
+                storage.finish_revocation(&action, access).await?.then(Vec::new).ok_or(status)?
+            }
+            Err(status) => return Err(status),
+        };
         let still_within = self.0.replica.view.read(|state| state.approved_location(&tenant, &url)).unwrap_or_default();
         Ok(Response::new(v1::RevokeResponse { suspended: self.0.approvals.affected_corpora(&events), still_within }))
     }

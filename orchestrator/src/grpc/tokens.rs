@@ -10,7 +10,7 @@ use tonic::{Request, Response, Status};
 use types::{Digest, Name, Tenant, Timestamp};
 
 use super::{approvals::parse_tenant, gate};
-use crate::{auth::admit, node::Node};
+use crate::{auth::admit, node::Node, storage::revocations::Access};
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
 
@@ -32,7 +32,7 @@ impl tokens_server::Tokens for Service {
         if caller.role() == Some(Role::Viewer) && caller.tenant().is_none() && !is_known() {
             return Err(Status::not_found(format!("there is no tenant {tenant}; check its name")));
         }
-        let action = about_token(caller.audit_action("Tokens/CreateToken"), &tenant, &digest);
+        let action = about_token(caller.audit_action("Tokens/CreateToken"), &tenant, &Token::id(&digest));
         self.0.proposer.propose(Command::Tokens(command), Some(action)).await?;
         let token = self.0.replica.view.read(|state| Some(to_wire(&tenant, &digest, state.token(&tenant, &digest)?)));
         let token =
@@ -64,11 +64,16 @@ impl tokens_server::Tokens for Service {
         gate::check_write(&state, &tenant)?;
         let digest =
             managed_by(&caller, &state, &tenant, self.now()).map(|(digest, _)| *digest).find(|it| Token::id(it) == id);
-        // Omit the ID from the error, because the caller may have passed the secret token by mistake.
-        let unknown = || Status::not_found("you have no valid token with this ID; `dragnet token list` shows the IDs");
-        let digest = digest.ok_or_else(unknown)?;
-        let action = about_token(caller.audit_action("Tokens/RevokeToken"), &tenant, &digest);
-        self.0.proposer.propose(Command::Tokens(TokenCommand::Revoke { tenant, digest }), Some(action)).await?;
+        let action = about_token(caller.audit_action("Tokens/RevokeToken"), &tenant, &id);
+        let exists = state.tokens(&tenant).any(|(digest, _)| Token::id(digest) == id);
+        if let Some(digest) = digest {
+            let command = Command::Tokens(TokenCommand::Revoke { tenant, digest });
+            self.0.proposer.propose(command, Some(action.clone())).await?;
+            self.0.storage.record_revocation(&action, Access::Token(id)).await?;
+        } else if exists || !self.0.storage.finish_revocation(&action, Access::Token(id)).await? {
+            // Omit the ID from the error, because the caller may have passed the secret token by mistake.
+            return Err(Status::not_found("you have no valid token with this ID; `dragnet token list` shows the IDs"));
+        }
         Ok(Response::new(v1::RevokeTokenResponse {}))
     }
 
@@ -131,8 +136,8 @@ fn managed_by<'a>(
     })
 }
 
-fn about_token(action: AuditAction, tenant: &Tenant, digest: &Digest) -> AuditAction {
-    AuditAction { tenant: Some(tenant.clone()), ..action.about_cluster(Token::id(digest)) }
+fn about_token(action: AuditAction, tenant: &Tenant, id: &str) -> AuditAction {
+    AuditAction { tenant: Some(tenant.clone()), ..action.about_cluster(id) }
 }
 
 fn parse_digest(bytes: &[u8]) -> Result<Digest, Status> {

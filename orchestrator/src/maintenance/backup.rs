@@ -107,6 +107,8 @@ impl BackupRunner {
         if self.storage.store.prefix_of(url).is_some() {
             self.storage.check().await.map_err(|source| Error::Storage { url: url.to_owned(), source })?;
         }
+        // A restore needs the marker, which a new cluster may not have written yet. An outage must not stop backups.
+        drop(self.storage.await_adoption().await);
         let location = BackupLocation::open(url)?;
         let is_own = |backup: &Backup| backup.cluster_id == self.replica.identity.cluster_id;
         let mut backups: Vec<_> = location.list().await?.into_iter().filter(is_own).collect();
@@ -134,6 +136,7 @@ impl BackupRunner {
                     taken_at: taken_at.to_string(),
                     program_version: telemetry::build_info().to_owned(),
                     storage_url: self.storage.store.url().to_owned(),
+                    records_revocations: true,
                 };
                 let packed = spawn_low_priority(move || file::pack(&header, &state)).await;
                 let packed = packed.map_err(|source| Error::Pack { source })?;

@@ -14,6 +14,7 @@ pub(crate) mod damage;
 mod health;
 pub(crate) mod object;
 pub(crate) mod repair;
+pub(crate) mod revocations;
 
 use std::{path::Path, sync::Arc, time::Duration};
 

@@ -120,7 +120,8 @@ async fn backups_of_all_releases_restore_and_compact() {
     for release in releases() {
         let dir = tempfile::tempdir().unwrap();
         let url = format!("file://{}", file_with_extension(&release, "backup").display());
-        let options = RestoreOptions { url: &url, from_cluster_id: "", cluster_id: "green" };
+        let storage_url = &format!("file://{}", dir.path().display());
+        let options = RestoreOptions { url: &url, from_cluster_id: "", cluster_id: "green", storage_url };
         backup::restore(dir.path(), "127.0.0.1:1", options).await.unwrap();
         let snapshots = SnapshotDir::open(identity::snapshot_dir(dir.path())).unwrap();
         let (_, state) = Machine::open(snapshots).unwrap().view().clone_state();

@@ -172,6 +172,21 @@ async fn backups_are_verified_listed_and_pruned() {
 }
 
 #[tokio::test]
+async fn restore_fails_without_the_storage_that_records_revocations() {
+    let mut cluster = Cluster::start_uninitialized(2, &[]).await;
+    cluster.init(0, "blue").await;
+    back_up(&cluster, 0).await;
+    cluster.kill(0);
+    let marker = format!("{}/markers/blue", cluster.storage_url().strip_prefix("file://").unwrap());
+    fs::remove_file(&marker).unwrap();
+
+    let refused = cluster.node(1).restore(restore(backup_url(&cluster), "green")).await.unwrap_err();
+    assert!(refused.message().contains("lacks markers/blue"), "{refused:?}");
+    fs::write(&marker, "").unwrap();
+    cluster.node(1).restore(restore(backup_url(&cluster), "green")).await.unwrap();
+}
+
+#[tokio::test]
 async fn newest_backup_is_chosen_by_log_index_not_time() {
     let cluster = Cluster::start_uninitialized(1, &[]).await;
     cluster.init(0, "blue").await;

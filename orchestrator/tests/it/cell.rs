@@ -131,9 +131,21 @@ impl<'c> Move<'c> {
         Ok(staged.digest)
     }
 
-    /// Completes the move. Restarts it if the source aborts it, which can happen on a slow machine.
+    /// Completes the move.
     pub(crate) async fn cut_over(&mut self) {
-        while let Err(status) = self.try_cut_over().await {
+        self.hand_off().await;
+        self.activate().await;
+    }
+
+    /// Activates the tenant that the source has handed off.
+    pub(crate) async fn activate(&self) {
+        let moved = self.source.tenancy().await;
+        self.try_step(self.target, MoveStep::Activate, &moved.digest, moved.lease_floor).await.unwrap();
+    }
+
+    /// Commits the move in the source. Restarts it if the source aborts it, which can happen on a slow machine.
+    pub(crate) async fn hand_off(&mut self) {
+        while let Err(status) = self.try_hand_off().await {
             assert_eq!(status.code(), Code::Aborted, "{status:?}");
             assert_eq!(self.source.tenancy().await.aborted_through, self.epoch, "{status:?}");
             self.step(self.target, MoveStep::Discard).await;
@@ -141,14 +153,13 @@ impl<'c> Move<'c> {
         }
     }
 
-    async fn try_cut_over(&self) -> Result<(), Status> {
+    async fn try_hand_off(&self) -> Result<(), Status> {
         for step in [MoveStep::Drain, MoveStep::Revoke, MoveStep::Freeze] {
             self.try_step(self.source, step, &[], 0).await?;
         }
         let digest = self.stage().await?;
         self.try_step(self.target, MoveStep::Prepare, &digest, 0).await?;
-        let moved = self.try_step(self.source, MoveStep::Handoff, &digest, 0).await?;
-        self.try_step(self.target, MoveStep::Activate, &digest, moved.lease_floor).await.map(drop)
+        self.try_step(self.source, MoveStep::Handoff, &digest, 0).await.map(drop)
     }
 
     /// Sends objects to the target, and returns how many were written and kept.

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use protocol::{
     MOVED_METADATA, MOVING,
-    v1::{self, MoveStep, TenancyPhase},
+    v1::{self, MoveStep, TenancyPhase, tokens_client::TokensClient},
 };
 use tonic::Code;
 
@@ -145,6 +145,36 @@ async fn restored_cell_serves_nothing_until_it_is_confirmed() {
     assert_eq!(redirect(&a).await, MOVING);
     assert!(!Move { source: &a, target: &a, epoch: 1 }.step(&a, MoveStep::Confirm).await.suspended);
     assert_eq!(a.cluster.corpora().await.len(), 1);
+}
+
+#[tokio::test]
+async fn restored_copy_of_an_incoming_tenant_is_activated_without_its_revoked_tokens() {
+    let (a, mut b) = Cell::start_pair().await;
+    let tenant = || TENANT.to_owned();
+    let create = async |name: &str, byte| {
+        let (sha256, name, role) = (vec![byte; 32], name.to_owned(), "viewer".to_owned());
+        let request = v1::CreateTokenRequest { tenant: tenant(), sha256, name, role, lifetime_ms: 3_600_000 };
+        TokensClient::new(a.channel()).create_token(request).await.unwrap().into_inner().token.unwrap()
+    };
+    let (leaked, live) = (create("leaked", 1).await, create("live", 2).await);
+    let mut moving = Move::begin(&a, &b, 2).await;
+    moving.hand_off().await;
+    let url = format!("file://{}/backups", b.cluster.dir.path().display());
+    b.cluster.node(0).backup(v1::BackupRequest { url: url.clone(), keep: 0 }).await.unwrap();
+    moving.activate().await;
+    let epoch = moving.epoch;
+    let revoke = v1::RevokeTokenRequest { tenant: tenant(), id: leaked.id };
+    TokensClient::new(b.channel()).revoke_token(revoke).await.unwrap();
+    b.cluster.kill(0);
+    std::fs::remove_dir_all(b.cluster.member_dir(0)).unwrap();
+
+    b.cluster.spawn(0, &["--restore", &url]);
+    eventually("the cell is ready", async || b.cluster.status(0).await.filter(|status| status.ready)).await;
+    Move { source: &a, target: &b, epoch: 0 }.step(&b, MoveStep::Confirm).await;
+    Move { source: &a, target: &b, epoch }.activate().await;
+
+    let listed = TokensClient::new(b.channel()).list_tokens(v1::ListTokensRequest { tenant: tenant() }).await;
+    assert_eq!(listed.unwrap().into_inner().tokens, [live]);
 }
 
 #[tokio::test]

@@ -38,7 +38,7 @@ pub(super) async fn restore(ctx: &mut Context, node: &str, request: v1::RestoreR
         ))?;
     }
     ctx.out.line(format!("restored as cluster {cluster_id}; {node} is node {node_id}"))?;
-    ctx.out.line("next, grant access again with `dragnet token create` and `dragnet approval add`")
+    ctx.out.line("if the backup is from release 0.3 or earlier, check `dragnet token list` and `dragnet approval list`")
 }
 
 /// Assigns the node an ID, then asks the leader to add the node. Safe to repeat after a partial attempt.

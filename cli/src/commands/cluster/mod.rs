@@ -187,7 +187,8 @@ The node must have been started with --await-bootstrap (--await-role before rele
 name and one voter. Workers reconnect, and unfinished jobs run again. Nodes of the old cluster cannot join the new \
 one with their old directories.
 
-The restore revokes all API tokens and approved locations, because some may have been revoked after the backup.
+API tokens and approved locations that were revoked after the backup stay revoked. The node reads them from the old \
+cluster's object storage, and the restore fails if it cannot.
 
 Examples:
   dragnet cluster restore 10.0.0.5:7601 --from s3://bucket/backups

@@ -22,8 +22,6 @@ pub(super) struct CellRows {
     pub(super) tenancies: BTreeMap<Tenant, Tenancy>,
     pub(super) manifests: BTreeMap<Tenant, StateManifest>,
     pub(super) chunks: BTreeMap<(Tenant, Digest), Chunk>,
-    /// The tenants whose staged copy was restored from a backup.
-    pub(super) restored: BTreeSet<Tenant>,
     pub(super) lease_offset: u64,
 }
 
@@ -35,7 +33,6 @@ impl CellRows {
             let Some(staging) = state.staging(tenant) else { continue };
             rows.manifests.extend(staging.manifest().map(|manifest| (tenant.clone(), manifest.clone())));
             rows.chunks.extend(staging.chunks().map(|chunk| ((tenant.clone(), chunk.digest()), chunk.clone())));
-            rows.restored.extend(staging.is_restored.then(|| tenant.clone()));
         }
         rows
     }

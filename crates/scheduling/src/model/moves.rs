@@ -51,7 +51,6 @@ impl Model {
         if !new.phase.is_importing() {
             self.cell.manifests.remove(tenant);
             self.cell.chunks.retain(|(owner, _), _| owner != tenant);
-            self.cell.restored.remove(tenant);
         }
         events.extend(self.set_tenancy(tenant, new));
         Ok(events)
@@ -105,10 +104,7 @@ impl Model {
         if lease_floor > 1 << 62 {
             return Err(malformed("the lease floor is out of range"));
         }
-        let mut copy = self.staged(tenant, digest)?;
-        if self.cell.restored.contains(tenant) {
-            copy.revoke_restored_access();
-        }
+        let copy = self.staged(tenant, digest)?;
         let new = Self::from_state(&State::with_tenant(&copy, self.corpora_created, self.rulesets_created));
         let with_findings = new.results.values().flatten().filter(|row| row.done.findings > 0);
         let queued = new.alerts.tenants.values().flat_map(|rows| &rows.entries).flat_map(|entry| entry.objects());

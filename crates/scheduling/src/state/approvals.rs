@@ -164,7 +164,7 @@ impl State {
     }
 
     /// Matches every analyst's corpus against the current approvals. Runs in O(corpora × depth × log approvals).
-    pub(super) fn update_clearances(&mut self, events: &mut Vec<Event>) {
+    fn update_clearances(&mut self, events: &mut Vec<Event>) {
         let of_analysts = self.approvals.clearances.iter().filter(|(_, clearance)| **clearance != Clearance::Curated);
         let changed = of_analysts.filter_map(|(id, before)| {
             let corpus = self.corpus(*id)?;

@@ -229,10 +229,7 @@ impl State {
         if lease_floor > MAX_LEASE_FLOOR {
             return Err(malformed("the lease floor is out of range".to_owned()));
         }
-        let mut copy = self.staged_copy(tenant, digest)?;
-        if self.staging(tenant).is_some_and(|staging| staging.is_restored) {
-            copy.revoke_restored_access();
-        }
+        let copy = self.staged_copy(tenant, digest)?;
         // The given floor may be too low. Raise it above every lease that the imported findings refer to, so that new
         // findings cannot overwrite them.
         let findings = copy.0.corpora.iter().flat_map(|it| it.hunts.values()).flat_map(|it| it.coverage.findings());

@@ -16,7 +16,7 @@ use types::{Digest, Name, Tenant, Timestamp};
 
 use crate::{
     ALERTS_FORMAT, Alerts, Approval, CELLS_FORMAT, Clearance, Corpus, Coverage, HuntView, Ruleset, SCALE_FORMAT, Share,
-    State, TRIAGE_FORMAT, Triage, approval::SUSPENDED, feed::Feeds, token::Tokens,
+    State, TRIAGE_FORMAT, Triage, feed::Feeds, token::Tokens,
 };
 pub use chunks::{Chunk, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, StateManifest};
 pub use objects::{ScanAttempt, TenantObject};
@@ -123,18 +123,6 @@ impl TenantState {
             hunts.values_mut().for_each(|hunt| Arc::make_mut(&mut hunt.coverage).count_all_missing(corpus));
         }
         Ok(Self(contents))
-    }
-
-    /// Does to this tenant what [`State::revoke_restored_access`] does to a cluster's own tenants.
-    pub(crate) fn revoke_restored_access(&mut self) {
-        self.0.tokens = None;
-        self.0.approvals.clear();
-        for TenantCorpus { corpus, clearance, .. } in &mut self.0.corpora {
-            if matches!(clearance, Some(Clearance::Within { .. })) {
-                *clearance = Some(Clearance::Suspended);
-                corpus.listing.last_error = Some(SUSPENDED.to_owned());
-            }
-        }
     }
 
     /// Returns a standalone state that holds only this tenant.

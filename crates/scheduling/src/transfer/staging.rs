@@ -19,9 +19,6 @@ pub const MAX_STAGED_BYTES: usize = 1 << 30;
 pub struct Staging {
     manifest: Option<StateManifest>,
     chunks: BTreeMap<Digest, Chunk>,
-    /// Whether this is a sealed copy that was restored from a backup. Added in log format 12.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_restored: bool,
 }
 
 impl Staging {
@@ -73,7 +70,7 @@ impl Staging {
     pub(crate) fn with(&self, manifest: Option<StateManifest>, chunks: Vec<Chunk>, max_bytes: usize) -> Option<Self> {
         let is_newer = |new: &StateManifest| self.manifest().is_none_or(|old| new.source_index > old.source_index);
         let manifest = manifest.filter(is_newer).or_else(|| self.manifest.clone());
-        let mut next = Self { manifest, ..Self::default() };
+        let mut next = Self { manifest, chunks: BTreeMap::new() };
         let named = next.named();
         let kept = self.chunks().cloned().chain(chunks).filter(|chunk| named.contains(&chunk.digest()));
         next.chunks = kept.map(|chunk| (chunk.digest(), chunk)).collect();

@@ -17,6 +17,7 @@
 //! replaced/<manifest digest>.txt                 objects that the merge into that segment replaced
 //! backup-marks/<name>-<log index>                empty; its modification time tells when a backup was taken
 //! audit/<archive>/<tenant>/<first index>-<last index>.jsonl    audit records; never deleted
+//! revocations/<tenant>/<digest>.json             a revoked API token or approved location; never deleted
 //! clusters/<name>                                heartbeat of a cluster that uses this storage
 //! markers/<name>                                 marker object; the cluster writes only while it exists
 //! conditional-writes                             probe object for conditional writes
@@ -64,6 +65,14 @@ pub const BACKUP_MARKS: &str = "backup-marks";
 /// Returns the key of the mark for a backup of a cluster's state at this log `index`.
 pub fn backup_mark(cluster: &str, index: u64) -> String {
     format!("{BACKUP_MARKS}/{cluster}-{index}")
+}
+
+/// Prefix of the records of revoked API tokens and approved locations.
+pub const REVOCATIONS: &str = "revocations";
+
+/// Returns the key of the record of one revocation, which `id` identifies.
+pub fn revocation(tenant: &Tenant, id: &Digest) -> String {
+    format!("{REVOCATIONS}/{tenant}/{id}.json")
 }
 
 /// Prefix of the heartbeat objects. Each cluster that uses the storage periodically rewrites its own heartbeat object.

@@ -34,6 +34,7 @@ use crate::{
         join,
     },
     config::Config,
+    storage::revocations,
 };
 
 /// Capacity of the queue of bootstrap, join and restore requests. A client that retries after a timeout may have
@@ -139,8 +140,12 @@ async fn execute(
             save(config, identity).map(|identity| (identity, None))
         }
         BootstrapCommand::Restore(v1::RestoreRequest { url, cluster_id, from_cluster_id }) => {
-            let options =
-                backup::RestoreOptions { url: &url, from_cluster_id: &from_cluster_id, cluster_id: &cluster_id };
+            let options = backup::RestoreOptions {
+                url: &url,
+                from_cluster_id: &from_cluster_id,
+                cluster_id: &cluster_id,
+                storage_url: &config.storage_url,
+            };
             let restored = backup::restore(&config.dir, &config.advertise, options).await;
             restored.map(|(identity, backup)| (identity, Some(backup))).map_err(|error| backup_status(&error))
         }
@@ -163,7 +168,9 @@ fn identity_status(error: &identity::Error) -> Status {
 /// Converts a backup error to a status.
 pub(crate) fn backup_status(error: &backup::Error) -> Status {
     let text = match error {
-        backup::Error::Open { source, .. } | backup::Error::Storage { source, .. } => {
+        backup::Error::Open { source, .. }
+        | backup::Error::Storage { source, .. }
+        | backup::Error::Revocations { source: revocations::Error::Storage(source), .. } => {
             format!("{error}: {}", source.summary())
         }
         _ => chain(error),

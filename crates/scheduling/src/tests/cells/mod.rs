@@ -7,5 +7,4 @@ mod harness;
 mod invalid_copies;
 mod prefixes;
 mod random_moves;
-mod restored_access;
 mod steps;

@@ -2,7 +2,7 @@
 # Builds programs of an earlier release for the upgrade tests, unless they are cached, and prints their directory.
 # The directory also has the release's charts.
 #
-#   build-release.sh COMMIT [PROGRAM...]    by default, all programs of the image
+#   build-release.sh COMMIT [PROGRAM...]    by default, the orchestrator and the programs of the image
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -12,7 +12,7 @@ fail() { printf 'build-release: %s\n' "$*" >&2; exit 1; }
 commit=$(git rev-parse --quiet --verify "$1^{commit}") ||
     fail "this checkout lacks the commit $1; run 'git fetch --unshallow'"
 shift
-(($#)) || set -- orchestrator scan-worker kv-server dragnet operator statsd-filter
+(($#)) || set -- orchestrator dragnet operator statsd-filter
 releases=${XDG_CACHE_HOME:-$HOME/.cache}/dragnet/releases
 out=$releases/$commit tree=$releases/tree
 mkdir -p "$out"
@@ -30,13 +30,15 @@ if ((${#missing[@]})); then
     # With this checkout's profile and build directory, the dependencies that did not change are already compiled.
     sed -i '/^\[profile\./,$d' "$tree/Cargo.toml"
     sed -n '/^\[profile\.dev\]/,/^\[profile\.release\]/ { /^\[profile\.release\]/!p }' Cargo.toml >>"$tree/Cargo.toml"
+    # Dragnet's own crates need no optimization here.
+    for crate in crates/*; do sed -i "/^${crate#*/}\.opt-level/d" "$tree/Cargo.toml"; done
     build=$(cargo metadata --no-deps --format-version 1 | jq -r .build_directory)
     rocksdb() { grep -A 1 '^name = "librocksdb-sys"' "$1/Cargo.lock"; }
     [[ $(rocksdb "$tree") == "$(rocksdb .)" ]] || unset ROCKSDB_LIB_DIR ROCKSDB_STATIC
     CARGO_BUILD_BUILD_DIR=$build CARGO_TARGET_DIR=$tree/target cargo build --locked --manifest-path "$tree/Cargo.toml" \
-        --workspace "${missing[@]/#/--bin=}" --config profile.dev.package.scheduling.opt-level=0 >&2 9>&-
+        --workspace "${missing[@]/#/--bin=}" >&2 9>&-
     for program in "${missing[@]}"; do
-        cp "$tree/target/debug/$program" "$out/$program.new"
+        strip -o "$out/$program.new" "$tree/target/debug/$program"
         mv "$out/$program.new" "$out/$program"
     done
     rm -rf "$tree"

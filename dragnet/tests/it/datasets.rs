@@ -168,7 +168,8 @@ fn peak(process: u32) -> Option<u64> {
 fn build_stays_within_its_memory_limit() {
     const MEMORY: u64 = 32 << 20;
     /// Memory for static data, thread stacks, RocksDB and the allocator. Most of it is needed even for a single row.
-    const OVERHEAD: u64 = 20 << 20;
+    /// An unoptimized program has 8 MiB of relocated data.
+    const OVERHEAD: u64 = 28 << 20;
     let fixture = Fixture::new();
     let source = fixture.dir.path().join("rows.csv");
     let mut out = std::io::BufWriter::new(File::create(&source).unwrap());

@@ -20,7 +20,8 @@ async fn hung_server_times_out_opens_the_breaker_and_recovers() {
     let cool_down = Duration::from_secs(3600);
     let mut options = Options { breaker: Limits { failures: 3, cool_down }, ..short_deadline() };
     let slow_to_retry = datasets(&server.address(), options);
-    options.breaker.cool_down = Duration::from_millis(50);
+    // Longer than the pause between polls, so that a poll finds the breaker open.
+    options.breaker.cool_down = Duration::from_millis(500);
     let quick_to_retry = datasets(&server.address(), options);
     lookup_until(&slow_to_retry, &["a"], |results| results == [found("one")]).await;
     server.signal(Signal::STOP);
@@ -101,7 +102,8 @@ async fn metric_reports_an_open_breaker_until_a_trial_succeeds() {
     let cool_down = Duration::from_secs(3600);
     let mut options = Options { breaker: Limits { failures: 3, cool_down }, ..options() };
     let slow_to_retry = datasets(&server.address.to_string(), options);
-    options.breaker.cool_down = Duration::from_millis(50);
+    // Longer than the pause between polls, so that a poll finds the breaker open.
+    options.breaker.cool_down = Duration::from_millis(500);
     let quick_to_retry = datasets(&server.address.to_string(), options);
     let series = |circuit_open: u8| {
         format!(

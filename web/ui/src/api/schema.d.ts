@@ -213,7 +213,12 @@ export interface paths {
         delete: operations["delete_corpus"];
         options?: never;
         head?: never;
-        patch?: never;
+        /**
+         * Change some settings of a corpus
+         * @description Changes only the given settings, and does not undo concurrent changes to the others. An analyst can only change an
+         *     analyst's corpus in an approved location.
+         */
+        patch: operations["update_corpus"];
         trace?: never;
     };
     "/tenants/{tenant}/corpora/{name}/events": {
@@ -578,8 +583,8 @@ export interface paths {
         /**
          * Export findings
          * @description Streams all findings that match a filter, newest first. CSV has the same columns as `dragnet findings --format csv`,
-         *     and cells that look like spreadsheet formulas are prefixed with an apostrophe. If some findings cannot be read from
-         *     object storage, the file is named `findings-incomplete`.
+         *     but `gone` precedes `state`. Cells that look like spreadsheet formulas are prefixed with an apostrophe. If some
+         *     findings cannot be read from object storage, the file is named `findings-incomplete`.
          */
         get: operations["export_findings"];
         put?: never;
@@ -3115,6 +3120,39 @@ export interface components {
          * @enum {string}
          */
         TriageState: "new" | "in_progress" | "resolved" | "false_positive";
+        /**
+         * @description Changes to the settings of a corpus. A setting that is omitted or null keeps its value. A list replaces the current
+         *     one, so `[]` clears it.
+         */
+        UpdateCorpus: {
+            /** @description List the corpus less often when listings are slow. */
+            adaptive_listing?: boolean | null;
+            archives?: components["schemas"]["CorpusArchives"] | null;
+            /** @description Merge small segments in the background. */
+            compaction?: boolean | null;
+            /** @description Datasets in which each file's SHA-256 is looked up, highest precedence first. */
+            datasets?: string[] | null;
+            events?: components["schemas"]["CorpusEvents"] | null;
+            /** @description Glob patterns for the relative paths to skip. They take precedence over `include`. */
+            exclude?: string[] | null;
+            /** @description Glob patterns for the relative paths to scan. An empty list selects all files. */
+            include?: string[] | null;
+            /**
+             * Format: int32
+             * @description The size of the content index as a percentage of the files' size: 2 to 8, usually 4, or 0 for no index.
+             */
+            index_percent?: number | null;
+            /**
+             * Format: int64
+             * @description The time between two listings, or the minimum time if `adaptive_listing` is on.
+             */
+            listing_interval_ms?: number | null;
+            /**
+             * Format: int64
+             * @description The maximum size of a file to scan. Raising it rescans the files that were too large.
+             */
+            max_file_bytes?: number | null;
+        };
         UpdateDestination: {
             paused: boolean;
         };
@@ -4246,6 +4284,149 @@ export interface operations {
             };
             /** @description There is no such corpus */
             404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, and a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    update_corpus: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /**
+                 * @description The name of the corpus.
+                 * @example samples
+                 */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["UpdateCorpus"];
+            };
+        };
+        responses: {
+            /** @description The corpus after the change */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Corpus"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such corpus */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body stalled */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description Another corpus uses the queue, or a member's release lacks a setting */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body has the wrong Content-Type */
+            415: {
                 headers: {
                     [name: string]: unknown;
                 };

@@ -61,6 +61,9 @@ fn rows() -> impl Strategy<Value = Vec<Owned>> {
 }
 
 proptest! {
+    // Each case writes up to 200 files.
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
     #[test]
     fn sorts_by_shard_key_and_row(rows in rows(), limit in 1..20_000_usize) {
         let dir = TempDir::new().unwrap();

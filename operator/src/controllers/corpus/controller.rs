@@ -16,7 +16,7 @@ use tracing::info;
 
 use super::{
     features::check_queue,
-    plan::{State, StatusInputs, check_location, is_same, needs_update, request, status},
+    plan::{State, StatusInputs, check_location, creation_request, is_same, needs_update, request, status},
 };
 use crate::{
     runtime::{
@@ -198,15 +198,16 @@ async fn sync(
     let was_sent = sent.lock().unwrap_or_else(PoisonError::into_inner).get(key) == Some(&wanted);
     let cached = client.cached_status().and_then(|cached| cached.corpora.get(&key.1).cloned());
     let existing = match cached {
-        // The cache may not have a corpus that was just sent.
-        None if was_sent || corpus.spec.paused => client.corpora().await.map_err(failed)?.remove(&key.1),
+        // The cache may not have a corpus that was just sent, or may not be filled yet.
+        None => client.corpora().await.map_err(failed)?.remove(&key.1),
         cached => cached,
     };
     if corpus.spec.paused || !needs_update(&wanted, existing.as_ref(), was_sent) {
         return Ok(existing);
     }
+    let request = if existing.is_none() { creation_request(wanted.clone()) } else { wanted.clone() };
     let is_changed = existing.is_some_and(|existing| !is_same(&wanted, &existing));
-    let response = client.put_corpus(wanted.clone()).await.map_err(failed)?;
+    let response = client.put_corpus(request).await.map_err(failed)?;
     // An older Orchestrator silently ignores `spec.archives`, so check that the response includes the setting.
     if wanted.archives.is_some_and(|setting| setting.enabled) && response.archives.is_none() {
         let message = "spec.archives: the Orchestrator's release cannot open archives; upgrade it, or remove the field";

@@ -7,6 +7,7 @@ use crd::{
 };
 use protocol::v1;
 use scheduling::location;
+use types::ArchiveLimits;
 
 use super::features;
 use crate::{
@@ -69,6 +70,13 @@ pub(crate) fn check_location(url: &str, allowed_prefixes: Option<&[String]>) -> 
          allowedPrefixes, or use a URL below {}",
         prefixes.join(" or ")
     )))
+}
+
+/// Returns the request that creates a corpus. It asks for archives explicitly, because a new cluster with a member that
+/// has not started yet would otherwise leave them unopened for good. Such a cluster rejects this request for now.
+pub(crate) fn creation_request(mut wanted: v1::PutCorpusRequest) -> v1::PutCorpusRequest {
+    wanted.archives.get_or_insert(Some(ArchiveLimits::DEFAULT).into());
+    wanted
 }
 
 /// Returns whether the orchestrator's copy of the corpus matches the request. Compares only the fields that the
@@ -269,7 +277,6 @@ fn remedy(error: &str) -> &'static str {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use types::ArchiveLimits;
 
     use std::sync::LazyLock;
 
@@ -328,6 +335,16 @@ mod tests {
         assert!(!needs_update(&wanted, Some(&existing), true));
         assert!(needs_update(&wanted, None, true), "the cluster lost its volumes or was restored");
         assert!(needs_update(&wanted, Some(&v1::Corpus { max_file_bytes: 1, ..existing }), true));
+    }
+
+    #[test]
+    fn new_corpus_asks_for_archives_unless_the_spec_turns_them_off() {
+        let limits = |archives| {
+            let spec = CorpusSpec { archives: serde_json::from_value(archives).unwrap(), ..spec() };
+            creation_request(request("in", &spec).unwrap()).archives.unwrap().to_limits().unwrap()
+        };
+        assert_eq!(limits(json!(null)), Some(ArchiveLimits::DEFAULT));
+        assert_eq!(limits(json!({"enabled": false})), None);
     }
 
     #[test]

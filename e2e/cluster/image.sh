@@ -56,6 +56,8 @@ case $1 in
         ;;
     dragnet)
         "$root/tools/image-root.sh" "$2" "$files"
+        # Symbols are half of an unoptimized program, and every node unpacks its own copy.
+        strip "$files/dragnet" "$files/operator"
         pack "$3" '{"User":"65532:65532","WorkingDir":"/","Env":["PATH=/","SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt"]}' "$4" \
             "dragnet:$("$2/dragnet" --version | cut -d' ' -f2)"
         ;;

@@ -102,6 +102,7 @@ fn check_isolation(ada: &User<'_>, admin: &User<'_>) -> Result<()> {
     admin.expect_output("corpus add secret s3://quickstart/known --tenant blue", "secret")?;
     admin.expect_error("corpus add any s3://quickstart/known --tenant green", "not in the site file")?;
     admin.expect_output("tenant list", "blue")?;
+    admin.expect_error("tenant reset blue", "is not lost")?;
     ada.expect_output("login", "admin")?;
     for line in ["tenant list", "corpus list"] {
         let listed = ada.expect_output(line, "")?;

@@ -84,6 +84,7 @@ fn check_hunt_commands(user: &User<'_>, namespace: &str) -> Result<()> {
         ("approval revoke s3://dragnet/shared", "revoked the approval"),
         ("triage set resolved 0123456789abcdef0123456789abcdef --note checked", "set 1 finding to resolved"),
         ("triage list", "checked"),
+        ("triage prune", "removed the triage of 1 finding"),
         ("audit", "Scan/DeleteCorpus"),
     ] {
         user.expect_output(line, expected)?;

@@ -18,7 +18,7 @@ use crate::context::TestContext;
 const LOCAL: &[&str] =
     &["completions", "dataset", "identity", "lint", "man", "rules check", "rules examples", "up", "yara", "yarac"];
 /// Commands that need a router. The test of a Site runs them.
-pub(crate) const OF_SITES: &[&str] = &["tenant list", "tenant move", "tenant pin", "tenant unpin"];
+pub(crate) const OF_SITES: &[&str] = &["tenant list", "tenant move", "tenant pin", "tenant reset", "tenant unpin"];
 
 /// Name of a user's own kubeconfig in their home directory.
 const KUBECONFIG: &str = "kubeconfig";

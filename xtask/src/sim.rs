@@ -1,4 +1,4 @@
-//! `cargo xtask sim`: runs the simulations of a cluster and of a site with more seeds than the test suite does.
+//! `cargo xtask sim`: runs the simulations and the scheduler's model check with more seeds than the test suite does.
 
 use anyhow::Result;
 
@@ -14,7 +14,9 @@ pub(crate) fn run(seed: u64, seeds: u64) -> Result<()> {
         "--nocapture",
         "sim::faults_never_lose_or_duplicate_results",
         "sim::cells::faults_never_lose_or_duplicate_a_moving_tenant",
+        "properties::state_matches_the_reference_model",
     ];
     let process = cargo(&test).with_env("DRAGNET_SIM_SEED", &seed.to_string());
-    process.with_env("DRAGNET_SIM_SEEDS", &seeds.to_string()).run()
+    let seeds = seeds.to_string();
+    process.with_env("DRAGNET_SIM_SEEDS", &seeds).with_env("PROPTEST_CASES", &seeds).run()
 }

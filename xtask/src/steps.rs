@@ -105,7 +105,7 @@ pub(crate) enum Step {
 impl Step {
     /// Returns whether the step spends much of its time waiting for other processes.
     pub(crate) fn leaves_cpu_idle(self) -> bool {
-        matches!(self, Self::System | Self::Spark | Self::Browser | Self::Schemathesis | Self::Kubernetes)
+        matches!(self, Self::System | Self::Spark | Self::Browser | Self::Schemathesis)
     }
 
     /// Returns whether the step can run at low priority alongside other steps. This requires that the step has no

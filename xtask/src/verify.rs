@@ -3,8 +3,9 @@
 //! A failed step does not stop the others, so one run reports all failures. Step durations are printed and saved to
 //! `target/verify.json`.
 //!
-//! End-to-end tests leave part of the CPU idle, so lints and other steps without timeouts run beside them at the lowest
-//! priority. Steps that run tests never overlap, because they would cause each other's timeouts.
+//! Some end-to-end tests leave part of the CPU idle, so lints and other steps without timeouts run beside them at the
+//! lowest priority. Steps that run tests never overlap, because they would cause each other's timeouts. The Kubernetes
+//! tests run alone, because a low priority does not make a process yield to those in other cgroups.
 
 #![expect(clippy::disallowed_types, reason = "steps take real time")]
 
@@ -124,9 +125,9 @@ mod tests {
         let steps = vec![Step::Clippy, Step::Build, Step::System, Step::Kubernetes, Step::FuzzBuild, Step::Fuzz];
         let expected = Schedule {
             before: vec![Step::Build],
-            foreground: vec![Step::System, Step::Kubernetes],
+            foreground: vec![Step::System],
             background: vec![Step::Clippy, Step::FuzzBuild],
-            after: vec![Step::Fuzz],
+            after: vec![Step::Kubernetes, Step::Fuzz],
         };
         assert_eq!(Schedule::new(steps), expected);
     }

@@ -91,7 +91,7 @@ fn run(steps: &[(Kind, u64)], log: &mut Vec<(Stamp, Command)>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 2_000, failure_persistence: None, max_shrink_iters: 5_000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 500, failure_persistence: None, max_shrink_iters: 5_000, ..ProptestConfig::default() })]
 
     #[test]
     fn state_matches_the_reference_model(steps in steps()) {

@@ -32,6 +32,8 @@ if ((${#missing[@]})); then
     sed -n '/^\[profile\.dev\]/,/^\[profile\.release\]/ { /^\[profile\.release\]/!p }' Cargo.toml >>"$tree/Cargo.toml"
     # Dragnet's own crates need no optimization here.
     for crate in crates/*; do sed -i "/^${crate#*/}\.opt-level/d" "$tree/Cargo.toml"; done
+    # Release 0.1 fails one of these assertions, which its own build did not have.
+    echo 'clap_builder.debug-assertions = false' >>"$tree/Cargo.toml"
     build=$(cargo metadata --no-deps --format-version 1 | jq -r .build_directory)
     rocksdb() { grep -A 1 '^name = "librocksdb-sys"' "$1/Cargo.lock"; }
     [[ $(rocksdb "$tree") == "$(rocksdb .)" ]] || unset ROCKSDB_LIB_DIR ROCKSDB_STATIC

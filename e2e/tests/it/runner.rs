@@ -173,7 +173,7 @@ fn run_on_cluster<'a>(number: usize, queues: &Queues<'a>) -> Vec<TestResult<'a>>
     let start = || setup::start(&Checkout::find()?, number);
     // Retry once, because the tests take far longer without this cluster.
     let started = start().or_else(|error| {
-        println!("UNSTABLE: cluster {number} failed to start: {error:#}");
+        println!("FLAKY: cluster {number} failed to start: {error:#}");
         start()
     });
     let cause = match started {

@@ -14,7 +14,7 @@ use std::{
 
 use futures::future::join_all;
 use protocol::v1::{self, cluster_client::ClusterClient};
-use scheduling::{ARCHIVES_FORMAT, NEWEST_FORMAT, SCALE_FORMAT, State};
+use scheduling::{ARCHIVES_FORMAT, BUCKET_READS_FORMAT, NEWEST_FORMAT, SCALE_FORMAT, State};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tonic::Status;
 
@@ -74,6 +74,24 @@ fn oldest_format(others: impl IntoIterator<Item = Option<u32>>) -> u32 {
     others.into_iter().map(Option::unwrap_or_default).fold(NEWEST_FORMAT, u32::min)
 }
 
+/// Removes the parts of a job result that log format `format` cannot represent.
+fn downgrade_to(format: u32, settle: &mut v1::Settle) {
+    for result in &mut settle.results {
+        let Some(v1::ruleset_result::Verdict::Done(done)) = &mut result.verdict else { continue };
+        if format < BUCKET_READS_FORMAT {
+            (done.bucket_requests, done.bucket_bytes) = (0, 0);
+        }
+        // Dropping the index and archive fields loses nothing. A corpus can enable these features only after every
+        // member can read their log formats.
+        if format < SCALE_FORMAT {
+            (done.index_excluded, done.index_written, done.index_lost) = (0, 0, false);
+        }
+        done.archives = done.archives.take().filter(|_| format >= ARCHIVES_FORMAT);
+        done.reasons.retain(|_| format >= REASONS_FORMAT);
+        done.gaps = done.gaps.take().filter(|_| format >= RULE_FAILURES_FORMAT);
+    }
+}
+
 /// Queries the log formats that members can read.
 pub(crate) struct LogVersions {
     replica: Arc<Replica>,
@@ -89,25 +107,53 @@ impl LogVersions {
     /// Checks that every member can read `format`. Leader only. Fails with `FAILED_PRECONDITION`, naming the member
     /// that is unreachable or cannot read the format.
     pub(crate) async fn require_format(&self, format: u32) -> Result<(), Status> {
-        if format == 0 || self.replica.view.read(State::format) >= format {
+        let Some((supported, Member { id, address, .. })) = self.find_unready(format, STATUS_TIMEOUT).await? else {
             return Ok(());
+        };
+        let problem = match supported {
+            Some(_) => "runs an older release that cannot read this command; upgrade every member first",
+            // An unreachable member may run either release.
+            None => "is unreachable and may run an older release; restart or remove it first",
+        };
+        Err(Status::failed_precondition(format!("member {id} at {address} {problem}")))
+    }
+
+    /// Returns whether a new corpus can open archives, which it cannot while a member runs an older release. Leader
+    /// only.
+    ///
+    /// Fails with a retryable error if the answer depends on a member that does not respond. A guess would stay in the
+    /// corpus's settings, and hide the members of its archives.
+    pub(crate) async fn supports_archives(&self) -> Result<bool, Status> {
+        match self.find_unready(ARCHIVES_FORMAT, OPTIONAL_FORMAT_TIMEOUT).await? {
+            None => Ok(true),
+            Some((Some(_), _)) => Ok(false),
+            Some((None, Member { id, address, .. })) => Err(protocol::client::failing(format!(
+                "cannot turn archives on: member {id} at {address} does not respond and may run an older release; try \
+                 again when it responds, remove it, or add the corpus with archives off"
+            ))),
+        }
+    }
+
+    /// Returns a member that does not confirm `format` within `time_limit`, with the format that it reported, if any.
+    /// Prefers a member that reported an older format to one that did not respond.
+    async fn find_unready(&self, format: u32, time_limit: Duration) -> Result<Option<(Option<u32>, Member)>, Status> {
+        if format == 0 || self.replica.view.read(State::format) >= format {
+            return Ok(None);
         }
         self.replica.ensure_leader().await?;
         let others = self.replica.members().into_iter().filter(|member| member.id != self.replica.identity.node_id);
-        let queries = others.map(|member| async move { (self.query_format(&member).await, member) });
-        for (supported, Member { id, address, .. }) in join_all(queries).await {
-            let problem = match supported {
-                Some(supported) if supported >= format => continue,
-                Some(_) => "runs an older release that cannot read this command; upgrade every member first",
-                // An unreachable member may run either release.
-                None => "is unreachable and may run an older release; restart or remove it first",
-            };
-            return Err(Status::failed_precondition(format!("member {id} at {address} {problem}")));
-        }
-        Ok(())
+        let queries = others.map(|member| async move {
+            let supported = timeout(time_limit, self.query_format(&member)).await.ok().flatten();
+            (supported, member)
+        });
+        let replies = join_all(queries).await.into_iter();
+        let unready = replies.filter(|(supported, _)| supported.is_none_or(|supported| supported < format));
+        Ok(unready.min_by_key(|(supported, _)| supported.is_none()))
     }
 
     /// Returns whether every member promptly confirms that it can read `format`. Leader only.
+    ///
+    /// An unreachable member counts as an older one, so use this only if falling back hides no files.
     pub(crate) async fn is_readable(&self, format: u32) -> bool {
         matches!(timeout(OPTIONAL_FORMAT_TIMEOUT, self.require_format(format)).await, Ok(Ok(())))
     }
@@ -159,22 +205,7 @@ impl LogVersions {
 
     /// Removes the parts of a job result that an older member cannot read.
     pub(crate) fn downgrade_result(&self, settle: &mut v1::Settle) {
-        let supports = |format| self.replica.view.read(|state| self.negotiated.supports(state, format));
-        if supports(SCALE_FORMAT) {
-            return;
-        }
-        let keeps_archives = supports(ARCHIVES_FORMAT);
-        let (keeps_reasons, keeps_rule_failures) = (supports(REASONS_FORMAT), supports(RULE_FAILURES_FORMAT));
-        for result in &mut settle.results {
-            if let Some(v1::ruleset_result::Verdict::Done(done)) = &mut result.verdict {
-                // Dropping the index and archive fields loses nothing. A corpus can enable these features only after
-                // every member can read their log formats.
-                (done.index_excluded, done.index_written, done.index_lost) = (0, 0, false);
-                done.archives = done.archives.take().filter(|_| keeps_archives);
-                done.reasons.retain(|_| keeps_reasons);
-                done.gaps = done.gaps.take().filter(|_| keeps_rule_failures);
-            }
-        }
+        downgrade_to(self.replica.view.read(|state| self.negotiated.newest(state)), settle);
     }
 
     async fn query_format(&self, member: &Member) -> Option<u32> {
@@ -219,6 +250,20 @@ mod tests {
         assert!(negotiated.supports(&state, 0) && !negotiated.supports(&state, 1));
         negotiated.set(NEWEST_FORMAT);
         assert!(negotiated.supports(&state, NEWEST_FORMAT));
+    }
+
+    #[test]
+    fn bucket_reads_are_logged_only_when_all_members_support_them() {
+        let settle = |bucket_requests, bucket_bytes| {
+            let done = v1::ScanDone { index_excluded: 1, bucket_requests, bucket_bytes, ..Default::default() };
+            let verdict = Some(v1::ruleset_result::Verdict::Done(done));
+            v1::Settle { results: vec![v1::RulesetResult { verdict, ..Default::default() }], ..Default::default() }
+        };
+        for (format, expected) in [(BUCKET_READS_FORMAT, settle(2, 30)), (SCALE_FORMAT, settle(0, 0))] {
+            let mut reported = settle(2, 30);
+            downgrade_to(format, &mut reported);
+            assert_eq!(reported, expected);
+        }
     }
 
     #[test]

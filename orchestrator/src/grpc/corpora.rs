@@ -125,7 +125,8 @@ impl Change {
         }
         if requests_archives {
             log_versions.require_format(ARCHIVES_FORMAT).await.map_err(|it| explain("turn archives on", it))?;
-        } else if before.is_none() && spec.archives.is_some() && !log_versions.is_readable(ARCHIVES_FORMAT).await {
+        } else if before.is_none() && spec.archives.is_some() && !log_versions.supports_archives().await? {
+            tracing::warn!(corpus = %self.key, "new corpus does not open archives: a member runs an older release");
             spec.archives = None;
         }
         if spec.events.is_some() || spec.index.is_some() || spec.no_compaction {

@@ -1,13 +1,25 @@
 //! Tests the archive setting of corpora, its log format, and the rescans of incomplete archives.
 
-use std::sync::{Arc, Mutex};
+use std::{
+    future::{Ready, ready},
+    net::SocketAddr,
+    sync::{Arc, Mutex},
+};
 
 use protocol::{
     client::Error,
     v1::{self, ArchiveProblem, receipts_client::ReceiptsClient, scan_client::ScanClient},
 };
 use rustix::process::Signal;
-use tonic::Code;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+use tonic::{
+    Code, Request, Response, Status,
+    server::{Grpc, UnaryService},
+    service::Routes,
+    transport::Server,
+};
+use tonic_prost::ProstCodec;
 use types::ArchiveLimits;
 
 use crate::{
@@ -67,12 +79,57 @@ async fn new_corpus_opens_archives_and_an_update_keeps_the_setting() {
     assert!(error.to_string().contains("max_depth must be at most 64"), "{error}");
 }
 
-/// A member that does not respond may run an older release.
+#[tokio::test]
+async fn new_corpus_waits_for_a_member_that_does_not_respond() {
+    let cluster = Cluster::start(3).await;
+    let leader = cluster.wait_for_leader().await;
+    let away = (leader + 1) % 3;
+    cluster.signal(away, Signal::STOP);
+    let (key, url) = (Some(key("files")), "file:///corpora/files".to_owned());
+    let mut client = ScanClient::new(cluster.dialer.channel(cluster.address(leader)).unwrap());
+    let status = client.put_corpus(v1::PutCorpusRequest { key, url, ..Default::default() }).await.unwrap_err();
+    assert_eq!(status.code(), Code::Unavailable, "{status}");
+    assert!(status.message().starts_with("cannot turn archives on: member "), "{status}");
+
+    cluster.signal(away, Signal::CONT);
+    assert_eq!(put(&cluster, "files", None).await.unwrap(), Some(ArchiveLimits::DEFAULT));
+}
+
+/// The `Status` call of a member whose release cannot read the log format of archives.
+struct OlderStatus {
+    node_id: u64,
+}
+
+impl UnaryService<v1::StatusRequest> for OlderStatus {
+    type Response = v1::StatusResponse;
+    type Future = Ready<Result<Response<v1::StatusResponse>, Status>>;
+
+    fn call(&mut self, _request: Request<v1::StatusRequest>) -> Self::Future {
+        let (node_id, log_format) = (self.node_id, scheduling::ARCHIVES_FORMAT - 1);
+        ready(Ok(Response::new(v1::StatusResponse { node_id, log_format, ..Default::default() })))
+    }
+}
+
+/// Serves [`OlderStatus`] at the address of a stopped member, until `stop` is cancelled.
+async fn serve_older_member(address: SocketAddr, node_id: u64, stop: CancellationToken) {
+    let status = move |request: axum::extract::Request| async move {
+        let codec = ProstCodec::<v1::StatusResponse, v1::StatusRequest>::default();
+        Grpc::new(codec).unary(OlderStatus { node_id }, request).await
+    };
+    let other = async || Status::unavailable("the member is starting").into_http::<axum::body::Body>();
+    let router = axum::Router::new().route("/dragnet.v1.Cluster/Status", axum::routing::post(status)).fallback(other);
+    let server = Server::builder().add_routes(Routes::from(router));
+    server.serve_with_shutdown(address, stop.cancelled_owned()).await.unwrap();
+}
+
 #[tokio::test]
 async fn archives_stay_off_until_every_member_can_read_their_format() {
-    let cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start(3).await;
     let away = (cluster.wait_for_leader().await + 1) % 3;
-    cluster.signal(away, Signal::STOP);
+    let (node_id, stop) = (cluster.wait_for_status(away).await.node_id, CancellationToken::new());
+    cluster.kill(away);
+    let mut older = JoinSet::new();
+    older.spawn(serve_older_member(cluster.address(away).parse().unwrap(), node_id, stop.clone()));
     assert_eq!(put(&cluster, "files", None).await.unwrap(), None);
     cluster.put_ruleset("rules", TEXT).await;
     let ledger = Arc::default();
@@ -84,8 +141,10 @@ async fn archives_stay_off_until_every_member_can_read_their_format() {
     assert_eq!(status.code(), Code::FailedPrecondition);
     assert!(status.message().starts_with("cannot turn archives on: member "), "{status}");
 
-    cluster.signal(away, Signal::CONT);
-    eventually("the member responds again", async || put(&cluster, "files", Some(Some(DEEPER))).await.ok()).await;
+    stop.cancel();
+    older.join_all().await;
+    cluster.restart(away);
+    eventually("the member is upgraded", async || put(&cluster, "files", Some(Some(DEEPER))).await.ok()).await;
     assert_eq!(wait_for_scans(&cluster, &ledger, 2).await.archives.unwrap().incomplete, 2);
     cluster.check_replicas_agree().await;
 }

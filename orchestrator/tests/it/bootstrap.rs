@@ -238,7 +238,7 @@ async fn unreachable_learner_is_not_promoted() {
 
     assert_eq!(refused.code(), Code::FailedPrecondition, "{refused:?}");
     assert_eq!(cluster.members().await, (vec![1], vec![role.node_id]));
-    cluster.put_corpus("nobody-waits-for-a-learner").await;
+    cluster.put_plain_corpus("nobody-waits-for-a-learner").await;
 }
 
 #[tokio::test]

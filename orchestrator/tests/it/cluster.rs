@@ -303,12 +303,22 @@ impl Cluster {
     }
 
     pub(crate) async fn put_corpus(&self, name: &str) -> v1::PutCorpusResponse {
+        self.put_corpus_with(name, None).await
+    }
+
+    /// Adds a corpus with archives off, which a new cluster accepts even while a member is unreachable.
+    pub(crate) async fn put_plain_corpus(&self, name: &str) -> v1::PutCorpusResponse {
+        self.put_corpus_with(name, Some(v1::ArchiveSetting::default())).await
+    }
+
+    async fn put_corpus_with(&self, name: &str, archives: Option<v1::ArchiveSetting>) -> v1::PutCorpusResponse {
         let request = v1::PutCorpusRequest {
             key: Some(key(name)),
             url: format!("file:///corpora/{name}"),
             max_file_bytes: 0,
             listing_interval_ms: 3_600_000,
             datasets: Vec::new(),
+            archives,
             ..v1::PutCorpusRequest::default()
         };
         let put = |channel| {

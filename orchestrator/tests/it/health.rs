@@ -143,7 +143,7 @@ async fn restarted_member_is_ready_after_catching_up() {
     let mut cluster = Cluster::start(3).await;
     let away = (cluster.wait_for_leader().await + 1) % 3;
     cluster.kill(away);
-    cluster.put_corpus("while-it-was-away").await;
+    cluster.put_plain_corpus("while-it-was-away").await;
     let leader = cluster.wait_for_leader().await;
     let committed = cluster.wait_for_status(leader).await.committed_index;
 

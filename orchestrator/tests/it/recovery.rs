@@ -71,7 +71,7 @@ async fn member_that_missed_purged_entries_gets_a_snapshot() {
     let away = (leader + 1) % 3;
     cluster.kill(away);
     for number in 0..20 {
-        cluster.put_corpus(&format!("corpus-{number}")).await;
+        cluster.put_plain_corpus(&format!("corpus-{number}")).await;
     }
     for index in (0..3).filter(|index| *index != away) {
         snapshot(&cluster, index).await;

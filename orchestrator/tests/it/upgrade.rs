@@ -136,7 +136,8 @@ async fn new_format_is_not_written_while_a_member_is_unreachable() {
 async fn put_corpus(cluster: &Cluster, index_percent: Option<u32>) -> Result<v1::PutCorpusResponse, Error> {
     let call = |channel| async move {
         let (key, url) = (Some(key("files")), "file:///files".to_owned());
-        let request = v1::PutCorpusRequest { key, url, index_percent, ..Default::default() };
+        let archives = Some(v1::ArchiveSetting::default());
+        let request = v1::PutCorpusRequest { key, url, archives, index_percent, ..Default::default() };
         ScanClient::new(channel).put_corpus(request).await
     };
     Ok(cluster.client().call(TIMEOUT, call).await?.into_inner())

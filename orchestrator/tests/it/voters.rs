@@ -44,7 +44,9 @@ async fn assert_tolerates_one_failure(mut cluster: Cluster) {
     })
     .await;
     cluster.kill(1);
-    timeout(Duration::from_secs(60), cluster.put_corpus("after")).await.expect("two of three voters are a majority");
+    timeout(Duration::from_secs(60), cluster.put_plain_corpus("after"))
+        .await
+        .expect("two of three voters are a majority");
 }
 
 #[tokio::test]

@@ -61,7 +61,7 @@ impl ArchiveArgs {
         let is_off = !response.archives.is_some_and(|setting| setting.enabled);
         (response.created && is_off && !self.no_archives).then(|| {
             format!(
-                "warning: archives are not opened, because a member runs an older release or is unreachable; later, \
+                "warning: archives are not opened, because a member runs an older release; after the upgrade, \
                  run `dragnet corpus set {name} --archives`"
             )
         })

@@ -79,6 +79,7 @@ async fn put(
     }
     let needs_features = request.events.as_ref().is_some_and(|events| events.kind != 0)
         || request.index_percent.is_some_and(|percent| percent > 0);
+    let uses_default_archives = request.archives.is_none();
     let response = cluster.put_corpus(request).await?;
     if needs_features && response.features.is_none() {
         let operation = format!("turn on events or the content index for corpus {name}");
@@ -86,7 +87,14 @@ async fn put(
     }
     let status = if response.created { StatusCode::CREATED } else { StatusCode::OK };
     let removed = || ApiError::conflict(format!("corpus {name} was removed by another request"));
-    Ok((status, Json(find(cluster, &name).await?.ok_or_else(removed)?)))
+    let mut corpus = find(cluster, &name).await?.ok_or_else(removed)?;
+    if response.created && uses_default_archives && !corpus.archives.enabled {
+        corpus.warnings.push(format!(
+            "archives are not opened, because a member runs an older release; after the upgrade, run `dragnet corpus \
+             set {name} --archives`"
+        ));
+    }
+    Ok((status, Json(corpus)))
 }
 
 /// Change some settings of a corpus
@@ -239,6 +247,7 @@ impl From<v1::Corpus> for Corpus {
             segments: corpus.segments.into(),
             indexed_segments: corpus.indexed_segments.into(),
             discovery: corpus.discovery.unwrap_or_default().into(),
+            warnings: Vec::new(),
         }
     }
 }

@@ -44,6 +44,10 @@ pub(crate) struct Corpus {
     /// The number of segments that have a content index.
     pub(crate) indexed_segments: u64,
     pub(crate) discovery: CorpusDiscovery,
+    /// The defaults that the cluster could not apply. Present only in the response that adds the corpus, if there are
+    /// any.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) warnings: Vec<String>,
 }
 
 /// The source of a corpus's change events.

@@ -29,9 +29,9 @@ export function AddCorpusDialog({ onClose }: { onClose: () => void }) {
       };
       return unwrap(api.PUT("/tenants/{tenant}/corpora/{name}", { params: { path: { tenant, name } }, body }));
     },
-    onSuccess: async () => {
+    onSuccess: async ({ warnings = [] }) => {
       await queryClient.invalidateQueries({ queryKey: [tenant, "corpora"] });
-      toast(`Added ${name}`);
+      toast([`Added ${name}`, ...warnings].join("; "));
       onClose();
     },
   });

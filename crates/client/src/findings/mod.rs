@@ -8,7 +8,9 @@ pub mod incomplete;
 mod objects;
 mod pass;
 mod read;
+mod read_ahead;
 mod skipped;
+mod superseded;
 mod unseen;
 
 pub use cursor::{Cursor, CursorError, ObjectId};
@@ -19,4 +21,5 @@ pub use objects::ObjectReader;
 pub use pass::{Batch, Pass};
 pub use read::{Filter, ReadSummary, RuleNames, read, read_indexed};
 pub use skipped::{SkippedObjects, is_lost_object, report_lost_object};
+pub use superseded::remove_found_in_history;
 pub use unseen::{UnseenBatch, UnseenReader};

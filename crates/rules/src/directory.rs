@@ -18,6 +18,8 @@ use crate::{LoadError, Problem, Severity, encoding, lexer::rule_names};
 
 /// Extensions that other tools use for rules.
 const OTHER_EXTENSIONS: [&str; 3] = ["yr", "rule", "rules"];
+/// The reason why a file with another extension is skipped.
+pub(crate) const WRONG_EXTENSION: &str = "only files that end in .yar or .yara are loaded";
 /// Maximum number of files to inspect when a directory has no `.yar` or `.yara` files. The inspection looks for rule
 /// files with the wrong extension.
 const MAX_INSPECTED_FILES: usize = 100;
@@ -166,7 +168,17 @@ impl Walk {
 /// Returns whether `path` counts as a rule file when a directory is loaded. The path must be relative to that directory
 /// and use `/` as its separator.
 pub fn is_rule_path(path: &str) -> bool {
-    is_rule_file(Path::new(path)) && path.split('/').all(|name| !name.is_empty() && !name.starts_with('.'))
+    is_rule_file(Path::new(path)) && is_visible_path(path)
+}
+
+/// Like [`is_rule_path`], but for the extensions that other tools use for rules. Such files are reported, not loaded.
+pub fn is_other_rule_path(path: &str) -> bool {
+    has_extension(Path::new(path), &OTHER_EXTENSIONS) && is_visible_path(path)
+}
+
+/// Returns whether no part of a relative path is hidden or empty.
+pub fn is_visible_path(path: &str) -> bool {
+    path.split('/').all(|name| !name.is_empty() && !name.starts_with('.'))
 }
 
 fn is_rule_file(path: &Path) -> bool {
@@ -180,7 +192,7 @@ fn has_extension(path: &Path, extensions: &[&str]) -> bool {
 }
 
 fn wrong_extension(path: PathBuf) -> SkippedFile {
-    let reason = "only files that end in .yar or .yara are loaded".to_owned();
+    let reason = WRONG_EXTENSION.to_owned();
     SkippedFile { path, reason, hint: "rename it, or include it in a file that is loaded" }
 }
 

@@ -61,7 +61,7 @@ pub use dedup_includes::{recompute_units, split_loaded};
 pub use definition::{DefinedValue, Definition, DefinitionError, substitute_variables};
 pub use delta::{Owners, Program, all_owners, program};
 pub use diagnostics::{MAX_PROBLEMS, Problem, Severity, render};
-pub use directory::{SymlinkPolicy, is_rule_path};
+pub use directory::{SymlinkPolicy, is_other_rule_path, is_rule_path, is_visible_path};
 pub use dropped::{Dropped, PLACEHOLDER, Skipped};
 pub use encoding::{NotRuleText, sanitize_metadata};
 pub use lexer::{MAX_NESTING, MAX_TEXT_BYTES, mentions, rule_names, unclosed, unsafe_syntax, xor_patterns};
@@ -74,7 +74,7 @@ pub use preconditions::{
     Comparison, Literal, Operator, Piece, Precondition, PreconditionDisplay, Requirement, Test, TextVariable, Value,
 };
 pub use sets::{MAX_SET_MEMBERS, oversized_sets};
-pub use skipped_links::skipped_links_file;
+pub use skipped_links::{skipped_extensions_file, skipped_links_file};
 pub use split::split;
 pub use statement::{Statement, StatementKind, statements};
 pub use stream::is_stream;

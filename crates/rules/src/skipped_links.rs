@@ -1,19 +1,24 @@
-//! Records the links that a feed does not follow, so that their rules are not lost silently.
+//! Records the links and files that a feed does not load, so that their rules are not lost silently.
 
-use crate::{Problem, Severity};
+use crate::{Problem, Severity, directory::WRONG_EXTENSION};
 
-/// Path of the generated rule file that holds the records.
-const PATH: &str = "dragnet-skipped-links.yar";
-/// Maximum number of links that are listed.
-const MAX_LINKS: usize = 1000;
+/// Maximum number of paths in one generated file.
+const MAX_PATHS: usize = 1000;
 
 /// Returns the path and content of a file without rules that lists `links` as skipped files, or `None` if there are no
 /// links.
 pub fn skipped_links_file<'a>(links: impl Iterator<Item = &'a str>) -> Option<(&'static str, Vec<u8>)> {
-    let record = |link: &str| {
-        let problem = Problem::for_file(link, Severity::Warning, "feeds do not follow symbolic links and submodules");
-        problem.to_skipped(link).to_comment()
-    };
-    let text: String = links.take(MAX_LINKS).map(record).collect();
-    (!text.is_empty()).then(|| (PATH, text.into_bytes()))
+    let reason = "feeds follow only links to files and directories of the same git repository, and no submodules";
+    Some(("dragnet-skipped-links.yar", records(links, reason)?))
+}
+
+/// Like [`skipped_links_file`], but for files that are skipped because of their extension.
+pub fn skipped_extensions_file<'a>(paths: impl Iterator<Item = &'a str>) -> Option<(&'static str, Vec<u8>)> {
+    Some(("dragnet-skipped-files.yar", records(paths, WRONG_EXTENSION)?))
+}
+
+fn records<'a>(paths: impl Iterator<Item = &'a str>, reason: &str) -> Option<Vec<u8>> {
+    let record = |path: &str| Problem::for_file(path, Severity::Warning, reason).to_skipped(path).to_comment();
+    let text: String = paths.take(MAX_PATHS).map(record).collect();
+    (!text.is_empty()).then(|| text.into_bytes())
 }

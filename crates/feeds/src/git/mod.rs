@@ -2,8 +2,9 @@
 //!
 //! If nothing has changed, a poll only lists the server's references. A new commit is fetched without its history into
 //! a temporary bare repository. Nothing is checked out, so a repository's paths, links, hooks and filters have no
-//! effect.
+//! effect on this machine.
 
+mod links;
 mod output;
 mod process;
 mod remote;
@@ -92,8 +93,16 @@ impl<'r> Repository<'r> {
     /// Reads the rule files below `path`, and the files that they include.
     async fn read(&self, commit: &str, path: &str) -> Result<Content, FetchError> {
         let (tree, path) = (self.run("ls-tree", &["-r", "-l", "-z", commit], b"").await?, path.to_owned());
-        let select = move || (Selection::new(output::blobs(&tree), &path), output::links(&tree, &path));
-        let (selection, links) = blocking(select).await?;
+        let entries = blocking(move || output::entries(&tree)).await?;
+        let mut targets = Files::new();
+        if !entries.links.is_empty() {
+            self.read_blobs(links::to_read(&entries), &mut targets).await?;
+        }
+        let select = move || {
+            let links::Followed { path, files, skipped } = links::follow(entries, &targets, &path);
+            (Selection::new(files, &path), skipped)
+        };
+        let (selection, skipped_links) = blocking(select).await?;
         let mut selection = match selection {
             Ok(selection) => selection,
             Err(reason) => return Ok(Content::Unusable(reason)),
@@ -107,7 +116,8 @@ impl<'r> Repository<'r> {
                 Err(reason) => return Ok(Content::Unusable(reason)),
             }
         }
-        if let Some((path, records)) = rules::skipped_links_file(links.iter().map(String::as_str)) {
+        let skipped_links = rules::skipped_links_file(skipped_links.iter().map(String::as_str));
+        for (path, records) in skipped_links.into_iter().chain(rules::skipped_extensions_file(selection.misnamed())) {
             rules.entry(path.to_owned()).or_insert(records);
         }
         Ok(Content::Files { rules, includes })

@@ -10,12 +10,21 @@ pub(super) struct Reference {
     pub(super) commit: String,
 }
 
-/// A regular file in a commit.
+/// A regular file or a symbolic link in a commit.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Blob {
     pub(super) path: String,
     pub(super) id: String,
     pub(super) bytes: usize,
+}
+
+/// The entries of a commit.
+#[derive(Default, PartialEq, Eq, Debug)]
+pub(super) struct Entries {
+    pub(super) files: Vec<Blob>,
+    /// Symbolic links. The content of each is the path of its target.
+    pub(super) links: Vec<Blob>,
+    pub(super) submodules: Vec<String>,
 }
 
 /// Returns the full git reference names that a user-supplied branch or tag name can refer to.
@@ -52,31 +61,24 @@ fn is_object_id(text: &str) -> bool {
     matches!(text.len(), 40 | 64) && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// Parses the output of `git ls-tree -r -l -z`. Omits symbolic links and submodules.
-pub(super) fn blobs(output: &[u8]) -> Vec<Blob> {
-    let parse = |record: &[u8]| {
-        let record = String::from_utf8_lossy(record);
-        let (fields, path) = record.split_once('\t')?;
+/// Parses the output of `git ls-tree -r -l -z`.
+pub(super) fn entries(output: &[u8]) -> Entries {
+    let mut entries = Entries::default();
+    for record in output.split(|byte| *byte == 0).map(String::from_utf8_lossy) {
+        let Some((fields, path)) = record.split_once('\t') else { continue };
         let fields: Vec<_> = fields.split_ascii_whitespace().collect();
-        let [mode, "blob", id, bytes] = fields[..] else { return None };
-        let blob = Blob { path: path.to_owned(), id: id.to_owned(), bytes: bytes.parse().ok()? };
-        (mode.starts_with("100") && is_object_id(id)).then_some(blob)
-    };
-    output.split(|byte| *byte == 0).filter_map(parse).collect()
-}
-
-/// Returns the submodules and the symbolic links to rule files in the output of `git ls-tree -r -l -z`. Only those
-/// below `dir` are returned, relative to it, and without the hidden ones.
-pub(super) fn links(output: &[u8], dir: &str) -> Vec<String> {
-    let dir = dir.trim_matches('/');
-    let parse = |record: &[u8]| {
-        let record = String::from_utf8_lossy(record);
-        let (fields, path) = record.split_once('\t')?;
-        let path = if dir.is_empty() { path } else { path.strip_prefix(dir)?.strip_prefix('/')? };
-        let is_submodule = fields.starts_with("160000") && !path.split('/').any(|name| name.starts_with('.'));
-        (is_submodule || (fields.starts_with("120000") && rules::is_rule_path(path))).then(|| path.to_owned())
-    };
-    output.split(|byte| *byte == 0).filter_map(parse).collect()
+        let blob = |id: &str, bytes: &str| {
+            let bytes = bytes.parse().ok().filter(|_| is_object_id(id))?;
+            Some(Blob { path: path.to_owned(), id: id.to_owned(), bytes })
+        };
+        match fields[..] {
+            ["160000", ..] => entries.submodules.push(path.to_owned()),
+            ["120000", "blob", id, bytes] => entries.links.extend(blob(id, bytes)),
+            [mode, "blob", id, bytes] if mode.starts_with("100") => entries.files.extend(blob(id, bytes)),
+            _ => {}
+        }
+    }
+    entries
 }
 
 /// Splits the output of `git cat-file --batch` into the contents of `blobs`. Returns `None` if the output does not
@@ -123,9 +125,9 @@ mod tests {
         let output = format!(
             "120000 blob {id}  4\tlink.yar\x00160000 commit {id}  -\tmodule\x00100755 blob {id}  7\ta\tb.yar\0"
         );
-        assert_eq!(blobs(output.as_bytes()), [Blob { path: "a\tb.yar".to_owned(), id, bytes: 7 }]);
-        assert_eq!(links(output.as_bytes(), ""), ["link.yar", "module"]);
-        assert_eq!(links(output.as_bytes(), "mod"), [""; 0]);
+        let blob = |path: &str, bytes| vec![Blob { path: path.to_owned(), id: id.clone(), bytes }];
+        let (files, links) = (blob("a\tb.yar", 7), blob("link.yar", 4));
+        assert_eq!(entries(output.as_bytes()), Entries { files, links, submodules: vec!["module".to_owned()] });
     }
 
     #[test]
@@ -141,7 +143,7 @@ mod tests {
             let output: Vec<u8> = files.iter().flat_map(record).collect();
             assert_eq!(contents(&output[..rng.index(output.len())], &listed), None);
             assert_eq!(contents(&output, &listed), Some(files));
-            assert_eq!(blobs(&output), []);
+            assert_eq!(entries(&output), Entries::default());
         }
     }
 }

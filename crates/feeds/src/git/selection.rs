@@ -15,6 +15,8 @@ pub(super) struct Selection {
     pub(super) rules: Vec<Blob>,
     /// The remaining files, which are not rule files and have not been selected for an `include` directive.
     others: Vec<Blob>,
+    /// Whether the feed's path names one file.
+    is_file: bool,
     files: usize,
     bytes: usize,
 }
@@ -38,12 +40,12 @@ impl Selection {
             (true, _, "") => return Err("the commit has no .yar or .yara files".to_owned()),
             (true, true, _) => {
                 return Err(format!(
-                    "the commit has no file or directory {path:?}; links and submodules are not followed"
+                    "the commit has no file or directory {path:?}; submodules and links out of it are not followed"
                 ));
             }
             (true, false, _) => return Err(format!("the commit has no .yar or .yara files in {path:?}")),
         }
-        let mut selection = Self { rules: Vec::new(), others, files: 0, bytes: 0 };
+        let mut selection = Self { rules: Vec::new(), others, is_file, files: 0, bytes: 0 };
         selection.count(&rules)?;
         Ok(Self { rules, ..selection })
     }
@@ -56,6 +58,12 @@ impl Selection {
         let taken: Vec<_> = self.others.extract_if(.., |blob| names.contains(base_name(&blob.path))).collect();
         self.count(&taken)?;
         Ok(taken)
+    }
+
+    /// Returns the files that have the extension of another tool's rules, and that no file has included so far.
+    pub(super) fn misnamed(&self) -> impl Iterator<Item = &str> {
+        let paths = self.others.iter().map(|blob| blob.path.as_str());
+        paths.filter(|path| !self.is_file && rules::is_other_rule_path(path))
     }
 
     fn count(&mut self, blobs: &[Blob]) -> Result<(), String> {
@@ -106,7 +114,7 @@ mod tests {
         assert_eq!(paths(&select("top.yar", 1).unwrap().rules), ["top.yar"]);
         assert_eq!(
             select("yar", 1).err().unwrap(),
-            "the commit has no file or directory \"yar\"; links and submodules are not followed"
+            "the commit has no file or directory \"yar\"; submodules and links out of it are not followed"
         );
         assert_eq!(select("doc", 1).err().unwrap(), "the commit has no .yar or .yara files in \"doc\"");
     }

@@ -93,6 +93,16 @@ fn links_in_a_zip_are_listed_as_skipped() {
 }
 
 #[test]
+fn linked_directories_and_other_extensions_in_a_zip_are_listed_as_skipped() {
+    let loaded = [("v1/lib/a.yar", "include \"base.rule\""), ("v1/lib/base.rule", RULE), ("v1/alias", "./lib")];
+    let unread = [("v1/b.yr", RULE), ("v1/vendor", "../../vendor"), ("more/c.rules", RULE)];
+    let artifact = compile(Files::Zip(zip(&[loaded, unread].concat(), &[])), &[], false).unwrap();
+    assert_eq!(rule_names(&artifact), ["lib/a:a"]);
+    let skipped = SkippedSource::from_sources(&artifact.sources);
+    assert_eq!(skipped.iter().map(|it| it.file.as_str()).collect::<Vec<_>>(), ["b.yr", "more/c.rules", "vendor"]);
+}
+
+#[test]
 fn zip_that_cannot_be_read_completely_is_rejected() {
     let files = [("aa/a.yar", RULE), ("bb/a.yar", "rule b { condition: filesize == 2 }")];
     let edited = |from: &str, to: &str| {

@@ -1,6 +1,10 @@
 //! Unpacks a ZIP archive of rule files in memory.
 
-use std::{collections::BTreeMap, ops::ControlFlow, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+    path::PathBuf,
+};
 
 use types::{ArchiveLimits, ArchiveProblem, MAX_RULESET_BYTES};
 
@@ -17,6 +21,10 @@ pub(super) fn unpack(bytes: &[u8]) -> Result<(Contents, Contents), String> {
         members(bytes)?.into_iter().partition(|(_, content)| is_link(content));
     let prefix =
         common_directory(members.keys().map(String::as_str).filter(|name| rules::is_rule_path(name))).to_owned();
+    let relative = |name: &String| name.strip_prefix(&prefix).unwrap_or(name).to_owned();
+    let links = links.keys().filter(|name| rules::is_rule_path(name)).chain(unread_directory_links(&members));
+    let links: Vec<_> = links.map(relative).collect();
+    let misnamed: Vec<_> = misnamed(&members).into_iter().map(relative).collect();
     let (mut rules, mut includes) = (Contents::new(), Contents::new());
     for (name, content) in members {
         let Some(path) = name.strip_prefix(&prefix) else { continue };
@@ -26,9 +34,8 @@ pub(super) fn unpack(bytes: &[u8]) -> Result<(Contents, Contents), String> {
             includes.insert(PathBuf::from(path), content);
         }
     }
-    let links = links.keys().filter(|name| rules::is_rule_path(name));
-    if let Some((path, records)) =
-        rules::skipped_links_file(links.map(|name| name.strip_prefix(&prefix).unwrap_or(name)))
+    let links = rules::skipped_links_file(links.iter().map(String::as_str));
+    for (path, records) in links.into_iter().chain(rules::skipped_extensions_file(misnamed.iter().map(String::as_str)))
     {
         rules.entry(PathBuf::from(path)).or_insert(records);
     }
@@ -41,6 +48,51 @@ fn is_link(content: &[u8]) -> bool {
     let is_path = |text: &&str| !text.contains(['\n', '{', '"']);
     let name = str::from_utf8(content).ok().filter(is_path).and_then(|text| text.rsplit('/').next());
     name.is_some_and(rules::is_rule_path)
+}
+
+/// Returns the members that look like links to a directory that is hidden or not in the archive. The rules of other
+/// directories are loaded under their real paths.
+fn unread_directory_links(members: &BTreeMap<String, Vec<u8>>) -> impl Iterator<Item = &String> {
+    let is_read = |target: String| {
+        let dir = format!("{target}/");
+        let is_dir = members.range(dir.clone()..).next().is_some_and(|(name, _)| name.starts_with(&dir));
+        target.is_empty() || members.contains_key(&target) || (is_dir && rules::is_visible_path(&target))
+    };
+    members.iter().filter_map(move |(name, content)| {
+        let is_path = |text: &&str| text.starts_with(['.', '/']) && !text.contains(char::is_whitespace);
+        let target = str::from_utf8(content).ok().filter(is_path)?;
+        let is_candidate = rules::is_visible_path(name) && !rules::is_rule_path(name);
+        (is_candidate && !resolve(name, target).is_some_and(is_read)).then_some(name)
+    })
+}
+
+/// Returns the path in the archive that a link points to, or `None` if it points outside.
+fn resolve(link: &str, target: &str) -> Option<String> {
+    let mut names: Vec<_> = link.split('/').collect();
+    names.pop();
+    for name in target.split('/').filter(|name| !matches!(*name, "" | ".")) {
+        if name == ".." {
+            names.pop()?;
+        } else {
+            names.push(name);
+        }
+    }
+    (!target.starts_with('/')).then(|| names.join("/"))
+}
+
+/// Returns the members that have the extension of another tool's rules, and whose base name no `include` directive has.
+fn misnamed(members: &BTreeMap<String, Vec<u8>>) -> Vec<&String> {
+    let base_name = |path: &str| path.rsplit(['/', '\\']).next().unwrap_or(path).to_owned();
+    let mut found: Vec<_> = members.keys().filter(|name| rules::is_other_rule_path(name)).collect();
+    if !found.is_empty() {
+        let sources = members.iter().filter(|(name, _)| rules::is_rule_path(name) || rules::is_other_rule_path(name));
+        let included: BTreeSet<_> = sources
+            .flat_map(|(_, content)| rules::include_names(&String::from_utf8_lossy(&types::text::to_utf8(content))))
+            .map(|name| base_name(&name))
+            .collect();
+        found.retain(|name| !included.contains(&base_name(name)));
+    }
+    found
 }
 
 fn members(bytes: &[u8]) -> Result<BTreeMap<String, Vec<u8>>, String> {

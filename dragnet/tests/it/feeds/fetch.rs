@@ -51,19 +51,27 @@ fn git_reads_the_rules_and_includes_of_a_branch_or_tag() {
     assert!(fetch(&server, &git(&server, "", "")).unwrap_err().contains("no default branch"));
     let tagged = server.commit(&[("yara/a.yar", RULE), ("yara/README", "text"), ("test/bad.yar", "bad")]);
     server.git(&["tag", "--annotate", "--message=release", "v1"]);
-    symlink("../test/bad.yar", server.repository().join("yara/link.yar")).unwrap();
-    let (b, one) = ("include \"lib/one.inc\"", "include \"two.inc\"");
-    let head = server.commit(&[("yara/b.yara", b), ("yara/lib/one.inc", one), ("yara/lib/two.inc", RULE)]);
+    symlink("../../outside.yar", server.repository().join("yara/link.yar")).unwrap();
+    symlink("../test", server.repository().join("yara/linked")).unwrap();
+    let (b, one) = ("include \"lib/one.inc\"", "include \"two.rule\"");
+    let head = server.commit(&[
+        ("yara/b.yara", b),
+        ("yara/lib/one.inc", one),
+        ("yara/lib/two.rule", RULE),
+        ("yara/c.yr", RULE),
+    ]);
 
-    let (records, skipped) = rules::skipped_links_file(["link.yar"].into_iter()).unwrap();
+    let (links_file, links) = rules::skipped_links_file(["link.yar"].into_iter()).unwrap();
+    let (others_file, others) = rules::skipped_extensions_file(["c.yr"].into_iter()).unwrap();
+    let (links, others) = (str::from_utf8(&links).unwrap(), str::from_utf8(&others).unwrap());
     let newest = files(
-        &[("a.yar", RULE), ("b.yara", b), (records, str::from_utf8(&skipped).unwrap())],
-        &[("lib/one.inc", one), ("lib/two.inc", RULE)],
+        &[("a.yar", RULE), ("b.yara", b), ("linked/bad.yar", "bad"), (links_file, links), (others_file, others)],
+        &[("lib/one.inc", one), ("lib/two.rule", RULE)],
     );
     assert_eq!(fetch(&server, &git(&server, "", "yara")), Ok((head.clone(), newest)));
     assert_eq!(fetch(&server, &git(&server, "v1", "yara/")), Ok((tagged.clone(), files(&[("a.yar", RULE)], &[]))));
     let missing = Content::Unusable(
-        "the commit has no file or directory \"rules\"; links and submodules are not followed".to_owned(),
+        "the commit has no file or directory \"rules\"; submodules and links out of it are not followed".to_owned(),
     );
     assert_eq!(fetch(&server, &git(&server, "main", "rules")), Ok((head, missing)));
     assert_eq!(fetch(&server, &git(&server, "dev", "")).unwrap_err(), "the repository has no branch or tag \"dev\"");

@@ -90,6 +90,12 @@ fn check_files(viewer: &Client, analyst: &Client) {
     assert_eq!(paths, [r"<b>large\x1b.txt", "large-1.txt", "large-2.txt"]);
     assert!(first["warnings"][0].as_str().unwrap().contains("analyst role"), "{first}");
 
+    // These cursors have another checksum, as after a rescan, and also another number of segments, as after a merge.
+    let start = cursor.split_once('-').unwrap().0;
+    viewer.get(&format!("{HUNT}/files?outcome=too_large&cursor={start}-0.0")).ok();
+    let moved = viewer.get(&format!("{HUNT}/files?outcome=too_large&cursor={start}-0.999")).error(409);
+    assert!(moved.contains("start again"), "{moved}");
+
     let partial = analyst.get(&format!("{HUNT}/files?outcome=partial")).ok();
     assert_eq!((&partial["items"][0]["path"], &partial["warnings"]), (&json!("damaged.zip"), &json!([])));
     assert!(partial["items"][0]["reason"].as_str().unwrap().starts_with("archive not fully scanned (damaged)"));

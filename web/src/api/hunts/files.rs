@@ -1,7 +1,7 @@
 //! Lists the files that a hunt did not scan completely, with the reason for each file.
 
 use client::{
-    RuleFailure,
+    Cluster, RuleFailure,
     exceptions::{self, Exceptions, FileException},
     receipt::Receipt,
 };
@@ -10,13 +10,11 @@ use protocol::v1;
 use types::Exception;
 
 use super::{
+    paging::{Cursor, Pager},
     types::{HuntFile, HuntFilePage, HuntFilesQuery, HuntPath, ReceiptPart},
     view::partial_files,
 };
-use crate::{
-    ApiError, Json, Path, Query, Scope,
-    api::common::{page_size, parse_cursor},
-};
+use crate::{ApiError, Json, Path, Query, Scope, api::common::page_size};
 
 const MAX_WARNINGS: usize = 10;
 /// Maximum number of failed rules to name in the explanation for one file.
@@ -26,20 +24,22 @@ const MAX_RULES: usize = 10;
 ///
 /// Returns files in the order in which they were discovered. For the files that matched, use `list_findings` or group
 /// the findings by file. Clean and pending files cannot be listed, because the cluster only counts them.
-/// A file may appear on two pages if compaction moves it between the requests.
+/// If compaction has moved a file of an earlier page, which would list it twice, the request fails with status 409.
 #[utoipa::path(get, path = "/tenants/{tenant}/hunts/{ruleset}/{corpus}/files", operation_id = "list_hunt_files",
     tag = "hunts", params(HuntPath, HuntFilesQuery),
     responses(
         (status = 200, description = "The files", body = HuntFilePage),
         (status = 404, description = "There is no such hunt"),
+        (status = 409, description = "Compaction has reordered the files; start again without a cursor"),
     ))]
 pub(super) async fn list(
     scope: Scope,
     Path(path): Path<HuntPath>,
     Query(HuntFilesQuery { outcome: part, cursor, limit }): Query<HuntFilesQuery>,
 ) -> Result<Json<HuntFilePage>, ApiError> {
-    let (limit, start) = (page_size(limit)?, cursor.as_deref().map(parse_cursor).transpose()?.unwrap_or((0, 0)));
+    let (limit, cursor) = (page_size(limit)?, cursor.as_deref().map(str::parse::<Cursor>).transpose()?);
     let hunt = super::find(scope.cluster(), &path).await?;
+    let mut pager = Pager::new(cursor.unwrap_or_default(), limit, dropped_segments(scope.cluster(), &hunt).await?);
     let receipt = Receipt::from_hunt(&hunt)?;
     let total = part.map(|part| part.exception().map_or(partial_files(&receipt), |it| receipt.outcomes.count(it)));
     let mut page = HuntFilePage { items: Vec::new(), next_cursor: None, total, warnings: Vec::new() };
@@ -56,20 +56,30 @@ pub(super) async fn list(
     if let Some(reason) = segments.why_rule_failures_omitted() {
         page.warnings.push(format!("this list omits rule failures and partly scanned files with matches: {reason}"));
     }
-    while page.next_cursor.is_none()
+    while pager.next_cursor().is_none()
         && let Some(segment) = segments.next().await?
     {
-        let is_selected = |file: &FileException<'_>| {
-            (file.segment, file.file) >= start && part.is_none_or(|part| part.contains(file))
-        };
-        let mut files = exceptions::files(&segment)?.into_iter().filter(is_selected);
-        page.items.extend(files.by_ref().take(limit - page.items.len()).map(|file| convert(&file)));
-        page.next_cursor = files.next().map(|next| format!("{}.{}", next.segment, next.file));
+        let files = exceptions::files(&segment)?;
+        let selected = files.iter().filter(|file| part.is_none_or(|part| part.contains(file)));
+        page.items.extend(selected.filter(|file| pager.admit((file.segment, file.file))).map(convert));
         if !segment.error.is_empty() && page.warnings.len() < MAX_WARNINGS && !page.warnings.contains(&segment.error) {
             page.warnings.push(segment.error.clone());
         }
     }
+    // Count again, because a merge may have happened just before the leader listed the files.
+    if let Some(before) = pager.dropped_segments_if_changed()
+        && before != dropped_segments(scope.cluster(), &hunt).await?
+    {
+        return Err(ApiError::conflict("compaction has reordered the files; start again from the first page"));
+    }
+    page.next_cursor = pager.next_cursor().map(ToString::to_string);
     Ok(Json(page))
+}
+
+/// Returns the number of segments that compaction and retention have dropped from the hunt's corpus.
+async fn dropped_segments(cluster: &Cluster, hunt: &v1::Hunt) -> Result<u32, ApiError> {
+    let corpora = cluster.corpora().await?;
+    Ok(corpora.iter().find(|corpus| corpus.id == hunt.corpus_id).map_or(0, |corpus| corpus.dropped_segments))
 }
 
 impl ReceiptPart {

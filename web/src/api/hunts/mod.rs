@@ -2,6 +2,7 @@
 
 mod events;
 mod files;
+mod paging;
 mod rates;
 mod types;
 mod view;

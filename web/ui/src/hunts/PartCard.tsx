@@ -93,6 +93,8 @@ function Files({
     // The list follows the live count, but at a slower pace.
     refetchInterval: ({ state }) => state.data?.pages[0]?.total !== count && 2000,
   });
+  // Compaction can invalidate the cursor. Reloading the pages gets a new one.
+  const showMore = () => files.fetchNextPage().then((result) => (result.isError ? files.refetch() : result));
   return (
     <Query query={files}>
       {({ pages }) => (
@@ -124,7 +126,7 @@ function Files({
           </table>
           {files.hasNextPage && (
             <div className="table-more">
-              <Button busy={files.isFetchingNextPage} onClick={() => files.fetchNextPage()}>
+              <Button busy={files.isFetchingNextPage} onClick={showMore}>
                 Show more files
               </Button>
             </div>

@@ -3,7 +3,7 @@
 //! ```text
 //! Checkout ──► locates scripts and binaries, and reports missing prerequisites
 //!   ├──► ApiServer   etcd and kube-apiserver on loopback: schemas, admission, RBAC       e2e/cluster/api-server.sh
-//!   ├──► S3Server    versitygw on loopback
+//!   ├──► S3Server    versitygw on loopback; an S3Proxy in front of it adds delays and faults
 //!   └──► Cluster     nodes with kubelets, or the one that KUBECONFIG names               e2e/cluster/cluster.sh
 //!          ├──► Kubectl, helm    calls with timeouts
 //!          ├──► Installation     Dragnet's charts and image, and an S3 server; manifests are in `fixtures`
@@ -23,6 +23,7 @@ pub mod fixtures;
 mod installation;
 mod kubectl;
 mod proxy_client;
+mod s3_proxy;
 mod s3_server;
 mod wait;
 
@@ -33,6 +34,7 @@ pub use command::{copy_program, output, run};
 pub use documented::{DocumentedCommand, commands, documented_commands};
 pub use installation::{Installation, SYSTEM_NAMESPACE, has_condition, is_ready};
 pub use kubectl::Kubectl;
+pub use s3_proxy::{Delays, Fault, Request, RequestKind, S3Proxy, Traffic};
 pub use s3_server::S3Server;
 pub use testkit::{must_not_skip, skip};
 pub use wait::{Deadline, eventually};

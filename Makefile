@@ -48,9 +48,10 @@ e2e: setup ## test with Kubernetes, a browser, third-party clients and earlier r
 check-and-e2e: setup
 	@cargo --locked xtask verify --suite check --suite e2e
 
-bench: setup build ## benchmark against yara, redis-server and PostgreSQL; RULES=DIR scans only with those rules
+bench: setup build ## benchmark against yara, redis-server and PostgreSQL; RULES=DIR runs only the scans, with those rules
 ifdef RULES
 	@"$(BIN)/bench" scan --rules "$(RULES)"
+	@"$(BIN)/bench" bucket --rules "$(RULES)"
 else
 	@"$(BIN)/bench" scan
 	@"$(BIN)/bench" findings
@@ -59,6 +60,7 @@ else
 	@"$(BIN)/bench" events
 	@"$(BIN)/bench" compaction
 	@"$(BIN)/bench" index
+	@"$(BIN)/bench" bucket
 	@"$(BIN)/bench" kv
 	@"$(BIN)/bench" scheduler
 	@"$(BIN)/bench" sweep

@@ -184,9 +184,15 @@ impl Cluster {
         for corpus in &corpora.0 {
             self.dragnet(&["hunt", "rescan", ruleset, "--corpus", corpus])?;
         }
+        Ok(self.catch_up(ruleset, corpora, started)?.1)
+    }
+
+    /// Waits until a hunt has caught up. Returns its receipt, and the time from `started_ms` to its last commit.
+    pub(crate) fn catch_up(&self, ruleset: &str, corpora: &Corpora, started_ms: u64) -> Result<(Receipt, Duration)> {
         self.dragnet(&["hunt", "watch", ruleset, "--until-caught-up", "--timeout", SWEEP_TIMEOUT])?;
-        let caught_up = self.receipt(ruleset, corpora)?.caught_up_at_ms.context("the hunt has not caught up")?;
-        Ok(Duration::from_millis(caught_up.saturating_sub(started)))
+        let receipt = self.receipt(ruleset, corpora)?;
+        let caught_up = receipt.caught_up_at_ms.context("the hunt has not caught up")?;
+        Ok((receipt, Duration::from_millis(caught_up.saturating_sub(started_ms))))
     }
 
     /// Scans one file on demand.
@@ -223,6 +229,10 @@ impl Cluster {
 
     pub(crate) fn orchestrator_pid(&self) -> u32 {
         self.orchestrator.id()
+    }
+
+    pub(crate) fn worker_pid(&self) -> u32 {
+        self.worker.id()
     }
 
     pub(crate) fn version(&self) -> Result<String> {

@@ -10,6 +10,7 @@
 //! alerts ──► cluster, an HTTP client (the peer) ──► receiver ─────────► report ──► table, target/bench/alerts.json
 //! events ──► cluster with inotify ──► receiver ───────────────────────► report ──► table, target/bench/events.json
 //! index ──► cluster, S3 server, with and without the content index ───► report ──► table, target/bench/index.json
+//! bucket ──► cluster, curl and yara (the peer) ──► delaying proxy ────► report ──► table, target/bench/bucket.json
 //! compaction ──► cluster, a bulk load (the peer) ──► measure ─────────► report ──► table, target/bench/compaction.json
 //! listing ──► cluster, find (the peer) ──► measure ───────────────────► report ──► table, target/bench/listing.json
 //! operator ──► testcluster (three nodes, kubectl, helm) ───────────────► report ──► table, target/bench/operator.json
@@ -20,6 +21,7 @@
 //! ```
 
 mod alerts;
+mod bucket;
 mod cells;
 mod cluster;
 mod compaction;
@@ -69,6 +71,8 @@ enum Bench {
     Events(events::Args),
     /// Measure the content index: size, build speed, and hunts of single rules on a bucket with and without it
     Index(index::Args),
+    /// Compare hunts on a bucket with simulated cloud delays with those without, and with a download and yara
+    Bucket(bucket::Args),
     /// Compare the listing of a large directory with find, and measure the worker's memory and the idle cost
     Listing(listing::Args),
     /// Measure the operator on a real cluster: time to first finding, API load, 1,000 rulesets, a node crash
@@ -96,6 +100,7 @@ fn main() -> ExitCode {
         Bench::Compaction(args) => compaction::run(&args),
         Bench::Events(args) => events::run(&args),
         Bench::Index(args) => index::run(&args),
+        Bench::Bucket(args) => bucket::run(&args),
         Bench::Listing(args) => listing::run(&args),
         Bench::Operator(args) => operator::run(&args),
         Bench::Scheduler(args) => scheduler::run(&args),

@@ -110,9 +110,22 @@ pub(crate) fn anonymous_memory(pid: u32) -> Result<f64> {
     Ok(memory(pid, "RssAnon:")? + memory(pid, "RssShmem:")?)
 }
 
+/// Returns a process's resident memory in MiB, excluding shared memory and pages that are backed by a file.
+pub(crate) fn private_memory(pid: u32) -> Result<f64> {
+    memory(pid, "RssAnon:")
+}
+
+/// Returns the size of all shared memory on this machine in MiB, including anonymous files and tmpfs.
+pub(crate) fn shared_memory_of_machine() -> Result<f64> {
+    read_mebibytes("/proc/meminfo", "Shmem:")
+}
+
 fn memory(pid: u32, key: &str) -> Result<f64> {
-    let file = format!("/proc/{pid}/status");
-    let status = fs::read_to_string(&file).with_context(|| format!("failed to read {file}"))?;
+    read_mebibytes(&format!("/proc/{pid}/status"), key)
+}
+
+fn read_mebibytes(file: &str, key: &str) -> Result<f64> {
+    let status = fs::read_to_string(file).with_context(|| format!("failed to read {file}"))?;
     let kibibytes = status.lines().find_map(|line| line.strip_prefix(key)?.trim().strip_suffix(" kB")?.parse().ok());
     let kibibytes: u32 = kibibytes.with_context(|| format!("{file} has no {key} line"))?;
     Ok(f64::from(kibibytes) / 1024.0)

@@ -10,10 +10,10 @@ mod concatenate;
 mod libyara;
 mod many;
 mod mixture;
-mod peers;
+pub(crate) mod peers;
 mod quick;
-mod ruleset;
-mod samples;
+pub(crate) mod ruleset;
+pub(crate) mod samples;
 mod whole_command;
 
 pub(crate) use libyara::{Args as LibyaraArgs, run as run_libyara};
@@ -41,7 +41,8 @@ const DEFAULT_SAMPLE_MB: u64 = 256;
 /// Directories in which Debian's `libwine` installs PE files.
 const PE_DIRS: [&str; 2] = ["/usr/lib/x86_64-linux-gnu/wine", "/usr/lib/wine"];
 /// The system directories that the demo scans.
-const DEMO_DIRS: [&str; 5] = ["/usr/bin", "/usr/sbin", "/usr/libexec", "/usr/lib/x86_64-linux-gnu", "/usr/share"];
+pub(crate) const DEMO_DIRS: [&str; 5] =
+    ["/usr/bin", "/usr/sbin", "/usr/libexec", "/usr/lib/x86_64-linux-gnu", "/usr/share"];
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

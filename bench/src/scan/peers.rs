@@ -20,7 +20,7 @@ use crate::peer::{EXTERNALS, FILE_TIMEOUT_S};
 pub(super) const WITH_VARIABLES: &str = "with-variables";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Peer {
+pub(crate) enum Peer {
     Yara,
     /// YARA-X.
     Yr,
@@ -30,10 +30,10 @@ pub(super) enum Peer {
 
 /// The result of one program's scan of a sample.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct Measurement {
-    pub(super) seconds: f64,
+pub(crate) struct Measurement {
+    pub(crate) seconds: f64,
     /// Number of (rule, file) matches.
-    pub(super) pairs: u64,
+    pub(crate) pairs: u64,
 }
 
 impl fmt::Display for Peer {
@@ -86,7 +86,7 @@ impl Peer {
     }
 
     /// Scans the files named in `list` with `threads` threads.
-    pub(super) fn scan(self, rules: &Path, list: &Path, threads: usize) -> Result<Measurement> {
+    pub(crate) fn scan(self, rules: &Path, list: &Path, threads: usize) -> Result<Measurement> {
         let threads = threads.to_string();
         let mut command;
         match self {

@@ -8,14 +8,15 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
+use super::many::GENERATED;
 use super::mixture;
 use super::peers::{Peer, WITH_VARIABLES};
 use crate::cluster;
 use crate::peer::{EXTERNALS, rule_files};
 
-pub(super) struct Ruleset {
+pub(crate) struct Ruleset {
     /// The directory that is pushed to Dragnet.
-    pub(super) rules: PathBuf,
+    pub(crate) rules: PathBuf,
     /// Number of rules.
     pub(super) count: u64,
     dir: PathBuf,
@@ -64,8 +65,19 @@ impl Ruleset {
         Self::prepare(&source, dir, peers)
     }
 
+    /// Prepares the rules at `source`, or generated ones if there is none, together with `rule`.
+    pub(crate) fn with_rule(source: Option<&Path>, rule: &str, dir: PathBuf, peers: &[Peer]) -> Result<Self> {
+        let plain = dir.join("rules").join("plain");
+        fs::create_dir_all(&plain).with_context(|| format!("failed to create {}", plain.display()))?;
+        fs::write(plain.join("added_by_bench.yar"), rule).context("failed to write a rule")?;
+        match source {
+            Some(source) => Self::prepare(source, dir, peers),
+            None => Self::generated(GENERATED, dir, peers),
+        }
+    }
+
     /// Returns the path of a peer's compiled rules.
-    pub(super) fn compiled(&self, peer: Peer) -> PathBuf {
+    pub(crate) fn compiled(&self, peer: Peer) -> PathBuf {
         self.dir.join(format!("{peer:?}.compiled"))
     }
 

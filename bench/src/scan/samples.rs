@@ -113,7 +113,7 @@ impl Amount {
 }
 
 /// Returns the files in these directories and their sizes, in a deterministic pseudorandom order.
-pub(super) fn shuffled(from: &[PathBuf]) -> Result<Vec<(PathBuf, u64)>> {
+pub(crate) fn shuffled(from: &[PathBuf]) -> Result<Vec<(PathBuf, u64)>> {
     let mut files = Vec::new();
     from.iter().try_for_each(|dir| list(dir, &mut files))?;
     files.sort_by_cached_key(|(path, _)| {

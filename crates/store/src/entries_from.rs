@@ -1,7 +1,7 @@
 //! Lists users' objects starting at a given key, and looks up individual objects.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
-use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};
+use object_store::{ObjectMeta, ObjectStore as _, ObjectStoreExt as _, path::Path};
 
 use crate::{Entry, Error, Store, entries::entry, key_escaping};
 
@@ -23,6 +23,18 @@ impl Store {
         let is_local = self.is_local();
         let listed = self.inner.objects.list_with_offset(None, &offset);
         listed.map(move |listed| listed.map(|object| entry(&object, is_local)).map_err(to_error)).boxed()
+    }
+
+    /// Like [`Store::entries`], but only for the keys that start with `prefix`, which is empty or ends with a slash.
+    pub fn entries_under(&self, prefix: &str) -> BoxStream<'static, Result<Entry, Error>> {
+        // A prefix such as `a//b/` cannot be sent, so list the closest ancestor that can, and filter its keys.
+        let dir = prefix.rmatch_indices('/').find_map(|(at, _)| parse_offset(&prefix[..at]));
+        let (prefix, is_local) = (prefix.to_owned(), self.is_local());
+        let keep = move |listed: object_store::Result<ObjectMeta>| match listed {
+            Ok(object) => Some(entry(&object, is_local)).filter(|entry| entry.key.starts_with(&prefix)).map(Ok),
+            Err(source) => Some(Err(Error::List { prefix: prefix.clone(), source: Box::new(source) })),
+        };
+        self.inner.objects.list(dir.as_ref()).map(keep).filter_map(std::future::ready).boxed()
     }
 
     /// Returns the first object at or after `start`.

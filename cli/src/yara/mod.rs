@@ -26,7 +26,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use local_scan::{
-    FileReport, ListedFile, Outcome, ScanFailure, ScanPlan, SkipReason, Walk,
+    FileReport, ListedFile, Outcome, Queue, ScanFailure, ScanPlan, SkipReason, Walk,
     yara::{table, trace},
 };
 use rules::{Analyzer, Units};
@@ -181,19 +181,19 @@ fn scan_target(
     let mut out = Output::new();
     let mut failed = false;
     let walk = Walk { recursive: args.recursive, follow_links: !args.no_follow_symlinks };
-    let list = |put: &mut dyn FnMut(ListedFile) -> bool| match &list {
+    let list = |queue: &Queue| match &list {
         None if is_dir => {
-            queue_dir(args, walk, target, put);
+            queue_dir(args, walk, target, queue);
         }
         None => {
-            put(ListedFile { path: single_file.clone(), size: 0 });
+            queue.put(ListedFile::at_path(single_file.clone(), 0));
         }
         Some(list) => {
             let list = list.strip_suffix(b"\n").unwrap_or(list);
             let lines = list.split(|byte| *byte == b'\n').take_while(|_| !list.is_empty());
             lines.map(scan_list_path).all(|path| match path.is_dir() {
-                true => queue_dir(args, walk, path, put),
-                false => put(ListedFile { path: path.to_owned(), size: 0 }),
+                true => queue_dir(args, walk, path, queue),
+                false => queue.put(ListedFile::at_path(path.to_owned(), 0)),
             });
         }
     };
@@ -261,8 +261,8 @@ fn scan_list_path(line: &[u8]) -> &Path {
     if !path(line).exists() && trimmed.exists() { trimmed } else { path(line) }
 }
 
-/// Queues the files of a directory. Returns `false` if the callback `put` ended the walk.
-fn queue_dir(args: &Args, walk: Walk, dir: &Path, put: &mut dyn FnMut(ListedFile) -> bool) -> bool {
+/// Queues the files of a directory. Returns `false` if the scan has stopped.
+fn queue_dir(args: &Args, walk: Walk, dir: &Path, queue: &Queue) -> bool {
     let mut each = |file: ListedFile| {
         let limit = u64::try_from(args.skip_larger).unwrap_or(0);
         if limit > 0 && file.size >= limit {
@@ -270,7 +270,7 @@ fn queue_dir(args: &Args, walk: Walk, dir: &Path, put: &mut dyn FnMut(ListedFile
             eprint_bytes(&[b"skipping ", &escaped_path(&file.path)[..], reason.as_bytes()].concat());
             return true;
         }
-        put(file)
+        queue.put(file)
     };
     // yara silently skips unreadable directories.
     walk.visit(dir, &mut each, &mut |path, reason| {
@@ -317,7 +317,7 @@ fn failure_message(failure: &ScanFailure, path: &Path) -> String {
         ScanFailure::TimedOut => "scanning timed out".to_owned(),
         ScanFailure::Unreadable => "could not map file".to_owned(),
         ScanFailure::Crashed(exit) => format!("the scanner crashed ({exit})"),
-        ScanFailure::Engine(message) => message.clone(),
+        ScanFailure::Engine(message) | ScanFailure::Unavailable(_, message) => message.clone(),
     }
 }
 

@@ -9,6 +9,7 @@
 
 mod cache;
 pub mod check;
+mod file;
 mod queue;
 mod reorder;
 mod report;
@@ -17,8 +18,10 @@ mod walk;
 pub mod yara;
 
 pub use cache::RuleCache;
+pub use file::{Content, ListedFile};
+pub use queue::Queue;
 pub use report::{FileReport, Outcome, ScanFailure};
-pub use walk::{ListedFile, SkipReason, Walk};
+pub use walk::{SkipReason, Walk};
 
 use std::{
     io,
@@ -37,7 +40,6 @@ use scanner::{
 };
 use tokio::time::Instant;
 
-use queue::Queue;
 use reorder::ReorderBuffer;
 use slot::ScannerSlot;
 
@@ -92,7 +94,7 @@ pub fn cores() -> usize {
 /// Scans the files that `list` produces, and calls `each` with every result. While there are no new results, `each` is
 /// called periodically with `None`.
 ///
-/// `list` is given a function that queues one file. That function returns `false` when the listing should stop.
+/// `list` runs on its own thread and adds the files to the queue. It must return soon after the queue has stopped.
 ///
 /// `is_cancelled` is polled periodically on the calling thread. If it returns `true`, the scan ends successfully with
 /// the results so far.
@@ -100,7 +102,7 @@ pub fn cores() -> usize {
 /// Fails if `each` fails or the scanners cannot run. No thread or process outlives the call.
 pub fn scan<E: From<Error>>(
     plan: &ScanPlan,
-    list: impl FnOnce(&mut dyn FnMut(ListedFile) -> bool) + Send,
+    list: impl FnOnce(&Queue) + Send,
     mut is_cancelled: impl FnMut() -> bool,
     mut each: impl FnMut(Option<FileReport>, ListingTotals) -> Result<(), E>,
 ) -> Result<(), E> {
@@ -113,7 +115,7 @@ pub fn scan<E: From<Error>>(
         // Wake all waiting threads on every exit path.
         let stop = queue.stop_on_drop();
         scope.spawn(|| {
-            list(&mut |file| queue.put(file));
+            list(&queue);
             queue.close();
         });
         for number in 0..plan.scanners {

@@ -10,7 +10,7 @@ use scanner::wire::{MAX_BYTES_PER_BATCH, MAX_FILES_PER_BATCH};
 use crate::{ListedFile, ListingTotals};
 
 /// Maximum number of queued files. This is enough for a few batches per core on large machines, and the paths take
-/// about 1 MB.
+/// about 1 MB. The caller bounds the files that it has already opened.
 const MAX_QUEUED: usize = 8192;
 
 /// A file and its index in the listing.
@@ -22,7 +22,7 @@ pub(crate) struct QueuedFile {
 
 /// A blocking queue of files to scan.
 #[derive(Debug)]
-pub(crate) struct Queue {
+pub struct Queue {
     scanners: usize,
     state: Mutex<State>,
     changed: Condvar,
@@ -53,7 +53,7 @@ impl Queue {
     }
 
     /// Adds a file, blocking while the queue is full. Returns `false` if the queue has been stopped.
-    pub(crate) fn put(&self, file: ListedFile) -> bool {
+    pub fn put(&self, file: ListedFile) -> bool {
         let mut state = self.lock();
         while state.files.len() >= MAX_QUEUED && !state.stopped {
             state = self.wait(state);
@@ -111,7 +111,8 @@ impl Queue {
         self.changed.notify_all();
     }
 
-    pub(crate) fn is_stopped(&self) -> bool {
+    /// Returns whether the scan has been cancelled or has failed.
+    pub fn is_stopped(&self) -> bool {
         self.lock().stopped
     }
 

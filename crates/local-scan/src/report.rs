@@ -3,7 +3,7 @@
 use std::{io, os::unix::ffi::OsStrExt as _, path::PathBuf};
 
 use scanner::wire::{Hit, RuleFailure, ScanOutcome};
-use types::ArchiveReport;
+use types::{ArchiveReport, Exception};
 
 /// The scan result of one file.
 #[derive(Debug)]
@@ -58,6 +58,8 @@ pub enum ScanFailure {
     Crashed(String),
     /// The engine reported an error for the file.
     Engine(String),
+    /// The listing supplied no content. Holds the outcome and the reason.
+    Unavailable(Exception, String),
 }
 
 impl From<ScanOutcome> for Outcome {

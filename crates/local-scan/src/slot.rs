@@ -10,7 +10,7 @@ use std::{
         ffi::OsStringExt as _,
         fs::{FileTypeExt as _, MetadataExt as _},
     },
-    path::Path,
+    path::{Path, PathBuf},
     sync::{Arc, mpsc::SyncSender},
     time::Duration,
 };
@@ -24,7 +24,7 @@ use tokio::time::Instant;
 use types::Exception;
 
 use crate::{
-    Error, FileReport, Outcome, ScanFailure, ScanPlan,
+    Content, Error, FileReport, ListedFile, Outcome, ScanFailure, ScanPlan,
     queue::{Queue, QueuedFile},
 };
 
@@ -104,10 +104,9 @@ impl<'a> ScannerSlot<'a> {
     fn send(&mut self, batch: Vec<QueuedFile>, is_isolated: bool) -> Result<(), Stopped> {
         let mut inputs = Vec::with_capacity(batch.len());
         for queued in batch {
-            match open(&queued.file.path) {
-                Ok((file, size)) => {
-                    let path = std::path::absolute(&queued.file.path).unwrap_or_else(|_| queued.file.path.clone());
-                    let (file, path, hash) = (Arc::new(file), path.into_os_string().into_vec(), self.plan.hash);
+            match content_of(&queued.file) {
+                Ok((file, size, path)) => {
+                    let (path, hash) = (path.into_os_string().into_vec(), self.plan.hash);
                     let unpack = self.plan.unpack.clone();
                     inputs.push(ScanInput {
                         context: queued,
@@ -120,7 +119,7 @@ impl<'a> ScannerSlot<'a> {
                         index_percent: None,
                     });
                 }
-                Err(error) => self.report_failure(queued, ScanFailure::NotOpened(error))?,
+                Err(failure) => self.report_failure(queued, failure)?,
             }
         }
         if inputs.is_empty() {
@@ -209,6 +208,19 @@ impl<'a> ScannerSlot<'a> {
     fn fail(&self, error: Error) -> Stopped {
         let _ = self.reports.send(Err(error)); // fails only if the scan has already ended
         Stopped
+    }
+}
+
+/// Returns a listed file's content, its size, and the path that rules see.
+fn content_of(listed: &ListedFile) -> Result<(Arc<File>, u64, PathBuf), ScanFailure> {
+    let ListedFile { path, size, content } = listed;
+    match content {
+        Content::AtPath => {
+            let (file, size) = open(path).map_err(ScanFailure::NotOpened)?;
+            Ok((Arc::new(file), size, std::path::absolute(path).unwrap_or_else(|_| path.clone())))
+        }
+        Content::Open { file, guard: _ } => Ok((Arc::clone(file), *size, path.clone())),
+        Content::Unavailable(exception, reason) => Err(ScanFailure::Unavailable(*exception, reason.clone())),
     }
 }
 

@@ -12,12 +12,7 @@ use std::{
 
 use corpus::atime;
 
-/// A file to scan, with its size at listing time.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ListedFile {
-    pub path: PathBuf,
-    pub size: u64,
-}
+use crate::ListedFile;
 
 /// The reason why a walk skipped a path.
 #[derive(Debug)]
@@ -76,7 +71,7 @@ impl Walk {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => skip(&path, SkipReason::Vanished),
                 Err(error) => dir.report(error, skip),
                 Ok(metadata) if metadata.is_file() => {
-                    if !each(ListedFile { path, size: metadata.len() }) {
+                    if !each(ListedFile::at_path(path, metadata.len())) {
                         return false;
                     }
                 }

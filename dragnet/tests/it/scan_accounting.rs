@@ -11,7 +11,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use local_scan::{ListedFile, ScanPlan};
+use local_scan::{ListedFile, Queue, ScanPlan};
 use rustix::fs::{CWD, FileType, Mode};
 use scanner::{
     Launcher,
@@ -283,8 +283,8 @@ fn a_false_negative_of_the_prefilter_is_reported_with_its_file() {
         unpack: None,
         deadline: None,
     };
-    let file = ListedFile { path: dir.path().join("bad"), size: 0 };
-    let list = |put: &mut dyn FnMut(ListedFile) -> bool| assert!((0..4096).all(|_| put(file.clone())));
+    let file = ListedFile::at_path(dir.path().join("bad"), 0);
+    let list = |queue: &Queue| assert!((0..4096).all(|_| queue.put(file.clone())));
     let mut warnings = Vec::new();
     local_scan::scan::<local_scan::Error>(
         &plan,

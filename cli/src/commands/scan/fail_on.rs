@@ -34,8 +34,9 @@ impl FailOn {
     /// Fails if the receipt meets one of the `--fail-on` conditions.
     pub(super) fn check(&self, receipt: &Receipt) -> Result<()> {
         let Receipt { matched, clean, partly_scanned, prefilter_false_negatives, findings, not_listed, .. } = receipt;
-        // Filtered files were excluded on purpose, and vanished files no longer exist, so neither counts.
-        let skipped = not_listed.symlinks + not_listed.special + not_listed.unreadable;
+        // Filtered files were excluded on purpose, and vanished files no longer exist, so neither counts. Folder
+        // placeholders have no content.
+        let skipped = not_listed.symlinks + (not_listed.special - receipt.placeholders) + not_listed.unreadable;
         let unscanned = receipt.done() - matched - clean + partly_scanned + skipped;
         if self.has(Condition::Findings) && *findings > 0 {
             Err(failed(EXIT_FINDINGS, &plural(*findings, "finding")))

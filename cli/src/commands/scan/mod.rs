@@ -1,6 +1,7 @@
 //! `dragnet scan`: scans files once, locally or on a cluster.
 
 mod archives;
+mod buckets;
 mod fail_on;
 mod on_cluster;
 mod receipt;
@@ -8,7 +9,7 @@ mod reporter;
 mod selection;
 
 use std::{
-    fs,
+    fs, io,
     num::NonZeroUsize,
     os::unix::ffi::OsStrExt as _,
     path::{Path, PathBuf},
@@ -18,12 +19,13 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use findings::{Finding, Match};
-use local_scan::{FileReport, ListedFile, Outcome, ScanFailure, ScanPlan};
+use local_scan::{FileReport, Outcome, Queue, ScanFailure, ScanPlan};
 use scanner::wire::{HashPolicy, Hit, PatternMatch, RuleFailure, Settings, metadata_as_json};
 use types::{ArchiveReport, Digest, Name, Skipped};
 
 use self::{
     archives::ArchiveArgs,
+    buckets::{Buckets, ObjectUrl},
     fail_on::FailOn,
     receipt::{Receipt, Unscanned},
     reporter::Reporter,
@@ -50,6 +52,10 @@ hangs a scanner does not affect the others. No dataset is queried. With --json, 
 as `dragnet findings --json` prints it, and the last line is the receipt. With --format csv, ocsf, ecs or sarif, the \
 receipt goes to standard error.
 
+A URL names one object or all objects under a prefix, in Amazon S3 (s3://), Google Cloud Storage (gs://) or Azure Blob \
+Storage (az://). Credentials come from the provider's environment variables, such as AWS_ACCESS_KEY_ID, or from the \
+machine's identity.
+
 A completed scan exits with 0 even if it has findings. In scripts and CI, use --fail-on to get a nonzero exit code.
 
 With --on-cluster, a worker scans each file immediately with the cluster's rulesets. Nothing is stored. With \
@@ -58,6 +64,7 @@ With --on-cluster, a worker scans each file immediately with the cluster's rules
 Examples:
   dragnet scan ~/Downloads
   dragnet scan --rules my-rules/ /usr/bin
+  dragnet scan --rules my-rules/ s3://samples/incoming
   dragnet scan --rules php.yar --matches /var/www upload.zip
   dragnet scan --rules downloaded/ --skip-invalid --define environment=production /srv
   dragnet scan --rules my-rules/ /usr/bin --json | jq -r '.path // empty'
@@ -72,8 +79,8 @@ pub struct Args {
     rules: Option<PathBuf>,
     #[command(flatten)]
     options: Options,
-    /// Files and directories to scan
-    #[arg(value_name = "FILE|DIR", required = true)]
+    /// Files, directories, and URLs of objects or prefixes to scan
+    #[arg(value_name = "FILE|DIR|URL", required = true)]
     targets: Vec<PathBuf>,
     #[command(flatten)]
     selection: Selection,
@@ -117,12 +124,19 @@ pub async fn run(mut args: Args, ctx: &mut Context) -> Result<()> {
 fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
     let Args { rules, options, targets, selection, threads, timeout, no_prefilter, .. } = args;
     let rules = rules.as_deref();
-    let mut listed = Vec::new();
+    let (mut listed, mut urls) = (Vec::new(), Vec::new());
     for target in targets {
+        if let Some(url) = ObjectUrl::parse(target) {
+            urls.push(url?);
+            continue;
+        }
         let metadata = fs::metadata(target).with_context(|| format!("cannot access {}", target.display()))?;
         listed.push((target.as_path(), metadata));
     }
     let unpack = args.archives.unpack()?;
+    let scanners = threads.map_or_else(local_scan::cores, NonZeroUsize::get);
+    // Start before compiling the rules, so that the first objects are ready for the scanners.
+    let mut buckets = (!urls.is_empty()).then(|| Buckets::start(urls, selection, scanners)).transpose()?;
     let (name, (_, program)) = match rules {
         Some(path) => (super::rules::default_name(path).ok(), compile_with_program(path, options, out.is_json())?),
         None => {
@@ -135,7 +149,7 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
     let name = name.map_or_else(|| "rules".to_owned(), |name: types::Name| name.to_string());
     let plan = ScanPlan {
         units: program.units.into(),
-        scanners: threads.map_or_else(local_scan::cores, NonZeroUsize::get),
+        scanners,
         launcher: local_scan::launcher(
             *timeout,
             Settings { rules_are_checked: true, ..Settings::default() },
@@ -145,6 +159,7 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
         unpack,
         deadline: None,
     };
+    let corpus_url = buckets.as_ref().map_or(Ok(None), Buckets::wait_until_open)?;
     let interrupt = Interrupt::listen()?;
     let mut interrupted = None;
     let is_cancelled = || {
@@ -154,10 +169,14 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
     let mut reporter = Reporter::new(out, args);
     let (error_sender, dir_errors) = channel();
     let mut skipped = Skipped::default();
-    let list = |put: &mut dyn FnMut(ListedFile) -> bool| {
-        skipped = selection.list(&listed, put, &|dir, error| {
+    let list = |queue: &Queue| {
+        let unreadable = |dir: &Path, error: &io::Error| {
             let _ = error_sender.send((dir.to_owned(), error.to_string()));
-        });
+        };
+        skipped = selection.list(&listed, &mut |file| queue.put(file), &unreadable);
+        if let Some(buckets) = &mut buckets {
+            buckets.list(queue, &mut skipped, &unreadable);
+        }
     };
     local_scan::scan(&plan, list, is_cancelled, |report, listed| {
         reporter.unreadable_dirs(&dir_errors);
@@ -209,7 +228,11 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
     std::mem::forget(plan);
     reporter.unreadable_dirs(&dir_errors);
     reporter.receipt.not_listed = skipped;
-    let mut next = hunt_hint(rules, options, targets, selection);
+    if let Some(buckets) = buckets {
+        buckets.finish(&mut reporter.receipt);
+    }
+    let dir = listed.iter().find(|(_, metadata)| metadata.is_dir()).and_then(|(dir, _)| fs::canonicalize(dir).ok());
+    let mut next = hunt_hint(rules, options, dir.or(corpus_url.map(PathBuf::from)), selection);
     if rules.is_none() && reporter.receipt.findings == 0 {
         next.insert_str(0, "to see example findings: dragnet scan /usr/bin\n");
     }
@@ -262,11 +285,10 @@ fn escaped(path: &Path) -> String {
 }
 
 /// Returns a hint with the commands that turn this one-time scan into a continuous hunt, with the same rules and
-/// directory.
-fn hunt_hint(rules: Option<&Path>, options: &Options, targets: &[PathBuf], selection: &Selection) -> String {
+/// directory or URL.
+fn hunt_hint(rules: Option<&Path>, options: &Options, dir: Option<PathBuf>, selection: &Selection) -> String {
     let word =
         |path: PathBuf, otherwise: &str| path.to_str().and_then(shell_quote).unwrap_or_else(|| otherwise.to_owned());
-    let dir = targets.iter().find(|target| target.is_dir()).and_then(|target| fs::canonicalize(target).ok());
     let dir = dir.map_or_else(|| "DIR".to_owned(), |dir| word(dir, "DIR"));
     let (first, rules) = match rules {
         Some(rules) => ("", word(rules.to_owned(), "RULES")),

@@ -22,7 +22,7 @@ use scanner::content;
 use tonic::Code;
 use types::{ArchiveReport, Digest, Exception, FileOrdinal};
 
-use super::{Args, Context, Reporter, UNREADABLE, Unscanned, escaped};
+use super::{Args, Context, Reporter, UNREADABLE, Unscanned, buckets::ObjectUrl, escaped};
 use crate::{render::plural, report::UsageError, signals::Interrupt};
 
 const FILE_SCHEME: &[u8] = b"file://";
@@ -124,6 +124,9 @@ fn rejection_outcome(error: &client::Error, upload_bytes: Option<u64>) -> Option
 }
 
 fn check_uploadable(path: &Path) -> Result<()> {
+    if ObjectUrl::parse(path).is_some() {
+        bail!("cannot upload {}; omit --on-cluster, or add --stored if the object is in a corpus", escaped(path));
+    }
     // Check before opening, because opening a FIFO blocks until it has a writer.
     let metadata = fs::metadata(path).with_context(|| format!("cannot read {}", path.display()))?;
     if metadata.is_dir() {

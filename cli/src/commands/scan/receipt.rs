@@ -1,7 +1,11 @@
 //! The receipt of `dragnet scan`, which counts every listed file under one outcome.
 
+use std::fmt;
+
 use serde::Serialize;
 use types::{ArchiveTotals, Exception, Skipped};
+
+use crate::render::receipt::bucket_reads;
 
 /// The outcome counts of a scan, as `--json` prints them.
 #[derive(Debug, Default, Serialize)]
@@ -29,7 +33,26 @@ pub(super) struct Receipt {
     pub(super) archives: ArchiveTotals,
     pub(super) not_listed: Skipped,
     pub(super) folders_unreadable: u64,
+    /// Number of folder placeholders in buckets. They are included in `not_listed.special`.
+    #[serde(skip)]
+    pub(super) placeholders: u64,
+    /// `None` if no bucket was scanned.
+    #[serde(flatten)]
+    pub(super) downloads: Option<Downloads>,
     pub(super) elapsed_ms: u64,
+}
+
+/// The download requests that a scan sent to buckets, including retries, and the bytes that it received.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(super) struct Downloads {
+    pub(super) bucket_requests: u64,
+    pub(super) bucket_bytes: u64,
+}
+
+impl fmt::Display for Downloads {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&bucket_reads(self.bucket_requests, self.bucket_bytes))
+    }
 }
 
 /// The reason why a file is neither matched nor clean. If several reasons apply, the file is counted under the variant

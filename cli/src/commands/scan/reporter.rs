@@ -107,6 +107,7 @@ impl<'a> Reporter<'a> {
             ScanFailure::Engine(reason) => (Unscanned::Crashed, reason.clone()),
             ScanFailure::Unreadable => (Unscanned::Unreadable, UNREADABLE.to_owned()),
             ScanFailure::NotOpened(error) => (Unscanned::Unreadable, error.to_string()),
+            ScanFailure::Unavailable(exception, reason) => ((*exception).into(), reason.clone()),
         };
         self.unscanned(path, outcome, &reason);
     }
@@ -186,6 +187,9 @@ impl<'a> Reporter<'a> {
             export.warning("not_listed", &format!("not listed: {not_listed}"));
             line = format!("{line}; not listed: {not_listed}");
         }
+        if let Some(downloads) = receipt.downloads {
+            line = format!("{line}; bucket: {downloads}");
+        }
         export.finish(!receipt.interrupted, Some(serde_json::to_value(receipt)?), self.out)?;
         self.out.flush()?;
         notify(line);
@@ -216,6 +220,9 @@ impl<'a> Reporter<'a> {
             self.out.line(format!("nothing was found{so_far}"))?;
         }
         self.out.line(format!("\n  bytes    {} in {}, {}", bytes(scanned), elapsed(time), rate(scanned, time)))?;
+        if let Some(downloads) = self.receipt.downloads {
+            self.out.line(format!("  bucket   {downloads}"))?;
+        }
         let mut terms: Vec<_> = self.receipt.terms().collect();
         if interrupted {
             terms.push((self.receipt.not_scanned, "not scanned"));
@@ -238,7 +245,8 @@ impl<'a> Reporter<'a> {
         match (interrupted, self.listed.is_complete) {
             (false, _) => self.out.line(format!("\n{hint}")),
             (true, false) => {
-                self.out.line("  not listed: the remaining files, because the directory walk was interrupted")
+                let listing = if self.receipt.downloads.is_some() { "listing" } else { "directory walk" };
+                self.out.line(format!("  not listed: the remaining files, because the {listing} was interrupted"))
             }
             (true, true) => Ok(()),
         }

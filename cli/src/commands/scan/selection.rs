@@ -1,12 +1,17 @@
-//! Selects the files to scan with `--include` and `--exclude`, and counts skipped entries.
+//! Selects the files to scan by name and size, and counts skipped entries.
 
-use std::{fs::Metadata, io, os::unix::ffi::OsStrExt as _, path::Path};
+use std::{
+    fs::Metadata,
+    io,
+    os::unix::ffi::OsStrExt as _,
+    path::{Path, PathBuf},
+};
 
 use corpus::GlobFilter;
 use local_scan::{ListedFile, SkipReason, Walk};
-use types::Skipped;
+use types::{Exception, Skipped};
 
-use crate::render::shell_quote;
+use crate::render::{bytes, shell_quote};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Selection {
@@ -17,6 +22,10 @@ pub(super) struct Selection {
     /// Skip files that match a pattern such as 'rules/**', even if they also match --include. May be repeated
     #[arg(long, value_name = "PATTERN", value_parser = pattern, conflicts_with = "stored")]
     exclude: Vec<String>,
+    /// Size limit. Larger files are not scanned and are reported as too_large [default: 512MiB for objects in buckets,
+    /// none for local files]
+    #[arg(long, value_name = "SIZE", value_parser = types::parse::positive_size, conflicts_with = "on_cluster")]
+    pub(super) max_file_size: Option<u64>,
 }
 
 /// Rejects patterns that can match no path.
@@ -32,9 +41,13 @@ fn pattern(text: &str) -> Result<String, String> {
 }
 
 impl Selection {
+    pub(super) fn patterns(&self) -> GlobFilter {
+        GlobFilter::new(&self.include, &self.exclude)
+    }
+
     /// Returns whether a file that was named on the command line is selected.
     pub(super) fn has_file(&self, path: &Path) -> bool {
-        GlobFilter::new(&self.include, &self.exclude).matches(path.file_name().unwrap_or_default().as_bytes())
+        self.patterns().matches(path.file_name().unwrap_or_default().as_bytes())
     }
 
     /// Passes the selected files of all targets to the callback `put`, until the callback returns `false`. Each
@@ -46,7 +59,7 @@ impl Selection {
         put: &mut dyn FnMut(ListedFile) -> bool,
         unreadable: &dyn Fn(&Path, &io::Error),
     ) -> Skipped {
-        let patterns = GlobFilter::new(&self.include, &self.exclude);
+        let patterns = self.patterns();
         // A pattern that ends in `**` and matches `dir/` matches everything in that directory.
         let trees: Vec<_> = self.exclude.iter().filter(|pattern| pattern.ends_with("**")).cloned().collect();
         let trees = GlobFilter::new(&[], &trees);
@@ -54,7 +67,7 @@ impl Selection {
         for (target, metadata) in targets {
             let mut offer = |file, is_selected: bool| {
                 excluded_files += u64::from(!is_selected);
-                !is_selected || put(file)
+                !is_selected || put(self.apply_size_limit(file))
             };
             let wants_more = if metadata.is_dir() {
                 let mut each = |file: ListedFile| {
@@ -86,7 +99,7 @@ impl Selection {
                 };
                 Walk { recursive: true, follow_links: false }.visit(target, &mut each, &mut skip)
             } else {
-                offer(ListedFile { path: target.to_path_buf(), size: metadata.len() }, self.has_file(target))
+                offer(ListedFile::at_path(target.to_path_buf(), metadata.len()), self.has_file(target))
             };
             if !wants_more {
                 break;
@@ -94,6 +107,13 @@ impl Selection {
         }
         skipped.filtered += excluded_files;
         skipped
+    }
+
+    fn apply_size_limit(&self, file: ListedFile) -> ListedFile {
+        match self.max_file_size {
+            Some(max_bytes) if file.size > max_bytes => too_large(file.path, max_bytes),
+            _ => file,
+        }
     }
 
     /// Returns the options as shell words, each after a space.
@@ -104,6 +124,12 @@ impl Selection {
             .map(|(option, pattern)| [" ", option, " ", shell_quote(pattern).as_deref().unwrap_or("PATTERN")].concat());
         words.collect()
     }
+}
+
+/// Returns the entry for a file that exceeds the size limit.
+pub(super) fn too_large(path: PathBuf, max_bytes: u64) -> ListedFile {
+    let reason = format!("it is larger than {}; raise --max-file-size", bytes(max_bytes));
+    ListedFile::unavailable(path, Exception::TooLarge, reason)
 }
 
 /// Returns `path` relative to `dir`. `path` must start with `dir` and exactly one slash, as paths from the directory

@@ -1,0 +1,115 @@
+//! Scans of a scripted bucket: other clouds, failures, limits and interruption.
+
+use std::{
+    io::{BufRead as _, BufReader},
+    process::Stdio,
+    thread,
+};
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+
+use super::{
+    MARKER, counts,
+    fake::{Response, serve},
+    parse,
+};
+use crate::cluster::{PROGRAM, stderr, stdout};
+
+#[test]
+fn scans_google_and_azure() {
+    let fixture = serve(|target| match target {
+        "/samples/in/a%20b" => Response::ok(MARKER),
+        _ if target.contains("comp=list") => Response::azure_listing("in/a b", MARKER.len()),
+        _ if target.contains("list-type=2") => Response::listing(&[("in/a b", MARKER.len())], false),
+        _ => Response::error(404, "NoSuchKey"),
+    });
+    let output = fixture.scan(&["--json", "gs://samples/in/", "az://samples@acme.blob.core.windows.net/in"]);
+    let expected = ["az://samples@acme.blob.core.windows.net/in/a b", "gs://samples/in/a b"];
+    assert_eq!(parse(&output).0, expected, "{output:?}");
+}
+
+#[test]
+fn replaced_objects_are_scanned_and_failures_are_never_clean() {
+    let fixture = serve(|target| match target {
+        "/samples/in/clean" => Response::ok("plain"),
+        "/samples/in/replaced" => Response::replaced(MARKER),
+        "/samples/in/grown" => Response::replaced(&MARKER.repeat(100)),
+        "/samples/in/archived" => Response::error(403, "InvalidObjectState"),
+        "/samples/in/denied" => Response::error(403, "AccessDenied"),
+        _ if target.contains("continuation-token") => Response::error(400, "ExpiredToken"),
+        _ if target.contains("list-type=2") => {
+            let keys =
+                ["in/../a", "in/archived", "in/clean", "in/deleted\u{202e}", "in/denied", "in/grown", "in/replaced"];
+            Response::listing(&keys.map(|key| (key, "plain".len())), true)
+        }
+        _ => Response::error(404, "NoSuchKey"),
+    });
+    let output = fixture.scan(&["--json", "--max-file-size=1KiB", "--fail-on=unscanned", "s3://samples/in/"]);
+    let (paths, receipt) = parse(&output);
+    assert_eq!(paths, ["s3://samples/in/replaced"], "{output:?}");
+    let fields = ["files", "clean", "unreadable", "gone", "too_large", "folders_unreadable"];
+    assert_eq!((counts(&receipt, fields), output.status.code()), ([7, 1, 3, 1, 1, 1], Some(4)), "{output:?}");
+    for warning in [
+        "s3://samples/in/archived: the object is archived",
+        "s3://samples/in/denied: access to the object is denied",
+        "s3://samples/in/deleted\\xe2\\x80\\xae: it was deleted",
+        "failed to list all of directory s3://samples/in/: ",
+    ] {
+        assert!(stderr(&output).contains(warning), "{warning}: {output:?}");
+    }
+}
+
+#[test]
+fn object_needs_no_permission_to_list() {
+    let fixture = serve(|target| match target {
+        "/samples/a" => Response::ok(MARKER),
+        _ => Response::error(403, "AccessDenied"),
+    });
+    assert_eq!(parse(&fixture.scan(&["--json", "s3://samples/a"])).0, ["s3://samples/a"]);
+}
+
+#[test]
+fn missing_credentials_and_redirects_say_what_to_set() {
+    let mut fixture = serve(|target| match target {
+        "/latest/api/token" => Response::error(404, "NotFound"),
+        _ => Response::error(301, "PermanentRedirect"),
+    });
+    assert!(stderr(&fixture.scan(&["s3://samples/in"])).contains("set AWS_REGION"));
+    // The client then asks the metadata service, which is the same server.
+    fixture.variables.retain(|(name, _)| !name.contains("ACCESS_KEY"));
+    let output = fixture.scan(&["s3://samples/in"]);
+    assert_eq!((output.status.code(), stdout(&output).as_str()), (Some(1), ""));
+    assert!(stderr(&output).contains("no credentials were found; set AWS_ACCESS_KEY_ID"), "{output:?}");
+}
+
+/// There are more objects than descriptors, so the scan ends only if scanned objects make room for the others.
+#[test]
+fn open_files_are_bounded() {
+    let fixture = serve(|target| match target.contains("list-type=2") {
+        true => Response::listing(&(0..600).map(|number| (number.to_string(), 5)).collect::<Vec<_>>(), false),
+        false => Response::ok("plain"),
+    });
+    let script = "ulimit -n 512 && exec \"$0\" scan --json --threads 1 --no-cache --rules rules.yar s3://samples";
+    let output = fixture.command("sh").args(["-c", script, PROGRAM]).output().unwrap();
+    assert_eq!(counts(&parse(&output).1, ["files", "clean"]), [600, 600], "{output:?}");
+}
+
+#[test]
+fn stalled_download_delays_neither_other_objects_nor_ctrl_c() {
+    let fixture = serve(|target| match target {
+        "/samples/a-stalled" => loop {
+            thread::park();
+        },
+        "/samples/b" => Response::ok(MARKER),
+        _ => Response::listing(&[("a-stalled", 1), ("b", MARKER.len())], false),
+    });
+    let mut command = fixture.scan_command(&["--json", "s3://samples"]);
+    let mut scan = command.env("AWS_READ_TIMEOUT", "1h").stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(scan.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert!(lines.next().unwrap().contains("s3://samples/b"));
+    kill_process(Pid::from_raw(scan.id().cast_signed()).unwrap(), Signal::INT).unwrap();
+    let last: Value = serde_json::from_str(&lines.next().unwrap()).unwrap();
+    assert_eq!((&last["receipt"]["interrupted"], scan.wait().unwrap().code()), (&true.into(), Some(130)));
+    assert_eq!(counts(&last["receipt"], ["matched", "clean"]), [1, 0]);
+}

@@ -165,6 +165,29 @@ impl Store {
         }
     }
 
+    /// Reads the first `max_bytes` of an object, which must be at least 1, and returns them with the object's size.
+    /// Takes one request. Returns `None` if the object does not exist.
+    pub async fn get_start(&self, key: &str, max_bytes: u64) -> Result<Option<(Bytes, u64)>, Error> {
+        let to_error = |source| Error::Get { key: key.to_owned(), source: Box::new(source) };
+        let path = parse_key(key).map_err(to_error)?;
+        let options = object_store::GetOptions { range: Some((0..max_bytes).into()), ..Default::default() };
+        match self.inner.objects.get_opts(&path, options).await {
+            Ok(found) => {
+                let size = found.meta.size;
+                Ok(Some((found.bytes().await.map_err(to_error)?, size)))
+            }
+            Err(object_store::Error::NotFound { .. }) => self.ensure_marker().await.map(|()| None),
+            Err(source) => {
+                // An empty object has no valid range.
+                let may_be_empty = self.is_local() || crate::error::code(&source).as_deref() == Some("InvalidRange");
+                if may_be_empty && matches!(self.size(key).await, Ok(Some(0))) {
+                    return Ok(Some((Bytes::new(), 0)));
+                }
+                Err(to_error(source))
+            }
+        }
+    }
+
     /// Returns an object's size in bytes, or `None` if it does not exist.
     pub async fn size(&self, key: &str) -> Result<Option<u64>, Error> {
         let to_error = |source| Error::Get { key: key.to_owned(), source: Box::new(source) };

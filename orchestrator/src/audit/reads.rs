@@ -53,11 +53,14 @@ const LISTINGS: [&str; 2] = ["Scan/ListFindings", "Tables/ReadTables"];
 pub(crate) struct ReadAudit {
     audit: Arc<AuditLog>,
     recent: RecentReads,
+    /// Striped locks that make concurrent reads wait for the record of the first, instead of each writing its own.
+    /// Indexed by the cache key.
+    recording: [tokio::sync::Mutex<()>; 16],
 }
 
 impl ReadAudit {
     pub(crate) fn new(audit: Arc<AuditLog>) -> Self {
-        Self { audit, recent: RecentReads::default() }
+        Self { audit, recent: RecentReads::default(), recording: Default::default() }
     }
 
     /// Audits a read of findings. Must be called before any data is returned.
@@ -106,6 +109,10 @@ impl ReadAudit {
     }
 
     async fn record_once(&self, key: Digest, action: AuditAction, tenant: &str, about: String) -> Result<(), Status> {
+        if self.recent.is_recent(key) {
+            return Ok(());
+        }
+        let _guard = self.recording[usize::from(key.as_bytes()[0]) % self.recording.len()].lock().await;
         if self.recent.is_recent(key) {
             return Ok(());
         }

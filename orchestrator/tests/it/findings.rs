@@ -110,6 +110,21 @@ async fn leader_streams_current_findings_in_chunks() {
 }
 
 #[tokio::test]
+async fn concurrent_reads_share_one_audit_record() {
+    let (cluster, _worker, _) = with_findings().await;
+    let mut client = ScanClient::new(protocol::client::channel(cluster.address(0)).unwrap());
+    let reads = (0..8).map(|_| {
+        let request = v1::ListFindingsRequest { ruleset: "one".to_owned(), ..v1::ListFindingsRequest::default() };
+        let mut client = client.clone();
+        async move { client.list_findings(request).await }
+    });
+    futures::future::try_join_all(reads).await.unwrap();
+    let records = client.list_audit(v1::ListAuditRequest::default()).await.unwrap().into_inner();
+    let records = records.filter_map(|record| Some(record.unwrap().about).filter(|it| it.contains("ruleset one, ")));
+    assert_eq!(records.collect::<Vec<_>>().await.len(), 1);
+}
+
+#[tokio::test]
 async fn leader_serves_only_current_findings_of_the_tenant() {
     let (cluster, _worker, objects) = with_findings().await;
     let valid = request_for(&objects[0]);

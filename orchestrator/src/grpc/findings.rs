@@ -2,27 +2,35 @@
 //! port-forward.
 //!
 //! The client identifies a hunt and segment, and the leader derives the key from its state. No other object can be read
-//! this way, and storage credentials never leave the leader. Each stream buffers one chunk, and fetches the next only
-//! after the client has consumed it.
+//! this way, and storage credentials never leave the leader. Each stream buffers one range of the object, and fetches
+//! the next only after the client has consumed it.
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::{Stream, stream};
 use protocol::{ConvertError, client, v1};
 use scheduling::State;
 use store::Store;
-use tokio::{sync::Semaphore, time::timeout};
+use tokio::{
+    sync::{Semaphore, SemaphorePermit},
+    time::timeout,
+};
 use tonic::Status;
 use types::{CorpusId, LeaseId, Name, RulesetId, RulesetKey, RulesetVersion, SegmentOrdinal};
 
 use super::{gate, lookup};
 
-/// Size of each streamed chunk of a findings object. Far below the gRPC message limit, but large enough to amortize the
-/// round trip to storage.
-const CHUNK_BYTES: u64 = 256 << 10;
-/// Maximum number of concurrent chunk reads for all clients. Bounds memory at 8 x 256 KiB and limits the leader's load.
-const MAX_CONCURRENT_READS: usize = 8;
+/// Size of each streamed chunk of a findings object, far below the gRPC message limit. Most objects fit in one.
+const CHUNK_BYTES: u32 = 256 << 10;
+/// Maximum size of one storage request, which amortizes its round trip.
+const RANGE_BYTES: u32 = 8 << 20;
+/// Maximum number of concurrent storage requests for all clients. Limits the leader's load.
+const MAX_CONCURRENT_READS: usize = 64;
 static READ_PERMITS: Semaphore = Semaphore::const_new(MAX_CONCURRENT_READS);
+/// The bytes that all streams together may hold in ranges that are larger than a chunk. While they are taken, streams
+/// read single chunks instead of waiting, so a stalled client cannot block the others.
+static RANGE_BUDGET: Semaphore = Semaphore::const_new(4 * RANGE_BYTES as usize);
 /// Timeout for one storage request. Healthy storage responds much sooner.
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -85,25 +93,56 @@ pub(super) async fn read(
     store: Store,
     key: String,
 ) -> Result<impl Stream<Item = Result<v1::ReadFindingsResponse, Status>> + Send, Status> {
-    let object_bytes = with_timeout(&key, store.size(&key)).await?;
+    let start = with_permit(&key, store.get_start(&key, CHUNK_BYTES.into())).await?;
     let missing = || Status::not_found(format!("the object {key} is missing from the object storage"));
-    let object_bytes = object_bytes.ok_or_else(missing)?;
-    Ok(stream::try_unfold(0, move |from| {
-        let (store, key) = (store.clone(), key.clone());
-        async move {
-            if from >= object_bytes {
+    let (unsent, object_bytes) = start.ok_or_else(missing)?;
+    let chunks = Chunks { store, key, object_bytes, fetched: unsent.len() as u64, unsent, reserved: None };
+    Ok(stream::try_unfold(chunks, Chunks::next))
+}
+
+/// The remaining chunks of an object.
+struct Chunks {
+    store: Store,
+    key: String,
+    object_bytes: u64,
+    /// Number of bytes read from storage so far.
+    fetched: u64,
+    /// The rest of the latest range.
+    unsent: Bytes,
+    /// That range's part of [`RANGE_BUDGET`].
+    reserved: Option<SemaphorePermit<'static>>,
+}
+
+impl Chunks {
+    async fn next(mut self) -> Result<Option<(v1::ReadFindingsResponse, Self)>, Status> {
+        if self.unsent.is_empty() {
+            if self.fetched >= self.object_bytes {
                 return Ok(None);
             }
-            let to = object_bytes.min(from + CHUNK_BYTES);
-            // The semaphore is never closed.
-            let _permit = READ_PERMITS.acquire().await.map_err(|error| Status::internal(error.to_string()))?;
-            let chunk = with_timeout(&key, store.get_range(&key, from..to)).await?;
-            if chunk.len() as u64 != to - from {
-                return Err(Status::data_loss(format!("the object {key} is truncated")));
-            }
-            Ok(Some((v1::ReadFindingsResponse { chunk: chunk.into(), object_bytes }, to)))
+            self.fetch_range().await?;
         }
-    }))
+        let chunk = self.unsent.split_to(self.unsent.len().min(CHUNK_BYTES as usize));
+        Ok(Some((v1::ReadFindingsResponse { chunk: chunk.into(), object_bytes: self.object_bytes }, self)))
+    }
+
+    async fn fetch_range(&mut self) -> Result<(), Status> {
+        let (key, from) = (&self.key, self.fetched);
+        let wanted = u32::try_from(self.object_bytes - from).unwrap_or(u32::MAX).min(RANGE_BYTES);
+        (self.unsent, self.reserved) = (Bytes::new(), None); // frees the previous range
+        self.reserved = RANGE_BUDGET.try_acquire_many(wanted).ok();
+        let length = if self.reserved.is_some() { wanted } else { wanted.min(CHUNK_BYTES) };
+        self.fetched += u64::from(length);
+        self.unsent = with_permit(key, self.store.get_range(key, from..self.fetched)).await?;
+        if self.unsent.len() != length as usize {
+            return Err(Status::data_loss(format!("the object {key} is truncated")));
+        }
+        Ok(())
+    }
+}
+
+async fn with_permit<T>(key: &str, reading: impl Future<Output = Result<T, store::Error>>) -> Result<T, Status> {
+    let _permit = READ_PERMITS.acquire().await; // the semaphore is never closed
+    with_timeout(key, reading).await
 }
 
 pub(super) async fn with_timeout<T>(
@@ -118,4 +157,38 @@ pub(super) async fn with_timeout<T>(
         tracing::warn!(%error, key, "failed to read an object for a client");
         if error.is_retryable() { client::failing(reason) } else { Status::permission_denied(reason) }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::TryStreamExt as _;
+    use testbucket::Bucket;
+
+    use super::*;
+
+    async fn content(store: Store, key: &str) -> Vec<u8> {
+        let chunks = read(store, key.to_owned()).await.unwrap();
+        chunks.map_ok(|message| message.chunk).try_concat().await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn small_object_takes_one_request_and_a_larger_one_two() {
+        let dir = tempfile::tempdir().unwrap();
+        let bucket = Bucket::new(dir.path());
+        for (bytes, requests) in [(1, 1), (CHUNK_BYTES, 1), (4 * CHUNK_BYTES + 1, 2)] {
+            let expected: Vec<u8> = (0..=250).cycle().take(bytes as usize).collect();
+            std::fs::write(dir.path().join("object"), &expected).unwrap();
+            let before = bucket.reads();
+            assert!(content(bucket.store(), "object").await == expected);
+            assert_eq!(bucket.reads() - before, requests, "{bytes} bytes");
+        }
+    }
+
+    #[tokio::test]
+    async fn empty_object_has_no_chunks() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("object"), "").unwrap();
+        let store = Store::open(&format!("file://{}", dir.path().display())).unwrap();
+        assert_eq!(content(store, "object").await, b"");
+    }
 }

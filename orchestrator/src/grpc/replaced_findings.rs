@@ -1,11 +1,11 @@
 //! Lists the findings objects of earlier ruleset versions, in which clients look up findings that no longer exist.
 //!
-//! The state knows only the current objects, so the others are listed from object storage. One version of one hunt is
-//! listed at a time, as the client consumes the stream.
+//! The state knows only the current objects, so the others are listed from object storage. A few hunts are listed at a
+//! time, as the client consumes the stream.
 
 use std::{cmp::Reverse, sync::Arc};
 
-use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, future::join_all, stream};
 use protocol::v1;
 use scheduling::State;
 use store::{Store, keys};
@@ -13,6 +13,9 @@ use tonic::Status;
 use types::{CorpusId, RulesetId, RulesetVersion};
 
 use super::{findings, views::HuntFilter};
+
+/// Number of hunts that are listed at once.
+const CONCURRENT_LISTINGS: usize = 8;
 
 /// A hunt of a ruleset version that is not the current one.
 type EarlierHunt = ((CorpusId, RulesetId), RulesetVersion);
@@ -33,7 +36,10 @@ pub(super) fn list(
     hunts.sort_unstable_by_key(|(order, _)| *order);
     let state = Arc::new(state);
     stream::iter(hunts)
-        .then(move |(_, hunt)| objects_of(state.clone(), store.clone(), hunt))
+        .map(move |(_, hunt)| objects_of(state.clone(), store.clone(), hunt))
+        .chunks(CONCURRENT_LISTINGS)
+        .then(join_all)
+        .flat_map(stream::iter)
         .map_ok(|objects| stream::iter(objects).map(Ok))
         .try_flatten()
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use futures::{
     StreamExt as _, TryStreamExt as _,
+    future::try_join,
     stream::{self, BoxStream},
 };
 use protocol::v1;
@@ -64,13 +65,13 @@ pub(super) async fn read(
     version: StoredVersion,
 ) -> Result<BoxStream<'static, Result<v1::ReadRulesetResponse, Status>>, Status> {
     let StoredVersion { number, digest, units } = version;
-    let costs = findings::with_timeout(keys::UNIT_COSTS, store.get_optional(keys::UNIT_COSTS)).await?;
+    let costs = Box::pin(findings::with_timeout(keys::UNIT_COSTS, store.get_optional(keys::UNIT_COSTS)));
+    let (costs, chunks) = try_join(costs, Box::pin(findings::read(store.clone(), keys::ruleset(&digest)))).await?;
     let first = v1::ReadRulesetResponse {
         version: Some(v1::VersionRef { number: number.0, digest: digest.as_bytes().to_vec() }),
         costs: costs.map(|costs| costs_of(&units, &costs)).unwrap_or_default(),
         ..v1::ReadRulesetResponse::default()
     };
-    let chunks = findings::read(store.clone(), keys::ruleset(&digest)).await?;
     let chunks = chunks.map_ok(|v1::ReadFindingsResponse { chunk, object_bytes }| v1::ReadRulesetResponse {
         chunk,
         object_bytes,

@@ -1,20 +1,20 @@
 //! The `Receipts` service, which lists the files that were not fully scanned (exceptions). The exceptions come from the
 //! replicated state, and their file names and rule failures come from object storage.
 //!
-//! Only the names of affected files leave the leader, never a whole manifest. A stream reads one segment at a time. If
-//! an object cannot be read, the error is reported for that segment and the stream continues.
+//! Only the names of affected files leave the leader, never a whole manifest. A stream reads one batch of segments at a
+//! time. If an object cannot be read, the error is reported for that segment and the stream continues.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use auth::identity::Role;
 use corpus::Manifest;
 use findings::RuleFailureRecord;
-use futures::{Stream, StreamExt as _, stream};
+use futures::{Stream, StreamExt as _, future::join_all, stream};
 use protocol::v1::{self, receipts_server};
 use scheduling::State;
 use store::{Store, keys};
@@ -31,8 +31,13 @@ use crate::{auth::admit, node::Node};
 /// Maximum size of one segment's list of rule failures (gaps), about 150,000 entries. A longer list is truncated and
 /// reported as incomplete.
 const MAX_GAP_BYTES: u64 = 32 << 20;
-/// Allows 2 concurrent segment reads across all callers. Each read decodes at most 32 MiB of rule failures.
-static READ_PERMITS: Semaphore = Semaphore::const_new(2);
+/// Maximum number of segments that a stream reads at once. A batch also ends once its lists of rule failures reach
+/// `BATCH_GAP_BYTES`.
+const BATCH_SEGMENTS: usize = 32;
+const BATCH_GAP_BYTES: u64 = 4 << 20;
+/// The MiB that all callers together may read at once: 2 of the largest lists of rule failures, or 64 smaller objects.
+/// A manifest counts as 1 MiB.
+static READ_BUDGET: Semaphore = Semaphore::const_new(64);
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout for listing a hunt's objects. It is long, because a hunt has one object per segment and the storage lists
 /// only 1,000 per request.
@@ -65,16 +70,7 @@ impl receipts_server::Receipts for Service {
         }
         results.sort_unstable_by_key(|&(corpus, segment, ruleset)| (corpus, ruleset, segment));
         results.dedup();
-        let reader = Reader { store: self.0.storage.store.clone(), with_gaps, listings: BTreeMap::new(), outage: None };
-        let segments =
-            stream::unfold((reader, state, results.into_iter()), |(mut reader, state, mut results)| async move {
-                loop {
-                    let result_id = results.next()?;
-                    if let Some(message) = reader.segment(&state, result_id).await {
-                        return Some((message, (reader, state, results)));
-                    }
-                }
-            });
+        let segments = Reader::new(self.0.storage.store.clone(), with_gaps).into_stream(state, results);
         let first = v1::ReadExceptionsResponse { gaps_withheld, ..v1::ReadExceptionsResponse::default() };
         let messages = stream::iter([first]).chain(segments).map(Ok);
         // End with an error on shutdown, so that the client does not mistake a truncated list for a complete one.
@@ -95,6 +91,19 @@ struct Listing {
     gaps: BTreeMap<u32, BTreeMap<LeaseId, u64>>,
 }
 
+/// A stored list of rule failures.
+struct GapList {
+    key: String,
+    bytes: u64,
+}
+
+/// A segment that may have files that were not fully scanned.
+struct Candidate {
+    result_id: ResultId,
+    segment: v1::SegmentExceptions,
+    gap_list: Result<Option<GapList>, String>,
+}
+
 struct Reader {
     store: Store,
     with_gaps: bool,
@@ -102,18 +111,60 @@ struct Reader {
     listings: BTreeMap<String, Listing>,
     /// The error from a storage outage. Once it is set, later segments fail immediately instead of each waiting for a
     /// timeout.
-    outage: Option<String>,
+    outage: OnceLock<String>,
 }
 
 impl Reader {
+    fn new(store: Store, with_gaps: bool) -> Self {
+        Self { store, with_gaps, listings: BTreeMap::new(), outage: OnceLock::new() }
+    }
+
+    /// Streams the details of `results`, in order. Each batch is read completely before any of it is sent, so a slow
+    /// client holds no part of [`READ_BUDGET`].
+    fn into_stream(
+        self,
+        state: State,
+        results: Vec<ResultId>,
+    ) -> impl Stream<Item = v1::ReadExceptionsResponse> + Send {
+        let batches =
+            stream::unfold((self, state, results.into_iter()), |(mut reader, state, mut results)| async move {
+                let mut reads = Vec::new();
+                for candidate in reader.next_batch(&state, &mut results).await {
+                    reads.push(Box::pin(reader.segment(&state, candidate)));
+                }
+                let messages = join_all(reads).await;
+                (!messages.is_empty()).then_some((messages, (reader, state, results)))
+            });
+        batches.flat_map(|messages| stream::iter(messages.into_iter().flatten()))
+    }
+
+    /// Takes the next segments that have something to read or report. Returns none at the end of `results`.
+    async fn next_batch(&mut self, state: &State, results: &mut std::vec::IntoIter<ResultId>) -> Vec<Candidate> {
+        let (mut batch, mut gap_bytes) = (Vec::new(), 0);
+        while batch.len() < BATCH_SEGMENTS && gap_bytes < BATCH_GAP_BYTES {
+            let Some(result_id) = results.next() else { break };
+            let Some(segment) = views::exceptions(state, self.store.url(), result_id, self.with_gaps) else { continue };
+            let gap_list = if self.with_gaps { self.find_gap_list(state, result_id).await } else { Ok(None) };
+            match &gap_list {
+                Ok(Some(list)) => gap_bytes += list.bytes,
+                Ok(None) if segment.files.is_empty() && segment.archives.is_empty() => continue,
+                Ok(None) | Err(_) => {}
+            }
+            batch.push(Candidate { result_id, segment, gap_list });
+        }
+        batch
+    }
+
     /// Returns details about the files in a segment that were not fully scanned. Returns `None` if there are no such
     /// files.
-    async fn segment(&mut self, state: &State, result_id: ResultId) -> Option<v1::ReadExceptionsResponse> {
-        let segment = views::exceptions(state, self.store.url(), result_id, self.with_gaps)?;
+    async fn segment(&self, state: &State, candidate: Candidate) -> Option<v1::ReadExceptionsResponse> {
+        let Candidate { result_id, segment, gap_list } = candidate;
         let mut message = v1::ReadExceptionsResponse::default();
         let mut errors = BTreeSet::new();
-        if self.with_gaps {
-            errors.extend(self.add_gaps(state, result_id, &mut message.gaps).await.err());
+        match gap_list {
+            Ok(Some(list)) => errors.extend(self.add_gaps(list, &mut message.gaps).await.err()),
+            Ok(None) => {}
+            Err(error) => errors.extend([error]),
         }
         let excepted: BTreeSet<u32> = segment.files.iter().map(|excepted| excepted.file).collect();
         let corpus = state.corpus(result_id.0)?;
@@ -131,7 +182,7 @@ impl Reader {
                 }
                 // The manifest was lost and a listing has replaced the segment. The file names cannot be recovered, so
                 // report no error.
-                Err(_) if corpus.is_all_gone(result_id.1) && self.outage.is_none() => {}
+                Err(_) if corpus.is_all_gone(result_id.1) && self.outage.get().is_none() => {}
                 Err(error) => errors.extend([error]),
             }
         }
@@ -140,20 +191,15 @@ impl Reader {
         (!files.is_empty() || !message.error.is_empty()).then_some(message)
     }
 
-    /// Appends the segment's rule failures to `gaps`. On error, some of the failures may already have been appended.
-    async fn add_gaps(
-        &mut self,
-        state: &State,
-        result_id: ResultId,
-        gaps: &mut Vec<v1::RuleGap>,
-    ) -> Result<(), String> {
+    /// Returns the segment's stored list of rule failures, if it has one.
+    async fn find_gap_list(&mut self, state: &State, result_id: ResultId) -> Result<Option<GapList>, String> {
         let (corpus_id, segment, ruleset_id) = result_id;
         let hunt = || {
             let coverage = state.coverage(corpus_id, ruleset_id)?;
             let (corpus, ruleset) = (state.corpus(corpus_id)?, state.ruleset(ruleset_id)?);
             Some((&corpus.key, &ruleset.key, coverage, coverage.done_version(segment)?))
         };
-        let Some((corpus, ruleset, coverage, version)) = hunt() else { return Ok(()) };
+        let Some((corpus, ruleset, coverage, version)) = hunt() else { return Ok(None) };
         let findings = coverage.findings_of(segment);
         let version = findings.as_ref().map_or(version, |findings| findings.version);
         let prefix = keys::attempts(ruleset, version, corpus);
@@ -170,15 +216,20 @@ impl Reader {
         });
         let Some((&lease, &bytes)) = written else {
             return match coverage.rule_failures_of(segment) {
-                0 => Ok(()),
+                0 => Ok(None),
                 _ => Err(format!("a list of rule failures is missing from {prefix} in the object storage")),
             };
         };
-        let key = keys::rule_failures(ruleset, version, corpus, segment, lease);
-        // The semaphore is never closed.
-        let _permit = READ_PERMITS.acquire().await.map_err(|error| error.to_string())?;
-        let store = self.store.clone();
-        let object = self.request(&key, READ_TIMEOUT, store.get_range(&key, 0..bytes.min(MAX_GAP_BYTES))).await?;
+        Ok(Some(GapList { key: keys::rule_failures(ruleset, version, corpus, segment, lease), bytes }))
+    }
+
+    /// Appends the rule failures in `list` to `gaps`. On error, some of the failures may already have been appended.
+    async fn add_gaps(&self, list: GapList, gaps: &mut Vec<v1::RuleGap>) -> Result<(), String> {
+        let GapList { key, bytes } = list;
+        let length = bytes.min(MAX_GAP_BYTES);
+        let mebibytes = u32::try_from(length.div_ceil(1 << 20)).expect("the length is at most 32 MiB");
+        let _permit = READ_BUDGET.acquire_many(mebibytes).await; // the semaphore is never closed
+        let object = self.request(&key, READ_TIMEOUT, self.store.get_range(&key, 0..length)).await?;
         let is_truncated = bytes > MAX_GAP_BYTES;
         let lines =
             if is_truncated { object.iter().rposition(|byte| *byte == b'\n').unwrap_or(0) } else { object.len() };
@@ -198,8 +249,7 @@ impl Reader {
 
     async fn listing(&mut self, prefix: &str) -> Result<&Listing, String> {
         if !self.listings.contains_key(prefix) {
-            let store = self.store.clone();
-            let objects = self.request(prefix, LIST_TIMEOUT, store.list(prefix)).await?;
+            let objects = self.request(prefix, LIST_TIMEOUT, self.store.list(prefix)).await?;
             let mut listing = Listing { is_empty: objects.is_empty(), ..Listing::default() };
             for object in objects {
                 if let Some(attempt) = keys::Attempt::parse(&object.key).filter(|attempt| !attempt.is_findings) {
@@ -211,21 +261,22 @@ impl Reader {
         Ok(&self.listings[prefix])
     }
 
-    async fn manifest(&mut self, digest: &types::Digest) -> Result<Manifest, String> {
-        let (store, key) = (self.store.clone(), keys::manifest(digest));
-        let object = self.request(&key, READ_TIMEOUT, store.get_optional(&key)).await?;
+    async fn manifest(&self, digest: &types::Digest) -> Result<Manifest, String> {
+        let key = keys::manifest(digest);
+        let _permit = READ_BUDGET.acquire().await; // the semaphore is never closed
+        let object = self.request(&key, READ_TIMEOUT, self.store.get_optional(&key)).await?;
         let object = object.ok_or_else(|| format!("the object {key} is missing from the object storage"))?;
         Manifest::decode(digest, &object).map_err(|error| format!("the object {key} is damaged: {error}"))
     }
 
     /// Makes one request to the storage, unless an earlier request has failed.
     async fn request<T>(
-        &mut self,
+        &self,
         key: &str,
         time_limit: Duration,
         request: impl Future<Output = Result<T, store::Error>>,
     ) -> Result<T, String> {
-        if let Some(outage) = &self.outage {
+        if let Some(outage) = self.outage.get() {
             return Err(outage.clone());
         }
         let reason = match timeout(time_limit, request).await {
@@ -234,6 +285,38 @@ impl Reader {
             Err(_) => format!("no response within {} s", time_limit.as_secs()),
         };
         tracing::warn!(key, reason, "failed to read the details of exceptions");
-        Err(self.outage.insert(format!("the leader cannot read {key} in the object storage: {reason}")).clone())
+        Err(self.outage.get_or_init(|| format!("the leader cannot read {key} in the object storage: {reason}")).clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use scheduling::{AttemptResult, Command, ScanDone, SegmentGrant, Stamp};
+    use testbucket::Bucket;
+    use types::{CorpusId, Exception, FileOrdinal, RulesetId, SegmentOrdinal};
+
+    use super::*;
+    use crate::testing::fixtures::{SESSION, state_with};
+
+    #[tokio::test]
+    async fn manifests_are_read_concurrently_and_reported_in_order() {
+        let (mut state, corpus, ruleset) = (state_with(&[("red", 40)]), CorpusId(1), RulesetId(1));
+        let results: Vec<_> = (0..40).map(|segment| (corpus, SegmentOrdinal(segment), ruleset)).collect();
+        for (index, &(_, segment, _)) in (100..).step_by(2).zip(&results) {
+            let grants = vec![SegmentGrant { session: SESSION, corpus, segment, rulesets: vec![ruleset] }];
+            let done = ScanDone { excepted: vec![(FileOrdinal(0), Exception::TimedOut)], ..ScanDone::default() };
+            let (lease, outcome) = (LeaseId { index, slot: 0 }, AttemptResult::Done(done));
+            let settle = Command::SettleCompact { lease, outcome, others: Vec::new() };
+            for (index, command) in (index..).zip([Command::GrantSegments { grants }, settle]) {
+                state.apply(Stamp { index, at: state.now(), first_slot: 0 }, command);
+            }
+        }
+        let dir = tempfile::tempdir().unwrap();
+        let bucket = Bucket::new(dir.path());
+        bucket.expect_concurrent_reads(BATCH_SEGMENTS);
+        let messages: Vec<_> = Reader::new(bucket.store(), false).into_stream(state, results).collect().await;
+        assert!(messages.iter().all(|message| message.error.contains("is missing")), "{messages:?}");
+        let ordinals = messages.into_iter().map(|message| message.segment.unwrap().segment.unwrap().ordinal);
+        assert_eq!((ordinals.collect::<Vec<_>>(), bucket.reads()), ((0..40).collect(), 40));
     }
 }

@@ -1,10 +1,15 @@
 //! Reads the audit log in order, by merging the archive in object storage with the records in the replicated state.
 //!
-//! The archive is read one batch at a time, and only if the state lacks some of the requested records.
+//! The archive is read a few objects at a time, and only if the state lacks some of the requested records.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use futures::{Stream, StreamExt as _, future::ready, stream};
+use bytes::Bytes;
+use futures::{
+    Stream, StreamExt as _,
+    future::{join_all, ready},
+    stream,
+};
 use protocol::v1;
 use scheduling::{AuditAction, AuditEntry, AuditPosition, AuditRecord, State};
 use store::{
@@ -19,6 +24,8 @@ use super::{archive, gaps::GapDetector};
 use crate::{backup::first_index_since_restore, proposer::actions::long_changes};
 
 const STOPPING: &str = "the orchestrator is stopping";
+/// Number of archive objects that are fetched at once. Each holds about 1,000 records at most.
+const CONCURRENT_READS: usize = 16;
 
 /// Streams the audit records whose log index is greater than `after`. Missing records are reported as gaps.
 ///
@@ -47,6 +54,7 @@ pub(crate) fn read(
         after,
         archive_through,
         objects: None,
+        fetched: VecDeque::new(),
         merging,
         evicted,
         gaps,
@@ -79,6 +87,8 @@ struct Reader {
     archive_through: u64,
     /// The unread archive objects, sorted by their first log index. `None` until they are listed.
     objects: Option<VecDeque<AuditObject>>,
+    /// The results of fetching the first of `objects`.
+    fetched: VecDeque<Result<Option<Bytes>, store::Error>>,
     merging: BTreeMap<Key, AuditEntry>,
     /// For each tenant, the position of the last audit record that was evicted from the replicated state.
     ///
@@ -134,7 +144,12 @@ impl Reader {
             if self.merging.first_key_value().is_some_and(|((next, ..), _)| *next < object.first) {
                 break;
             }
-            let bytes = self.store.get_optional(&object.key(archive)).await?.unwrap_or_default();
+            if self.fetched.is_empty() {
+                let keys: Vec<_> = objects.iter().take(CONCURRENT_READS).map(|object| object.key(archive)).collect();
+                let reads: Vec<_> = keys.iter().map(|key| self.store.get_optional(key)).collect();
+                self.fetched = join_all(reads).await.into();
+            }
+            let bytes = self.fetched.pop_front().expect("the first object has been fetched")?.unwrap_or_default();
             let wanted = self.after + 1..=self.archive_through;
             let entries = archive::decode(object, &bytes).into_iter();
             for (key, entry) in entries.filter(|entry| wanted.contains(&entry.record.index)).map(keyed) {

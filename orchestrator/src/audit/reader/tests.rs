@@ -80,6 +80,16 @@ async fn evicted_records_are_read_from_the_archive() {
 }
 
 #[tokio::test]
+async fn archive_objects_are_fetched_concurrently() {
+    let mut log = Log::overflowed().await;
+    let bucket = testbucket::Bucket::new(log.dir.path());
+    bucket.expect_concurrent_reads(3);
+    log.store = bucket.store();
+    assert_eq!(log.read("red", 0).await, ((5..=13_000).collect(), vec![]));
+    assert_eq!(bucket.reads(), 3);
+}
+
+#[tokio::test]
 async fn overlapping_objects_yield_each_record_once() {
     let mut log = Log::new();
     for _ in 0..3 {

@@ -46,8 +46,11 @@ pub(super) async fn find_due(
 
     // A source whose merge failed appears in a later list too, and only that one tells when it was replaced.
     let mut sources = BTreeMap::new();
-    for (position, list) in lists.iter().enumerate() {
-        let text = store.get_optional(&list.key).await?.unwrap_or_default();
+    let keys: Vec<_> = lists.iter().map(|list| list.key.clone()).collect();
+    let texts = stream::iter(keys).map(async |key: String| store.get_optional(&key).await);
+    let mut texts = texts.buffered(MAX_CONCURRENT_REQUESTS).enumerate();
+    while let Some((position, text)) = texts.next().await {
+        let text = text?.unwrap_or_default();
         for line in String::from_utf8_lossy(&text).lines() {
             let keys: Vec<_> = line.split(' ').filter(|key| is_object(key)).map(str::to_owned).collect();
             sources.extend(keys.first().cloned().map(|manifest| (manifest, (position, keys))));
@@ -56,9 +59,12 @@ pub(super) async fn find_due(
     let oldest = lists.first().map_or(now_ms, |list| list.written_at_ms).min(now_ms.saturating_sub(GRACE_MS));
     lists.retain(|list| list.written_at_ms.saturating_add(GRACE_MS) <= now_ms);
     let mut lists: Vec<_> = lists.into_iter().map(|list| (list, Vec::new())).collect();
+    sources.retain(|_, (position, _)| *position < lists.len());
+    let keys = sources.values().flat_map(|(_, keys)| keys).cloned().collect();
+    let mut found = stat_all(store, keys).await?.into_iter();
     for (position, keys) in sources.into_values() {
-        let Some((list, unneeded)) = lists.get_mut(position) else { continue };
-        let objects = stat_all(store, keys).await?;
+        let (list, unneeded) = &mut lists[position];
+        let objects: Vec<_> = found.by_ref().take(keys.len()).flatten().collect();
         let created = objects.iter().map(|object| object.written_at_ms).min().unwrap_or(0);
         let lifetime = created..=list.written_at_ms.saturating_add(SLACK_MS);
         if created > first_mark && !marks.iter().any(|mark| lifetime.contains(&mark.written_at_ms)) {
@@ -70,9 +76,9 @@ pub(super) async fn find_due(
     Ok(DueMerges { lists, obsolete_marks: marks.into_iter().skip(1).collect() })
 }
 
-async fn stat_all(store: &Store, keys: Vec<String>) -> Result<Vec<ObjectInfo>, store::Error> {
+async fn stat_all(store: &Store, keys: Vec<String>) -> Result<Vec<Option<ObjectInfo>>, store::Error> {
     let found = stream::iter(keys).map(async |key: String| store.stat(&key).await).buffered(MAX_CONCURRENT_REQUESTS);
-    Ok(found.try_collect::<Vec<_>>().await?.into_iter().flatten().collect())
+    found.try_collect().await
 }
 
 #[cfg(test)]

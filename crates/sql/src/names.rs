@@ -2,11 +2,14 @@
 //! members' replicated state.
 
 use client::{Cluster, exceptions::Exceptions, storage, text::error_chain};
+use futures::future::join_all;
 use protocol::v1;
-use store::{Store, keys};
-use types::Digest;
+use store::keys;
 
 use crate::{Error, Result, database::Database};
+
+/// Number of manifests that are fetched at once. Each lists at most 4,096 files.
+const CONCURRENT_READS: usize = 32;
 
 /// Fills in the file names of the `exceptions` table. Reads the names from object storage if this client has access,
 /// and otherwise through the leader.
@@ -18,15 +21,21 @@ pub(crate) async fn fill(
     storage_url: &str,
     tenant: String,
 ) -> Result<Option<String>> {
-    let manifests = database.exception_manifests()?;
+    let manifests = Vec::from_iter(database.exception_manifests()?);
     let Some(first) = manifests.first() else { return Ok(None) };
     let Ok(store) = storage::open(cluster, storage_url, &keys::manifest(first)).await else {
         return Ok(from_leader(database, cluster, tenant).await.unwrap_or_else(|error| Some(error_chain(&error))));
     };
     let mut first_error = None;
-    for digest in &manifests {
-        let result = from_storage(database, &store, digest).await;
-        first_error = first_error.or(result.err());
+    for batch in manifests.chunks(CONCURRENT_READS) {
+        let reads: Vec<_> = batch.iter().map(|digest| storage::read_manifest(&store, digest)).collect();
+        let read = join_all(reads).await;
+        for (digest, manifest) in batch.iter().zip(read) {
+            let result = manifest.map_err(Error::from).and_then(|manifest| {
+                database.set_exception_names(digest, |file| Some(manifest.files.get(file as usize)?.key.as_slice()))
+            });
+            first_error = first_error.or(result.err());
+        }
     }
     Ok(first_error.map(|error| error_chain(&error)))
 }
@@ -40,11 +49,6 @@ pub(crate) async fn fill_by_tenant(database: &mut Database, cluster: &Cluster) -
         first_error = first_error.or(error);
     }
     Ok(first_error)
-}
-
-async fn from_storage(database: &mut Database, store: &Store, digest: &Digest) -> Result<()> {
-    let manifest = storage::read_manifest(store, digest).await?;
-    database.set_exception_names(digest, |file| Some(manifest.files.get(file as usize)?.key.as_slice()))
 }
 
 /// Fetches file names from the leader and stores them in the `exceptions` table. If the leader could not read some of

@@ -72,7 +72,8 @@ fn rule_index_skips_objects_without_changing_the_output() {
 fn slow_reader_gets_every_finding_once_although_its_objects_are_replaced_and_deleted() {
     const FILES: usize = 400;
     let cluster = start();
-    // The findings of this corpus overfill a pipe, so the reader blocks before it fetches those of the last one.
+    // The findings of this corpus overfill a pipe, so the reader blocks before it fetches those of the last one, which
+    // is not among the 4 objects that it fetches first.
     let names: Vec<_> = (0..FILES).map(|number| number.to_string()).collect();
     let files: Vec<_> = names.iter().map(|name| (name.as_str(), "hay")).collect();
     for (name, files) in [("field", &files[..]), ("loft", &files[..1]), ("stack", &files[..1])] {

@@ -21,6 +21,12 @@ pub struct Download {
 impl Download {
     /// Fetches an object that the leader listed.
     pub async fn fetch(object: &v1::FindingsObject, reader: &mut ObjectReader<'_>) -> Result<Self> {
+        reader.open(&object.storage_url, &object_key(object)?.0).await;
+        Self::fetch_opened(object, reader).await
+    }
+
+    /// Like [`Self::fetch`], for a reader that has already opened the object's storage.
+    pub(super) async fn fetch_opened(object: &v1::FindingsObject, reader: &ObjectReader<'_>) -> Result<Self> {
         let (key, version, segment) = object_key(object)?;
         let bytes = reader.get(object, &key).await?;
         Ok(Self { key, version, segment, expected: object.findings, bytes })

@@ -9,7 +9,9 @@ use std::collections::{HashMap, HashSet};
 use findings::{Finding, FindingId};
 use protocol::v1;
 
-use super::{Download, Filter, ObjectReader, ReadSummary, RuleNames, download::object_key, is_lost_object};
+use super::{
+    Download, Filter, ObjectReader, ReadSummary, RuleNames, download::object_key, is_lost_object, read_ahead::ReadAhead,
+};
 use crate::{Cluster, Error, Result, next_message};
 
 /// Maximum number of times that a pass lists the objects again.
@@ -37,6 +39,7 @@ pub struct Pass<'a> {
     objects: Vec<(String, v1::FindingsObject)>,
     /// Position of the next object in `objects`.
     next: usize,
+    read_ahead: ReadAhead,
     relists: usize,
     is_reading_gone: bool,
     /// The keys of the objects that have been handled since `is_reading_gone` changed.
@@ -66,6 +69,7 @@ impl<'a> Pass<'a> {
             request: request(tenant, filter),
             objects: with_keys(objects)?,
             next: 0,
+            read_ahead: ReadAhead::default(),
             relists: 0,
             is_reading_gone: false,
             done: HashSet::new(),
@@ -87,16 +91,18 @@ impl<'a> Pass<'a> {
         &mut self,
         reader: &mut ObjectReader<'_>,
         index: &mut Option<&mut dyn RuleNames>,
-        skips: impl Fn(&str) -> bool,
+        skips: impl Fn(&str) -> bool + Sync,
     ) -> Result<Option<Batch>> {
         while let Some((key, object)) = Box::pin(self.next_object(reader.cluster())).await? {
             if skips(&key) {
                 continue;
             }
-            let has_only_seen = self.is_reading_gone
-                && self.gone.get(&key).is_some_and(|ids| ids.iter().all(|id| self.seen.contains(id)));
-            let rows =
-                if has_only_seen { Ok(Vec::new()) } else { Box::pin(fetch(&object, reader, self.filter, index)).await };
+            let rows = if self.needs_content(&key, &object, index) {
+                let download = Box::pin(self.download(&key, reader, index, &skips)).await;
+                download.and_then(|download| decode(download, &object, self.filter, index))
+            } else {
+                Ok(Vec::new())
+            };
             match rows {
                 Ok(rows) => return Ok(Some(self.select(key, &object, rows))),
                 Err(error) if is_lost_object(&error) => self.lost.push((key, object, error)),
@@ -104,6 +110,41 @@ impl<'a> Pass<'a> {
             }
         }
         Ok(None)
+    }
+
+    /// Returns whether an object may have findings to yield.
+    fn needs_content(&self, key: &str, object: &v1::FindingsObject, index: &mut Option<&mut dyn RuleNames>) -> bool {
+        let has_only_seen =
+            self.is_reading_gone && self.gone.get(key).is_some_and(|ids| ids.iter().all(|id| self.seen.contains(id)));
+        let rule = self.filter.rule.as_ref();
+        !has_only_seen && !index.as_mut().zip(rule).is_some_and(|(index, rule)| index.excludes(object, rule))
+    }
+
+    /// Returns the object that `next_object` returned last. If it must be fetched, the next ones are fetched with it.
+    async fn download(
+        &mut self,
+        key: &str,
+        reader: &mut ObjectReader<'_>,
+        index: &mut Option<&mut dyn RuleNames>,
+        skips: &(impl Fn(&str) -> bool + Sync),
+    ) -> Result<Download> {
+        if let Some(download) = self.read_ahead.take(key) {
+            return download;
+        }
+        let batch = {
+            let later = self.objects[self.next..].iter().filter(|(key, object)| {
+                self.is_due(key, object) && !skips(key) && self.needs_content(key, object, index)
+            });
+            self.read_ahead.select([&self.objects[self.next - 1]].into_iter().chain(later))
+        };
+        self.read_ahead.fetch(batch, reader).await;
+        self.read_ahead.take(key).expect("a batch includes its first object")
+    }
+
+    /// Returns whether an object has yet to be handled in this phase of the pass.
+    fn is_due(&self, key: &str, object: &v1::FindingsObject) -> bool {
+        let is_skipped = (self.is_reading_gone && object.gone.is_empty()) || self.skipped.contains(key);
+        !is_skipped && !self.done.contains(key)
     }
 
     /// Returns the keys of the objects in the latest listing.
@@ -125,8 +166,8 @@ impl<'a> Pass<'a> {
         loop {
             if let Some((key, object)) = self.objects.get(self.next) {
                 self.next += 1;
-                let is_skipped = (self.is_reading_gone && object.gone.is_empty()) || self.skipped.contains(key);
-                if !is_skipped && self.done.insert(key.clone()) {
+                if self.is_due(key, object) {
+                    self.done.insert(key.clone());
                     return Ok(Some((key.clone(), object.clone())));
                 }
             } else if !self.lost.is_empty() {
@@ -212,17 +253,14 @@ fn with_keys(objects: Vec<v1::FindingsObject>) -> Result<Vec<(String, v1::Findin
 }
 
 /// Returns the rows of an object whose rules match the filter.
-async fn fetch(
+fn decode(
+    download: Download,
     object: &v1::FindingsObject,
-    reader: &mut ObjectReader<'_>,
     filter: &Filter,
     index: &mut Option<&mut dyn RuleNames>,
 ) -> Result<Vec<Finding>> {
-    let Some(rule) = &filter.rule else { return Download::fetch(object, reader).await?.decode() };
-    if index.as_mut().is_some_and(|index| index.excludes(object, rule)) {
-        return Ok(Vec::new());
-    }
-    let selection = Download::fetch(object, reader).await?.decode_rules(|name| rule.matches(name))?;
+    let Some(rule) = &filter.rule else { return download.decode() };
+    let selection = download.decode_rules(|name| rule.matches(name))?;
     if let Some(index) = index {
         index.insert(object, selection.rules);
     }

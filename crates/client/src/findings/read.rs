@@ -58,7 +58,7 @@ pub trait RuleNames: Send {
 /// Passes findings to the callback `on_segment` until all findings are read or the callback returns `Break`.
 ///
 /// Each call gets findings of one segment, sorted by file and archive member. The findings of gone files come last.
-/// Only one segment's findings are held in memory, and the IDs of the others.
+/// Only one segment's findings are held in memory, with a batch of undecoded objects and the IDs of the others.
 pub async fn read<E: From<Error>>(
     reader: ObjectReader<'_>,
     filter: &Filter,

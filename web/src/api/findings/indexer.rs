@@ -7,7 +7,7 @@ use findings_index::{Batch, Index};
 use futures::{StreamExt as _, stream};
 use protocol::v1;
 use tokio::{
-    sync::watch,
+    sync::{OwnedSemaphorePermit, Semaphore, watch},
     task::{JoinError, spawn_blocking},
     time::Instant,
 };
@@ -15,8 +15,11 @@ use tracing::warn;
 
 use crate::Scope;
 
-/// Number of objects that are fetched at once.
-const CONCURRENT_READS: usize = 4;
+/// Maximum number of objects that are fetched at once.
+const CONCURRENT_READS: usize = 32;
+/// Maximum number of findings in those objects. This bounds their bytes, which listings do not state. An object counts
+/// for at most a quarter, so 4 of any size are fetched at once.
+const CONCURRENT_FINDINGS: u32 = 20_000;
 /// Maximum time for which findings are buffered before they are written to the index.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of unreadable findings objects to report to the leader in one indexing pass. The leader detects any
@@ -94,10 +97,13 @@ impl Indexer {
 
     async fn add_objects(self: &Arc<Self>, scope: &Scope, objects: Vec<Arc<v1::FindingsObject>>) -> Result<(), Error> {
         let owned_scope = scope.clone();
-        let downloads = stream::iter(objects).map(move |object| download(owned_scope.clone(), object));
+        let budget = Arc::new(Semaphore::new(CONCURRENT_FINDINGS as usize));
+        // Reserving in order ensures that the object that is needed next never waits for a later one.
+        let reserved = stream::iter(objects).then(move |object| reserve(budget.clone(), object));
+        let downloads = reserved.map(move |(object, permit)| download(owned_scope.clone(), object, permit));
         let mut downloads = downloads.buffered(CONCURRENT_READS).boxed();
         let (mut batch, mut flushed_at, mut unreadable) = (Batch::default(), Instant::now(), 0);
-        while let Some((object, download)) = downloads.next().await {
+        while let Some((object, download, _permit)) = downloads.next().await {
             let result;
             (batch, result) = push(batch, object.clone(), download).await?;
             match result {
@@ -128,12 +134,21 @@ impl Indexer {
     }
 }
 
+async fn reserve(
+    budget: Arc<Semaphore>,
+    object: Arc<v1::FindingsObject>,
+) -> (Arc<v1::FindingsObject>, OwnedSemaphorePermit) {
+    let permit = budget.acquire_many_owned(object.findings.min(CONCURRENT_FINDINGS / 4)).await;
+    (object, permit.expect("the semaphore is never closed"))
+}
+
 async fn download(
     scope: Scope,
     object: Arc<v1::FindingsObject>,
-) -> (Arc<v1::FindingsObject>, client::Result<Download>) {
+    permit: OwnedSemaphorePermit,
+) -> (Arc<v1::FindingsObject>, client::Result<Download>, OwnedSemaphorePermit) {
     let download = Download::fetch(&object, &mut ObjectReader::through_leader(scope.cluster())).await;
-    (object, download)
+    (object, download, permit)
 }
 
 /// Decodes an object into `batch` on a blocking thread.

@@ -19,7 +19,6 @@ use crate::{
 /// reading them twice.
 const START_DELAY: Duration = Duration::from_millis(100);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
-const CONCURRENT_READS: usize = 4;
 
 /// The total number of a destination's alerts before the outbox position `next`, whether handled or not. Delivery does
 /// not change the total, so subtracting the handled alerts gives the number pending.
@@ -89,7 +88,7 @@ async fn count_more(context: &Context, shared: &Shared) -> Result<bool, ReadErro
     let Some((plan, mut count)) = next else { return Ok(false) };
     count.next = plan.end;
     let mut add = |items: Vec<Item>| count.due = count.due.saturating_add(items.iter().map(Item::alerts).sum());
-    context.counter_reader.read(plan, CONCURRENT_READS, &mut add).await?;
+    context.counter_reader.read(plan, &mut add).await?;
     let mut observed = shared.observed();
     if observed.recounts == recounts {
         observed.count = Some(count);

@@ -9,8 +9,12 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use corpus::Manifest;
-use findings::Finding;
-use futures::{StreamExt as _, future::BoxFuture, stream};
+use findings::{Finding, FindingId};
+use futures::{
+    StreamExt as _,
+    future::{BoxFuture, try_join, try_join_all},
+    stream::FuturesOrdered,
+};
 use scheduling::{Cursor, FindingsObject, OutboxEntry};
 use store::{Store, keys};
 use tokio::{sync::Semaphore, time::timeout};
@@ -21,9 +25,9 @@ pub(crate) use items::{Candidate, Content, Item};
 pub(crate) use plan::ReadPlan;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
-/// Maximum number of outbox entries that one `Reader` reads concurrently, across all destinations. It bounds memory
-/// use.
-const MAX_CONCURRENT_ENTRIES: usize = 16;
+/// Maximum total [`weight`] of the objects that one `Reader` reads concurrently, across all destinations: 64 small
+/// objects or 16 large ones. It bounds memory use.
+const MAX_CONCURRENT_WEIGHT: u32 = 64;
 
 /// An error reading an object from storage. It does not mean that the object is missing.
 #[derive(Debug, thiserror::Error)]
@@ -41,25 +45,19 @@ enum DecodeError {
 
 pub(crate) struct Reader {
     store: Store,
-    entries: Semaphore,
+    budget: Semaphore,
     decoder: Decoder,
 }
 
 impl Reader {
     pub(crate) fn new(store: Store) -> Self {
-        Self { store, entries: Semaphore::new(MAX_CONCURRENT_ENTRIES), decoder: Decoder::default() }
+        Self { store, budget: Semaphore::new(MAX_CONCURRENT_WEIGHT as usize), decoder: Decoder::default() }
     }
 
-    /// Reads the outbox entries in `plan`, and calls `each` with the alerts of each entry, in order.
-    pub(crate) async fn read(
-        &self,
-        plan: ReadPlan,
-        concurrency: usize,
-        each: &mut (dyn FnMut(Vec<Item>) + Send),
-    ) -> Result<(), ReadError> {
-        let reads: Vec<BoxFuture<'_, _>> =
+    /// Reads the outbox entries in `plan` concurrently, and calls `each` with the alerts of each entry, in order.
+    pub(crate) async fn read(&self, plan: ReadPlan, each: &mut (dyn FnMut(Vec<Item>) + Send)) -> Result<(), ReadError> {
+        let mut reads: FuturesOrdered<BoxFuture<'_, _>> =
             plan.entries.iter().map(|entry| Box::pin(self.read_entry(&plan, entry)) as BoxFuture<'_, _>).collect();
-        let mut reads = stream::iter(reads).buffered(concurrency);
         while let Some(items) = reads.next().await {
             each(items?);
         }
@@ -67,7 +65,6 @@ impl Reader {
     }
 
     async fn read_entry(&self, plan: &ReadPlan, entry: &Arc<OutboxEntry>) -> Result<Vec<Item>, ReadError> {
-        let _permit = self.entries.acquire().await;
         let from = plan.from.max(Cursor::at(entry.sequence));
         let mut items = Vec::new();
         if let Some(object) = entry.findings.filter(|object| from.offset < object.findings) {
@@ -78,6 +75,7 @@ impl Reader {
         }
         if plan.unscanned && !entry.unscanned.is_empty() {
             let (key, digest) = (keys::manifest(&entry.manifest), entry.manifest);
+            let _permit = self.budget.acquire().await;
             let manifest = self.fetch(&key, move |bytes| decode_manifest(&digest, &bytes)).await?;
             items.extend(items::of_unscanned(entry, manifest.as_ref(), &key, from));
         }
@@ -91,30 +89,51 @@ impl Reader {
         object: FindingsObject,
         from: Cursor,
     ) -> Result<Vec<Item>, ReadError> {
-        let mut known = HashSet::new();
-        for previous in &entry.previous {
-            let ids = |bytes| Ok(decode_findings(bytes)?.iter().map(Finding::id).collect::<Vec<_>>());
-            // If a previous result is lost, treat its findings as new. Duplicate alerts are better than missed ones.
-            known.extend(
-                self.fetch(&findings_key(plan, entry, entry.segment, previous), ids).await?.unwrap_or_default(),
-            );
-        }
+        let weight = entry.objects().map(weight).sum::<u32>().min(MAX_CONCURRENT_WEIGHT);
+        let _permit = self.budget.acquire_many(weight).await;
         let key = findings_key(plan, entry, entry.segment, &object);
+        let mut previous = Vec::new();
+        for object in &entry.previous {
+            previous.push(Box::pin(self.read_ids(findings_key(plan, entry, entry.segment, object))));
+        }
+        let (known, bytes) = try_join(try_join_all(previous), Box::pin(self.get(&key))).await?;
+        let known: HashSet<_> = known.into_iter().flatten().collect();
         let (shared, filter, known) = (Arc::clone(entry), Arc::clone(&plan.filter), Arc::new(known));
         let select = move |bytes| Ok(items::of_findings(&shared, decode_findings(bytes)?, &known, &filter, from));
-        let items = self.fetch(&key, select).await?;
+        let items = self.decode(&key, bytes, select).await?;
         Ok(items.unwrap_or_else(|| vec![Item::lost(from, u64::from(object.findings - from.offset), &key)]))
     }
 
-    /// Reads and decodes an object. A corrupt object is read a second time. Returns `None` if the object is missing or
-    /// still corrupt.
+    /// Returns the IDs of the findings in a previous result.
+    async fn read_ids(&self, key: String) -> Result<Vec<FindingId>, ReadError> {
+        let ids = |bytes| Ok(decode_findings(bytes)?.iter().map(Finding::id).collect::<Vec<_>>());
+        // If a previous result is lost, treat its findings as new. Duplicate alerts are better than missed ones.
+        Ok(self.fetch(&key, ids).await?.unwrap_or_default())
+    }
+
+    /// Reads and decodes an object. Returns `None` if it is missing or corrupt.
     async fn fetch<T: Send + 'static>(
         &self,
         key: &str,
         decode: impl Fn(Bytes) -> Result<T, DecodeError> + Clone + Send + 'static,
     ) -> Result<Option<T>, ReadError> {
-        for _ in 0..2 {
-            let Some(bytes) = Box::pin(self.get(key)).await? else { break };
+        let bytes = Box::pin(self.get(key)).await?;
+        self.decode(key, bytes, decode).await
+    }
+
+    /// Decodes the result of reading an object. A corrupt object is read a second time. Returns `None` if the object is
+    /// missing or still corrupt.
+    async fn decode<T: Send + 'static>(
+        &self,
+        key: &str,
+        mut content: Option<Bytes>,
+        decode: impl Fn(Bytes) -> Result<T, DecodeError> + Clone + Send + 'static,
+    ) -> Result<Option<T>, ReadError> {
+        for is_retry in [false, true] {
+            if is_retry {
+                content = Box::pin(self.get(key)).await?;
+            }
+            let Some(bytes) = content.take() else { break };
             let decode = decode.clone();
             let decoded = self.decoder.run(move || decode(bytes)).await;
             match decoded.map_err(|error| ReadError { key: key.to_owned(), reason: error.to_string() })? {
@@ -135,6 +154,11 @@ impl Reader {
         let read = timeout(READ_TIMEOUT, self.store.get_optional(key)).await;
         read.map_err(|_| failed("timed out".to_owned()))?.map_err(|error| failed(error.summary()))
     }
+}
+
+/// Returns an object's share of [`MAX_CONCURRENT_WEIGHT`]. The state records its findings, but not its bytes.
+fn weight(object: &FindingsObject) -> u32 {
+    object.findings.div_ceil(1_000).clamp(1, 4)
 }
 
 fn findings_key(plan: &ReadPlan, entry: &OutboxEntry, segment: SegmentOrdinal, object: &FindingsObject) -> String {

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use findings::Finding;
 use formats::Subject;
-use scheduling::OutboxEntry;
+use futures::future::try_join_all;
+use scheduling::{FindingsObject, OutboxEntry};
 use types::{Digest, FileOrdinal, SegmentOrdinal};
 
-use super::{Content, Item, ReadError, ReadPlan, Reader, decode_findings, findings_key};
+use super::{Content, Item, ReadError, ReadPlan, Reader, decode_findings, findings_key, weight};
 use crate::replacements::Predecessors;
 
 impl Reader {
@@ -22,22 +23,32 @@ impl Reader {
         for (segment, file) in items.iter().filter_map(|item| predecessors.of(FileOrdinal(finding(item)?.file))) {
             wanted.entry(segment).or_default().insert(file.0);
         }
-        let mut reported = HashSet::new();
+        let mut reads = Vec::new();
         for (segment, files) in wanted {
             let Some(object) = predecessors.object(segment) else { continue };
-            let fingerprints = move |bytes| {
-                let rows = decode_findings(bytes)?;
-                Ok(rows.iter().filter(|row| files.contains(&row.file)).map(fingerprint).collect::<Vec<_>>())
-            };
-            // If the old findings are lost, the alerts are sent again.
-            reported.extend(
-                self.fetch(&findings_key(plan, entry, segment, object), fingerprints).await?.unwrap_or_default(),
-            );
+            reads.push(Box::pin(self.read_fingerprints(findings_key(plan, entry, segment, object), object, files)));
         }
+        let reported: HashSet<_> = try_join_all(reads).await?.into_iter().flatten().collect();
         if !reported.is_empty() {
             items.retain(|item| finding(item).is_none_or(|finding| !reported.contains(&fingerprint(finding))));
         }
         Ok(())
+    }
+
+    /// Returns the fingerprints of the findings of `files` in the object at `key`.
+    async fn read_fingerprints(
+        &self,
+        key: String,
+        object: &FindingsObject,
+        files: BTreeSet<u32>,
+    ) -> Result<Vec<Digest>, ReadError> {
+        let _permit = self.budget.acquire_many(weight(object)).await;
+        let fingerprints = move |bytes| {
+            let rows = decode_findings(bytes)?;
+            Ok(rows.iter().filter(|row| files.contains(&row.file)).map(fingerprint).collect::<Vec<_>>())
+        };
+        // If the old findings are lost, the alerts are sent again.
+        Ok(self.fetch(&key, fingerprints).await?.unwrap_or_default())
     }
 }
 

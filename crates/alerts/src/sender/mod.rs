@@ -20,7 +20,6 @@ use crate::{
     shared::{Context, Shared},
 };
 
-const CONCURRENT_READS: usize = 8;
 const CONCURRENT_REQUESTS: usize = 4;
 /// The pause after all pending alerts have been handled. Under a steady stream of scan results, the pause limits each
 /// destination to 50 Raft commits per second.
@@ -128,7 +127,7 @@ impl<'a> Sender<'a> {
         });
         let Some(plan) = plan else { return Ok(()) };
         let (end, mut items) = (plan.end, Vec::new());
-        self.context.sender_reader.read(plan, CONCURRENT_READS, &mut |more| items.extend(more)).await?;
+        self.context.sender_reader.read(plan, &mut |more| items.extend(more)).await?;
         self.queue.extend(items, end);
         Ok(())
     }

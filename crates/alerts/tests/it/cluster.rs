@@ -83,6 +83,11 @@ impl Cluster {
         self.running.spawn(async move { engine.run().await });
     }
 
+    /// Stops the engine until the next restart.
+    pub(crate) async fn stop(&mut self) {
+        self.running.shutdown().await;
+    }
+
     pub(crate) fn path(&self, relative: &str) -> PathBuf {
         self.dir.path().join(relative)
     }

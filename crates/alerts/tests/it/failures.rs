@@ -41,6 +41,29 @@ async fn backlog_outlasts_an_outage_and_does_not_delay_other_destinations() {
 }
 
 #[tokio::test]
+async fn backlog_is_read_in_one_round_trip() {
+    const SEGMENTS: u32 = 10;
+    let (mut cluster, receiver) = (Cluster::start(SEGMENTS).await, Receiver::start(Behavior::Accept).await);
+    cluster.stop().await;
+    for segment in 0..SEGMENTS {
+        cluster.scan(segment, &["a"], &[]).await;
+    }
+    cluster.add("hook", &receiver);
+    cluster.push("second");
+    let mut ids = Vec::new();
+    for segment in 0..SEGMENTS {
+        ids.push(cluster.scan(segment, &["a", "b"], &[]).await.ids.remove(1));
+    }
+    // The sender and the counter each read the new and the previous object of every segment.
+    let bucket = testbucket::Bucket::new(&cluster.path("store"));
+    bucket.expect_concurrent_reads(4 * SEGMENTS as usize);
+    cluster.store = bucket.store();
+    cluster.restart().await;
+    cluster.receipt("hook", [SEGMENTS.into(), 0, 0, 0]).await;
+    assert_eq!(receiver.ids(), sorted(&[&ids]));
+}
+
+#[tokio::test]
 async fn uncommitted_deliveries_are_repeated_only_by_a_new_leader_and_counted_once() {
     let (mut cluster, receiver) = (Cluster::start(1).await, Receiver::start(Behavior::Accept).await);
     cluster.add("hook", &receiver);

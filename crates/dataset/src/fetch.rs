@@ -5,6 +5,8 @@
 //!                             ▲
 //! existing local data ────────┘
 //! ```
+//! Chunks are downloaded concurrently, also across files, and written in order.
+//!
 //! Each chunk is retried a few times before the download fails. Completed chunks are kept, so a storage outage or a
 //! killed process loses only the chunks in flight.
 
@@ -19,8 +21,14 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{StreamExt as _, stream};
-use tokio::time::{sleep, timeout};
+use futures::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
+use tokio::{
+    sync::{Semaphore, SemaphorePermit},
+    time::{sleep, timeout},
+};
 use tracing::info;
 use types::Digest;
 
@@ -38,6 +46,8 @@ pub const MANIFEST: &str = "manifest.json";
 /// Number of bytes written between syncs. One large sync at the end of a file would stall reads of the version being
 /// served.
 const SYNC_INTERVAL_BYTES: u64 = 4 * CHUNK_BYTES;
+/// Maximum number of concurrent requests. Only small files reach it before [`FetchOptions::chunks_in_flight`].
+const MAX_REQUESTS: usize = 32;
 
 /// Download options.
 #[derive(Clone)]
@@ -45,7 +55,7 @@ pub struct FetchOptions {
     pub rate: RateLimit,
     /// Rate limit for verifying existing local data.
     pub check_rate: RateLimit,
-    /// Number of concurrent 4 MiB chunk downloads, each buffered in memory.
+    /// Memory for concurrent downloads, in chunks of 4 MiB. A shorter chunk takes only its own size.
     pub chunks_in_flight: usize,
     /// Timeout for downloading one chunk, excluding delays imposed by `rate`.
     pub chunk_timeout: Duration,
@@ -79,7 +89,7 @@ impl Default for FetchOptions {
         Self {
             rate: RateLimit::default(),
             check_rate: RateLimit::default(),
-            chunks_in_flight: 4,
+            chunks_in_flight: 8,
             chunk_timeout: Duration::from_secs(60),
             attempts: 4,
             backoff: Duration::from_millis(250),
@@ -184,13 +194,24 @@ impl Repository {
         };
         let cleared = clear(dir.to_owned(), entries);
         worker.run(cleared).await.flatten().map_err(to_error(dir))?;
+        let mut files = Vec::new();
+        for entry in entries {
+            for file in &entry.files {
+                let (version, path) = (manifest.version, dir.join(entry.dir_name()).join(&file.name));
+                files.push(FetchFile { repository: self, version, shard: entry.index, file, path, options, worker });
+            }
+        }
+        let paths: Vec<_> = files.iter().map(|file| file.path.clone()).collect();
+        let local_lens = worker.run(move || paths.iter().map(|path| local_len(path)).collect::<Vec<_>>());
+        let local_lens = local_lens.await.map_err(to_error(dir))?;
+        let budget = usize::try_from(CHUNK_BYTES).expect("a chunk fits in memory") * options.chunks_in_flight.max(1);
+        let budget = Semaphore::new(budget);
+        let mut chunks = read_chunks(&files, &local_lens, &budget);
+        for file in &files {
+            file.write(&mut chunks).await?;
+        }
         for entry in entries {
             let dir = dir.join(entry.dir_name());
-            for file in &entry.files {
-                let fetching =
-                    FetchFile { repository: self, version: manifest.version, shard: entry.index, file, options };
-                fetching.run(&dir, worker).await?;
-            }
             sync_dir(&dir).map_err(to_error(&dir))?;
         }
         let copy = dir.join(MANIFEST);
@@ -201,43 +222,64 @@ impl Repository {
     }
 }
 
+/// A verified chunk that has not been written yet.
+struct Chunk<'a> {
+    bytes: Bytes,
+    is_reused: bool,
+    /// The chunk's part of the download's memory.
+    permit: SemaphorePermit<'a>,
+}
+
+type Chunks<'a> = BoxStream<'a, Result<Chunk<'a>, FetchError>>;
+
+/// Streams the chunks of all `files` in order, reading ahead as far as `budget` has bytes. `local_lens` are the lengths
+/// that an earlier download left on disk.
+fn read_chunks<'a>(files: &'a [FetchFile<'a>], local_lens: &[u64], budget: &'a Semaphore) -> Chunks<'a> {
+    let mut chunks = Vec::new();
+    for (index, (file, local_len)) in files.iter().zip(local_lens).enumerate() {
+        let is_local = |offset| offset + file.length(offset) <= *local_len;
+        chunks.extend(file.chunks().into_iter().map(|(offset, digest)| (index, offset, digest, is_local(offset))));
+    }
+    // Reserving in order ensures that the chunk that is needed next never waits for a later one.
+    let reserved = stream::iter(chunks).then(move |(index, offset, digest, is_local)| async move {
+        let length = u32::try_from(files[index].length(offset)).expect("a chunk has at most 4 MiB");
+        let permit = budget.acquire_many(length).await.expect("the semaphore is never closed");
+        (index, offset, digest, is_local, permit)
+    });
+    let reads =
+        reserved.map(move |(index, offset, digest, is_local, permit): (usize, _, _, _, SemaphorePermit<'a>)| {
+            files[index].read(offset, digest, is_local, permit)
+        });
+    reads.buffered(MAX_REQUESTS).boxed()
+}
+
 /// The download of one file.
 struct FetchFile<'a> {
     repository: &'a Repository,
     version: VersionId,
     shard: u16,
     file: &'a FileEntry,
+    path: PathBuf,
     options: &'a FetchOptions,
+    worker: &'a BackgroundThread,
 }
 
 /// An I/O error, with the offset of the affected chunk if there is one.
 type AtOffset = (Option<u64>, io::Error);
 
 impl FetchFile<'_> {
-    async fn run(&self, dir: &Path, worker: &BackgroundThread) -> Result<(), FetchError> {
-        let (file, path) = (self.file, dir.join(&self.file.name));
+    /// Takes this file's chunks from the front of `chunks`, and writes, verifies and syncs the file.
+    async fn write(&self, chunks: &mut Chunks<'_>) -> Result<(), FetchError> {
+        let Self { file, path, worker, .. } = self;
         let to_error = |(offset, source): AtOffset| FetchError::Write { path: path.clone(), offset, source };
         let without_offset = |source| (None, source);
         let (opened, size) = (path.clone(), file.size);
-        let opened =
-            worker.run(move || open(&opened, size)).await.flatten().map_err(without_offset).map_err(to_error)?;
-        let (target, local_len) = (Arc::new(opened.0), opened.1);
-        let chunks = stream::iter((0_u64..).map(|index| index * CHUNK_BYTES).zip(file.chunks.iter().copied()));
-        let chunks = chunks.map(|(offset, digest)| {
-            let local = (offset + self.length(offset) <= local_len).then(|| target.clone());
-            async move {
-                if let Some(target) = local
-                    && let Some(chunk) = self.read_local(target, offset, digest, worker).await
-                {
-                    return Ok((offset, digest, chunk, true));
-                }
-                Ok::<_, FetchError>((offset, digest, self.chunk(offset, digest, worker).await?, false))
-            }
-        });
-        let mut chunks = chunks.buffered(self.options.chunks_in_flight.max(1));
+        let opened = worker.run(move || open(&opened, size)).await.flatten();
+        let target = Arc::new(opened.map_err(without_offset).map_err(to_error)?);
         let mut hasher = FileHasher::default();
-        while let Some(chunk) = chunks.next().await {
-            let (offset, digest, chunk, is_reused) = chunk?;
+        for (offset, digest) in self.chunks() {
+            let chunk = chunks.next().await.expect("the stream has every chunk of every file")?;
+            let Chunk { bytes: chunk, is_reused, permit: _permit } = chunk;
             let (length, target) = (chunk.len() as u64, target.clone());
             let written = worker.run(move || {
                 hasher.add_hashed(&chunk, digest);
@@ -261,12 +303,16 @@ impl FetchFile<'_> {
                 FetchProgress::Fetched(length)
             });
         }
-        drop(chunks);
         let found = hasher.finish(String::new()).sha256;
         if found != file.sha256 {
             return Err(FetchError::FileDigest { file: self.key(), found, expected: file.sha256 });
         }
         worker.run(move || target.sync_all()).await.flatten().map_err(without_offset).map_err(to_error)
+    }
+
+    /// Returns the offset and digest of each chunk.
+    fn chunks(&self) -> Vec<(u64, Digest)> {
+        (0_u64..).map(|index| index * CHUNK_BYTES).zip(self.file.chunks.iter().copied()).collect()
     }
 
     /// Returns the length of the chunk at `offset`.
@@ -278,17 +324,26 @@ impl FetchFile<'_> {
         layout::file(self.version, self.shard, &self.file.name)
     }
 
-    /// Reads a chunk from the local file, and returns it if it has the expected digest.
-    async fn read_local(
+    /// Returns a verified chunk. If `is_local`, tries the local file before downloading it.
+    async fn read<'p>(
         &self,
-        target: Arc<File>,
         offset: u64,
         digest: Digest,
-        worker: &BackgroundThread,
-    ) -> Option<Bytes> {
-        let length = self.length(offset);
+        is_local: bool,
+        permit: SemaphorePermit<'p>,
+    ) -> Result<Chunk<'p>, FetchError> {
+        if is_local && let Some(bytes) = self.read_local(offset, digest).await {
+            return Ok(Chunk { bytes, is_reused: true, permit });
+        }
+        Ok(Chunk { bytes: self.chunk(offset, digest).await?, is_reused: false, permit })
+    }
+
+    /// Reads a chunk from the local file, and returns it if it has the expected digest.
+    async fn read_local(&self, offset: u64, digest: Digest) -> Option<Bytes> {
+        let (length, path) = (self.length(offset), self.path.clone());
         self.options.check_rate.wait_for(length).await;
-        let read = worker.run(move || {
+        let read = self.worker.run(move || {
+            let target = File::open(path).ok()?;
             let mut chunk = vec![0; usize::try_from(length).ok()?];
             target.read_exact_at(&mut chunk, offset).ok()?; // an unreadable chunk is downloaded again
             (hash_chunk(&chunk) == digest).then(|| Bytes::from(chunk))
@@ -297,13 +352,13 @@ impl FetchFile<'_> {
     }
 
     /// Downloads and verifies a chunk, retrying with backoff.
-    async fn chunk(&self, offset: u64, digest: Digest, worker: &BackgroundThread) -> Result<Bytes, FetchError> {
+    async fn chunk(&self, offset: u64, digest: Digest) -> Result<Bytes, FetchError> {
         let mut backoff = self.options.backoff;
         let mut attempts = 0;
         loop {
             attempts += 1;
             self.options.rate.wait_for(self.length(offset)).await;
-            match self.download_chunk(offset, digest, worker).await {
+            match self.download_chunk(offset, digest).await {
                 Err(error) if error.is_retryable() && attempts < self.options.attempts => {
                     let cause = std::error::Error::source(&error).map(ToString::to_string);
                     info!(%error, cause, tries = attempts, "failed to download a chunk; retrying");
@@ -315,12 +370,7 @@ impl FetchFile<'_> {
         }
     }
 
-    async fn download_chunk(
-        &self,
-        offset: u64,
-        digest: Digest,
-        worker: &BackgroundThread,
-    ) -> Result<Bytes, FetchError> {
+    async fn download_chunk(&self, offset: u64, digest: Digest) -> Result<Bytes, FetchError> {
         let (file, limit) = (|| self.key(), self.options.chunk_timeout);
         let chunk = timeout(limit, self.repository.chunk(self.version, self.shard, self.file, offset)).await;
         let chunk = chunk.map_err(|_| FetchError::Stalled { file: file(), offset, timeout: limit })?;
@@ -330,7 +380,7 @@ impl FetchFile<'_> {
             return Err(FetchError::Truncated { file: file(), found: offset + length, expected: self.file.size });
         }
         let hashed = chunk.clone();
-        let found = worker.run(move || hash_chunk(&hashed)).await;
+        let found = self.worker.run(move || hash_chunk(&hashed)).await;
         match found {
             Ok(found) if found == digest => Ok(chunk),
             _ => Err(FetchError::ChunkDigest { file: file(), offset, length }),
@@ -371,14 +421,18 @@ fn remove_others(dir: &Path, belongs: impl Fn(&Path, fs::FileType) -> bool) -> i
     Ok(())
 }
 
-/// Opens a file for reading and writing, truncated to at most `size` bytes. Returns the file and its length.
-fn open(path: &Path, size: u64) -> io::Result<(File, u64)> {
-    let file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
-    let local_len = file.metadata()?.len();
-    if local_len > size {
+/// Returns the length of a file, or 0 if it cannot be found.
+fn local_len(path: &Path) -> u64 {
+    fs::metadata(path).map_or(0, |metadata| metadata.len())
+}
+
+/// Opens a file for writing, truncated to at most `size` bytes.
+fn open(path: &Path, size: u64) -> io::Result<File> {
+    let file = File::options().write(true).create(true).truncate(false).open(path)?;
+    if file.metadata()?.len() > size {
         file.set_len(size)?;
     }
-    Ok((file, local_len.min(size)))
+    Ok(file)
 }
 
 fn offset_suffix(offset: Option<u64>) -> String {

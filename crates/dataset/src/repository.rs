@@ -3,6 +3,7 @@
 use std::{io, path::PathBuf};
 
 use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use store::{CasResult, Store};
 use types::{Name, Timestamp};
 
@@ -17,6 +18,8 @@ use crate::{
 /// Maximum number of compare-and-swap attempts for one update. An attempt fails only when another writer succeeds.
 /// There are far fewer concurrent writers than this, so the limit should never be reached.
 const MAX_CONFLICTS: u32 = 1000;
+/// Number of versions that are checked for a manifest at once.
+const CONCURRENT_CHECKS: usize = 32;
 
 /// One dataset in object storage. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -71,9 +74,14 @@ pub struct Rollback {
 impl Repository {
     /// Opens the dataset at a URL. May block briefly on a local disk, but sends no remote requests.
     pub fn open(url: &str) -> Result<Self, store::Error> {
-        let store = Store::open(url)?.requiring_conditional_writes();
-        let last = url.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
-        Ok(Self { store, name: Name::new(last).ok() })
+        Ok(Self::new(Store::open(url)?))
+    }
+
+    /// Returns the dataset in `store`.
+    pub fn new(store: Store) -> Self {
+        let last = store.url().trim_end_matches('/').rsplit('/').next().unwrap_or_default();
+        let name = Name::new(last).ok();
+        Self { store: store.requiring_conditional_writes(), name }
     }
 
     /// Returns the dataset name, which is the last path segment of the URL. Returns `None` if that segment is not a
@@ -96,12 +104,11 @@ impl Repository {
     ///
     /// Costs one listing and one small request per version.
     pub async fn versions(&self) -> Result<Vec<VersionId>, Error> {
-        let mut versions = Vec::new();
-        for version in self.version_dirs().await? {
-            if self.store.size(&layout::manifest(version)).await?.is_some() {
-                versions.push(version);
-            }
-        }
+        let checks = stream::iter(self.version_dirs().await?).map(|version| async move {
+            Ok::<_, Error>(self.store.size(&layout::manifest(version)).await?.map(|_| version))
+        });
+        let checked: Vec<_> = checks.buffered(CONCURRENT_CHECKS).try_collect().await?;
+        let mut versions: Vec<_> = checked.into_iter().flatten().collect();
         versions.sort_unstable();
         Ok(versions)
     }

@@ -11,7 +11,9 @@ use std::{
     time::Duration,
 };
 
-use dataset::{FetchError, FetchOptions, FetchProgress, Manifest, RateLimit, VersionId, manifest::CHUNK_BYTES};
+use dataset::{
+    FetchError, FetchOptions, FetchProgress, Manifest, RateLimit, Repository, VersionId, manifest::CHUNK_BYTES,
+};
 use tempfile::TempDir;
 
 use crate::fixture::{Fixture, list_names};
@@ -38,6 +40,18 @@ async fn downloads_only_the_selected_shards_and_the_manifest() {
     }
     let bytes = manifest.shards[0].file_bytes() + manifest.shards[2].file_bytes();
     assert_eq!(counts.get(), (bytes, 0));
+}
+
+#[tokio::test]
+async fn files_of_several_shards_are_downloaded_concurrently() {
+    let (fixture, local) = (Fixture::new(), TempDir::new().unwrap());
+    let manifest = fixture.build_rows("a,1\nb,2\nc,3\nd,4\n", 2).await.manifest;
+    let chunks: usize = manifest.shards.iter().flat_map(|shard| &shard.files).map(|file| file.chunks.len()).sum();
+    let bucket = testbucket::Bucket::new(&fixture.repository.local_root().unwrap());
+    bucket.expect_concurrent_reads(chunks);
+    let (repository, dir) = (Repository::new(bucket.store()), local.path().join("version"));
+    repository.fetch(&manifest, &[0, 1], &dir, &FetchOptions::default()).await.unwrap();
+    assert_eq!(bucket.reads(), chunks);
 }
 
 /// Counts of downloaded and reused bytes.

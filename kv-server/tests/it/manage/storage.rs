@@ -256,10 +256,10 @@ fn survives_a_corrupted_transfer() {
 fn download_resumes_after_a_storage_outage() {
     const MIB: u64 = 1 << 20;
     let Some(mut scenario) = Scenario::new() else { return };
-    let second = scenario.fixture.build_with("v2", 2, 200_000, true);
+    let second = scenario.fixture.build_with("v2", 2, 400_000, true);
     let total = scenario.fixture.manifest(second).file_bytes();
     let (before, passed_before) = (scenario.downloaded(), scenario.proxy.passed());
-    scenario.proxy.disconnect_after(32 * MIB);
+    scenario.proxy.disconnect_after(56 * MIB);
     scenario.publish();
     let status = scenario.server.wait_for_status("the download failed", |status| {
         (status["state"] == "backing_off" || status["state"] == "unreachable")
@@ -272,9 +272,9 @@ fn download_resumes_after_a_storage_outage() {
     scenario.proxy.set(Mode::Healthy);
     scenario.server.wait_for_tag("v2");
     assert_eq!(scenario.downloaded() - before, total, "downloaded chunks are not fetched again");
-    // At most 4 chunks were in flight at the failure. Restarting from the beginning would have cost 32 MiB.
+    // At most 32 MiB were in flight at the failure. Restarting from the beginning would have cost 56 MiB.
     let passed = scenario.proxy.passed() - passed_before;
-    assert!(passed < total + 20 * MIB, "{passed} bytes were sent for {total}");
+    assert!(passed < total + 40 * MIB, "{passed} bytes were sent for {total}");
 }
 
 #[test]

@@ -26,7 +26,7 @@ use crate::{
 
 /// Format version of the work-stealing messages. Increment it after any change to the message types below, including
 /// their nested types.
-const FORMAT: u32 = 3;
+const FORMAT: u32 = 4;
 /// Upper bound on the encoded size of [`StealResults`] without its files.
 const RESULTS_HEADER_BYTES: usize = 128;
 
@@ -74,6 +74,9 @@ pub(crate) struct StealResults {
     pub(crate) steal_id: u64,
     /// The time that the stealing worker spent on the files.
     pub(crate) cost: Duration,
+    /// The requests that it sent to the corpus's bucket, and the bytes that it received.
+    pub(crate) requests: u64,
+    pub(crate) bytes: u64,
     pub(crate) files: Vec<StolenFileResult>,
 }
 
@@ -125,7 +128,13 @@ pub(crate) fn offer(pool: &pool::Handle, request: v1::AskForPiece) -> v1::PieceO
 pub(crate) fn accept_results(pool: &pool::Handle, metrics: &Metrics, done: &v1::PieceDone) {
     let Some(lease) = done.lease.map(LeaseId::from) else { return };
     match rmp_serde::from_slice(&done.answers) {
-        Ok(StealResults { steal_id, cost, files }) => {
+        Ok(StealResults { steal_id, cost, requests, bytes, files }) => {
+            // The results may end the job, so the reads must be counted first.
+            if let Some(task) = pool.task_of(lease)
+                && let Some(usage) = task.files.source.usage()
+            {
+                usage.add(requests, bytes);
+            }
             let files = pool.complete_steal(lease, steal_id, files, cost);
             debug!(%lease, steal_id, files, "results of stolen files received");
             metrics.record_stolen_files(files as u64);
@@ -156,7 +165,8 @@ mod tests {
 
     #[test]
     fn oversized_results_are_omitted_entirely() {
-        let encode = |files| StealResults { steal_id: u64::MAX, cost: Duration::MAX, files }.encode();
+        let (steal_id, requests, bytes) = (u64::MAX, u64::MAX, u64::MAX);
+        let encode = |files| StealResults { steal_id, cost: Duration::MAX, requests, bytes, files }.encode();
         let half = MAX_PIECE_BYTES / 2;
         let bytes = encode(vec![file_result(0, half), file_result(1, half), file_result(2, 10)]);
         let files = rmp_serde::from_slice::<StealResults>(&bytes).unwrap().files;

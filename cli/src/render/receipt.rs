@@ -17,6 +17,9 @@ pub fn text(receipt: &Receipt<'_>) -> String {
             plural(receipt.findings, "finding")
         ),
     ];
+    if receipt.bucket_requests > 0 || receipt.bucket_bytes > 0 {
+        lines.push(format!("  bucket   {}", bucket_reads(receipt.bucket_requests, receipt.bucket_bytes)));
+    }
     lines.extend(sum(&receipt.terms(), receipt.stored_files, "stored"));
     if receipt.index_excluded > 0 {
         let excluded = plural(receipt.index_excluded, "clean file");
@@ -39,6 +42,11 @@ pub fn text(receipt: &Receipt<'_>) -> String {
         lines.push(format!("  {}: dragnet receipt --exceptions", failures.text()));
     }
     lines.join("\n")
+}
+
+/// Formats what was read from a bucket, such as `1,200 requests, 3.0 MiB read`.
+pub fn bucket_reads(requests: u64, bytes_read: u64) -> String {
+    format!("{}, {} read", plural(requests, "request"), bytes(bytes_read))
 }
 
 fn times(receipt: &Receipt<'_>) -> String {
@@ -138,6 +146,17 @@ mod tests {
         let expected = "the sum adds up\n  not read: 12,000 clean files, excluded by the content index";
         assert!(text(&receipt).ends_with(expected), "{}", text(&receipt));
         assert_eq!(serde_json::to_value(receipt).unwrap()["index_excluded"], 12_000);
+    }
+
+    #[test]
+    fn reads_are_shown_only_for_a_bucket() {
+        assert!(!text(&Receipt::from_hunt(&hunt()).unwrap()).contains("bucket"));
+        let hunt = v1::Hunt { bucket_requests: 12_400, bucket_bytes: 1 << 29, ..hunt() };
+        let receipt = Receipt::from_hunt(&hunt).unwrap();
+        let expected = format!("24 findings\n  bucket   12,400 requests, {} read\n", bytes(1 << 29));
+        assert!(text(&receipt).contains(&expected), "{}", text(&receipt));
+        let json = serde_json::to_value(receipt).unwrap();
+        assert_eq!([&json["bucket_requests"], &json["bucket_bytes"]], [12_400, 1 << 29]);
     }
 
     #[test]

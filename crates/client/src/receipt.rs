@@ -41,6 +41,10 @@ pub struct Receipt<'a> {
     pub archives: ArchiveTotals,
     /// Number of clean files that were not read because the content index excluded them.
     pub index_excluded: u64,
+    /// Number of object requests that scans sent to the corpus's bucket. 0 for a directory.
+    pub bucket_requests: u64,
+    /// Number of bytes that those requests returned.
+    pub bucket_bytes: u64,
 }
 
 impl<'a> Receipt<'a> {
@@ -71,6 +75,8 @@ impl<'a> Receipt<'a> {
             without_some_rules: RuleFailures::from_proto(hunt.gaps.as_ref()),
             archives: hunt.archives.clone().map(Into::into).unwrap_or_default(),
             index_excluded: hunt.index_excluded,
+            bucket_requests: hunt.bucket_requests,
+            bucket_bytes: hunt.bucket_bytes,
         })
     }
 

@@ -8,9 +8,9 @@ use types::{
 };
 
 use crate::{
-    ALERTS_FORMAT, APPROVALS_FORMAT, AlertCommand, ApprovalCommand, CELLS_FORMAT, CellCommand, CompactionCommand,
-    FeedCommand, IndexReport, IndexResult, NewRange, Priority, Reasons, RulesetState, SetTriage, Share, TRIAGE_FORMAT,
-    TokenCommand,
+    ALERTS_FORMAT, APPROVALS_FORMAT, AlertCommand, ApprovalCommand, BucketReads, CELLS_FORMAT, CellCommand,
+    CompactionCommand, FeedCommand, IndexReport, IndexResult, NewRange, Priority, Reasons, RulesetState, SetTriage,
+    Share, TRIAGE_FORMAT, TokenCommand,
 };
 
 /// Maximum number of grants per command. The limit ensures that lease IDs are unique within a log entry.
@@ -21,6 +21,9 @@ pub const NEWEST_FORMAT: u32 = 12;
 
 /// The log format that introduced recovery from wrong clocks, lost events and changing files.
 pub const RECOVERY_FORMAT: u32 = 12;
+
+/// The log format that introduced the counts of [`BucketReads`].
+pub const BUCKET_READS_FORMAT: u32 = 12;
 
 /// The log format that introduced key ranges, look-ups, compaction and content indexes.
 pub const SCALE_FORMAT: u32 = 11;
@@ -186,6 +189,7 @@ pub enum Command {
     /// that uses features of that format.
     EnableScale,
     /// Records that every member supports log format 12. From then on, abandoned segments keep their findings.
+    /// Required before importing a tenant whose receipts count bucket reads.
     EnableRecovery,
     /// Sets the log's time back after a wrong clock has advanced it. Stored times after `to` become `to`, except in the
     /// audit log. Added in log format 12.
@@ -232,6 +236,14 @@ impl Command {
     pub fn format(&self) -> u32 {
         match self {
             Self::EnableRecovery | Self::Rewind { .. } => RECOVERY_FORMAT,
+            Self::SettleAttempt { results, .. } if results.iter().any(|it| it.outcome.has_bucket_reads()) => {
+                BUCKET_READS_FORMAT
+            }
+            Self::SettleCompact { outcome, others, .. }
+                if outcome.has_bucket_reads() || others.iter().any(|it| it.outcome.has_bucket_reads()) =>
+            {
+                BUCKET_READS_FORMAT
+            }
             Self::Relist { .. }
             | Self::SettleIndex { .. }
             | Self::Compaction(_)
@@ -419,6 +431,10 @@ impl AttemptResult {
         matches!(self, Self::Done(done) if done.archives.is_some())
     }
 
+    fn has_bucket_reads(&self) -> bool {
+        matches!(self, Self::Done(done) if !done.bucket_reads.is_empty())
+    }
+
     fn has_index(&self) -> bool {
         matches!(self, Self::Done(done) if done.index_excluded > 0 || done.index.is_some())
     }
@@ -433,7 +449,8 @@ impl AttemptResult {
                 let named: usize = done.rule_failures.rules.iter().map(|(rule, error)| rule.len() + error.len()).sum();
                 let archives = done.archives.as_ref().map_or(0, estimated_archives_size);
                 let index = if self.has_index() { 48 } else { 0 };
-                96 + index + done.excepted.len() * 20 + named + done.reasons.estimated_size() + archives
+                let reads = if self.has_bucket_reads() { 48 } else { 0 };
+                96 + index + reads + done.excepted.len() * 20 + named + done.reasons.estimated_size() + archives
             }
             Self::Failed { reason } | Self::TransientFailure { reason } => 64 + reason.len(),
         }
@@ -571,6 +588,9 @@ pub struct ScanDone {
     /// Set if the job wrote the segment's content index or found it unusable. Added in log format 11.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<IndexReport>,
+    /// This target's share of what the job read from the corpus's bucket. Added in log format 12.
+    #[serde(default, skip_serializing_if = "BucketReads::is_empty")]
+    pub bucket_reads: BucketReads,
 }
 
 fn is_zero(count: &u32) -> bool {

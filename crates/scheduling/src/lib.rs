@@ -23,6 +23,7 @@ mod archive_rescans;
 mod attempts;
 mod audit;
 mod backoff;
+mod bucket_reads;
 mod cell;
 mod command;
 mod compact;
@@ -64,12 +65,14 @@ pub use audit::{
     AUDIT_ARCHIVE_FORMAT, AUDIT_FORMAT, AuditAction, AuditArchive, AuditEntry, AuditPosition, AuditRecord, redact,
 };
 pub use backoff::Backoff;
+pub use bucket_reads::BucketReads;
 pub use cell::{
     CELLS_FORMAT, CellCommand, DRAIN_TIMEOUT_MS, FREEZE_TIMEOUT_MS, MoveStep, Phase, Redirect, Site, Tenancy,
 };
 pub use command::{
-    ARCHIVES_FORMAT, AttemptResult, Command, Grant, ListingResult, MAX_GRANTS_PER_COMMAND, NEWEST_FORMAT,
-    RECOVERY_FORMAT, RescanScope, RulesetResult, SCALE_FORMAT, ScanDone, SegmentGrant, Stamp, Target, Work,
+    ARCHIVES_FORMAT, AttemptResult, BUCKET_READS_FORMAT, Command, Grant, ListingResult, MAX_GRANTS_PER_COMMAND,
+    NEWEST_FORMAT, RECOVERY_FORMAT, RescanScope, RulesetResult, SCALE_FORMAT, ScanDone, SegmentGrant, Stamp, Target,
+    Work,
 };
 pub use compaction::{
     Compaction, CompactionCommand, CompactionJob, CompactionResult, MAX_MERGE_SOURCES, MergeInput, MergePlanner,

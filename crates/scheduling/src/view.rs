@@ -7,7 +7,7 @@ use types::{
     SegmentOrdinal, Skipped, Tenant, Timestamp,
 };
 
-use crate::{Corpus, Ruleset, RulesetState, Share, State, Version, planner::CorpusBacklog};
+use crate::{BucketReads, Corpus, Ruleset, RulesetState, Share, State, Version, planner::CorpusBacklog};
 
 /// The status of a hunt. A hunt never ends by itself: once caught up, it scans new files as they arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +44,7 @@ pub struct HuntView {
     pub missing_files: u64,
     pub done_bytes: u64,
     pub scanned_bytes: u64,
+    pub bucket_reads: BucketReads,
     pub findings: u64,
     pub rule_failures: RuleFailures,
     pub archives: ArchiveTotals,
@@ -261,6 +262,7 @@ impl State {
                             missing_files,
                             done_bytes: hunt.bytes,
                             scanned_bytes: hunt.scanned_bytes,
+                            bucket_reads: hunt.bucket_reads,
                             findings: hunt.findings,
                             rule_failures: hunt.rule_failures.clone(),
                             archives: hunt.archives.clone(),

@@ -314,6 +314,8 @@ fn hunt(hunt: HuntView) -> v1::Hunt {
         archives: Some(hunt.archives.into()),
         needs_newer_workers: false,
         index_excluded: hunt.index_excluded,
+        bucket_requests: hunt.bucket_reads.requests,
+        bucket_bytes: hunt.bucket_reads.bytes,
     }
 }
 

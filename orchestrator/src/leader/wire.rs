@@ -5,8 +5,8 @@ use protocol::{
     v1::{self, worker_message::Message},
 };
 use scheduling::{
-    AttemptResult, Command, CompactionCommand, Event, IndexReport, IndexResult, ListingResult, Reasons, RulesetResult,
-    ScanDone,
+    AttemptResult, BucketReads, Command, CompactionCommand, Event, IndexReport, IndexResult, ListingResult, Reasons,
+    RulesetResult, ScanDone,
 };
 use types::{FileOrdinal, LeaseId, RuleFailures, SegmentOrdinal};
 
@@ -109,6 +109,7 @@ fn ruleset_result(result: v1::RulesetResult) -> Result<RulesetResult, ConvertErr
                 findings: done.findings,
                 excepted,
                 scanned_bytes: done.scanned_bytes,
+                bucket_reads: BucketReads { requests: done.bucket_requests, bytes: done.bucket_bytes },
                 rule_failures: done.gaps.map(rule_failures).unwrap_or_default(),
                 archives: done.archives.map(TryFrom::try_from).transpose()?,
             })

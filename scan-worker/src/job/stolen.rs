@@ -53,6 +53,7 @@ impl Runner {
         self.sync_false_negatives(&prepared).await.map_err(sync_failed)?;
         let count_before = false_negative_count(&prepared);
 
+        let usage = source.usage().cloned().unwrap_or_default();
         let hashes = (!hash_all).then(Hashes::default);
         let mut files = SegmentFiles::new(source, manifest, hashes, job.corpus.max_file_bytes);
         files.gone.clone_from(&job.gone);
@@ -83,7 +84,8 @@ impl Runner {
         // Only the job's owner can tell whether a touched file was rewritten.
         let untouched = scanned.results.into_iter().filter(|result| !scanned.touched.contains(&result.file));
         let files = untouched.filter_map(complete).collect();
-        Ok(StealResults { steal_id, cost: meter.cost(started.elapsed()), files })
+        let (requests, bytes) = (usage.requests(), usage.bytes());
+        Ok(StealResults { steal_id, cost: meter.cost(started.elapsed()), requests, bytes, files })
     }
 
     /// Loads the rules needed to scan stolen files. `parts` gives the old and new version of each ruleset, and the

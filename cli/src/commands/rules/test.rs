@@ -134,6 +134,10 @@ fn print_samples(report: &RuleTest, out: &mut Out) -> Result<()> {
         ]);
     }
     out.line(table)?;
+    for (sample, _) in samples.iter().filter(|(sample, _)| sample.bucket_requests > 0) {
+        let reads = crate::render::receipt::bucket_reads(sample.bucket_requests, sample.bucket_bytes);
+        out.line(format!("bucket of {}: {reads}", sample.corpus))?;
+    }
     let mut errors = samples.iter().filter_map(|(sample, _)| Some((&sample.corpus, sample.error.as_ref()?)));
     errors.try_for_each(|(corpus, error)| out.line(format!("{corpus}: {}", crate::render::one_line(error))))
 }

@@ -162,6 +162,8 @@ fn sample(sample: v1::SampleResult) -> RuleTestSample {
         bytes: sample.bytes,
         sampled_files: sample.sampled_files,
         sampled_bytes: sample.sampled_bytes,
+        bucket_requests: sample.bucket_requests,
+        bucket_bytes: sample.bucket_bytes,
         matched_files: sample.matched_files,
         unscanned_files: sample.unscanned_files,
         error: non_empty(sample.error),

@@ -36,6 +36,10 @@ pub struct RuleTestSample {
     /// The number of files in the sample. Equals `files` if the test covered the whole corpus.
     pub sampled_files: u64,
     pub sampled_bytes: u64,
+    /// The number of object requests that the test sent to the corpus's bucket. 0 for a directory.
+    pub bucket_requests: u64,
+    /// The number of bytes that those requests returned.
+    pub bucket_bytes: u64,
     /// The number of sampled files with at least one finding.
     pub matched_files: u64,
     /// The number of sampled files that have no result, or only a partial one.

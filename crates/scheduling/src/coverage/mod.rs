@@ -19,7 +19,7 @@ use types::{
     SegmentArchives, SegmentDescriptor, SegmentOrdinal, Timestamp,
 };
 
-use crate::{Attempts, Corpus, Reasons, ScanDone, attempts::AttemptTable, paged::PagedMap};
+use crate::{Attempts, BucketReads, Corpus, Reasons, ScanDone, attempts::AttemptTable, paged::PagedMap};
 pub(crate) use archives::ArchiveRescan;
 
 #[derive(Clone, Debug, PartialEq, Default, Serialize, Deserialize)]
@@ -133,6 +133,10 @@ pub struct Hunt {
     /// Total size of the files counted in `expired_files`. Added in log format 11.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub expired_bytes: u64,
+    /// The requests and bytes that scans read from the corpus's bucket. Like `scanned_bytes`, it includes scans whose
+    /// results were replaced. Added in log format 12.
+    #[serde(default, skip_serializing_if = "BucketReads::is_empty")]
+    pub bucket_reads: BucketReads,
 }
 
 impl Hunt {
@@ -524,6 +528,7 @@ impl Coverage {
         hunt.segments += 1;
         hunt.bytes = hunt.bytes.saturating_add(segment.bytes);
         hunt.scanned_bytes = hunt.scanned_bytes.saturating_add(scanned_bytes);
+        hunt.bucket_reads = hunt.bucket_reads.saturating_add(done.bucket_reads);
         hunt.findings += u64::from(findings);
         hunt.rule_failures.add(rule_failures);
 

@@ -27,6 +27,11 @@ impl Coverage {
             || self.hunts.values().any(|hunt| hunt.index_excluded > 0 || hunt.expired_files > 0)
     }
 
+    /// Returns whether any receipt counts bucket reads, which requires Raft log format 12.
+    pub(crate) fn has_bucket_reads(&self) -> bool {
+        self.hunts.values().any(|hunt| !hunt.bucket_reads.is_empty())
+    }
+
     /// Checks that the results are consistent with the corpus and the ruleset, and that the receipts have the correct
     /// totals.
     pub(crate) fn check(&self, corpus: &Corpus, ruleset: &Ruleset) -> Result<(), &'static str> {

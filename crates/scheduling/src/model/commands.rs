@@ -10,8 +10,9 @@ use super::{
     all_segments, all_versions, archives, ranges::Keys,
 };
 use crate::{
-    AttemptResult, Command, CompactionCommand, Event, Grant, Rejection, RescanScope, RulesetResult, RulesetState,
-    SCALE_FORMAT, ScanDone, SegmentGrant, Share, Stamp, Target, Version, Work, coverage::ArchiveRescan, ruleset::Push,
+    AttemptResult, BucketReads, Command, CompactionCommand, Event, Grant, Rejection, RescanScope, RulesetResult,
+    RulesetState, SCALE_FORMAT, ScanDone, SegmentGrant, Share, Stamp, Target, Version, Work, coverage::ArchiveRescan,
+    ruleset::Push,
 };
 
 type Result<T> = std::result::Result<T, Rejection>;
@@ -268,7 +269,7 @@ impl Model {
                 Validity::Discarded { counts } => Validity::Discarded { counts: counts && !is_current },
             };
             if is_current {
-                row.done.scanned_bytes = 0;
+                (row.done.scanned_bytes, row.done.bucket_reads) = (0, BucketReads::default());
             }
         }
         if let Some(hunt) = self.hunts.get_mut(&(corpus, ruleset, current)) {
@@ -603,7 +604,7 @@ impl Model {
         let previous = previous.filter(|row| row.validity == Validity::PendingRescan && row.version == target.to);
         if let Some(previous) = previous {
             // Restore the previous result. Nothing was scanned for it.
-            let done = ScanDone { scanned_bytes: 0, ..previous.done.clone() };
+            let done = ScanDone { scanned_bytes: 0, bucket_reads: BucketReads::default(), ..previous.done.clone() };
             let (is_abandoned, findings_version) = (previous.is_abandoned, previous.findings_version);
             let row = ResultRow { is_abandoned, findings_version, ..ResultRow::new(target.to, previous.lease, done) };
             return self.commit_result(corpus, segment, target.ruleset, row);

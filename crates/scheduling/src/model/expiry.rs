@@ -94,6 +94,7 @@ impl Model {
                 for row in self.results.remove(&key).unwrap_or_default() {
                     let Some(hunt) = self.hunts.get_mut(&(corpus, ruleset, row.version)) else { continue };
                     hunt.before.scanned_bytes = hunt.before.scanned_bytes.saturating_add(row.done.scanned_bytes);
+                    hunt.before.bucket_reads = hunt.before.bucket_reads.saturating_add(row.done.bucket_reads);
                     if row.version != current && counts(&row) {
                         hunt.before.add(&row.done, &self.segments[&(corpus, key.2)]);
                     }

@@ -35,8 +35,16 @@ impl Model {
         for (segment, row) in self.results_of(key) {
             totals.add(&row.done, &self.segments[&(corpus_id, segment)]);
         }
-        let Totals { outcomes, bytes: done_bytes, scanned_bytes, findings, rule_failures, index_excluded, archives } =
-            totals;
+        let Totals {
+            outcomes,
+            bytes: done_bytes,
+            scanned_bytes,
+            bucket_reads,
+            findings,
+            rule_failures,
+            index_excluded,
+            archives,
+        } = totals;
         HuntView {
             ruleset: ruleset.key.clone(),
             version: self.versions[&(ruleset_id, number)].version.clone(),
@@ -52,6 +60,9 @@ impl Model {
             scanned_bytes: self
                 .all_results_of(key)
                 .fold(scanned_bytes, |sum, (_, row)| sum.saturating_add(row.done.scanned_bytes)),
+            bucket_reads: self
+                .all_results_of(key)
+                .fold(bucket_reads, |sum, (_, row)| sum.saturating_add(row.done.bucket_reads)),
             findings,
             rule_failures: RuleFailures { files: rule_failures, ..RuleFailures::default() },
             archives,
@@ -177,7 +188,7 @@ impl HuntRow {
 }
 
 impl Totals {
-    /// Adds a segment's result to the totals. Does not update the number of scanned bytes.
+    /// Adds a segment's result to the totals. Does not update the number of scanned bytes or the bucket reads.
     pub(super) fn add(&mut self, done: &ScanDone, segment: &SegmentDescriptor) {
         outcomes_of(done, segment.files).for_each(|(outcome, files)| self.outcomes.add(outcome, files));
         self.bytes = self.bytes.saturating_add(segment.bytes);

@@ -36,7 +36,8 @@ use types::{
 };
 
 use crate::{
-    Approval, ApprovalKey, Attempts, Backlog, RulesetState, ScanDone, Share, Version, Work, coverage::ArchiveRescan,
+    Approval, ApprovalKey, Attempts, Backlog, BucketReads, RulesetState, ScanDone, Share, Version, Work,
+    coverage::ArchiveRescan,
 };
 pub use slice::{Slice, SliceCheck, SliceTotals};
 
@@ -90,6 +91,7 @@ struct Totals {
     outcomes: OutcomeCounts,
     bytes: u64,
     scanned_bytes: u64,
+    bucket_reads: BucketReads,
     findings: u64,
     rule_failures: u64,
     index_excluded: u64,

@@ -90,7 +90,8 @@ impl Model {
             Ok(copy)
                 if copy.0.format == TRIAGE_FORMAT && !self.triage.is_enabled
                     || copy.0.format == ALERTS_FORMAT && !self.alerts.is_enabled
-                    || copy.0.format == SCALE_FORMAT && !self.is_scale_enabled =>
+                    || copy.0.format == SCALE_FORMAT && !self.is_scale_enabled
+                    || copy.0.format == crate::BUCKET_READS_FORMAT && !self.is_recovery_enabled =>
             {
                 Err(malformed(&ImportError::Undecodable.to_string()))
             }

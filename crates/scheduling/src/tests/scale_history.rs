@@ -9,8 +9,8 @@ use types::{
 };
 
 use crate::{
-    Command, CompactionCommand, CompactionResult, Corpus, Grant, IndexReport, IndexResult, ListedRange, ListingResult,
-    MergeTarget, MergedResult, NewRange, ScanDone, State, Work,
+    BucketReads, Command, CompactionCommand, CompactionResult, Corpus, Grant, IndexReport, IndexResult, ListedRange,
+    ListingResult, MergeTarget, MergedResult, NewRange, ScanDone, State, Work,
 };
 
 /// Adds random settings of log format 11 to most specs. A few are invalid.
@@ -31,13 +31,17 @@ pub(super) fn with_scale_settings(spec: CorpusSpec, rng: &mut Rng) -> CorpusSpec
     }
 }
 
-/// Adds a report about the content index to some results. It is occasionally inconsistent.
+/// Adds bucket reads or a report about the content index to some results. The report is occasionally inconsistent.
 pub(super) fn report_index(done: &mut ScanDone, files: u32, rng: &mut Rng) {
     let clean = files.saturating_sub(done.matched).saturating_sub(u32::try_from(done.excepted.len()).unwrap());
     if rng.one_in(3) {
         done.index_excluded = if rng.one_in(15) { clean + 1 } else { rng.below_u32(clean + 1) };
     }
-    done.index = match rng.below_u32(12) {
+    let choice = rng.below_u32(12);
+    if choice == 2 {
+        done.bucket_reads = BucketReads { requests: files.into(), bytes: done.scanned_bytes };
+    }
+    done.index = match choice {
         0 => Some(IndexReport::Lost),
         1 => Some(IndexReport::Written { format: rng.below_u32(3) }),
         _ => None,

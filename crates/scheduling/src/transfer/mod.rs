@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 use types::{Digest, Name, Tenant, Timestamp};
 
 use crate::{
-    ALERTS_FORMAT, Alerts, Approval, CELLS_FORMAT, Clearance, Corpus, Coverage, HuntView, Ruleset, SCALE_FORMAT, Share,
-    State, TRIAGE_FORMAT, Triage, feed::Feeds, token::Tokens,
+    ALERTS_FORMAT, Alerts, Approval, BUCKET_READS_FORMAT, CELLS_FORMAT, Clearance, Corpus, Coverage, HuntView, Ruleset,
+    SCALE_FORMAT, Share, State, TRIAGE_FORMAT, Triage, feed::Feeds, token::Tokens,
 };
 pub use chunks::{Chunk, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, StateManifest};
 pub use objects::{ScanAttempt, TenantObject};
@@ -147,7 +147,10 @@ impl Contents {
     /// Returns the oldest log format that can represent the state.
     pub(crate) fn required_format(&self) -> u32 {
         let mut versions = self.rulesets.iter().flat_map(|ruleset| &ruleset.versions);
-        if self.corpora.iter().any(TenantCorpus::needs_scale_format) {
+        let mut hunts = self.corpora.iter().flat_map(|corpus| corpus.hunts.values());
+        if hunts.any(|hunt| hunt.coverage.has_bucket_reads()) {
+            BUCKET_READS_FORMAT
+        } else if self.corpora.iter().any(TenantCorpus::needs_scale_format) {
             SCALE_FORMAT
         } else if self.alerts.is_some() || self.feeds.is_some() || versions.any(|version| version.feed.is_some()) {
             ALERTS_FORMAT

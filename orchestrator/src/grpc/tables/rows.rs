@@ -141,6 +141,8 @@ pub(super) const TABLES: &[Table] = &[
             "archive_incomplete#",
             "archive_problems",
             "index_excluded#",
+            "bucket_requests#",
+            "bucket_bytes#",
         ],
         rows: hunts,
     },
@@ -390,6 +392,8 @@ fn hunts(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
             integer(hunt.archives.incomplete),
             text(json!(hunt.archives.problems)),
             integer(hunt.index_excluded),
+            integer(hunt.bucket_reads.requests),
+            integer(hunt.bucket_reads.bytes),
         ])?;
     }
     ControlFlow::Continue(())

@@ -58,6 +58,13 @@ impl Tally {
         self.current.scanner_time_us += u64::try_from(time.as_micros()).unwrap_or_default();
     }
 
+    /// Records what has been read through `source` so far.
+    pub(super) fn set_bucket_reads(&mut self, source: &Origin) {
+        if let Some(usage) = source.usage() {
+            (self.current.bucket_requests, self.current.bucket_bytes) = (usage.requests(), usage.bytes());
+        }
+    }
+
     /// Adds the results of one scanned batch of files.
     pub(super) fn add(&mut self, source: &Origin, files: &[SampledFile], merged: Merged) {
         let incomplete = incomplete_files(&merged);

@@ -36,6 +36,11 @@ pub(crate) struct Hunt {
     pub(crate) bytes: u64,
     /// The total size of the files that have an outcome.
     pub(crate) done_bytes: u64,
+    /// The number of object requests that scans sent to the corpus's bucket. Rulesets that were scanned together share
+    /// the requests equally. 0 for a directory.
+    pub(crate) bucket_requests: u64,
+    /// The number of bytes that those requests returned.
+    pub(crate) bucket_bytes: u64,
     /// The number of findings. A finding is one rule that matched one file.
     pub(crate) findings: u64,
     /// The number of partly scanned files: files on which some rules failed, plus archives that were not fully scanned.

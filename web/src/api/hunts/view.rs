@@ -85,6 +85,8 @@ fn convert(hunt: &v1::Hunt, receipt: &Receipt<'_>, rate: Option<Rate>, eta: Opti
         index_excluded: hunt.index_excluded,
         bytes: receipt.stored_bytes,
         done_bytes: receipt.done_bytes,
+        bucket_requests: receipt.bucket_requests,
+        bucket_bytes: receipt.bucket_bytes,
         findings: receipt.findings,
         partial_files: partial_files(receipt),
         skipped: hunt.skipped.unwrap_or_default().into(),

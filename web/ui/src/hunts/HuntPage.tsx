@@ -145,7 +145,7 @@ const RATE_HINTS = {
 
 /** Names the files that the bar counts although their scan was incomplete, and the entries that it does not count. */
 function Footnotes({
-  hunt: { partial_files, index_excluded, skipped, archives },
+  hunt: { partial_files, index_excluded, skipped, archives, bucket_requests, bucket_bytes },
   onShowPartial,
 }: {
   hunt: Hunt;
@@ -158,7 +158,7 @@ function Footnotes({
     skipped.vanished > 0 && plural(skipped.vanished, "vanished entry", "vanished entries"),
     skipped.filtered > 0 && plural(skipped.filtered, "excluded file"),
   ].filter(Boolean);
-  if (partial_files + index_excluded + uncounted.length + (archives?.files ?? 0) === 0) return null;
+  if (partial_files + index_excluded + bucket_bytes + uncounted.length + (archives?.files ?? 0) === 0) return null;
   return (
     <p className="hunts-footnotes muted small">
       {partial_files > 0 && (
@@ -172,6 +172,11 @@ function Footnotes({
       {archives && archives.files > 0 && (
         <span>
           Includes {plural(archives.files, "archive")} with {plural(archives.members, "scanned member")}
+        </span>
+      )}
+      {bucket_bytes > 0 && (
+        <span>
+          Read {formatBytes(bucket_bytes)} from the bucket in {plural(bucket_requests, "request")}
         </span>
       )}
       {uncounted.length > 0 && <span>Skipped and not counted: {uncounted.join(", ")}</span>}

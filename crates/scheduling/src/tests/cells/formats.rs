@@ -4,7 +4,7 @@ use types::Tenant;
 
 use super::harness::{advance, join, stage};
 use crate::{
-    Command, ImportError, MoveStep, Rejection, SetTriage, TriageState,
+    AttemptResult, BucketReads, Command, ImportError, MoveStep, Rejection, ScanDone, SetTriage, TriageState,
     tests::harness::{Scenario, destination_spec, found, put_destination},
 };
 
@@ -64,4 +64,24 @@ fn pending_alerts_move_once_every_member_reads_them() {
 
     source.hand_over(&mut target, &tenant, 2);
     assert_eq!((entries.len(), target.entries(), source.state.alerts(&tenant)), (1, entries, None));
+}
+
+#[test]
+fn bucket_reads_move_once_every_member_reads_them() {
+    let ((mut source, corpus, rules), mut target) = (Scenario::with_segments(2), Scenario::cell("west"));
+    let (tenant, bucket_reads) = (Tenant::default(), BucketReads { requests: 10, bytes: 1_000 });
+    source.accept(join("east"));
+    for _ in 0..2 {
+        source.scan_next(&AttemptResult::Done(ScanDone { bucket_reads, ..ScanDone::default() }));
+    }
+    let total = BucketReads { requests: 20, bytes: 2_000 };
+    assert_eq!((source.hunt(corpus, rules, 1).bucket_reads, source.state.format()), (total, 12));
+    source.freeze_for(&mut target, &tenant, 2);
+
+    let (manifest, chunks) = source.state.export_move(&tenant, 2, 1).unwrap();
+    target.accept(stage(&tenant, 2, manifest, chunks));
+    assert_eq!(target.state.format_to_enable(&tenant), Some(Command::EnableRecovery));
+
+    source.hand_over(&mut target, &tenant, 2);
+    assert_eq!(target.hunt(corpus, rules, 1).bucket_reads, total);
 }

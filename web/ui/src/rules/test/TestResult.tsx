@@ -101,7 +101,7 @@ function RuleRow({ rule }: { rule: Schemas["RuleTestRule"] }) {
 }
 
 function SampleRow({ sample, knownGood }: { sample: Sample; knownGood: boolean }) {
-  const { corpus, files, sampled_files, sampled_bytes } = sample;
+  const { corpus, files, sampled_files, sampled_bytes, bucket_requests, bucket_bytes } = sample;
   return (
     <>
       <div className="row">
@@ -113,6 +113,11 @@ function SampleRow({ sample, knownGood }: { sample: Sample; knownGood: boolean }
         </span>
       </div>
       <Progress label={`Sampled share of ${corpus}`} value={sampled_files / files} tone="neutral" />
+      {bucket_requests > 0 && (
+        <div className="muted small">
+          Read {formatBytes(bucket_bytes)} from the bucket in {plural(bucket_requests, "request")}
+        </div>
+      )}
     </>
   );
 }

@@ -70,7 +70,7 @@ fn store_segment(storage: &Path, number: u32, files: u32) -> Result<v1::Segment>
     let manifest = Manifest { files: (0..).zip(&hashes).map(entry).collect(), discriminator: 0 };
     let (digest, bytes) = manifest.encode();
     store(storage, &keys::manifest(&digest), &bytes)?;
-    store(storage, &keys::hashes(&digest), &Hashes(hashes.into_iter().map(Some).collect()).encode())?;
+    store(storage, &keys::hashes(&digest), &Hashes::new(hashes.into_iter().map(Some).collect()).encode())?;
     let bytes = manifest.files.iter().map(|file| file.size).sum();
     Ok(v1::Segment { ordinal: 0, manifest: digest.as_bytes().to_vec(), files, bytes })
 }

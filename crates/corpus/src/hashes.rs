@@ -6,6 +6,7 @@ use types::{Digest, FileOrdinal, MAX_SEGMENT_FILES};
 use crate::{
     Error,
     frame::{self, Kind},
+    non_archives::NonArchives,
 };
 
 const KIND: Kind = Kind { name: "a hashes object", tag: b'H', format: 1 };
@@ -15,13 +16,20 @@ const ROW_BYTES: usize = 1 + HASH_BYTES;
 
 /// The SHA-256 of each file of a segment, by ordinal. The first scan computes the hashes, because listings do not read
 /// file contents. Unreadable files have no hash.
+///
+/// The same object records which files are [known not to be archives](Self::is_non_archive).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Hashes(pub Vec<Option<Digest>>);
+pub struct Hashes(pub Vec<Option<Digest>>, NonArchives);
 
 impl Hashes {
+    /// Creates a list of hashes. Any of the files may be an archive.
+    pub fn new(hashes: Vec<Option<Digest>>) -> Self {
+        Self(hashes, NonArchives::default())
+    }
+
     /// Creates the list of hashes for a segment with `files` files. Every hash is initially unknown.
     pub fn unknown(files: usize) -> Self {
-        Self(vec![None; files])
+        Self::new(vec![None; files])
     }
 
     pub fn get(&self, file: FileOrdinal) -> Option<Digest> {
@@ -33,6 +41,16 @@ impl Hashes {
         self.0[file.0 as usize] = Some(hash);
     }
 
+    /// Returns whether a scan found that the file is in none of the archive formats that this release supports.
+    pub fn is_non_archive(&self, file: FileOrdinal) -> bool {
+        self.1.0.contains(&file)
+    }
+
+    /// Records that a file is not an archive.
+    pub fn set_non_archive(&mut self, file: FileOrdinal) {
+        self.1.0.insert(file);
+    }
+
     /// Encodes the hashes for storage. Panics if there are more hashes than the maximum number of files in a segment.
     pub fn encode(&self) -> Bytes {
         assert!(self.0.len() <= MAX_SEGMENT_FILES, "too many hashes for one segment: {}", self.0.len());
@@ -41,13 +59,14 @@ impl Hashes {
             payload.push(u8::from(hash.is_some()));
             payload.extend_from_slice(hash.unwrap_or(Digest::from_bytes([0; HASH_BYTES])).as_bytes());
         }
-        frame::pack(KIND, &payload).1
+        let (digest, object) = frame::pack(KIND, &payload);
+        [&object[..], &self.1.encode(&digest, self.0.len())[..]].concat().into()
     }
 
     /// Decodes a stored object. Fails with [`Error::Format`] for another kind of object or a newer format, and with
     /// [`Error::Corrupt`] if the object is corrupt.
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
-        let (_, payload) = frame::unpack(KIND, MAX_SEGMENT_FILES * ROW_BYTES, bytes)?;
+        let (digest, payload) = frame::unpack(KIND, MAX_SEGMENT_FILES * ROW_BYTES, bytes)?;
         let (rows, []) = payload.as_chunks::<ROW_BYTES>() else {
             return Err(Error::Corrupt { reason: "the list of hashes has an invalid length" });
         };
@@ -56,7 +75,8 @@ impl Hashes {
             1 => Ok(Some(Digest::from_bytes(*hash))),
             _ => Err(Error::Corrupt { reason: "invalid presence flag for a hash" }),
         };
-        rows.iter().map(parse).collect::<Result<_, _>>().map(Self)
+        let hashes = rows.iter().map(parse).collect::<Result<_, _>>()?;
+        Ok(Self(hashes, NonArchives::decode(&digest, rows.len(), bytes)))
     }
 }
 
@@ -75,8 +95,20 @@ mod tests {
     }
 
     #[test]
+    fn non_archives_round_trip_and_do_not_change_what_older_releases_read() {
+        let plain = Hashes::new(vec![Some(Digest::of(b"a")); MAX_SEGMENT_FILES]);
+        let mut marked = plain.clone();
+        marked.set_non_archive(FileOrdinal(9));
+        let decoded = Hashes::decode(&marked.encode()).unwrap();
+        assert_eq!([8, 9].map(|file| decoded.is_non_archive(FileOrdinal(file))), [false, true]);
+        assert_eq!(decoded, marked);
+        let unpack = |hashes: &Hashes| frame::unpack(KIND, MAX_SEGMENT_FILES * ROW_BYTES, &hashes.encode()).unwrap();
+        assert!(unpack(&marked) == unpack(&plain));
+    }
+
+    #[test]
     fn rejects_corrupt_object() {
-        let bytes = Hashes(vec![Some(Digest::of(b"a")); 20]).encode();
+        let bytes = Hashes::new(vec![Some(Digest::of(b"a")); 20]).encode();
         for len in 0..bytes.len() {
             assert!(Hashes::decode(&bytes[..len]).is_err(), "cut to {len} bytes");
         }

@@ -29,6 +29,7 @@ mod index;
 mod key;
 mod local;
 mod manifest;
+mod non_archives;
 mod packer;
 mod reconcile;
 mod smallest;

@@ -176,6 +176,12 @@ impl FileVars {
         }
     }
 
+    /// Returns `false` if the file's size and name alone show that none of `units` matches it. The members of an archive
+    /// may still match.
+    pub fn may_match(&self, units: &Units) -> bool {
+        prefilter::metadata_may_match(units, self.file_size, self.texts())
+    }
+
     /// Sets the name of the file's owner.
     #[must_use]
     pub fn with_owner(self, owner: &str) -> Self {

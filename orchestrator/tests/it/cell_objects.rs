@@ -80,7 +80,7 @@ async fn hashes_that_another_tenant_uses_are_completed_but_not_replaced() {
     let key = keys::hashes(&segment().1.encode().0);
     let [one, two, three] = [b"1", b"2", b"3"].map(|content| Some(Digest::of(content)));
     let write = async |hashes, overwrite| {
-        let (written, _) = moving.write(object(&key, &Hashes(hashes).encode()), overwrite).await.unwrap();
+        let (written, _) = moving.write(object(&key, &Hashes::new(hashes).encode()), overwrite).await.unwrap();
         (written, Hashes::decode(&b.store().get(&key).await.unwrap()).unwrap().0)
     };
     assert_eq!(write(vec![None, None], false).await, (1, vec![None, None]));

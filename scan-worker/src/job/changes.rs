@@ -9,7 +9,7 @@ use corpus::Hashes;
 use protocol::v1::{self, ruleset_result::Verdict};
 use types::FileOrdinal;
 
-use super::{Runner, ScanJob, scan::ScannedSegment, verdict::transient_failure};
+use super::{Runner, ScanJob, scan::ScannedSegment, unmatchable::record_non_archives, verdict::transient_failure};
 use crate::{
     listing::index::{empty_request, pages},
     pool::{FileOutcome, FileResult, TaskResult},
@@ -57,7 +57,10 @@ impl Runner {
         }
         let is_valid = |file: &FileOrdinal| !doubtful.contains(file) && !scanned.superseded.contains(file);
         let hash = |file| stored_hash(file).or(scanned.hashes.get(file).filter(|_| is_valid(&file)));
-        Ok(Hashes(scanned.files.ordinals().map(hash).collect()))
+        let mut hashes = stored.cloned().unwrap_or_default();
+        hashes.0 = scanned.files.ordinals().map(hash).collect();
+        record_non_archives(&mut hashes, scanned);
+        Ok(hashes)
     }
 
     /// Returns the files that have no result from any ruleset, ascending. Returns `None` if the segment was never

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "test fixtures may unwrap")]
 
 mod archives;
+mod bucket_reads;
 mod buckets;
 mod content_index;
 mod costs;
@@ -20,5 +21,6 @@ mod released;
 mod s3;
 mod scans;
 mod sessions;
+mod storage_profiles;
 mod throughput;
 mod work_stealing;

@@ -13,6 +13,7 @@ mod file_types;
 mod forms;
 mod index;
 mod lazy;
+mod metadata;
 mod preconditions;
 mod random;
 mod scan;

@@ -45,7 +45,8 @@ pub(super) async fn add_hashes(store: &Store, key: &str, arriving: Bytes) -> Res
     let (Ok(stored), Ok(arriving)) = (Hashes::decode(&stored), Hashes::decode(&arriving)) else {
         return Ok(Outcome::Kept);
     };
-    let completed = Hashes(stored.0.iter().zip(&arriving.0).map(|(stored, new)| stored.or(*new)).collect());
+    let mut completed = stored.clone();
+    completed.0.iter_mut().zip(&arriving.0).for_each(|(hash, new)| *hash = hash.or(*new));
     if arriving.0.len() != stored.0.len() || completed == stored {
         return Ok(Outcome::Kept);
     }

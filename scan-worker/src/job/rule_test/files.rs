@@ -24,12 +24,15 @@ pub(in crate::job) struct SampledFile {
     /// The file's hash from an earlier scan. The rule test reuses the hash, because a real hunt would not recompute it
     /// either.
     pub(in crate::job) sha256: Option<Digest>,
+    /// Whether an earlier scan found that the file is not an archive.
+    pub(in crate::job) is_non_archive: bool,
 }
 
 impl Runner {
     pub(in crate::job) async fn open_corpus(&self, corpus: &Corpus) -> Result<Origin, Failure> {
         let (url, approved, buckets) = (corpus.url.clone(), corpus.approved_urls.clone(), Arc::clone(&self.buckets));
-        let opened = spawn_blocking(move || buckets.open(&url, &approved)).await.map_err(environment)?;
+        let tenant = corpus.key.tenant.clone();
+        let opened = spawn_blocking(move || buckets.open(&tenant, &url, &approved)).await.map_err(environment)?;
         let source = opened.map_err(environment)?;
         unmounted::check_root(&corpus.mounts, &source).await.map_err(environment)?;
         Ok(source)
@@ -73,7 +76,8 @@ async fn read_segment(store: Store, sample: v1::SegmentSample) -> Result<Vec<Sam
     let (manifest, hashes) = read_manifest(&store, digest).await?;
     let file = |index: u32| {
         let sha256 = hashes.as_ref().and_then(|hashes| hashes.get(FileOrdinal(index)));
-        Some(SampledFile { entry: manifest.files.get(index as usize)?.clone(), sha256 })
+        let is_non_archive = hashes.as_ref().is_some_and(|hashes| hashes.is_non_archive(FileOrdinal(index)));
+        Some(SampledFile { entry: manifest.files.get(index as usize)?.clone(), sha256, is_non_archive })
     };
     Ok(sample.files.into_iter().filter_map(file).collect())
 }

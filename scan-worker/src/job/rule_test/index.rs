@@ -83,7 +83,12 @@ impl Runner {
         let per_unit = (0..units.len()).map(|position| Query::unit(Arc::clone(units), position));
         let queries = [Query::any_literal(Vec::new())].into_iter().chain(per_unit).collect();
         let found = candidates(self.inputs.store(), &digest, &files, queries).await.unwrap_or_default();
-        sample.files.into_iter().for_each(|file| totals.add(&files, FileOrdinal(file), &found));
+        // The estimate applies to the bytes that the test scanned, which already omit these files.
+        let sampled: Vec<_> = sample.files.into_iter().map(FileOrdinal).collect();
+        let unmatchable = self.unmatchable(&files, vec![Arc::clone(units)], sampled.clone()).await;
+        for file in sampled.into_iter().filter(|file| !unmatchable.contains(file)) {
+            totals.add(&files, file, &found);
+        }
         Ok(())
     }
 }

@@ -16,7 +16,7 @@ use telemetry::chain;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tracing::info;
-use types::{Name, SegmentOrdinal, Tenant};
+use types::{FileOrdinal, Name, SegmentOrdinal, Tenant};
 
 pub(super) use self::{
     budget::RoundSize,
@@ -29,7 +29,11 @@ use self::{
     index::IndexedSample,
     tally::Tally,
 };
-use super::{Corpus, Runner, merge::Merged, scan::ScanError};
+use super::{
+    Corpus, Runner,
+    merge::Merged,
+    scan::{ScanError, plan_passes},
+};
 use crate::{
     origin::{Origin, Upload},
     pool::{Meter, SegmentFiles, TaskOwner},
@@ -135,6 +139,7 @@ impl Runner {
             self.enable_archives(&mut files, corpus.archives).await;
             let (meter, started) = (Meter::default(), Instant::now());
             let scanned = timeout_at(allowance.abort_at, self.scan_round(draft, files, &corpus.datasets, &meter)).await;
+            tally.set_bucket_reads(&source);
             let Ok(merged) = scanned else {
                 tally.add_time(started.elapsed());
                 return Err(timed_out(format!("while scanning {}; a rule may be slow", describe(&source, round))));
@@ -159,7 +164,9 @@ impl Runner {
         let owner = TaskOwner { tenant: draft.tenant().clone(), meter: meter.clone(), lease: None };
         let prepared = vec![draft.prepare()];
         let never_cancelled = CancellationToken::new(); // callers cancel by dropping the future
-        let scanned = match self.scan_files(owner, files, &prepared, datasets, &never_cancelled).await {
+        let mut passes = plan_passes(&files, &prepared);
+        self.skip_unmatchable(&files, &prepared, &mut passes).await;
+        let scanned = match self.scan_passes(owner, files, passes, &prepared, datasets, &never_cancelled).await {
             Ok(scanned) => scanned,
             Err(ScanError::Cancelled) => return Err(Failure::Environment("the scan was cancelled".to_owned())),
             Err(ScanError::Transient(reason)) => return Err(Failure::Environment(reason)),
@@ -180,7 +187,10 @@ pub(super) fn environment(error: impl std::error::Error + 'static) -> Failure {
 /// Wraps sampled files in a temporary segment, so that the scanner pool can scan them.
 pub(super) fn segment_files(source: &Origin, round: &[SampledFile], max_file_bytes: u64) -> SegmentFiles {
     let manifest = Manifest { files: round.iter().map(|file| file.entry.clone()).collect(), discriminator: 0 };
-    let hashes = Hashes(round.iter().map(|file| file.sha256).collect());
+    let mut hashes = Hashes::new(round.iter().map(|file| file.sha256).collect());
+    for (_, ordinal) in round.iter().zip(0..).filter(|(file, _)| file.is_non_archive) {
+        hashes.set_non_archive(FileOrdinal(ordinal));
+    }
     SegmentFiles::new(source.clone(), Arc::new(manifest), Some(hashes), max_file_bytes)
 }
 

@@ -11,7 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use object_store::ObjectStoreExt as _;
-use tokio::time::Instant;
+use tokio::{sync::RwLock, time::Instant};
 
 use crate::{
     Error, Store, durable,
@@ -29,7 +29,11 @@ impl CachedCheck {
     const VALID_FOR: Duration = Duration::from_secs(1);
 
     pub(crate) fn is_valid(&self) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|at| at.elapsed() < Self::VALID_FOR)
+        self.passed_within(Self::VALID_FOR)
+    }
+
+    fn passed_within(&self, age: Duration) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|at| at.elapsed() < age)
     }
 
     pub(crate) fn set(&self, passed: bool) {
@@ -41,6 +45,8 @@ impl CachedCheck {
 pub(crate) struct Marker {
     key: String,
     verified: CachedCheck,
+    /// Locked for writing while [`Store::refresh_marker`] runs.
+    refreshing: RwLock<()>,
 }
 
 impl Store {
@@ -56,8 +62,8 @@ impl Store {
     /// An empty `key`, as sent by leaders of earlier releases, disables the check.
     #[must_use]
     pub fn requiring_marker(self, key: &str) -> Self {
-        let marker =
-            (!key.is_empty()).then(|| Arc::new(Marker { key: key.to_owned(), verified: CachedCheck::default() }));
+        let (verified, refreshing) = Default::default();
+        let marker = (!key.is_empty()).then(|| Arc::new(Marker { key: key.to_owned(), verified, refreshing }));
         Self { marker, ..self }
     }
 
@@ -87,6 +93,18 @@ impl Store {
         }
     }
 
+    /// Renews a bucket's cached marker check if it expires soon. Run it concurrently with reads, so that a missing
+    /// object or a subsequent write does not cost a further round trip.
+    pub async fn refresh_marker(&self) {
+        if let Some(marker) = self.marker.as_ref().filter(|_| !self.is_local())
+            && !marker.verified.passed_within(CachedCheck::VALID_FOR / 4)
+            && let Ok(_refreshing) = marker.refreshing.try_write()
+        {
+            // The next request that needs the marker repeats a failed check and reports its error.
+            let _ = Box::pin(self.check_marker()).await;
+        }
+    }
+
     /// Writes the required marker object, which identifies this storage as belonging to the cluster.
     pub async fn write_marker(&self) -> Result<(), Error> {
         let Some(key) = self.marker() else { return Ok(()) };
@@ -101,8 +119,13 @@ impl Store {
     /// Checks that the marker exists. A local store checks on every call; a bucket store reuses a successful check for
     /// 1 s.
     pub(crate) async fn ensure_marker(&self) -> Result<(), Error> {
-        if !self.is_local() && self.marker.as_ref().is_some_and(|marker| marker.verified.is_valid()) {
-            return Ok(());
+        if let Some(marker) = self.marker.as_ref().filter(|_| !self.is_local()) {
+            if !marker.verified.is_valid() {
+                drop(marker.refreshing.read().await);
+            }
+            if marker.verified.is_valid() {
+                return Ok(());
+            }
         }
         Box::pin(self.check_marker()).await
     }

@@ -21,11 +21,14 @@ mod dataset_probe;
 pub mod leader;
 
 mod compaction;
+#[cfg(test)]
+mod gated_store;
 pub mod job;
 pub mod listing;
 mod maintenance;
 mod on_demand;
 pub mod origin;
+mod profiles;
 mod watch;
 mod work_stealing;
 

@@ -8,6 +8,7 @@ use types::{Digest, SegmentDescriptor};
 use super::{
     CONCURRENT_READS, Error,
     layout::{Layout, Source},
+    put_if_some,
 };
 
 /// The objects that describe one segment's files.
@@ -27,13 +28,11 @@ pub(super) async fn merge(store: &Store, layout: &Layout) -> Result<(SegmentDesc
     let sources: Vec<Records> = stream::iter(reads).buffered(CONCURRENT_READS).try_collect().await?;
     let Records { manifest, hashes, ctimes } = concatenate(layout, &sources);
     let (digest, bytes) = manifest.encode();
-    store.put(&keys::manifest(&digest), bytes).await?;
-    if let Some(hashes) = hashes {
-        store.put(&keys::hashes(&digest), hashes.encode()).await?;
-    }
-    if let Some(ctimes) = ctimes {
-        store.put(&keys::ctimes(&digest), ctimes.encode()).await?;
-    }
+    tokio::try_join!(
+        put_if_some(store, keys::manifest(&digest), Some(bytes)),
+        put_if_some(store, keys::hashes(&digest), hashes.map(|hashes| hashes.encode())),
+        put_if_some(store, keys::ctimes(&digest), ctimes.map(|ctimes| ctimes.encode())),
+    )?;
     Ok((manifest.descriptor(), sources.into_iter().map(|source| source.manifest).collect()))
 }
 
@@ -62,6 +61,9 @@ fn concatenate(layout: &Layout, sources: &[Records]) -> Records {
             files.push(records.manifest.files[old.0 as usize].clone());
             if let Some(hash) = records.hashes.as_ref().and_then(|hashes| hashes.get(old)) {
                 hashes.get_or_insert_with(|| Hashes::unknown(layout.files)).set(new, hash);
+            }
+            if records.hashes.as_ref().is_some_and(|hashes| hashes.is_non_archive(old)) {
+                hashes.get_or_insert_with(|| Hashes::unknown(layout.files)).set_non_archive(new);
             }
             if let Some(ctime) = records.ctimes.as_ref().and_then(|ctimes| ctimes.get(old)) {
                 ctimes.get_or_insert_with(|| Ctimes::unknown(layout.files)).set(new, ctime);

@@ -9,6 +9,8 @@ mod layout;
 mod replaced;
 mod results;
 
+use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use protocol::{ConvertError, v1};
 use store::Store;
 use tracing::warn;
@@ -19,6 +21,8 @@ use replaced::Replaced;
 
 /// Maximum number of source segments that are read concurrently.
 const CONCURRENT_READS: usize = 32;
+/// Maximum number of rulesets that are merged concurrently. Each holds its findings for one segment in memory.
+const CONCURRENT_TARGETS: usize = 4;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
@@ -51,20 +55,35 @@ impl Error {
 pub(crate) async fn run(store: &Store, lease: LeaseId, job: &v1::CompactJob) -> Result<v1::CompactionDone, Error> {
     let corpus: CorpusKey = job.corpus.clone().ok_or_else(ConvertError::missing("corpus"))?.try_into()?;
     let layout = Layout::of(job)?;
-    let (descriptor, manifests) = files::merge(store, &layout).await?;
+    let merges: Vec<_> =
+        job.targets.iter().map(|target| results::merge(store, &corpus, lease, &layout, target)).collect();
+    let merges = stream::iter(merges).buffered(CONCURRENT_TARGETS).try_collect::<Vec<_>>();
+    let ((), files, merged) = tokio::join!(store.refresh_marker(), Box::pin(files::merge(store, &layout)), merges);
+    let (descriptor, manifests) = files?;
     let (mut results, mut replaced) = (Vec::new(), Replaced::new(&layout));
-    for target in &job.targets {
-        results.push(results::merge(store, &corpus, lease, &layout, target, &mut replaced).await?);
+    for (result, keys) in merged? {
+        results.push(result);
+        keys.iter().for_each(|(source, key)| replaced.add(*source, key));
     }
-    let mut index_format = 0;
-    if job.index_format == content_index::FORMAT {
-        match index::merge(store, &layout, &manifests, descriptor.manifest).await {
-            Ok(()) => index_format = job.index_format,
-            Err(error) => warn!(%corpus, reason = telemetry::chain(&error), "failed to merge content indexes"),
+    let merge_index = async {
+        if job.index_format != content_index::FORMAT {
+            return 0;
         }
-    }
-    replaced.write(store, &descriptor.manifest).await;
+        match index::merge(store, &layout, &manifests, descriptor.manifest).await {
+            Ok(()) => job.index_format,
+            Err(error) => {
+                warn!(%corpus, reason = telemetry::chain(&error), "failed to merge content indexes");
+                0
+            }
+        }
+    };
+    let (index_format, ()) = tokio::join!(merge_index, replaced.write(store, &descriptor.manifest));
     Ok(v1::CompactionDone { segment: Some(v1::Segment::new(layout.ordinal, &descriptor)), results, index_format })
+}
+
+async fn put_if_some(store: &Store, key: String, bytes: Option<Bytes>) -> Result<(), store::Error> {
+    let Some(bytes) = bytes else { return Ok(()) };
+    store.put(&key, bytes).await
 }
 
 #[cfg(test)]

@@ -21,8 +21,8 @@ impl Replaced {
         Self(layout.sources.iter().map(line).collect())
     }
 
-    pub(super) fn add(&mut self, source: &Source, key: &str) {
-        self.0.entry(source.ordinal).or_default().extend([" ", key]);
+    pub(super) fn add(&mut self, source: SegmentOrdinal, key: &str) {
+        self.0.entry(source).or_default().extend([" ", key]);
     }
 
     /// Stores the list for the merged segment. If that fails, the objects are left to retention.

@@ -14,7 +14,7 @@ use types::{CorpusKey, LeaseId, RuleFailures, RulesetKey, RulesetVersion, Segmen
 use super::{
     CONCURRENT_READS, Error,
     layout::{Layout, Source},
-    replaced::Replaced,
+    put_if_some,
 };
 
 /// Access to the stored findings and rule failures of one ruleset on one corpus.
@@ -35,15 +35,15 @@ struct Input<'a> {
     excepted: Vec<u32>,
 }
 
-/// Writes the merged findings and rule failures, and adds the keys of those that they replace to `replaced`.
+/// Writes the merged findings and rule failures, and returns their summary. Also returns the keys of the objects
+/// that they replace, each with its segment.
 pub(super) async fn merge(
     store: &Store,
     corpus: &CorpusKey,
     lease: LeaseId,
     layout: &Layout,
     target: &v1::CompactTarget,
-    replaced: &mut Replaced,
-) -> Result<v1::CompactedResult, Error> {
+) -> Result<(v1::CompactedResult, Vec<(SegmentOrdinal, String)>), Error> {
     let ruleset = target.ruleset.clone().ok_or_else(ConvertError::missing("ruleset"))?.try_into()?;
     let version = RulesetVersion(target.version.as_ref().ok_or_else(ConvertError::missing("version"))?.number);
     let objects = Objects { store, ruleset, corpus };
@@ -52,24 +52,24 @@ pub(super) async fn merge(
     for row in &mut rows {
         (row.version, row.segment) = (version.0, layout.ordinal.0);
     }
-    for &Input { source, version, lease, findings, has_rule_failures, .. } in &inputs {
+    let mut replaced = Vec::new();
+    for &Input { source: &Source { ordinal, .. }, version, lease, findings, has_rule_failures, .. } in &inputs {
         if findings > 0 {
-            replaced.add(source, &keys::findings(&objects.ruleset, version, corpus, source.ordinal, lease));
+            replaced.push((ordinal, keys::findings(&objects.ruleset, version, corpus, ordinal, lease)));
         }
         if has_rule_failures {
-            replaced.add(source, &keys::rule_failures(&objects.ruleset, version, corpus, source.ordinal, lease));
+            replaced.push((ordinal, keys::rule_failures(&objects.ruleset, version, corpus, ordinal, lease)));
         }
     }
     let result = summarize(target.ruleset_id, &rows, &excepted(&inputs), &counted(&failures, &inputs));
-    if !failures.is_empty() {
-        let key = keys::rule_failures(&objects.ruleset, version, corpus, layout.ordinal, lease);
-        store.put(&key, RuleFailureRecord::encode(&failures).into()).await?;
-    }
-    if !rows.is_empty() {
-        let bytes = spawn_blocking(move || findings::encode(&rows)).await?.map_err(Error::Encode)?;
-        store.put(&keys::findings(&objects.ruleset, version, corpus, layout.ordinal, lease), bytes).await?;
-    }
-    Ok(result)
+    let failures = (!failures.is_empty()).then(|| RuleFailureRecord::encode(&failures).into());
+    let encode = move || (!rows.is_empty()).then(|| findings::encode(&rows)).transpose();
+    let rows = spawn_blocking(encode).await?.map_err(Error::Encode)?;
+    tokio::try_join!(
+        put_if_some(store, keys::rule_failures(&objects.ruleset, version, corpus, layout.ordinal, lease), failures),
+        put_if_some(store, keys::findings(&objects.ruleset, version, corpus, layout.ordinal, lease), rows),
+    )?;
+    Ok((result, replaced))
 }
 
 /// Returns the rule failures to count in receipts. Failures stored by release 0.1 are excluded, because that release
@@ -156,30 +156,39 @@ impl Objects<'_> {
     }
 
     async fn read(&self, input: &Input<'_>) -> Result<(Vec<Finding>, Vec<RuleFailureRecord>), Error> {
+        let (rows, failures) = tokio::join!(self.read_findings(input), self.read_rule_failures(input));
+        Ok((rows?, failures?))
+    }
+
+    async fn read_findings(&self, input: &Input<'_>) -> Result<Vec<Finding>, Error> {
         let &Input { source, version, lease, .. } = input;
-        let (mut rows, mut failures) = (Vec::new(), Vec::new());
-        if input.findings > 0 {
-            let key = keys::findings(&self.ruleset, version, self.corpus, source.ordinal, lease);
-            let bytes = self.store.get(&key).await?;
-            let decoded = spawn_blocking(move || findings::decode(bytes)).await?;
-            rows = decoded.map_err(|error| Error::damaged(&key, &error))?;
-            rows.retain(|row| (row.version, row.segment) == (version.0, source.ordinal.0));
-            if rows.len() != input.findings as usize {
-                return Err(Error::damaged(&key, &"it has the wrong number of findings"));
-            }
-            renumber(&mut rows, |row| &mut row.file, source, &key)?;
+        if input.findings == 0 {
+            return Ok(Vec::new());
         }
+        let key = keys::findings(&self.ruleset, version, self.corpus, source.ordinal, lease);
+        let bytes = self.store.get(&key).await?;
+        let decoded = spawn_blocking(move || findings::decode(bytes)).await?;
+        let mut rows = decoded.map_err(|error| Error::damaged(&key, &error))?;
+        rows.retain(|row| (row.version, row.segment) == (version.0, source.ordinal.0));
+        if rows.len() != input.findings as usize {
+            return Err(Error::damaged(&key, &"it has the wrong number of findings"));
+        }
+        renumber(&mut rows, |row| &mut row.file, source, &key)?;
+        Ok(rows)
+    }
+
+    async fn read_rule_failures(&self, input: &Input<'_>) -> Result<Vec<RuleFailureRecord>, Error> {
+        let &Input { source, version, lease, .. } = input;
         let key = keys::rule_failures(&self.ruleset, version, self.corpus, source.ordinal, lease);
         let stored = if input.has_rule_failures {
             Some(self.store.get(&key).await?)
         } else {
             self.store.get_optional(&key).await?
         };
-        if let Some(bytes) = stored {
-            failures = RuleFailureRecord::decode(&bytes).map_err(|error| Error::damaged(&key, &error))?;
-            renumber(&mut failures, |failure| &mut failure.file, source, &key)?;
-        }
-        Ok((rows, failures))
+        let Some(bytes) = stored else { return Ok(Vec::new()) };
+        let mut failures = RuleFailureRecord::decode(&bytes).map_err(|error| Error::damaged(&key, &error))?;
+        renumber(&mut failures, |failure| &mut failure.file, source, &key)?;
+        Ok(failures)
     }
 }
 

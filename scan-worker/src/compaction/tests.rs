@@ -1,4 +1,6 @@
-//! Tests compaction jobs on a local object storage.
+//! Tests compaction jobs on an in-memory object storage.
+
+use std::sync::Arc;
 
 use corpus::{Ctimes, FileEntry, Hashes, Manifest};
 use findings::{Finding, RuleFailureRecord};
@@ -6,6 +8,7 @@ use store::keys;
 use types::{Digest, FileOrdinal, RulesetKey, RulesetVersion, Tenant, Timestamp};
 
 use super::*;
+use crate::gated_store::{self, Gates};
 
 const VERSION: RulesetVersion = RulesetVersion(2);
 
@@ -52,13 +55,12 @@ struct Fixture {
     ruleset: RulesetKey,
     corpus: CorpusKey,
     job: v1::CompactJob,
-    _dir: tempfile::TempDir,
+    gates: Arc<Gates>,
 }
 
 impl Fixture {
     async fn new(omit: &[u32]) -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let store = Store::open(&format!("file://{}", dir.path().display())).unwrap();
+        let (store, gates) = gated_store::open();
         let ruleset = RulesetKey { tenant: Tenant::default(), name: "rules".parse().unwrap() };
         let corpus = CorpusKey { tenant: Tenant::default(), name: "files".parse().unwrap() };
         let mut sources = Vec::new();
@@ -67,7 +69,8 @@ impl Fixture {
             let manifest = Manifest { files: names.iter().map(entry).collect(), discriminator: 0 };
             let (digest, bytes) = manifest.encode();
             store.put(&keys::manifest(&digest), bytes).await.unwrap();
-            let hashes = Hashes(names.iter().map(|key| Some(Digest::of(key.as_bytes()))).collect());
+            let mut hashes = Hashes::new(names.iter().map(|key| Some(Digest::of(key.as_bytes()))).collect());
+            hashes.set_non_archive(FileOrdinal(1));
             store.put(&keys::hashes(&digest), hashes.encode()).await.unwrap();
             if ordinal == 5 {
                 store.put(&keys::ctimes(&digest), Ctimes::from_iter([40, 50]).encode()).await.unwrap();
@@ -98,7 +101,7 @@ impl Fixture {
             targets: vec![target],
             index_format: content_index::FORMAT,
         };
-        Self { store, ruleset, corpus, job, _dir: dir }
+        Self { store, ruleset, corpus, job, gates }
     }
 
     fn findings_key(&self, segment: u32, index: u64) -> String {
@@ -122,6 +125,7 @@ async fn records_follow_their_files_and_omitted_files_leave_none() {
     assert_eq!(manifest.files.iter().flat_map(|file| file.key.clone()).collect::<Vec<_>>(), b"acde");
     let hashes = Hashes::decode(&store.get(&keys::hashes(&digest)).await.unwrap()).unwrap();
     assert_eq!(hashes.0, [b"a", b"c", b"d", b"e"].map(|key| Some(Digest::of(key))));
+    assert_eq!([0, 1, 2, 3].map(|file| hashes.is_non_archive(FileOrdinal(file))), [false, false, false, true]);
     let ctimes = Ctimes::decode(&store.get(&keys::ctimes(&digest)).await.unwrap()).unwrap();
     assert_eq!([0, 1, 2, 3].map(|file| ctimes.get(FileOrdinal(file))), [None, None, Some(40), Some(50)]);
 
@@ -169,4 +173,13 @@ async fn uncounted_rule_failures_are_kept_and_stay_uncounted() {
     assert_eq!(done.results[0].gaps.as_ref().unwrap().files, 1);
     let merged = RuleFailureRecord::decode(&store.get(&key(8, 20)).await.unwrap()).unwrap();
     assert_eq!(merged, [failure(2, "uncounted"), failure(4, "latest")]);
+}
+
+#[tokio::test]
+async fn sources_are_read_and_merged_objects_are_written_concurrently() {
+    let Fixture { store, job, gates, .. } = &Fixture::new(&[]).await;
+    // 3 records and the rule failures of each source, and the findings of one.
+    gates.reads.expect_concurrent(2 * 4 + 1);
+    gates.writes.expect_concurrent(3 + 2);
+    assert_eq!(run(store, lease(20), job).await.unwrap().results[0].findings, 3);
 }

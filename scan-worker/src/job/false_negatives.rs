@@ -123,6 +123,12 @@ pub async fn sync(
     Ok(())
 }
 
+/// Returns whether the cluster's list was read and is empty. [`sync`] then has nothing to do, unless this worker has
+/// detected a false negative.
+pub(super) async fn none_stored(store: &Store) -> bool {
+    update(store, |_| {}).await.is_ok_and(|units| units.is_empty())
+}
+
 /// Applies `change` to the stored object and returns the result. Skips the write if nothing changed.
 async fn update(
     store: &Store,

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use corpus::{Ctimes, Hashes, Manifest};
 use findings::{Finding, RuleFailureRecord};
+use futures::{StreamExt as _, stream};
 use store::{Store, keys};
 use tokio::task::spawn_blocking;
 use tracing::warn;
@@ -95,6 +96,17 @@ const PARTS_BYTES: usize = ARTIFACTS_BYTES;
 /// Number of ruleset versions that are searched for a copy of lost findings. Each costs a listing.
 const SALVAGED_VERSIONS: usize = 3;
 
+/// Number of a job's rulesets whose objects are read or written concurrently. A job holds the findings of all its
+/// rulesets anyway, so this adds only their encoded form.
+pub(super) const CONCURRENT_TARGETS: usize = 16;
+
+/// The inputs of one ruleset in a job, loaded on the assumption that the scan runs as the leader planned it.
+pub(super) struct TargetInputs {
+    /// See [`Inputs::prior`].
+    pub(super) prior: Result<(Prior, bool), Error>,
+    pub(super) parts: Result<TargetRules, Error>,
+}
+
 /// Loader and cache for job inputs.
 #[derive(Debug)]
 pub struct Inputs {
@@ -173,6 +185,20 @@ impl Inputs {
         Ok(stored.and_then(|bytes| Ctimes::decode(&bytes).ok()).map(Arc::new))
     }
 
+    /// Loads the inputs of each of the job's rulesets. Returns `None` for a ruleset of another tenant.
+    pub(super) async fn targets(&self, job: &ScanJob) -> Vec<Option<TargetInputs>> {
+        let loads: Vec<_> = job.targets.iter().map(|target| self.target(job, target)).collect();
+        stream::iter(loads).buffered(CONCURRENT_TARGETS).collect().await
+    }
+
+    async fn target(&self, job: &ScanJob, target: &Target) -> Option<TargetInputs> {
+        if target.key.tenant != job.corpus.key.tenant {
+            return None;
+        }
+        let (prior, parts) = tokio::join!(Box::pin(self.prior(job, target)), Box::pin(self.parts(target)));
+        Some(TargetInputs { prior, parts })
+    }
+
     /// Loads and analyzes the rules of one ruleset in a job.
     ///
     /// An incremental scan analyzes only the new rules unless some file needs all of them, because a full analysis can
@@ -192,13 +218,14 @@ impl Inputs {
     pub async fn prior(&self, job: &ScanJob, target: &Target) -> Result<(Prior, bool), Error> {
         let Some((version, lease)) = target.prior else { return Ok((Prior::default(), true)) };
         let key = keys::findings(&target.key, version, &job.corpus.key, job.ordinal, lease);
-        let Some(rows) = self.findings(&key).await? else {
+        let failures_key = keys::rule_failures(&target.key, version, &job.corpus.key, job.ordinal, lease);
+        let (rows, stored) = tokio::join!(self.findings(&key), self.store.get_optional(&failures_key));
+        let Some(rows) = rows? else {
             warn!(key, "previous findings are missing or corrupt; running a full scan");
             let rows = Box::pin(self.salvage(job, target, version)).await?;
             return Ok((Prior { rows, rule_failures: Vec::new() }, false));
         };
-        let failures_key = keys::rule_failures(&target.key, version, &job.corpus.key, job.ordinal, lease);
-        let stored = self.store.get_optional(&failures_key).await?.unwrap_or_default();
+        let stored = stored?.unwrap_or_default();
         let is_missing = target.prior_has_rule_failures && stored.is_empty();
         let decoded = spawn_blocking(move || RuleFailureRecord::decode(&stored).ok()).await?.filter(|_| !is_missing);
         let is_intact = decoded.is_some();
@@ -306,7 +333,8 @@ fn read_artifact(digest: Digest, bytes: &[u8]) -> Result<RulesetArtifact, Error>
 
 #[cfg(test)]
 mod tests {
-    use types::{RulesetId, RulesetKey, RulesetSource, Tenant};
+    use protocol::v1;
+    use types::{CorpusKey, LeaseId, RulesetId, RulesetKey, RulesetSource, Tenant};
 
     use super::*;
     use crate::job::request::Version;
@@ -318,21 +346,48 @@ mod tests {
         Version { number: RulesetVersion(number), digest }
     }
 
-    #[tokio::test]
-    async fn full_version_is_built_only_for_files_without_a_result() {
-        let dir = tempfile::tempdir().unwrap();
-        let store = Store::open(&format!("file://{}", dir.path().display())).unwrap();
-        let mut target = Target {
+    async fn incremental_target(store: &Store) -> Target {
+        Target {
             id: RulesetId(1),
             key: RulesetKey { tenant: Tenant::default(), name: "rules".parse().unwrap() },
-            from: Some(store_version(&store, 1, "rule a { condition: true }").await),
-            to: store_version(&store, 2, "rule a { condition: true } rule b { condition: false }").await,
+            from: Some(store_version(store, 1, "rule a { condition: true }").await),
+            to: store_version(store, 2, "rule a { condition: true } rule b { condition: false }").await,
             prior: None,
             prior_has_rule_failures: false,
             excepted: [].into(),
             kept: [].into(),
             archives: types::SegmentArchives::default(),
+        }
+    }
+
+    #[tokio::test]
+    async fn rules_earlier_results_and_marker_are_read_concurrently() {
+        let (store, gates) = crate::gated_store::open();
+        let store = store.requiring_marker("marker");
+        store.write_marker().await.unwrap();
+        let lease = LeaseId { index: 1, slot: 0 };
+        let target = incremental_target(&store.clone().requiring_marker("")).await;
+        let target = Target { prior: Some((RulesetVersion(1), lease)), ..target };
+        let corpus = CorpusKey { tenant: Tenant::default(), name: "files".parse().unwrap() };
+        let job = v1::ScanJob {
+            corpus: Some(v1::CorpusRef { key: Some((&corpus).into()), ..Default::default() }),
+            segment: Some(v1::Segment { manifest: vec![0; 32], files: 1, ..Default::default() }),
+            ..Default::default()
         };
+        let job = ScanJob { targets: vec![target; 3], ..ScanJob::from_wire(lease, job).unwrap() };
+        let inputs = Inputs::new(store, RulesetDiskCache::default());
+
+        // The marker, the shared rules, and each ruleset's findings and rule failures.
+        gates.reads.expect_concurrent(2 + 3 * 2);
+        let ((), loaded) = tokio::join!(inputs.store().refresh_marker(), inputs.targets(&job));
+        assert_eq!(loaded.iter().flatten().filter(|it| it.prior.is_ok() && it.parts.is_ok()).count(), 3);
+    }
+
+    #[tokio::test]
+    async fn full_version_is_built_only_for_files_without_a_result() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(&format!("file://{}", dir.path().display())).unwrap();
+        let mut target = incremental_target(&store).await;
         let inputs = Inputs::new(store, RulesetDiskCache::default());
         let unit_counts = async |target: &Target| -> Vec<usize> {
             inputs.parts(target).await.unwrap().loaded().map(|part| part.units.snapshot().iter().count()).collect()

@@ -10,6 +10,7 @@ use types::{Exception, FileOrdinal};
 
 use super::{
     InputError, Runner, ScanJob, Target,
+    inputs::TargetInputs,
     merge::{Merged, Prior},
     verdict::{input_failure, ruleset_result, transient_failure},
 };
@@ -63,40 +64,47 @@ impl Runner {
         results
     }
 
-    /// Loads one ruleset's rules and earlier findings. An incremental scan needs data from the previous ruleset
-    /// version. If that data is missing or corrupt, changes `target` to a full scan.
+    /// Returns one ruleset's rules and earlier findings. An incremental scan needs data from the previous ruleset
+    /// version. If that data is missing or corrupt, changes `target` to a full scan and loads the rules for it.
     pub(super) async fn load_target(
         &self,
         job: &ScanJob,
         target: &mut Target,
+        TargetInputs { prior, parts }: TargetInputs,
         has_hashes: bool,
     ) -> Result<(TargetRules, Prior), Verdict> {
+        let has_marker = self.inputs.store().marker().is_some();
+        let failure = |error: InputError| match error.lost_ruleset() {
+            Some(_) if has_marker => {
+                transient_failure(job, "push the same rules again with `dragnet rules push`", &error)
+            }
+            Some(_) | None => input_failure(job, "failed to load the ruleset", &error),
+        };
+        let (prior, is_intact) = prior.map_err(failure)?;
+        let planned = (target.from, target.excepted.is_empty());
         // If the hashes are missing, run a full scan. Recomputing only the hashes would be wrong, because they must
         // identify the content that was scanned.
-        if !has_hashes && self.inputs.store().marker().is_some() {
+        if !is_intact || (!has_hashes && has_marker) {
             scan_in_full(target);
         }
-        let mut loaded = self.try_load_target(job, target).await;
-        if let Some(lost) = loaded.as_ref().err().and_then(InputError::lost_ruleset)
+        let mut parts = match self.adjust_to_prior(target, &prior).await {
+            Ok(()) if planned == (target.from, target.excepted.is_empty()) => parts,
+            Ok(()) => self.inputs.parts(target).await,
+            Err(error) => Err(error),
+        };
+        if let Some(lost) = parts.as_ref().err().and_then(InputError::lost_ruleset)
             && lost != target.to.digest
         {
             warn!(ruleset = %target.key, %lost, "sources of the previous version are lost; running a full scan");
             scan_in_full(target);
-            loaded = self.try_load_target(job, target).await;
+            parts = self.inputs.parts(target).await;
         }
-        loaded.map_err(|error| match error.lost_ruleset() {
-            Some(_) if self.inputs.store().marker().is_some() => {
-                transient_failure(job, "push the same rules again with `dragnet rules push`", &error)
-            }
-            Some(_) | None => input_failure(job, "failed to load the ruleset", &error),
-        })
+        Ok((parts.map_err(failure)?, prior))
     }
 
-    async fn try_load_target(&self, job: &ScanJob, target: &mut Target) -> Result<(TargetRules, Prior), InputError> {
-        let (prior, is_intact) = self.inputs.prior(job, target).await?;
-        if !is_intact {
-            scan_in_full(target);
-        } else if !self.inputs.has_all_units(target, &prior).await? {
+    /// Widens the scan if the earlier results, `prior`, do not cover what the leader assumes.
+    async fn adjust_to_prior(&self, target: &mut Target, prior: &Prior) -> Result<(), InputError> {
+        if !self.inputs.has_all_units(target, prior).await? {
             warn!(ruleset = %target.key, "previous findings refer to unknown units; running a full scan");
             scan_in_full(target);
         } else if target.from == Some(target.to) {
@@ -104,7 +112,7 @@ impl Runner {
             // on which some rules failed.
             target.excepted.extend(prior.rule_failures.iter().map(|failure| FileOrdinal(failure.file)));
         }
-        Ok((self.inputs.parts(target).await?, prior))
+        Ok(())
     }
 }
 

@@ -8,9 +8,12 @@
 //!
 //! Files are hashed and looked up before the scan only if a rule uses the enrichment variables.
 //!
+//! All inputs are read concurrently, and all output is written concurrently, to save round trips to the storage.
+//!
 //! Output is written to storage before the verdict is reported, and takes effect when the verdict is committed.
 
 mod analysis;
+mod bucket_reads;
 mod cache;
 mod changes;
 mod disk_cache;
@@ -30,6 +33,7 @@ mod rule_test;
 mod scan;
 mod search;
 mod stolen;
+mod unmatchable;
 pub mod variables;
 mod verdict;
 
@@ -53,9 +57,9 @@ use crate::{
     passwords::CurrentPasswords,
     pool::{self, Meter, SegmentFiles, TaskOwner},
 };
-use index::IndexPlan;
+use output::Unwritten;
 use prepare::{PreparedTarget, false_negative_count};
-use scan::{ScanError, ScannedSegment, plan_passes};
+use scan::{ScanError, plan_passes};
 use verdict::{ruleset_result, transient_failure};
 
 /// Runs scan jobs.
@@ -76,50 +80,59 @@ impl Runner {
     /// Returns one result per ruleset, or no results if the job was cancelled. Failures are reported within those
     /// results.
     pub async fn run(&self, job: &ScanJob, meter: &Meter, cancel: &CancellationToken) -> Vec<v1::RulesetResult> {
-        let files = match self.load_segment(job).await {
+        let store = self.inputs.store();
+        let ((), files, loaded, none_stored) = tokio::join!(
+            Box::pin(store.refresh_marker()),
+            Box::pin(self.load_segment(job)),
+            Box::pin(self.inputs.targets(job)),
+            Box::pin(false_negatives::none_stored(store)),
+        );
+        let files = match files {
             Ok(files) => files,
             Err(Verdict::Done(all_gone)) => return Box::pin(self.keep_all_findings(job, all_gone)).await,
             Err(verdict) => return job.targets.iter().map(|target| ruleset_result(target, verdict.clone())).collect(),
         };
-        let (prepared, mut results) = self.prepare_targets(job, files.hashes.is_some()).await;
-        let (scanned, index) = match self.scan_segment(job, files, &prepared, meter, cancel).await {
-            Ok(Some(scanned)) => scanned,
+        let (prepared, mut results) = Box::pin(self.prepare_targets(job, loaded, files.hashes.is_some())).await;
+        let unwritten = match self.scan_segment(job, files, &prepared, none_stored, meter, cancel).await {
+            Ok(Some(unwritten)) => unwritten,
             Ok(None) => return Vec::new(),
             Err(verdict) => {
                 results.extend(prepared.iter().map(|prepared| ruleset_result(&prepared.target, verdict.clone())));
                 return results;
             }
         };
-        let merged = scanned.merge(job.corpus.key.name.as_str(), job.ordinal, prepared);
-        for (position, (target, merged)) in merged.into_iter().enumerate() {
-            let verdict = match merged {
-                Ok(merged) => self.write_output(job, &target, index.report(position, merged)).await,
-                Err(verdict) => verdict,
-            };
-            results.push(ruleset_result(&target, verdict));
-        }
+        let source = unwritten.scanned.files.source.clone();
+        let verdicts = Box::pin(self.write_all(job, prepared, unwritten)).await;
+        results.extend(verdicts.into_iter().map(|(target, verdict)| ruleset_result(&target, verdict)));
+        bucket_reads::charge(&source, &mut results);
         results
     }
 
     /// Runs the scan steps that all rulesets of the job share. Returns `None` if the job was cancelled. On failure,
     /// returns the verdict to report for every ruleset.
+    ///
+    /// `none_stored` is the result of [`false_negatives::none_stored`] at the start of the job.
     async fn scan_segment(
         &self,
         job: &ScanJob,
         mut files: SegmentFiles,
         prepared: &[PreparedTarget],
+        none_stored: bool,
         meter: &Meter,
         cancel: &CancellationToken,
-    ) -> Result<Option<(ScannedSegment, IndexPlan)>, Verdict> {
+    ) -> Result<Option<Unwritten>, Verdict> {
         let sync_failed = |error| transient_failure(job, "failed to synchronize prefilter false negatives", &error);
-        self.sync_false_negatives(prepared).await.map_err(sync_failed)?;
+        if !none_stored || false_negative_count(prepared) > 0 {
+            self.sync_false_negatives(prepared).await.map_err(sync_failed)?;
+        }
         let (false_negatives_before, stored_hashes) = (false_negative_count(prepared), files.hashes.clone());
 
         let mut passes = plan_passes(&files, prepared);
-        let mut index = Box::pin(self.plan_index(job, &files, prepared)).await;
+        let index = Box::pin(self.plan_index(job, &files, prepared)).await;
         let unread = index.restrict(&mut passes, job.lease);
         files.index_percent = index.percent_to_build();
         files.copies_changed = true;
+        self.skip_unmatchable(&files, prepared, &mut passes).await;
 
         // Omit the lease to disable work stealing while building an index, because other workers do not return
         // signatures.
@@ -141,9 +154,8 @@ impl Runner {
         self.record_metrics(&scanned);
         self.metrics.record_index_excluded(unread as u64);
         let hashes = Box::pin(self.hashes_to_store(job, stored_hashes.as_ref(), &scanned)).await?;
-        self.write_hashes(job, stored_hashes.as_ref(), &hashes).await?;
+        let hashes = (stored_hashes.as_ref() != Some(&hashes)).then_some(hashes);
         self.enrich_findings(&mut scanned, &job.corpus.datasets).await;
-        Box::pin(self.write_scanned_index(job, &mut index, &mut scanned)).await;
-        Ok(Some((scanned, index)))
+        Ok(Some(Unwritten { scanned, index, hashes }))
     }
 }

@@ -2,28 +2,71 @@
 
 use corpus::Hashes;
 use findings::{Finding, RuleFailureRecord};
+use futures::{StreamExt as _, stream};
 use protocol::v1::ruleset_result::Verdict;
 use store::keys;
 use telemetry::chain;
 use tokio::task::spawn_blocking;
 use tracing::{debug, warn};
 
-use super::{Runner, ScanJob, Target, merge::Merged, verdict::transient_failure};
+use super::{
+    Runner, ScanJob, Target,
+    index::{IndexPlan, report_written},
+    inputs::CONCURRENT_TARGETS,
+    merge::Merged,
+    prepare::PreparedTarget,
+    scan::ScannedSegment,
+    verdict::transient_failure,
+};
+
+/// The results of the steps that all rulesets of a job share.
+pub(super) struct Unwritten {
+    pub(super) scanned: ScannedSegment,
+    pub(super) index: IndexPlan,
+    /// The hashes to store. `None` if the stored ones are current.
+    pub(super) hashes: Option<Hashes>,
+}
 
 impl Runner {
-    /// Writes the segment's file hashes if they differ from `stored`, for example because a previously unreadable file
-    /// now has one.
+    /// Merges a scan's results with the earlier findings, writes all objects, and returns each ruleset's verdict.
     ///
-    /// Listings rely on these hashes to tell whether a file with a new ctime really has new content.
-    pub(super) async fn write_hashes(
+    /// The writes are concurrent. They need no order, because findings count only once their verdict is committed.
+    pub(super) async fn write_all(
         &self,
         job: &ScanJob,
-        stored: Option<&Hashes>,
-        hashes: &Hashes,
-    ) -> Result<(), Verdict> {
-        if stored == Some(hashes) || hashes.0.iter().all(Option::is_none) {
-            return Ok(());
+        prepared: Vec<PreparedTarget>,
+        Unwritten { mut scanned, index, hashes }: Unwritten,
+    ) -> Vec<(Target, Verdict)> {
+        let signatures = index.take_signatures(&mut scanned);
+        let merged = scanned.merge(job.corpus.key.name.as_str(), job.ordinal, prepared);
+        let index = &index;
+        let writes = merged.into_iter().enumerate().map(|(position, (target, merged))| async move {
+            let verdict = match merged {
+                Ok(merged) => self.write_output(job, &target, index.report(position, merged)).await,
+                Err(verdict) => verdict,
+            };
+            (target, verdict)
+        });
+        let writes: Vec<_> = writes.collect();
+        let (hashes_written, is_indexed, mut verdicts) = tokio::join!(
+            self.write_hashes(job, hashes),
+            self.write_scanned_index(job, signatures),
+            stream::iter(writes).buffered(CONCURRENT_TARGETS).collect::<Vec<_>>(),
+        );
+        for (_, verdict) in &mut verdicts {
+            if let Err(failure) = &hashes_written {
+                verdict.clone_from(failure);
+            } else if is_indexed && let Verdict::Done(done) = verdict {
+                report_written(done);
+            }
         }
+        verdicts
+    }
+
+    /// Writes the segment's file hashes. Listings rely on them to tell whether a file with a new ctime really has new
+    /// content.
+    async fn write_hashes(&self, job: &ScanJob, hashes: Option<Hashes>) -> Result<(), Verdict> {
+        let Some(hashes) = hashes.filter(|hashes| hashes.0.iter().any(Option::is_some)) else { return Ok(()) };
         let put = self.inputs.store().put(&keys::hashes(&job.segment.manifest), hashes.encode()).await;
         put.map_err(|error| transient_failure(job, "failed to write the segment's hashes", &error))
     }
@@ -31,11 +74,9 @@ impl Runner {
     /// Writes one ruleset's findings and rule failures, and returns the verdict to report to the leader.
     pub(super) async fn write_output(&self, job: &ScanJob, target: &Target, merged: Merged) -> Verdict {
         let Merged { rows, rule_failures, done } = merged;
-        let put = async {
-            self.put_rule_failures(job, target, &rule_failures).await?;
-            self.put_findings(job, target, rows).await
-        };
-        put.await.err().unwrap_or(Verdict::Done(done))
+        let (failures, findings) =
+            tokio::join!(self.put_rule_failures(job, target, &rule_failures), self.put_findings(job, target, rows));
+        failures.and(findings).err().unwrap_or(Verdict::Done(done))
     }
 
     /// Writes the list of failed rules next to the findings.

@@ -11,6 +11,7 @@ use types::ArchiveLimits;
 
 use super::{
     Runner, ScanJob, Target, false_negatives,
+    inputs::TargetInputs,
     merge::Prior,
     verdict::{input_failure, ruleset_result, transient_failure},
 };
@@ -49,9 +50,11 @@ impl Runner {
     /// Opens the segment and loads its stored file hashes. On failure, returns the verdict to report for every ruleset
     /// of the job.
     pub(super) async fn load_segment(&self, job: &ScanJob) -> Result<SegmentFiles, Verdict> {
-        let (manifest, source) = self.open_segment(job).await?;
-        let loaded = tokio::try_join!(self.inputs.hashes(job), self.inputs.ctimes(job, &source));
-        let (hashes, ctimes) = loaded.map_err(|error| input_failure(job, "failed to load the segment", &error))?;
+        let (opened, hashes) = tokio::join!(self.open_segment(job), self.inputs.hashes(job));
+        let (manifest, source) = opened?;
+        let failure = |error| input_failure(job, "failed to load the segment", &error);
+        let hashes = hashes.map_err(failure)?;
+        let ctimes = self.inputs.ctimes(job, &source).await.map_err(failure)?;
         let mut files = SegmentFiles::new(source, manifest, hashes, job.corpus.max_file_bytes);
         self.enable_archives(&mut files, job.corpus.archives).await;
         Ok(SegmentFiles { gone: job.gone.clone(), ctimes, ..files })
@@ -73,7 +76,8 @@ impl Runner {
         };
         let (url, buckets) = (job.corpus.url.clone(), Arc::clone(&self.buckets));
         let approved = job.corpus.approved_urls.clone();
-        match spawn_blocking(move || buckets.open(&url, &approved)).await {
+        let tenant = job.corpus.key.tenant.clone();
+        match spawn_blocking(move || buckets.open(&tenant, &url, &approved)).await {
             Ok(Ok(source)) => match unmounted::check_root(&job.corpus.mounts, &source).await {
                 Ok(()) => Ok((manifest, source)),
                 Err(error) => Err(transient_failure(job, "failed to open the corpus", &error)),
@@ -85,15 +89,17 @@ impl Runner {
         }
     }
 
-    /// Loads the job's rulesets. Returns the usable rulesets, and a failure result for each unusable ruleset.
+    /// Completes the job's `loaded` rulesets. Returns the usable rulesets, and a failure result for each unusable
+    /// ruleset.
     pub(super) async fn prepare_targets(
         &self,
         job: &ScanJob,
+        loaded: Vec<Option<TargetInputs>>,
         has_hashes: bool,
     ) -> (Vec<PreparedTarget>, Vec<v1::RulesetResult>) {
         let (mut prepared, mut failed) = (Vec::new(), Vec::new());
-        for target in &job.targets {
-            match self.prepare_target(job, target, has_hashes).await {
+        for (target, loaded) in job.targets.iter().zip(loaded) {
+            match self.prepare_target(job, target, loaded, has_hashes).await {
                 Ok((target, parts, prior)) => {
                     prepared.push(PreparedTarget { index: prepared.len(), target, parts, prior });
                 }
@@ -107,13 +113,14 @@ impl Runner {
         &self,
         job: &ScanJob,
         target: &Target,
+        loaded: Option<TargetInputs>,
         has_hashes: bool,
     ) -> Result<(Target, TargetRules, Prior), Verdict> {
-        if target.key.tenant != job.corpus.key.tenant {
+        let Some(loaded) = loaded else {
             return Err(Verdict::Failed("the ruleset and the corpus belong to different tenants".to_owned()));
-        }
+        };
         let mut target = target.clone();
-        let (parts, prior) = self.load_target(job, &mut target, has_hashes).await?;
+        let (parts, prior) = self.load_target(job, &mut target, loaded, has_hashes).await?;
         match parts.failure() {
             Some(failure) => Err(Verdict::Failed(failure.clone())),
             None => Ok((target, parts, prior)),

@@ -67,25 +67,19 @@ impl Runner {
         Ok(SegmentFiles { gone: job.gone.clone(), index_percent: Some(percent), ..files })
     }
 
-    /// Writes the content index that a scan has built. A failure does not affect the scan's result.
-    ///
-    /// A file may lack its index signature, for example after a rule timed out. In that case nothing is written, and an
-    /// index job builds the index later.
+    /// Writes the content index that a scan has built, and returns whether it did. A failure does not affect the scan's
+    /// result.
     pub(in crate::job) async fn write_scanned_index(
         &self,
         job: &ScanJob,
-        plan: &mut IndexPlan,
-        scanned: &mut ScannedSegment,
-    ) {
-        let (files, signatures) = (&scanned.files, std::mem::take(&mut scanned.result.signatures));
-        let is_missing = |file| files.is_opened(file) && !signatures.contains_key(&file);
-        if plan.percent_to_build().is_none() || files.ordinals().any(is_missing) {
-            return;
+        signatures: Option<BTreeMap<FileOrdinal, Signature>>,
+    ) -> bool {
+        let Some(signatures) = signatures else { return false };
+        let written = self.write_index(job, signatures).await;
+        if let Err(error) = &written {
+            warn!(segment = %job.ordinal, reason = chain(error), "failed to write the content index");
         }
-        match self.write_index(job, signatures).await {
-            Ok(()) => plan.is_written = true,
-            Err(error) => warn!(segment = %job.ordinal, reason = chain(&error), "failed to write the content index"),
-        }
+        written.is_ok()
     }
 
     async fn write_index(&self, job: &ScanJob, mut signatures: BTreeMap<FileOrdinal, Signature>) -> Result<(), Error> {
@@ -97,4 +91,24 @@ impl Runner {
         debug!(key, bytes = len, "content index written");
         Ok(())
     }
+}
+
+impl IndexPlan {
+    /// Takes the signatures out of `scanned`, and returns them if they make up a content index to write.
+    ///
+    /// A file may lack its signature, for example after a rule timed out. An index job then builds the index later.
+    pub(in crate::job) fn take_signatures(
+        &self,
+        scanned: &mut ScannedSegment,
+    ) -> Option<BTreeMap<FileOrdinal, Signature>> {
+        let (files, signatures) = (&scanned.files, std::mem::take(&mut scanned.result.signatures));
+        let is_missing = |file| files.is_opened(file) && !signatures.contains_key(&file);
+        let is_complete = self.percent_to_build().is_some() && !files.ordinals().any(is_missing);
+        is_complete.then_some(signatures)
+    }
+}
+
+/// Records in a scan's result that the scan wrote the segment's content index.
+pub(in crate::job) fn report_written(done: &mut v1::ScanDone) {
+    (done.index_written, done.index_lost) = (FORMAT, false);
 }

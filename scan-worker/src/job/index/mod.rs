@@ -11,6 +11,7 @@ mod plan;
 mod read;
 mod trust;
 
+pub(super) use build::report_written;
 pub(super) use plan::IndexPlan;
 pub(crate) use read::candidates;
 

@@ -25,7 +25,6 @@ pub(in crate::job) struct IndexPlan {
     /// Whether the segment's content index is missing or damaged, although the leader reported that it exists.
     is_lost: bool,
     percent_to_build: Option<u8>,
-    pub(super) is_written: bool,
 }
 
 impl Runner {
@@ -120,8 +119,7 @@ impl IndexPlan {
             rows.iter().map(|row| row.file).chain(done.excepted.iter().map(|excepted| excepted.file)).collect();
         let clean = self.excluded.get(target).into_iter().flatten().filter(|file| !not_clean.contains(&file.0));
         done.index_excluded = u32::try_from(clean.count()).expect("a segment's file count fits in u32");
-        done.index_written = if self.is_written { FORMAT } else { 0 };
-        done.index_lost = self.is_lost && !self.is_written;
+        done.index_lost = self.is_lost;
         merged
     }
 }

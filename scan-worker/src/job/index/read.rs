@@ -18,7 +18,8 @@ use crate::pool::SegmentFiles;
 const MAX_GAP_BYTES: u64 = 64 << 10;
 /// Minimum size of the first read of a content index. For a small segment, this read covers the whole index.
 const FIRST_READ_BYTES: usize = 256 << 10;
-const CONCURRENT_READS: usize = 16;
+/// Number of concurrent requests. A round needs at most `ROWS / 8`, which together are smaller than the index.
+const CONCURRENT_READS: usize = 64;
 /// The number of index rows to fetch in each round of a query. Most queries rule out all files within 2 rounds.
 const ROUNDS: [Fetch; 3] = [Fetch::Few, Fetch::Few, Fetch::All];
 

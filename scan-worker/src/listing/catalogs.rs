@@ -5,6 +5,7 @@ use std::{collections::HashMap, ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use corpus::{CatalogEntry, CatalogHeader, KeySpan};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use store::keys;
 use tokio::task::spawn_blocking;
 use types::Digest;
@@ -16,6 +17,8 @@ use super::{Error, Lister, lock};
 const FIRST_READ_BYTES: u64 = 64 << 10;
 /// Maximum size of the header cache. This fits the catalog headers for about 100 million files.
 const MAX_CACHED_BYTES: usize = 16 << 20;
+/// Number of blocks of one catalog that are read concurrently. Each has about 64 KiB.
+const CONCURRENT_BLOCKS: usize = 16;
 
 /// A cache of catalog headers, so that looking up a key takes only one storage read. The whole cache is cleared when
 /// full.
@@ -60,10 +63,12 @@ impl Lister {
         let Some(header) = self.catalog_header(digest).await? else { return Ok(None) };
         let mut blocks: Vec<_> = keys.iter().filter_map(|key| header.block_of(key)).collect();
         blocks.dedup();
+        let parts: Vec<_> = blocks.iter().map(|block| header.blocks()[*block].bytes()).collect();
+        let mut reads = stream::iter(parts).map(|part| self.read_part(digest, part)).buffered(CONCURRENT_BLOCKS);
         let mut found = Vec::new();
         for block in blocks {
             let block = &header.blocks()[block];
-            let bytes = self.read_part(digest, block.bytes()).await?;
+            let bytes = reads.try_next().await?.flatten();
             let Some(entries) = bytes.and_then(|bytes| block.decode(&bytes).ok()) else { return Ok(None) };
             found.extend(entries.into_iter().filter(|entry| keys.binary_search(&entry.key).is_ok()));
         }

@@ -7,6 +7,7 @@ use std::{
 };
 
 use corpus::{FileIndex, Manifest};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use protocol::{
     client::{self, LeaderClient},
     v1::{self, scan_client::ScanClient},
@@ -15,6 +16,9 @@ use store::{Store, keys};
 use types::{CorpusId, Digest, FileOrdinal, SegmentDescriptor, SegmentOrdinal};
 
 use super::LIST_SEGMENTS_TIMEOUT;
+
+/// Number of manifests that are read concurrently. Each takes about 1 MB of memory.
+const CONCURRENT_READS: usize = 32;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
@@ -72,24 +76,28 @@ impl CorpusIndex {
         if self.files.len().saturating_add(live_files(&pages, from)) > max_files {
             return Ok(false);
         }
-        for page in &pages {
-            for segment in page.segments.iter().filter(|segment| segment.ordinal >= from) {
-                let ordinal = segment.ordinal;
+        let mut added = Vec::new();
+        for segment in pages.iter().flat_map(|page| &page.segments) {
+            let ordinal = segment.ordinal;
+            if ordinal >= from {
                 let descriptor = segment.descriptor().map_err(|source| Error::Digest { ordinal, source })?;
-                let digest = descriptor.manifest;
-                match read_unless_lost(store, ordinal, digest).await? {
-                    Some(manifest) => {
-                        self.files.add(SegmentOrdinal(ordinal), &manifest);
-                        let files = u32::try_from(manifest.files.len()).unwrap_or(u32::MAX);
-                        self.segments.insert(SegmentOrdinal(ordinal), SegmentDescriptor { files, ..descriptor });
-                    }
-                    None => {
-                        self.lost.insert(SegmentOrdinal(ordinal), descriptor);
-                    }
-                }
-                Arc::make_mut(&mut self.manifests).insert(digest);
-                self.next = ordinal + 1;
+                added.push((SegmentOrdinal(ordinal), descriptor));
             }
+        }
+        let mut manifests = read_all(store, added);
+        while let Some((ordinal, descriptor, manifest)) = manifests.try_next().await? {
+            match manifest {
+                Some(manifest) => {
+                    self.files.add(ordinal, &manifest);
+                    let files = u32::try_from(manifest.files.len()).unwrap_or(u32::MAX);
+                    self.segments.insert(ordinal, SegmentDescriptor { files, ..descriptor });
+                }
+                None => {
+                    self.lost.insert(ordinal, descriptor);
+                }
+            }
+            Arc::make_mut(&mut self.manifests).insert(descriptor.manifest);
+            self.next = ordinal.0 + 1;
         }
         if self.next > from {
             self.remove_gone(&pages);
@@ -147,6 +155,17 @@ fn live_files(pages: &[v1::ListSegmentsResponse], from: u32) -> usize {
     files.saturating_sub(gone.map(|gone| gone.files.len()).sum())
 }
 
+/// Reads the manifests of `segments` concurrently, and yields them in order. A lost manifest is `None`.
+pub(super) fn read_all(
+    store: &Store,
+    segments: Vec<(SegmentOrdinal, SegmentDescriptor)>,
+) -> impl Stream<Item = Result<(SegmentOrdinal, SegmentDescriptor, Option<Manifest>), Error>> + Send + Unpin {
+    let read = move |(ordinal, descriptor): (SegmentOrdinal, SegmentDescriptor)| async move {
+        Ok((ordinal, descriptor, read_unless_lost(store, ordinal.0, descriptor.manifest).await?))
+    };
+    stream::iter(segments).map(read).buffered(CONCURRENT_READS)
+}
+
 /// Reads a manifest, or returns `None` if it is missing or corrupt.
 pub(super) async fn read_unless_lost(store: &Store, ordinal: u32, digest: Digest) -> Result<Option<Manifest>, Error> {
     match read_manifest(store, ordinal, digest).await {
@@ -190,4 +209,28 @@ pub(crate) async fn pages(
         pages.push(page);
     }
     Ok(pages)
+}
+
+#[cfg(test)]
+mod tests {
+    use corpus::FileEntry;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn manifests_are_read_concurrently_and_returned_in_order() {
+        let (store, gates) = crate::gated_store::open();
+        let (mut segments, mut expected) = (Vec::new(), Vec::new());
+        for number in 0..40_u8 {
+            let files = vec![FileEntry { key: vec![b'a' + number], size: 1, etag: "1".to_owned() }];
+            let manifest = Manifest { files, discriminator: 0 };
+            let (digest, bytes) = manifest.encode();
+            store.put(&keys::manifest(&digest), bytes).await.unwrap();
+            segments.push((SegmentOrdinal(number.into()), manifest.descriptor()));
+            expected.push(Some(manifest));
+        }
+        gates.reads.expect_concurrent(CONCURRENT_READS);
+        let read: Vec<_> = read_all(&store, segments).map_ok(|(.., manifest)| manifest).try_collect().await.unwrap();
+        assert_eq!(read, expected);
+    }
 }

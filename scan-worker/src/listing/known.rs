@@ -1,6 +1,6 @@
 //! Looks up stored files by key for a job. Deleted and changed files are skipped.
 //!
-//! Each key range's catalog is searched first, followed by the segments that are newer than the catalog.
+//! Each key range's catalog is searched concurrently with the segments that are newer than the catalog.
 
 use std::collections::BTreeMap;
 
@@ -58,7 +58,16 @@ impl Lister {
             self.fetch_segments(v1::ListSegmentsRequest { with_dropped: true, ..tail_request(corpus, from) }).await?;
         let next = tail.next.ok_or_else(ConvertError::missing("next_ordinal"))?;
 
-        let (catalogs, lost_catalogs) = self.read_catalogs(ranges, wanted).await?;
+        let is_newer = |entry: &CatalogEntry| {
+            position(ranges, &entry.key).is_some_and(|range| entry.segment.0 >= ranges[range].through)
+        };
+        let mut in_tail = |entry: CatalogEntry| {
+            if is_newer(&entry) {
+                found(entry);
+            }
+        };
+        let ((catalogs, lost_catalogs), mut lost) =
+            tokio::try_join!(self.read_catalogs(ranges, wanted), self.read_manifests(&tail, wanted, &mut in_tail))?;
         let ordinals = catalogs.iter().flatten().map(|entry| entry.segment.0).collect();
         let catalogued = self.fetch_selected(corpus, ordinals).await?;
         catalogs
@@ -66,29 +75,22 @@ impl Lister {
             .flatten()
             .filter(|entry| catalogued.is_live(entry.segment, entry.file))
             .for_each(&mut *found);
-
-        let mut in_tail = |entry: CatalogEntry| {
-            let range = position(ranges, &entry.key).filter(|range| !lost_catalogs.contains(range));
-            if range.is_some_and(|range| entry.segment.0 >= ranges[range].through) {
-                found(entry);
-            }
-        };
-        let mut lost = self.read_manifests(&tail, wanted, &mut in_tail).await?;
-        let mut segments = tail.live;
-        segments.extend(catalogued.live);
+        let mut segments = catalogued.live;
 
         if !lost_catalogs.is_empty() {
             warn!(corpus = %job.corpus.key, catalogs = lost_catalogs.len(), "catalogs were lost; reading all manifests");
             let all =
                 self.fetch_segments(v1::ListSegmentsRequest { corpus_id: corpus.0, ..Default::default() }).await?;
             let mut in_lost = |entry: CatalogEntry| {
-                if position(ranges, &entry.key).is_some_and(|range| lost_catalogs.contains(&range)) {
+                let is_found = tail.live.contains_key(&entry.segment) && is_newer(&entry);
+                if !is_found && position(ranges, &entry.key).is_some_and(|range| lost_catalogs.contains(&range)) {
                     found(entry);
                 }
             };
             lost.extend(self.read_manifests(&all, wanted, &mut in_lost).await?);
             segments.extend(all.live);
         }
+        segments.extend(tail.live);
         Ok(Stored { segments, lost, lost_catalogs, next })
     }
 

@@ -34,8 +34,18 @@ impl Lister {
         }
 
         let origin = self.open_origin(job).await?;
-        let look_up = async { Ok(origin.look_up(keys.clone(), job.corpus.mounts.clone()).await?) };
-        let presences = job.unless_cancelled(Box::pin(look_up)).await?;
+        // The stored versions of these keys can be read at the same time, because no other job stores them meanwhile.
+        let (wanted, mut known) = (Wanted::keys(&keys), Vec::new());
+        let mut add = |entry| known.push(entry);
+        let read = async {
+            let ((), presences, stored) = tokio::join!(
+                Box::pin(self.store.refresh_marker()),
+                Box::pin(origin.look_up(keys.clone(), job.corpus.mounts.clone())),
+                Box::pin(self.find_stored(job, &ranges, &wanted, &mut add)),
+            );
+            Ok((presences?, stored?))
+        };
+        let (presences, stored) = job.unless_cancelled(Box::pin(read)).await?;
         if presences.contains(&Presence::Unknown) {
             // Another worker may have the volume. If not, only a listing can find or count these files.
             check_root(&job.corpus.mounts, &origin).await?;
@@ -51,9 +61,7 @@ impl Lister {
             settled.push(key);
         }
 
-        let (wanted, mut known) = (Wanted::keys(&settled), Vec::new());
-        let mut add = |entry| known.push(entry);
-        let stored = job.unless_cancelled(Box::pin(self.find_stored(job, &ranges, &wanted, &mut add))).await?;
+        known.retain(|entry| settled.binary_search(&entry.key).is_ok());
         known.sort_unstable();
         known.dedup_by_key(|entry| (entry.segment, entry.file));
         let differences = corpus::reconcile(known, found, &ListingSummary::default());

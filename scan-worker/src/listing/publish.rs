@@ -22,8 +22,8 @@ use crate::{leader::RequestOutcome, origin::Origin};
 /// Maximum number of deleted or changed files to report in one message to the leader. A full message is a few hundred
 /// kilobytes.
 const GONE_FILES_PER_APPEND: usize = 65_536;
-/// Number of manifests that are written concurrently and reported in one message.
-const SEGMENTS_PER_BATCH: usize = 16;
+/// Number of manifests that are written concurrently and reported in one message. Each takes up to 1 MB of memory.
+pub(super) const SEGMENTS_PER_BATCH: usize = 32;
 
 /// The files in the scope of a listing job, after the job has committed its changes.
 pub(super) struct Committed {

@@ -10,14 +10,12 @@ use std::{
 };
 
 use corpus::{CatalogEntry, KeySpan, Manifest};
-use futures::{StreamExt as _, stream};
+use futures::TryStreamExt as _;
 use tokio::time::Instant;
 use types::{Digest, FileOrdinal, SegmentDescriptor, SegmentOrdinal};
 
 use super::{Error, Lister, index, lock, segments::Segments};
 
-/// Number of manifests that are read concurrently. Each takes about 1 MB of memory.
-const CONCURRENT_READS: usize = 8;
 /// Memory limit for cached summaries of manifest keys, which take 4 bytes per file. It suffices even for a corpus of a
 /// billion files, because only segments that no catalog covers yet need a summary.
 const MAX_CACHED_BYTES: usize = 48 << 20;
@@ -123,17 +121,14 @@ impl Lister {
         found: &mut (dyn FnMut(CatalogEntry) + Send),
     ) -> Result<Vec<SegmentOrdinal>, Error> {
         let selected = lock(&self.summaries).select(segments, wanted);
-        let read = |(ordinal, descriptor): (SegmentOrdinal, SegmentDescriptor)| async move {
-            (ordinal, descriptor.manifest, index::read_unless_lost(&self.store, ordinal.0, descriptor.manifest).await)
-        };
-        let (mut manifests, mut lost) = (stream::iter(selected).map(read).buffered(CONCURRENT_READS), Vec::new());
-        while let Some((ordinal, digest, manifest)) = manifests.next().await {
-            let Some(manifest) = manifest? else {
+        let (mut manifests, mut lost) = (index::read_all(&self.store, selected), Vec::new());
+        while let Some((ordinal, descriptor, manifest)) = manifests.try_next().await? {
+            let Some(manifest) = manifest else {
                 lost.push(ordinal);
                 continue;
             };
             let summary = Summary::new(&manifest, wanted, Instant::now());
-            lock(&self.summaries).insert(digest, summary);
+            lock(&self.summaries).insert(descriptor.manifest, summary);
             for (file, entry) in (0..).map(FileOrdinal).zip(manifest.files) {
                 if wanted.contains(&entry.key) && segments.is_live(ordinal, file) {
                     found(CatalogEntry::new(entry, ordinal, file, None));

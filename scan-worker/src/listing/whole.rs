@@ -12,8 +12,10 @@ use std::{collections::HashSet, sync::Arc};
 
 use bytes::Bytes;
 use corpus::Manifest;
+use futures::StreamExt as _;
 use protocol::v1;
 use tokio::{sync::mpsc, time::Instant};
+use tokio_stream::wrappers::ReceiverStream;
 use tracing::info;
 use types::{Digest, SegmentDescriptor, SegmentOrdinal, Skipped};
 
@@ -21,13 +23,12 @@ use super::{
     Error, Job, Lister, Outcome, cache,
     index::CorpusIndex,
     packer::{NewSegment, SegmentPacker},
+    publish::SEGMENTS_PER_BATCH,
     walk::{self, Scope, WalkEnd, Walked},
 };
 
 /// Maximum number of full segments queued between the walk and storage. Each takes up to 1 MB of memory.
 const SEGMENT_QUEUE_CAPACITY: usize = 4;
-/// Maximum number of segments per message.
-const SEGMENTS_PER_APPEND: usize = 64;
 
 /// Counts of the changes that a listing reported.
 #[derive(Debug, Default)]
@@ -110,32 +111,44 @@ impl Lister {
         Ok(Outcome::Listed { skipped, mounts: index.mounts.clone() })
     }
 
-    /// Stores the manifest of each segment received from `found`, and reports the segment to the leader.
+    /// Stores the manifest of each segment received from `found`, and reports the segment to the leader. The writes
+    /// are concurrent, and the reports are in order.
     async fn publish_segments(
         &self,
         job: &Job<'_>,
-        mut found: mpsc::Receiver<NewSegment>,
+        found: mpsc::Receiver<NewSegment>,
         stored: &Arc<HashSet<Digest>>,
         summary: &mut Summary,
     ) -> Result<(), Error> {
-        let (mut pending, mut replacements) = (Vec::new(), Vec::new());
-        while let Some(NewSegment { manifest, ctimes }) = found.recv().await {
-            let stored = Arc::clone(stored);
-            let (manifest, descriptor, bytes) = tokio::task::spawn_blocking(move || encode(manifest, &stored)).await?;
-            replacements.extend(job.changes.replacements(&descriptor.manifest, &manifest));
-            self.put_segment(&descriptor.manifest, bytes, ctimes.as_ref()).await?;
-            summary.segments += 1;
-            summary.files += u64::from(descriptor.files);
-            // The ordinal is a placeholder. The leader assigns the real one when it commits the segment.
-            pending.push(v1::Segment::new(SegmentOrdinal(0), &descriptor));
-            if found.is_empty() || pending.len() >= SEGMENTS_PER_APPEND {
-                job.append_new(std::mem::take(&mut pending), std::mem::take(&mut replacements)).await?;
+        let writes = ReceiverStream::new(found).map(|segment| self.write_unique(job, segment, Arc::clone(stored)));
+        let mut batches = writes.buffered(SEGMENTS_PER_BATCH).ready_chunks(SEGMENTS_PER_BATCH);
+        while let Some(batch) = batches.next().await {
+            let (mut segments, mut replacements) = (Vec::new(), Vec::new());
+            for written in batch {
+                let (descriptor, replaced) = written?;
+                summary.segments += 1;
+                summary.files += u64::from(descriptor.files);
+                // The ordinal is a placeholder. The leader assigns the real one when it commits the segment.
+                segments.push(v1::Segment::new(SegmentOrdinal(0), &descriptor));
+                replacements.extend(replaced);
             }
-        }
-        if !pending.is_empty() {
-            job.append_new(pending, replacements).await?;
+            job.append_new(segments, replacements).await?;
         }
         Ok(())
+    }
+
+    /// Writes a segment under a digest that is not in `stored`. Returns its descriptor and the files that it replaces.
+    async fn write_unique(
+        &self,
+        job: &Job<'_>,
+        NewSegment { manifest, ctimes }: NewSegment,
+        stored: Arc<HashSet<Digest>>,
+    ) -> Result<(SegmentDescriptor, Option<v1::Replacements>), Error> {
+        let (manifest, descriptor, bytes) = tokio::task::spawn_blocking(move || encode(manifest, &stored)).await?;
+        let replacements = job.changes.replacements(&descriptor.manifest, &manifest);
+        drop(manifest);
+        self.put_segment(&descriptor.manifest, bytes, ctimes.as_ref()).await?;
+        Ok((descriptor, replacements))
     }
 }
 

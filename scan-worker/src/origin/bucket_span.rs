@@ -16,7 +16,8 @@ use super::{
 const ORDER_SAMPLE: usize = 2_000;
 /// Maximum number of requests used to find split points in the unlisted part of a range.
 const MAX_PROBES: usize = 32;
-const CONCURRENT_LOOK_UPS: usize = 32;
+/// Number of concurrent `HEAD` requests. At 30 ms each, a look-up checks 4,000 keys per second.
+const CONCURRENT_LOOK_UPS: usize = 128;
 
 impl Bucket {
     /// Returns whether the server lists the first keys in byte order.
@@ -154,7 +155,7 @@ mod tests {
         for key in keys {
             store.put(&key, "x".into()).await.unwrap();
         }
-        Bucket::new(store).exclude("s3://bucket/own")
+        Bucket::new(download::Downloader::new(store)).exclude("s3://bucket/own")
     }
 
     fn keys(listing: &SpanListing) -> Vec<String> {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use corpus::{FileEntry, Hashes, Manifest};
-use futures::{StreamExt as _, stream};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use protocol::{client::LeaderClient, v1};
 use store::{Store, keys};
 use telemetry::chain;
@@ -18,6 +18,8 @@ use crate::{
 
 /// Number of concurrent object reads, which hides the bucket's latency.
 const CONCURRENT_READS: usize = 32;
+/// Number of corpora that are searched concurrently.
+const CONCURRENT_CORPORA: usize = 4;
 /// Maximum number of unreadable segments to skip while searching for a file. Exceeding this limit indicates a storage
 /// failure.
 const MAX_UNREADABLE_SEGMENTS: usize = 64;
@@ -69,20 +71,44 @@ async fn find_exactly(
     corpora: Vec<Corpus>,
     query: &FileQuery,
 ) -> Result<Option<OnDemandFile>, String> {
+    let (mut denied, mut searches) = (None, Vec::new());
     for corpus in corpora {
-        let Ok(source) = open_origin(runner, &corpus).await else { continue }; // not accessible from this worker
-        let search_key = match query {
-            FileQuery::Sha256(sha256) => SearchKey::Sha256(*sha256),
-            FileQuery::Path(path) => {
-                let Some(key) = key_of(&source, path) else { continue };
-                key
+        let source = match open_origin(runner, &corpus).await {
+            Ok(source) => source,
+            // The corpus is not accessible from this worker. If the path is in its bucket, the user must learn why.
+            Err(reason) => {
+                let is_inside = matches!(query, FileQuery::Path(path) if path.starts_with(corpus.url.as_bytes()));
+                if is_inside && !corpus.url.starts_with("file:") {
+                    denied.get_or_insert(reason);
+                }
+                continue;
             }
         };
-        if let Some(entry) = search_corpus(runner.inputs.store(), leader, &corpus, &search_key, None).await? {
-            return Ok(Some(on_demand_file(corpus, source, entry)));
+        searches.push(find_in(runner, leader, corpus, source, query));
+    }
+    let mut searches = stream::iter(searches).buffered(CONCURRENT_CORPORA);
+    while let Some(found) = searches.try_next().await? {
+        if found.is_some() {
+            return Ok(found);
         }
     }
-    Ok(None)
+    denied.map_or(Ok(None), Err)
+}
+
+async fn find_in(
+    runner: &Runner,
+    leader: &LeaderClient,
+    corpus: Corpus,
+    source: Origin,
+    query: &FileQuery,
+) -> Result<Option<OnDemandFile>, String> {
+    let search_key = match query {
+        FileQuery::Sha256(sha256) => Some(SearchKey::Sha256(*sha256)),
+        FileQuery::Path(path) => key_of(&source, path),
+    };
+    let Some(search_key) = search_key else { return Ok(None) };
+    let entry = search_corpus(runner.inputs.store(), leader, &corpus, &search_key, None).await?;
+    Ok(entry.map(|entry| on_demand_file(corpus, source, entry)))
 }
 
 /// Finds the file at exactly `path` in one corpus, and searches `first_segment` before the others.
@@ -100,7 +126,8 @@ pub(super) async fn find_path(
 
 async fn open_origin(runner: &Runner, corpus: &Corpus) -> Result<Origin, String> {
     let (url, approved, buckets) = (corpus.url.clone(), corpus.approved_urls.clone(), Arc::clone(&runner.buckets));
-    let opened = spawn_blocking(move || buckets.open(&url, &approved)).await.map_err(|error| chain(&error))?;
+    let tenant = corpus.key.tenant.clone();
+    let opened = spawn_blocking(move || buckets.open(&tenant, &url, &approved)).await.map_err(|error| chain(&error))?;
     opened.map_err(|error| chain(&error))
 }
 

@@ -20,7 +20,7 @@ const MAX_UNREADABLE_LINES: usize = 20;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The content index rules out most files, and one worker reads the others, including the members of archives. A corpus \
+The content index rules out most files, and the workers read the others, including the members of archives. A corpus \
 without an index is read completely. The index helps if the pattern has at least about 8 characters or 16 binary \
 bytes.
 

@@ -156,6 +156,12 @@ impl Dispatcher {
         self.acquire(tenant, Need::Order(kind), CONNECT_TIMEOUT).await
     }
 
+    /// Reserves a worker for this kind of on-demand request if one is free and no caller is waiting for a worker.
+    pub(crate) fn assign_idle(&self, tenant: &Tenant, kind: v1::OrderKind) -> Option<(Assignment<'_>, ResultReceiver)> {
+        let has_waiters = self.lock().waiting > 0;
+        if has_waiters { None } else { self.try_assign(tenant, Need::Order(kind)) }
+    }
+
     /// Returns whether a worker of any release serves the tenant.
     pub(crate) fn has_workers(&self, tenant: &Tenant) -> bool {
         self.has_workers_for(tenant, Need::Scan(&[]))

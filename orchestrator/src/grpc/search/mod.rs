@@ -1,13 +1,16 @@
-//! The `Search` service. Each call asks a worker to search the next page of files.
+//! The `Search` service. Each call asks the free workers to search the next page of files.
 
 mod page;
+mod read_ahead;
+mod reports;
 mod snapshots;
+mod workers;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc};
 
 use protocol::{
     ConvertError,
-    v1::{self, scan_done_report, scan_order, search_server},
+    v1::{self, search_server},
 };
 use scheduling::{AuditAction, State};
 use tonic::{Request, Response, Status};
@@ -15,27 +18,24 @@ use types::{CorpusId, Digest, Name, Tenant};
 
 use self::{
     page::{Cursor, Origin, Page},
+    read_ahead::{Key, ReadAhead},
+    reports::Reports,
     snapshots::Snapshots,
 };
 use super::gate;
 use crate::{auth::admit, leader::orders, node::Node};
 
 const MAX_CORPORA: usize = 64;
-/// Time budget for one page of a search. Once it is spent, the worker does not begin scanning any more files. This lets
-/// other on-demand requests run between pages.
-const PAGE_TIME_MS: u64 = 2000;
-/// Timeout for a worker to search one page. This timeout plus the wait for a free worker must stay below the router's
-/// timeout of 120 s.
-const WORKER_TIMEOUT: Duration = Duration::from_secs(100);
 
 pub(crate) struct Service {
     node: Arc<Node>,
     snapshots: Snapshots,
+    read_ahead: ReadAhead,
 }
 
 impl Service {
     pub(crate) fn new(node: Arc<Node>) -> Self {
-        Self { node, snapshots: Snapshots::default() }
+        Self { node, snapshots: Snapshots::default(), read_ahead: ReadAhead::default() }
     }
 }
 
@@ -49,9 +49,10 @@ impl search_server::Search for Service {
         pattern.to_rule().map_err(|error| Status::invalid_argument(error.to_string()))?;
         let selected = select(&state, &tenant, &corpora)?;
         let now = Origin { index, epoch: state.tenancy(&tenant).map_or(0, |tenancy| tenancy.epoch) };
-        let cursor = Cursor::parse(&cursor, now)?;
+        let position = Cursor::parse(&cursor, now)?;
         let current = selected.keys().filter_map(|id| Some((*id, state.corpus(*id)?.clone()))).collect();
-        let page = Page::at(&state, &self.snapshots.get_or_insert(cursor.origin.index, current), cursor);
+        let snapshot = self.snapshots.get_or_insert(position.origin.index, current);
+        let page = Page::at(&state, &snapshot, position);
         drop(state); // a page takes seconds
 
         // The pattern may be a secret, so only its digest is recorded. The pages of a search share one record.
@@ -61,33 +62,35 @@ impl search_server::Search for Service {
         self.node.read_audit.record_inspection(AuditAction { tenant: Some(tenant.clone()), ..action }).await?;
 
         let Some(page) = page else { return Ok(Response::new(v1::SearchResponse::default())) };
-        search(&self.node, &tenant, pattern, page).await.map(Response::new)
+        let mut reports = self.read_ahead.take(&Key::new(&snapshot, &pattern, &cursor));
+        let Some(corpus) = page.corpus.clone() else { return Ok(Response::new(page.skip_suspended())) };
+        let response = search(&self.node, &tenant, &pattern, corpus, &page, &mut reports).await?;
+        self.read_ahead.put(Key::new(&snapshot, &pattern, &response.cursor), reports);
+        Ok(Response::new(response))
     }
 }
 
+/// Searches one page. `reports` holds the results from beyond the previous page, and keeps those from beyond this one.
 async fn search(
     node: &Node,
     tenant: &Tenant,
-    pattern: v1::SearchPattern,
-    mut page: Page,
+    pattern: &v1::SearchPattern,
+    corpus: v1::CorpusRef,
+    page: &Page,
+    reports: &mut Reports,
 ) -> Result<v1::SearchResponse, Status> {
-    let Some(corpus) = page.corpus.take() else { return Ok(page.skip_suspended()) };
     let unindexed_corpus = if corpus.index_percent == 0 { page.name.to_string() } else { String::new() };
     let store = &node.storage.store;
-    let order = scan_order::Part::Search(v1::SearchOrder {
+    let template = v1::SearchOrder {
         storage_url: store.url().to_owned(),
         storage_marker: store.marker().unwrap_or_default().to_owned(),
         corpus: Some(corpus),
-        pattern: Some(pattern),
-        segments: std::mem::take(&mut page.segments),
-        time_limit_ms: PAGE_TIME_MS,
-    });
-    match orders::run(&node.on_demand, tenant, v1::OrderKind::Search, order, WORKER_TIMEOUT).await? {
-        (_, scan_done_report::Result::Searched(report)) => {
-            Ok(v1::SearchResponse { unindexed_corpus, ..page.finish(report) })
-        }
-        (worker, _) => Err(orders::unexpected_result(&worker)),
-    }
+        pattern: Some(pattern.clone()),
+        ..v1::SearchOrder::default()
+    };
+    Box::pin(workers::search(&node.on_demand, tenant, &template, &page.segments, reports)).await?;
+    let report = reports.take_page(&page.segments).ok_or_else(|| Status::internal("no worker searched the page"))?;
+    Ok(v1::SearchResponse { unindexed_corpus, ..page.finish(report) })
 }
 
 /// Returns the named corpora, or all of the tenant's corpora if `names` is empty.

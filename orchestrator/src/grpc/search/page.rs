@@ -11,8 +11,8 @@ use types::{CorpusId, Name, SegmentDescriptor, SegmentOrdinal};
 use super::snapshots::Corpora;
 use crate::leader::job;
 
-/// Maximum number of segments in one search request to a worker. The request lists each segment's deleted or changed
-/// files, and this limit keeps those lists within 4 MiB.
+/// Maximum number of segments that one page can cover. This limit keeps their lists of deleted or changed files within
+/// 4 MiB.
 const MAX_SEGMENTS: usize = 512;
 
 /// The position of a search: the first file that has not been searched yet.

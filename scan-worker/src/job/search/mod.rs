@@ -12,7 +12,10 @@ use content_index::Query;
 use futures::{StreamExt as _, stream};
 use protocol::v1;
 use telemetry::chain;
-use tokio::time::{Instant, timeout_at};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, timeout_at},
+};
 use types::{FileOrdinal, RulesetSource, Tenant};
 
 use self::page::Page;
@@ -22,8 +25,12 @@ use super::{
 };
 use crate::{origin::Origin, pool::Meter};
 
-/// Number of segments whose manifests and indexes are read concurrently, which hides the bucket's latency.
-const CONCURRENT_READS: usize = 8;
+/// Number of segments whose manifests and indexes are read concurrently, which hides the bucket's latency. Each
+/// takes a few megabytes.
+const CONCURRENT_READS: usize = 16;
+/// Files and bytes up to which a batch from a bucket is filled, because each batch waits for a round trip.
+const MIN_BUCKET_BATCH_FILES: usize = 128;
+const MIN_BUCKET_BATCH_BYTES: u64 = 16 << 20;
 /// Extra time for the last batch of files to finish scanning after the search's time limit. The two together must stay
 /// below the 100 s that the leader waits for a page of results.
 const GRACE_PERIOD: Duration = Duration::from_secs(80);
@@ -46,6 +53,9 @@ struct Selection {
     /// The manifest position and size of each file that the content index excludes.
     excluded: Vec<(u32, u64)>,
 }
+
+/// A segment and its files to search, or the reason why it cannot be searched.
+type Selected<'s> = (&'s v1::SearchSegment, Result<Selection, Failure>);
 
 impl Runner {
     /// Searches the requested segments until the time limit. An error means that the scanner failed.
@@ -83,26 +93,37 @@ fn draft(tenant: Tenant, pattern: &v1::SearchPattern) -> Result<Draft, String> {
 
 impl Search<'_> {
     async fn run(&self, segments: &[v1::SearchSegment], has_index: bool, page: &mut Page) -> Result<(), Failure> {
-        let selections: Vec<_> = segments.iter().map(|segment| self.select(segment, has_index)).collect();
-        let mut selections = stream::iter(selections).buffered(CONCURRENT_READS);
-        let mut size = RoundSize::default();
-        for segment in segments {
-            match selections.next().await {
-                Some(Ok(selection)) => {
-                    let next_file = self.read(&selection, &mut size, page).await?;
-                    page.advance(segment, next_file, &selection.excluded);
-                    if next_file.is_some() {
-                        break;
-                    }
+        let (sender, mut receiver) = mpsc::channel(CONCURRENT_READS);
+        let select = async move {
+            let selections: Vec<_> = segments.iter().map(|segment| self.select(segment, has_index)).collect();
+            let mut selections = stream::iter(selections).buffered(CONCURRENT_READS);
+            for segment in segments {
+                let Some(selection) = selections.next().await else { break };
+                let _ = sender.send((segment, selection)).await; // the receiver outlives this future
+            }
+            drop(sender);
+            std::future::pending::<Result<(), Failure>>().await
+        };
+        let read = async {
+            let mut size = RoundSize::default();
+            loop {
+                let mut group = Vec::new();
+                receiver.recv_many(&mut group, CONCURRENT_READS).await;
+                if group.is_empty() {
+                    return Ok(());
                 }
-                Some(Err(failure)) => page.skip_segment(segment, &failure.into_reason()),
-                None => break,
+                let files = take_candidates(&mut group);
+                let scanned = self.read(&files, &mut size, page).await?;
+                advance(page, group, scanned);
+                if scanned < files.len() || self.must_stop(page) {
+                    return Ok(());
+                }
             }
-            if self.must_stop(page) {
-                break;
-            }
+        };
+        tokio::select! {
+            never = Box::pin(select) => never,
+            searched = Box::pin(read) => searched,
         }
-        Ok(())
     }
 
     fn must_stop(&self, page: &Page) -> bool {
@@ -129,21 +150,21 @@ impl Search<'_> {
                 selection.excluded.push((index, entry.size));
             } else {
                 let sha256 = files.hashes.as_ref().and_then(|hashes| hashes.get(file));
-                selection.candidates.push(SampledFile { entry: entry.clone(), sha256 });
+                selection.candidates.push(SampledFile { entry: entry.clone(), sha256, is_non_archive: false });
                 selection.candidate_indexes.push(index);
             }
         }
         Ok(selection)
     }
 
-    /// Scans the selected files in batches until `page` reaches a limit. Always scans at least one batch.
-    ///
-    /// If files remain, returns the position in the manifest at which the next page starts.
-    async fn read(&self, selection: &Selection, size: &mut RoundSize, page: &mut Page) -> Result<Option<u32>, Failure> {
-        let mut rest = selection.candidates.as_slice();
+    /// Scans `candidates` in batches until `page` reaches a limit, and returns the number scanned. Always scans at
+    /// least one batch.
+    async fn read(&self, candidates: &[SampledFile], size: &mut RoundSize, page: &mut Page) -> Result<usize, Failure> {
+        let mut rest = candidates;
         while !rest.is_empty() {
+            let count = size.split(rest, self.corpus.max_file_bytes).0.len().max(self.min_batch(rest));
             let round;
-            (round, rest) = size.split(rest, self.corpus.max_file_bytes);
+            (round, rest) = rest.split_at(count);
             let mut files = segment_files(self.source, round, self.corpus.max_file_bytes);
             self.runner.enable_archives(&mut files, self.corpus.archives).await;
             let (meter, started) = (Meter::default(), Instant::now());
@@ -157,6 +178,60 @@ impl Search<'_> {
                 break;
             }
         }
-        Ok(selection.candidate_indexes.get(selection.candidates.len() - rest.len()).copied())
+        Ok(candidates.len() - rest.len())
+    }
+
+    /// Returns the minimum number of `files` for the next batch.
+    fn min_batch(&self, files: &[SampledFile]) -> usize {
+        let Origin::Bucket(_) = self.source else { return 0 };
+        let mut bytes = 0_u64;
+        let fits = |file: &&SampledFile| {
+            bytes = bytes.saturating_add(file.entry.size);
+            bytes <= MIN_BUCKET_BATCH_BYTES
+        };
+        files.iter().take(MIN_BUCKET_BATCH_FILES).take_while(fits).count()
+    }
+}
+
+/// Takes the files to read out of `group`, in order. A batch may span segments, because an index often leaves only a
+/// few files in each.
+fn take_candidates(group: &mut [Selected<'_>]) -> Vec<SampledFile> {
+    let selections = group.iter_mut().filter_map(|(_, selection)| selection.as_mut().ok());
+    selections.flat_map(|selection| std::mem::take(&mut selection.candidates)).collect()
+}
+
+/// Moves the start of the next page past the first `scanned` candidates of `group`.
+fn advance(page: &mut Page, group: Vec<Selected<'_>>, mut scanned: usize) {
+    for (segment, selection) in group {
+        match selection {
+            Ok(Selection { candidate_indexes, excluded, .. }) => {
+                page.advance(segment, candidate_indexes.get(scanned).copied(), &excluded);
+                let Some(rest) = scanned.checked_sub(candidate_indexes.len()) else { return };
+                scanned = rest;
+            }
+            Err(failure) => page.skip_segment(segment, &failure.into_reason()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn page_ends_at_the_first_unscanned_candidate_of_a_group() {
+        let segments = [3, 5, 6].map(|ordinal| v1::SearchSegment {
+            segment: Some(v1::Segment { ordinal, files: 3, ..Default::default() }),
+            ..Default::default()
+        });
+        let end = |scanned| {
+            let selection =
+                || Selection { candidate_indexes: vec![0, 2], excluded: vec![(1, 9)], ..Default::default() };
+            let mut page = Page::new(&"files".parse().unwrap());
+            advance(&mut page, segments.iter().map(|segment| (segment, Ok(selection()))).collect(), scanned);
+            let report = page.into_report();
+            (report.next_segment, report.next_file, report.page.unwrap().counts.unwrap().excluded_files)
+        };
+        assert_eq!([1, 2, 3, 6].map(end), [(3, 2, 1), (5, 0, 1), (5, 2, 2), (7, 0, 3)]);
     }
 }

@@ -80,6 +80,9 @@ pub struct Metrics {
     stolen_files: Counter,
     findings: Counter,
     engine_seconds: Counter<f64, AtomicU64>,
+    data_wait_seconds: Counter<f64, AtomicU64>,
+    bucket_requests: Counter,
+    bucket_bytes: Counter,
     scanner_restarts: Family<ReasonLabels, Counter>,
     false_negatives: Counter,
     index_excluded: Counter,
@@ -106,6 +109,9 @@ impl Metrics {
             stolen_files,
             findings,
             engine_seconds,
+            data_wait_seconds,
+            bucket_requests,
+            bucket_bytes,
             scanner_restarts,
             false_negatives,
             index_excluded,
@@ -140,6 +146,11 @@ impl Metrics {
         registry.register("findings", "Findings written to object storage", findings.clone());
         let help = "Time spent scanning files, summed over all scanners";
         registry.register_with_unit("engine", help, Unit::Seconds, engine_seconds.clone());
+        let help = "Time that idle scanners waited for downloads from buckets, summed over all scanners";
+        registry.register_with_unit("data_wait", help, Unit::Seconds, data_wait_seconds.clone());
+        let help = "Requests for objects to scan, including ranges, retries and repeated slow requests";
+        registry.register("bucket_requests", help, bucket_requests.clone());
+        registry.register_with_unit("bucket_read", "Bytes downloaded for scans", Unit::Bytes, bucket_bytes.clone());
         registry.register(
             "scanner_restarts",
             "Scanner restarts, by reason: crashed, hung, or failed to start",
@@ -210,6 +221,15 @@ impl Metrics {
 
     pub(crate) fn record_engine_time(&self, time: Duration) {
         self.engine_seconds.inc_by(time.as_secs_f64());
+    }
+
+    pub(crate) fn record_data_wait(&self, time: Duration) {
+        self.data_wait_seconds.inc_by(time.as_secs_f64());
+    }
+
+    pub(crate) fn record_downloads(&self, requests: u64, bytes: u64) {
+        self.bucket_requests.inc_by(requests);
+        self.bucket_bytes.inc_by(bytes);
     }
 
     pub(crate) fn record_restart(&self, reason: RestartReason) {

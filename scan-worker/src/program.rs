@@ -24,7 +24,7 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
         Ok(config) => config,
         Err(error) => return telemetry.fail(exit::USAGE, &error),
     };
-    // This process opens about 200 files per scanner.
+    // This process opens about 200 files per scanner, and up to 1,000 more for downloads.
     raise_file_limit();
     match runtime.block_on(async { server::serve(config, signal::shutdown()).await }) {
         Ok(()) => ExitCode::SUCCESS,
@@ -32,7 +32,9 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
     }
 }
 
-/// Builds a runtime with 2 threads. There is little async work, and the scanners need the cores.
+/// Builds a runtime with one thread for every 2 cores, and at least 2. Downloading a small object takes about as much CPU
+/// time as scanning it.
 fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
-    tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    tokio::runtime::Builder::new_multi_thread().worker_threads((cores / 2).max(2)).enable_all().build()
 }

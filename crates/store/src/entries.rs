@@ -1,10 +1,14 @@
 //! Lists and reads users' objects, such as the files of a corpus. Listings include each object's ETag, and a read
 //! succeeds only if the ETag is unchanged.
 
+use std::ops::Range;
+
 use futures::{StreamExt as _, stream::BoxStream};
 use object_store::{GetOptions, ObjectMeta, ObjectStore as _, ObjectStoreExt as _, path::Path};
 
-use crate::{Error, Store, http_client::KnownSize, key_escaping, read_errors::is_storage_failure, store::parse_key};
+use crate::{
+    Error, ReadObserver, Store, http_client::KnownSize, key_escaping, read_errors::is_storage_failure, store::parse_key,
+};
 
 /// An object in a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,39 +52,60 @@ impl Store {
 
     /// Reads an object if it is unchanged since it was listed. Use [`Store::is_outage`] to classify an error.
     pub async fn read_if_unchanged(&self, entry: &Entry) -> Result<Read, Error> {
-        let Entry { key, bytes, etag } = entry;
-        let name = if self.is_local() { key.clone() } else { key_escaping::escape(key) };
-        let is_sendable = etag.bytes().all(|byte| (b' '..=b'~').contains(&byte));
-        let Some(path) = Path::parse(name).ok().filter(|_| is_sendable) else {
-            return Ok(Read::Unreadable("the object's key or ETag cannot be sent in a request".to_owned()));
-        };
-        // Synthetic ETags, used for stores that have none, cannot be sent as a precondition.
-        let if_match = (!etag.starts_with(SYNTHETIC_ETAG_PREFIX)).then(|| etag.clone());
-        let mut options = GetOptions { if_match, ..GetOptions::default() };
-        options.extensions.insert(KnownSize(*bytes));
-        let to_error = |source| Error::Get { key: key.clone(), source: Box::new(source) };
-        use object_store::Error as Failure;
-        match self.inner.objects.get_opts(&path, options).await {
-            Ok(found) if etag_of(&found.meta) == *etag => Ok(Read::Content(self.resumable_stream(key, path, found))),
-            // A missing bucket is a 404 too.
-            Err(source) if is_storage_failure(&source) => Err(to_error(source)),
-            Ok(_) | Err(Failure::NotFound { .. } | Failure::Precondition { .. }) => Ok(Read::Gone),
-            Err(source) => {
-                Box::pin(self.object_error_reason(&source)).await.map(Read::Unreadable).ok_or_else(|| to_error(source))
-            }
-        }
+        self.read_range_if_unchanged(entry, None, None).await
     }
 
-    /// Reads the current version of a listed object, and returns its size and content.
-    pub async fn read_current(
+    /// Like [`Store::read_if_unchanged`], but reads only `range` if there is one, and reports requests to `observer`.
+    pub async fn read_range_if_unchanged(
+        &self,
+        entry: &Entry,
+        range: Option<Range<u64>>,
+        observer: Option<ReadObserver>,
+    ) -> Result<Read, Error> {
+        let Entry { key, bytes, etag } = entry;
+        if !etag.bytes().all(|byte| (b' '..=b'~').contains(&byte)) {
+            return Ok(Read::Unreadable(UNSENDABLE.to_owned()));
+        }
+        // Synthetic ETags, used for stores that have none, cannot be sent as a precondition.
+        let if_match = (!etag.starts_with(SYNTHETIC_ETAG_PREFIX)).then(|| etag.clone());
+        let is_whole = range.is_none();
+        let mut options = GetOptions { if_match, range: range.map(Into::into), ..GetOptions::default() };
+        options.extensions.insert(KnownSize(*bytes));
+        let is_listed = |found: &ObjectMeta| etag_of(found) == *etag && (is_whole || found.size == *bytes);
+        Ok(self.read_object(key, options, observer, is_listed).await?.1)
+    }
+
+    /// Reads the current version of a listed object. Returns its size, or 0 if there is no content.
+    pub async fn read_current(&self, key: &str, observer: ReadObserver) -> Result<(u64, Read), Error> {
+        self.read_object(key, GetOptions::default(), Some(observer), |_| true).await
+    }
+
+    async fn read_object(
         &self,
         key: &str,
-    ) -> Result<(u64, BoxStream<'static, Result<bytes::Bytes, Error>>), Error> {
-        let to_error = |source| Error::Get { key: key.to_owned(), source: Box::new(source) };
+        mut options: GetOptions,
+        observer: Option<ReadObserver>,
+        is_wanted: impl FnOnce(&ObjectMeta) -> bool,
+    ) -> Result<(u64, Read), Error> {
         let name = if self.is_local() { key.to_owned() } else { key_escaping::escape(key) };
-        let path = Path::parse(name).map_err(|error| to_error(error.into()))?;
-        let found = self.inner.objects.get_opts(&path, GetOptions::default()).await.map_err(to_error)?;
-        Ok((found.meta.size, self.resumable_stream(key, path, found)))
+        let Ok(path) = Path::parse(name) else { return Ok((0, Read::Unreadable(UNSENDABLE.to_owned()))) };
+        if let Some(observer) = observer.clone() {
+            options.extensions.insert(observer);
+        }
+        let to_error = |source| Error::Get { key: key.to_owned(), source: Box::new(source) };
+        use object_store::Error as Failure;
+        match self.inner.objects.get_opts(&path, options).await {
+            Ok(found) if is_wanted(&found.meta) => {
+                Ok((found.meta.size, Read::Content(self.observed_stream(key, path, found, observer))))
+            }
+            // A missing bucket is a 404 too.
+            Err(source) if is_storage_failure(&source) => Err(to_error(source)),
+            Ok(_) | Err(Failure::NotFound { .. } | Failure::Precondition { .. }) => Ok((0, Read::Gone)),
+            Err(source) => {
+                let reason = Box::pin(self.object_error_reason(&source)).await;
+                reason.map(|reason| (0, Read::Unreadable(reason))).ok_or_else(|| to_error(source))
+            }
+        }
     }
 
     /// Returns whether a failed read indicates a problem with the storage rather than with one object.
@@ -96,6 +121,7 @@ impl Store {
     }
 }
 
+const UNSENDABLE: &str = "the object's key or ETag cannot be sent in a request";
 const SYNTHETIC_ETAG_PREFIX: &str = "modified ";
 
 pub(crate) fn entry(object: &ObjectMeta, is_local: bool) -> Entry {

@@ -80,6 +80,12 @@ impl Error {
             || self.summary().contains(": 507 Insufficient Storage")
     }
 
+    /// Returns whether the server asked the client to slow down. A 503 with another code may concern only one object.
+    pub fn is_throttled(&self) -> bool {
+        let summary = self.summary();
+        [": 429 Too Many Requests", " (SlowDown)", " (ServerBusy)"].iter().any(|status| summary.contains(status))
+    }
+
     fn has_io_error(&self, predicate: impl Fn(io::ErrorKind) -> bool) -> bool {
         let mut cause = Some(self as &(dyn error::Error + 'static));
         while let Some(error) = cause {
@@ -217,6 +223,18 @@ mod tests {
         };
         assert!(answer("507 Insufficient Storage").is_full());
         assert!(!answer("503 Service Unavailable").is_full());
+    }
+
+    #[test]
+    fn throttling_is_told_from_a_damaged_object() {
+        let is_throttled = |status: &str, code: &str| {
+            let page = format!("Server returned non-2xx status code: {status}: <Error><Code>{code}</Code></Error>");
+            put_error(io::Error::other(page)).is_throttled()
+        };
+        assert!(is_throttled("503 Service Unavailable", "SlowDown"));
+        assert!(is_throttled("503 Service Unavailable", "ServerBusy"));
+        assert!(is_throttled("429 Too Many Requests", "TooManyRequests"));
+        assert!(!is_throttled("503 Service Unavailable", "SlowDownRead"));
     }
 
     #[test]

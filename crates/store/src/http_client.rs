@@ -4,7 +4,7 @@
 //! total timeout, because the server is silent until they finish. `AWS_READ_TIMEOUT` overrides the idle timeout, and
 //! `AWS_TIMEOUT` sets a timeout for whole responses.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use jiff::fmt::rfc2822::{DateTimeParser, DateTimePrinter};
@@ -27,6 +27,31 @@ const MIN_UPLOAD_RATE: u64 = 16 << 10;
 /// An object's size as known to the caller, for responses without `Content-Length`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KnownSize(pub(crate) u64);
+
+/// An event in the HTTP exchanges of one read, which may include retries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadEvent {
+    /// A request is being sent.
+    Sent,
+    /// The server responded with 429 or 503. The client retries after a backoff.
+    Throttled,
+}
+
+/// A callback for the events of a read.
+#[derive(Clone)]
+pub struct ReadObserver(Arc<dyn Fn(ReadEvent) + Send + Sync>);
+
+impl ReadObserver {
+    pub fn new(callback: impl Fn(ReadEvent) + Send + Sync + 'static) -> Self {
+        Self(Arc::new(callback))
+    }
+}
+
+impl std::fmt::Debug for ReadObserver {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("ReadObserver")
+    }
+}
 
 /// Returns the default client options, which the environment may override.
 pub(crate) fn options() -> ClientOptions {
@@ -54,6 +79,9 @@ impl HttpService for TimeoutClient {
         Box::pin(async move {
             let is_head = request.method() == "HEAD";
             let known_size = request.extensions().get().copied();
+            let observer = request.extensions().get::<ReadObserver>().cloned();
+            let observe = |event| observer.iter().for_each(|ReadObserver(callback)| callback(event));
+            observe(ReadEvent::Sent);
             let response = match write_timeout(&request) {
                 None => self.reader.execute(request).await?,
                 Some(limit) => {
@@ -65,6 +93,9 @@ impl HttpService for TimeoutClient {
                     timeout(limit, exchange).await.map_err(timed_out)??
                 }
             };
+            if matches!(response.status().as_u16(), 429 | 503) {
+                observe(ReadEvent::Throttled);
+            }
             let response = sanitize_headers(response);
             if is_head || !response.status().is_success() {
                 Ok(response)

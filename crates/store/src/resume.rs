@@ -12,7 +12,7 @@ use futures::{
 };
 use object_store::{GetOptions, GetRange, GetResult, ObjectStore as _, path::Path};
 
-use crate::{Error, Store, read_errors::is_storage_failure, store::local_error};
+use crate::{Error, ReadObserver, Store, read_errors::is_storage_failure, store::local_error};
 
 pub(crate) type ChunkStream = BoxStream<'static, Result<Bytes, Error>>;
 
@@ -27,12 +27,24 @@ struct Download {
     chunks: BoxStream<'static, Result<Bytes, object_store::Error>>,
     /// Whether any data has arrived since the last request.
     made_progress: bool,
+    observer: Option<ReadObserver>,
 }
 
 impl Store {
     /// Returns an object's content as a resumable stream. [`Error::NotFound`] means that the object was replaced or
     /// removed during the read.
     pub(crate) fn resumable_stream(&self, key: &str, path: Path, found: GetResult) -> ChunkStream {
+        self.observed_stream(key, path, found, None)
+    }
+
+    /// Like [`Store::resumable_stream`], but reports further requests to `observer`.
+    pub(crate) fn observed_stream(
+        &self,
+        key: &str,
+        path: Path,
+        found: GetResult,
+        observer: Option<ReadObserver>,
+    ) -> ChunkStream {
         let download = Download {
             store: self.clone(),
             key: key.to_owned(),
@@ -42,6 +54,7 @@ impl Store {
             end: found.range.end,
             chunks: found.into_stream(),
             made_progress: false,
+            observer,
         };
         stream::try_unfold(download, Download::next).boxed()
     }
@@ -70,7 +83,10 @@ impl Download {
     async fn resume(&mut self) -> Result<(), Error> {
         self.made_progress = false;
         let range = Some(GetRange::Bounded(self.offset..self.end));
-        let options = GetOptions { range, if_match: self.etag.clone(), ..GetOptions::default() };
+        let mut options = GetOptions { range, if_match: self.etag.clone(), ..GetOptions::default() };
+        if let Some(observer) = self.observer.clone() {
+            options.extensions.insert(observer);
+        }
         let found = self.store.inner.objects.get_opts(&self.path, options).await;
         self.chunks = found.map_err(|error| self.convert_error(error))?.into_stream();
         Ok(())

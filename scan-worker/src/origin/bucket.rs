@@ -3,31 +3,25 @@
 use std::{
     collections::BTreeMap,
     fs::File,
-    io::Write as _,
     sync::{Arc, Mutex, PoisonError, atomic::AtomicBool},
 };
 
 use corpus::{FileEntry, ListingSummary};
-use futures::{
-    StreamExt as _,
-    stream::{self, BoxStream},
-};
-use store::{Entry, Read, Store};
+use download::{Downloader, Failure, Usage};
+use futures::{StreamExt as _, stream::BoxStream};
+use store::{Entry, Store};
 use tokio::runtime::Handle;
-use tracing::warn;
 use types::{Exception, Skipped};
 
-use super::{OpenError, memfd};
-
-/// Number of concurrent object downloads per scanner. At a few milliseconds per round trip, this is enough to download
-/// the next batch of files during the scan of the current batch.
-pub(super) const CONCURRENT_FETCHES: usize = 16;
+use super::OpenError;
 
 /// A corpus in object storage.
 #[derive(Clone, Debug)]
 pub struct Bucket {
     pub(super) store: Store,
-    pub(super) runtime: Handle,
+    pub(super) downloader: Downloader,
+    pub(super) usage: Usage,
+    pub(crate) runtime: Handle,
     /// Key prefix of Dragnet's own storage, which listings skip.
     pub(super) storage_prefix: Option<String>,
     /// The read error for each unreadable object, by key. The map cannot grow beyond one segment's objects, because
@@ -47,9 +41,10 @@ impl Bucket {
         url.split_once("://").is_some_and(|(scheme, _)| is_bucket(scheme))
     }
 
-    pub(super) fn new(store: Store) -> Self {
-        let (unreadable, is_unordered) = Default::default();
-        Self { store, runtime: Handle::current(), storage_prefix: None, unreadable, is_unordered }
+    pub(crate) fn new(downloader: Downloader) -> Self {
+        let (store, runtime) = (downloader.store().clone(), Handle::current());
+        let (usage, unreadable, is_unordered) = Default::default();
+        Self { store, downloader, usage, runtime, storage_prefix: None, unreadable, is_unordered }
     }
 
     pub(super) fn exclude(mut self, storage_url: &str) -> Self {
@@ -67,39 +62,21 @@ impl Bucket {
         }
     }
 
-    /// Fetches `files` and returns them with their keys, in the same order.
-    pub(super) fn fetch(&self, files: Vec<&FileEntry>, max_bytes: u64) -> Vec<(Vec<u8>, Result<File, OpenError>)> {
-        let fetched = stream::iter(files)
-            .map(|entry| async move { (entry.key.clone(), self.fetch_one(entry, max_bytes).await) })
-            .buffered(CONCURRENT_FETCHES)
-            .collect();
-        self.runtime.block_on(fetched)
-    }
-
-    async fn fetch_one(&self, entry: &FileEntry, max_bytes: u64) -> Result<File, OpenError> {
+    /// Downloads the listed version of an object.
+    pub async fn download(&self, entry: &FileEntry, max_bytes: u64) -> Result<File, OpenError> {
         if entry.size > max_bytes {
             return Err(OpenError::Outcome(Exception::TooLarge));
         }
-        let Ok(key) = std::str::from_utf8(&entry.key) else {
+        let Ok(key) = String::from_utf8(entry.key.clone()) else {
             return Err(self.record_unreadable(entry, "the key is not UTF-8".to_owned()));
         };
-        // An object is unreadable if it fails twice while the storage is healthy. One failure is not enough, because
-        // the storage may have only just recovered.
-        let mut reason = String::new();
-        for _ in 0..2 {
-            match self.read(key, entry).await {
-                Ok(read) => return read,
-                Err(error) if self.store.is_outage(&error, key).await => {
-                    return Err(OpenError::Transient(error.summary()));
-                }
-                Err(error) => {
-                    warn!(key, error = error.summary(), "failed to read object");
-                    // Remove the key from the message, so that objects with the same problem share one reason.
-                    reason = error.summary().replacen(&error.to_string(), "the storage fails to return the object", 1);
-                }
-            }
-        }
-        Err(self.record_unreadable(entry, reason))
+        let listed = Entry { key, bytes: entry.size, etag: entry.etag.clone() };
+        self.downloader.download(&listed, &self.usage).await.map_err(|failure| match failure {
+            Failure::Gone => OpenError::Outcome(Exception::Gone),
+            Failure::TooLarge => OpenError::Outcome(Exception::TooLarge),
+            Failure::Unreadable(reason) => self.record_unreadable(entry, reason),
+            Failure::Transient(reason) => OpenError::Transient(reason),
+        })
     }
 
     fn record_unreadable(&self, entry: &FileEntry, reason: String) -> OpenError {
@@ -112,49 +89,12 @@ impl Bucket {
         self.unreadable.lock().unwrap_or_else(PoisonError::into_inner).get(&entry.key).cloned()
     }
 
-    async fn read(&self, key: &str, entry: &FileEntry) -> Result<Result<File, OpenError>, store::Error> {
-        let excepted = |exception| Ok(Err(OpenError::Outcome(exception)));
-        let listed = Entry { key: key.to_owned(), bytes: entry.size, etag: entry.etag.clone() };
-        let mut content = match self.store.read_if_unchanged(&listed).await? {
-            Read::Content(content) => content,
-            Read::Gone => return excepted(Exception::Gone),
-            Read::Unreadable(reason) => return Ok(Err(self.record_unreadable(entry, reason))),
-        };
-        let mut file = match memfd::create(entry.size) {
-            Ok(file) => file,
-            Err(error) => return Ok(Err(transient(&error))),
-        };
-        let mut bytes = 0;
-        while let Some(chunk) = content.next().await {
-            let chunk = match chunk {
-                Err(store::Error::NotFound { .. }) => return excepted(Exception::Gone),
-                chunk => chunk?,
-            };
-            bytes += chunk.len() as u64;
-            if bytes > entry.size {
-                break;
-            }
-            if let Err(error) = file.write_all(&chunk) {
-                return Ok(Err(transient(&error)));
-            }
-        }
-        if bytes != entry.size {
-            return excepted(Exception::Gone);
-        }
-        memfd::seal(&file);
-        Ok(Ok(file))
-    }
-
     pub(super) fn path_of(&self, entry: &FileEntry) -> Vec<u8> {
         let mut path = self.store.url().trim_end_matches('/').as_bytes().to_vec();
         path.push(b'/');
         path.extend_from_slice(&entry.key);
         path
     }
-}
-
-fn transient(error: &dyn std::error::Error) -> OpenError {
-    OpenError::Transient(telemetry::chain(error))
 }
 
 /// A streaming listing of a bucket's objects.

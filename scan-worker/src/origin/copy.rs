@@ -3,14 +3,18 @@
 
 use std::{
     fs::File,
-    io::{self, Read as _, Write as _},
+    io::{self, Read as _},
 };
 
 use corpus::{FileEntry, Source};
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use download::memfd;
+use futures::{StreamExt as _, stream};
 use tracing::debug;
 
-use super::{Bucket, Origin, bucket::CONCURRENT_FETCHES, memfd};
+use super::{Bucket, Origin};
+
+/// Number of changed objects that one scanner thread downloads at once.
+const CONCURRENT_COPIES: usize = 32;
 
 /// A description of a private copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +32,7 @@ impl Origin {
             Self::Directory(source) => files.iter().map(|entry| copy_file(source, entry, max_bytes)).collect(),
             Self::Bucket(bucket) => {
                 let copies = stream::iter(files).map(|entry| copy_object(bucket, entry, max_bytes));
-                bucket.runtime.block_on(copies.buffered(CONCURRENT_FETCHES).collect())
+                bucket.runtime.block_on(copies.buffered(CONCURRENT_COPIES).collect())
             }
             Self::Uploaded(_) => files.iter().map(|_| Err(io::ErrorKind::NotFound.into())).collect(),
         };
@@ -39,7 +43,10 @@ impl Origin {
 fn copy_file(source: &Source, entry: &FileEntry, max_bytes: u64) -> io::Result<(File, Copied)> {
     let (file, is_same_file) = source.open_current(entry).ok_or(io::ErrorKind::NotFound)?;
     let size = file.metadata()?.len();
-    let mut copy = create(size, max_bytes)?;
+    if size > max_bytes {
+        return Err(io::ErrorKind::FileTooLarge.into());
+    }
+    let mut copy = memfd::create(size)?;
     // The file may still grow or shrink.
     let size = io::copy(&mut file.take(size), &mut copy)?;
     memfd::seal(&copy);
@@ -48,16 +55,7 @@ fn copy_file(source: &Source, entry: &FileEntry, max_bytes: u64) -> io::Result<(
 
 async fn copy_object(bucket: &Bucket, entry: &FileEntry, max_bytes: u64) -> io::Result<(File, Copied)> {
     let key = std::str::from_utf8(&entry.key).map_err(io::Error::other)?;
-    let (size, mut content) = bucket.store.read_current(key).await.map_err(io::Error::other)?;
-    let (mut copy, mut remaining) = (create(size, max_bytes)?, size);
-    while let Some(chunk) = content.try_next().await.map_err(io::Error::other)? {
-        remaining = remaining.checked_sub(chunk.len() as u64).ok_or(io::ErrorKind::FileTooLarge)?;
-        copy.write_all(&chunk)?;
-    }
-    memfd::seal(&copy);
-    Ok((copy, Copied { size: size - remaining, is_same_file: false }))
-}
-
-fn create(size: u64, max_bytes: u64) -> io::Result<File> {
-    if size > max_bytes { Err(io::ErrorKind::FileTooLarge.into()) } else { memfd::create(size) }
+    let downloaded = bucket.downloader.download_current(key, max_bytes, &bucket.usage).await;
+    let (copy, size) = downloaded.map_err(|failure| io::Error::other(format!("{failure:?}")))?;
+    Ok((copy, Copied { size, is_same_file: false }))
 }

@@ -6,7 +6,9 @@ use std::{
     sync::Arc,
 };
 
-use super::{OpenError, memfd};
+use download::memfd;
+
+use super::OpenError;
 
 #[derive(Clone, Debug)]
 pub struct UploadedFile(Arc<File>);

@@ -93,17 +93,16 @@ impl SegmentFiles {
         (0..).take(self.manifest.files.len()).map(FileOrdinal)
     }
 
-    /// Returns a function that opens the files in `batch`. They must be requested in order.
-    pub(super) fn opener<'s>(
-        &'s self,
-        batch: &[FileOrdinal],
-    ) -> impl FnMut(FileOrdinal) -> Result<File, OpenError> + use<'s> {
-        let entry = |file: FileOrdinal| &self.manifest.files[file.0 as usize];
-        // `too_large` takes precedence, so that the outcome does not depend on whether the file is known to be gone.
-        let is_skipped = |file: FileOrdinal| self.gone.contains(&file) && self.size(file) <= self.max_file_bytes;
-        let wanted = batch.iter().copied().filter(|file| !is_skipped(*file));
-        let mut open = self.source.opener(wanted.map(entry).collect(), self.max_file_bytes);
-        move |file| if is_skipped(file) { Err(OpenError::Outcome(Exception::Gone)) } else { open(entry(file)) }
+    /// Returns a function that opens files. It blocks.
+    pub(super) fn opener(&self) -> impl FnMut(FileOrdinal) -> Result<File, OpenError> {
+        let mut open = self.source.opener(self.max_file_bytes);
+        move |file| {
+            // `too_large` takes precedence, so that the outcome does not depend on whether the file is known to be gone.
+            if self.gone.contains(&file) && self.size(file) <= self.max_file_bytes {
+                return Err(OpenError::Outcome(Exception::Gone));
+            }
+            open(&self.manifest.files[file.0 as usize])
+        }
     }
 
     /// Returns whether a file that cannot be read as it was listed should be copied.

@@ -1,7 +1,7 @@
 //! Measures the scanner time that a job uses, which is charged to the job's tenant.
 //!
 //! Time is measured on the thread that feeds each scanner, not in the scanner process. The cost therefore includes
-//! fetching files, compiling rules and waiting for a hung scanner.
+//! waiting for downloads, compiling rules and waiting for a hung scanner.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},

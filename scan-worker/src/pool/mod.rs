@@ -7,7 +7,9 @@
 //!
 //! Each thread keeps a scanner for each recently seen tenant, and feeds one at a time.
 //!
-//! All threads work on the oldest task that has files left, so segments finish as early as possible and a few large
+//! The objects of all queued tasks are downloaded in the background, within one buffer, and scanned as they arrive.
+//!
+//! All threads work on the oldest task that has files ready, so segments finish as early as possible and a few large
 //! segments keep all cores busy. Threads use blocking I/O: opening a file, sending a message and checking the file
 //! afterwards are short system calls, and each scanner is fed by only one thread.
 
@@ -40,8 +42,9 @@ use std::{
     time::Duration,
 };
 
+use download::Buffer;
 use scanner::{Launcher, driver::Limits};
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, time::Instant};
 use types::LeaseId;
 
 use crate::metrics::Metrics;
@@ -70,6 +73,7 @@ pub struct Pool {
 #[derive(Clone, Debug)]
 pub struct Handle {
     queue: Arc<Queue>,
+    prefilter: bool,
 }
 
 impl Pool {
@@ -79,8 +83,9 @@ impl Pool {
         limits: Limits,
         metrics: &Metrics,
         costs: &Arc<Costs>,
+        buffer: &Buffer,
     ) -> Result<Self, Error> {
-        let queue = Arc::new(Queue::default());
+        let queue = Arc::new(Queue::new(buffer.clone()));
         let (exit_guard, exited) = mpsc::channel(1);
         let mut threads = Vec::new();
         for number in 0..scanners {
@@ -99,7 +104,7 @@ impl Pool {
                 }
             }
         }
-        Ok(Self { handle: Handle { queue }, threads, exited })
+        Ok(Self { handle: Handle { queue, prefilter: launcher.prefilter }, threads, exited })
     }
 
     pub fn handle(&self) -> Handle {
@@ -131,9 +136,20 @@ impl Drop for ExitGuard {
 }
 
 impl Handle {
+    /// Returns whether the scanners use the prefilter.
+    pub fn uses_prefilter(&self) -> bool {
+        self.prefilter
+    }
+
+    /// Returns the task that is running for a lease.
+    pub fn task_of(&self, lease: LeaseId) -> Option<Arc<Task>> {
+        self.queue.lock().tasks.iter().rfind(|task| task.owner.lease == Some(lease)).cloned()
+    }
+
     /// Appends a task to the queue, which holds at most one task per job in flight.
     pub fn submit(&self, task: Arc<Task>) {
-        self.queue.lock().tasks.push(task);
+        self.queue.lock().tasks.push(Arc::clone(&task));
+        task.start_downloads(&self.queue);
         self.queue.ready.notify_all();
     }
 
@@ -160,8 +176,7 @@ impl Handle {
         results: Vec<StolenFileResult>,
         cost: Duration,
     ) -> usize {
-        let task = self.queue.lock().tasks.iter().rfind(|task| task.owner.lease == Some(lease)).cloned();
-        let Some(task) = task else { return 0 };
+        let Some(task) = self.task_of(lease) else { return 0 };
         task.owner.meter.add_scanner_time(cost);
         let files = task.complete_steal(steal_id, results);
         self.queue.task_changed(&task);
@@ -175,8 +190,9 @@ impl Handle {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Queue {
+    buffer: Buffer,
     state: Mutex<QueueState>,
     ready: Condvar,
 }
@@ -193,26 +209,40 @@ struct QueueState {
 /// The result of a scanner thread's request for work.
 enum Next {
     Batch(Batch),
+    /// The thread has waited this long for downloads, which the oldest of the downloading tasks pays for.
+    Waited(Arc<Task>, Duration),
     Nothing,
     Stop,
 }
 
 impl Queue {
+    fn new(buffer: Buffer) -> Self {
+        Self { buffer, state: Mutex::default(), ready: Condvar::new() }
+    }
+
     /// Takes the next batch of files. `weight` limits the batch's estimated work, in bytes to scan. If `wait` is true,
-    /// blocks until a batch is available.
-    fn next(&self, wait: bool, weight: u64) -> Next {
+    /// blocks until a batch is available or a download has ended.
+    fn next(self: &Arc<Self>, wait: bool, weight: u64) -> Next {
         let mut state = self.lock();
         loop {
             if state.stopping {
                 return Next::Stop;
             }
-            if let Some(batch) = next_batch(&state.tasks, wait, weight) {
+            let batch = next_batch(&state.tasks, wait, weight);
+            // Since the last call, this thread may have released part of the buffer or requeued files.
+            state.tasks.iter().for_each(|task| task.start_downloads(self));
+            if let Some(batch) = batch {
                 return Next::Batch(batch);
             }
             if !wait {
                 return Next::Nothing;
             }
+            let (downloading, since) =
+                (state.tasks.iter().find(|task| task.has_queued_files()).cloned(), Instant::now());
             state = self.ready.wait(state).unwrap_or_else(PoisonError::into_inner);
+            if let Some(task) = downloading {
+                return Next::Waited(task, since.elapsed());
+            }
         }
     }
 
@@ -227,8 +257,19 @@ impl Queue {
         }
     }
 
+    /// Like [`Queue::task_changed`], but wakes only one thread.
+    fn download_ended(&self, task: &Task) {
+        if task.is_done() {
+            self.remove_done();
+        } else {
+            drop(self.lock());
+            self.ready.notify_one();
+        }
+    }
+
     fn remove_done(&self) {
         self.lock().tasks.retain(|task| !task.is_done());
+        self.ready.notify_all(); // threads may be waiting for the downloads of a removed task
     }
 
     fn is_stopping(&self) -> bool {
@@ -245,14 +286,16 @@ impl Queue {
     }
 }
 
-/// Takes a batch of files from the oldest task that has files left.
+/// Takes a batch of files from the oldest task that has files ready.
 ///
 /// Before starting on a task, takes back the unfinished files that other workers stole from older tasks. Otherwise,
 /// files stolen by a worker that then failed would have to wait until this worker ran out of work.
 ///
 /// When no files are queued at all, only an idle thread (`is_idle`) takes stolen files back.
 fn next_batch(tasks: &[Arc<Task>], is_idle: bool, weight: u64) -> Option<Batch> {
-    let reclaim = |tasks: &[Arc<Task>]| tasks.iter().find_map(|task| task.reclaim_batch(weight));
+    let reclaim = |tasks: &[Arc<Task>]| {
+        tasks.iter().filter(|task| !task.has_queued_files()).find_map(|task| task.reclaim_batch(weight))
+    };
     for (index, task) in tasks.iter().enumerate().filter(|(_, task)| task.has_queued_files()) {
         if let Some(batch) = reclaim(&tasks[..index]).or_else(|| task.take_batch(weight)) {
             return Some(batch);

@@ -4,6 +4,7 @@
 
 use std::{collections::BTreeSet, fs::File, mem, sync::Arc, time::Duration};
 
+use download::Usage;
 use scanner::{
     Launcher,
     driver::{Event, Exit, ExitCause, Limits, RetryDecision, ScanInput, ScannedFile},
@@ -119,6 +120,11 @@ impl ScannerThread {
                 }
                 match self.queue.next(self.scanner.driver.is_idle(), self.batch_weight) {
                     Next::Batch(batch) => self.waiting = Some(batch),
+                    Next::Waited(task, time) => {
+                        self.metrics.record_data_wait(time);
+                        task.owner.meter.add_scanner_time(time);
+                        continue;
+                    }
                     Next::Nothing | Next::Stop => return,
                 }
                 self.charge();
@@ -181,15 +187,16 @@ impl ScannerThread {
     }
 
     /// Opens and sends a batch's files. If a file cannot be opened, records its result without sending it.
-    fn send_files(&mut self, program: ProgramId, batch: Batch) {
+    fn send_files(&mut self, program: ProgramId, mut batch: Batch) {
+        let mut downloads = mem::take(&mut batch.downloads);
         let Batch { task, pass, pass_targets, files, isolated, .. } = &batch;
         let mut inputs = Vec::with_capacity(files.len());
         let mut results = Vec::new();
         let mut transient_failure = None;
         let (mut changed, files) = task.split_unstable(files);
-        let mut open = task.files.opener(&files);
+        let mut open = task.files.opener();
         for (index, file) in files.iter().copied().enumerate() {
-            match open(file) {
+            match downloads.remove(&file).map_or_else(|| open(file), |downloaded| downloaded.file) {
                 Ok(open) => inputs.push(scan_input(&batch, file, open, None)),
                 Err(OpenError::Outcome(Exception::Gone)) if task.files.may_copy(file) => changed.push(file),
                 Err(OpenError::Outcome(exception)) => results.push(excepted(file, pass_targets, exception)),
@@ -207,6 +214,9 @@ impl ScannerThread {
             }
         }
         log_send_error(self.scanner.driver.scan(program, inputs, *isolated));
+        if let Some((requests, bytes)) = task.files.source.usage().map(Usage::take_recent) {
+            self.metrics.record_downloads(requests, bytes);
+        }
         self.charge();
         if let Some((reason, unopened)) = transient_failure {
             task.fail_transient(format!("failed to read the corpus: {reason}"));

@@ -1,7 +1,14 @@
 //! Tests how files are distributed to scanners and thieves. The tests act as the scanner threads.
 
 use corpus::{FileEntry, Manifest, Source};
+use download::Downloader;
+use futures::StreamExt as _;
+use object_store::{
+    memory::InMemory,
+    throttle::{ThrottleConfig, ThrottledStore},
+};
 use scanner::wire::{MAX_MEMBER_HASHES, Unpack};
+use store::Store;
 use tokio::sync::oneshot;
 use types::{ArchiveLimits, ArchiveProblem, Digest, FileOrdinal, RulesetSource, Tenant, Unopened};
 
@@ -9,11 +16,15 @@ use super::{
     plan::{Pass, PassTarget},
     *,
 };
-use crate::origin::Origin;
+use crate::origin::{Bucket, Origin};
 
 const FILE_BYTES: u64 = 1 << 20;
 /// A batch weight that fits only one file.
 const ONE_FILE: u64 = 1;
+
+fn pool() -> Handle {
+    Handle { queue: Arc::new(Queue::new(Buffer::new(8 * FILE_BYTES))), prefilter: true }
+}
 
 fn lease(index: u64) -> LeaseId {
     LeaseId { index, slot: 0 }
@@ -68,7 +79,7 @@ fn complete_steal(pool: &Handle, steal_id: u64, files: &[u32]) -> usize {
 
 #[test]
 fn each_file_gets_only_its_first_result() {
-    let pool = Handle { queue: Arc::default() };
+    let pool = pool();
     let mut scanned = submit(&pool, 1, 32);
     let (steal_id, files) = offer_steal(&pool, &[lease(1)]);
     assert_eq!(files, [28, 29, 30, 31]);
@@ -86,7 +97,7 @@ fn each_file_gets_only_its_first_result() {
 
 #[test]
 fn stolen_files_are_reclaimed_before_newer_job_starts() {
-    let pool = Handle { queue: Arc::default() };
+    let pool = pool();
     let mut scanned = submit(&pool, 1, 2);
     assert_eq!(offer_steal(&pool, &[lease(1)]).1, [1]);
     let _newer = submit(&pool, 2, 2);
@@ -96,7 +107,7 @@ fn stolen_files_are_reclaimed_before_newer_job_starts() {
 
 #[test]
 fn steal_takes_an_eighth_of_remaining_work_from_newest_job() {
-    let pool = Handle { queue: Arc::default() };
+    let pool = pool();
     let _scanned = [submit(&pool, 1, 70), submit(&pool, 2, 10), submit(&pool, 3, 500)];
     let named = [lease(1), lease(2)];
     assert_eq!(offer_steal(&pool, &named).1, (0..10).collect::<Vec<_>>());
@@ -105,7 +116,7 @@ fn steal_takes_an_eighth_of_remaining_work_from_newest_job() {
 
 #[test]
 fn task_that_hashes_members_ends_early_with_a_bounded_result() {
-    let pool = Handle { queue: Arc::default() };
+    let pool = pool();
     let mut scanned = submit(&pool, 1, 10);
     let in_flight = [(); 3].map(|()| next_batch(&pool.queue.lock().tasks, false, ONE_FILE).unwrap());
     for (batch, members) in in_flight.into_iter().zip([MAX_MEMBER_HASHES - 1, 2, 1]) {
@@ -130,7 +141,7 @@ fn archive_is_retried_with_each_ruleset_if_a_rule_may_have_caused_its_problem() 
         (ArchiveProblem::ScanFailed, vec![1, 1]),
         (ArchiveProblem::Encrypted, vec![2]),
     ] {
-        let pool = Handle { queue: Arc::default() };
+        let pool = pool();
         let parts = vec![TargetRules { delta: Arc::clone(&delta), full: None }; 2];
         let mut scanned = submit_with_targets(&pool, 1, 1, parts);
         let take_batch = || next_batch(&pool.queue.lock().tasks, false, ONE_FILE);
@@ -144,5 +155,50 @@ fn archive_is_retried_with_each_ruleset_if_a_rule_may_have_caused_its_problem() 
         let results = scanned.try_recv().unwrap().results;
         let targets: Vec<_> = results.iter().map(|result| result.pass_targets.len()).collect();
         assert_eq!(targets, targets_per_result, "{problem}");
+    }
+}
+
+/// Queues a task that hashes `files` objects. If the bucket is stalled, no download ends.
+async fn submit_objects(pool: &Handle, index: u64, files: u32, is_stalled: bool) -> Arc<Task> {
+    let wait_get_per_call = if is_stalled { Duration::from_secs(3600) } else { Duration::ZERO };
+    let objects = ThrottledStore::new(InMemory::new(), ThrottleConfig { wait_get_per_call, ..Default::default() });
+    let store = Store::with_backend("s3://bucket", Box::new(objects));
+    store.put("file", vec![7; 1 << 20].into()).await.unwrap();
+    let etag = store.entries().next().await.unwrap().unwrap().etag;
+    let entry = FileEntry { key: b"file".to_vec(), size: FILE_BYTES, etag };
+    let manifest = Arc::new(Manifest { files: vec![entry; files as usize], discriminator: 0 });
+    let pass = Pass { pass_targets: Vec::new(), files: (0..files).map(FileOrdinal).collect() };
+    let owner = TaskOwner { tenant: Tenant::default(), meter: Meter::default(), lease: Some(lease(index)) };
+    let files = SegmentFiles::new(Origin::Bucket(Bucket::new(Downloader::new(store))), manifest, None, FILE_BYTES);
+    let (task, _) = Task::new(owner, files, Vec::new(), vec![pass], FindingsBudget::default());
+    pool.submit(Arc::clone(&task));
+    task
+}
+
+#[tokio::test]
+async fn stalled_bucket_blocks_neither_other_jobs_nor_the_buffer() {
+    let pool = pool();
+    let stalled = submit_objects(&pool, 1, 20, true).await;
+    assert_eq!(pool.queue.buffer.used() / FILE_BYTES, 5, "3/4 of the buffer hold 5 objects");
+    assert_eq!(offer_steal(&pool, &[lease(1)]).1, [18, 19], "1/8 of the 15 that are not being downloaded");
+    let healthy = submit_objects(&pool, 2, 20, false).await;
+
+    while !healthy.is_done() {
+        assert!(pool.queue.buffer.used() <= 8 * FILE_BYTES);
+        let Next::Batch(batch) = pool.queue.next(false, ONE_FILE) else {
+            tokio::task::yield_now().await;
+            continue;
+        };
+        let Batch { task, pass, pass_targets, files, mut downloads, .. } = batch;
+        assert_eq!(task.owner.lease, Some(lease(2)));
+        let file = downloads.remove(&files[0]).unwrap().file.unwrap();
+        assert_eq!(file.metadata().unwrap().len(), FILE_BYTES);
+        task.record_results(pass, vec![FileResult { file: files[0], pass_targets, outcome: clean() }]);
+    }
+    assert_eq!(healthy.files.source.usage().unwrap().bytes(), 20 * FILE_BYTES, "each object is downloaded once");
+
+    pool.cancel(&stalled);
+    while pool.queue.buffer.used() > 0 {
+        tokio::task::yield_now().await;
     }
 }

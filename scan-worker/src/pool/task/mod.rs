@@ -1,5 +1,6 @@
 //! Tracks the scan of one segment: batches, retries and results.
 
+mod downloads;
 mod results;
 mod steals;
 
@@ -7,7 +8,7 @@ pub use results::{FileOutcome, FileResult, TaskResult};
 pub use steals::{StealOffer, StolenFileResult};
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
@@ -22,6 +23,7 @@ use super::{
     plan::{Pass, PassTarget},
     program::{AnalyzedRules, Program},
 };
+use downloads::{Downloaded, Downloads};
 use steals::Steal;
 
 /// Maximum number of scanner crashes while compiling the same rules. After that, the task stops retrying those rules.
@@ -82,6 +84,7 @@ impl TargetRules {
 struct State {
     passes: Vec<PassState>,
     queue: VecDeque<Work>,
+    downloads: Downloads,
     /// The groups of files that other workers have stolen, oldest first.
     steals: Vec<Steal>,
     in_flight: usize,
@@ -116,6 +119,16 @@ enum Work {
     },
 }
 
+impl Work {
+    fn files(&self) -> impl Iterator<Item = FileOrdinal> {
+        let (first, rest) = match self {
+            Self::Files { files, .. } => files.as_slices(),
+            Self::Isolated { file, .. } => (std::slice::from_ref(file), &[][..]),
+        };
+        first.iter().chain(rest).copied()
+    }
+}
+
 /// A group of files that is sent to one scanner in a single message.
 #[derive(Debug)]
 pub struct Batch {
@@ -126,6 +139,8 @@ pub struct Batch {
     pub files: Vec<FileOrdinal>,
     /// Whether the batch is a single file suspected of crashing scanners. Nothing else may be in flight with it.
     pub isolated: bool,
+    /// The objects among `files`, which have already been downloaded.
+    pub(super) downloads: BTreeMap<FileOrdinal, Downloaded>,
 }
 
 impl Task {
@@ -158,6 +173,7 @@ impl Task {
         let mut state = State {
             passes: states,
             queue: work,
+            downloads: Downloads::new(&files),
             steals: Vec::new(),
             in_flight: 0,
             member_hashes: 0,
@@ -172,16 +188,18 @@ impl Task {
         (task, result)
     }
 
-    /// Takes the next batch of queued files, if any. `weight` limits the number of bytes to scan. A batch always has at
-    /// least one file, even if that file exceeds the limit.
+    /// Takes the next batch of queued files that are ready, if any. `weight` limits the number of bytes to scan. A batch
+    /// always has at least one file, even if that file exceeds the limit.
     pub(super) fn take_batch(self: &Arc<Self>, weight: u64) -> Option<Batch> {
         let mut state = self.lock();
-        let (pass, files, isolated) = match state.queue.front_mut()? {
+        let State { queue, downloads, .. } = &mut *state;
+        let index = queue.iter().position(|work| work.files().any(|file| downloads.is_ready(file)))?;
+        let (pass, files, isolated) = match &mut queue[index] {
             Work::Isolated { pass, file } => (*pass, vec![*file], true),
-            Work::Files { pass, files } => (*pass, self.take_files(files, weight), false),
+            Work::Files { pass, files } => (*pass, self.take_files(files, downloads, weight), false),
         };
-        if !matches!(state.queue.front(), Some(Work::Files { files, .. }) if !files.is_empty()) {
-            state.queue.pop_front();
+        if !matches!(&queue[index], Work::Files { files, .. } if !files.is_empty()) {
+            queue.remove(index);
         }
         Some(self.dispatch(&mut state, pass, files, isolated))
     }
@@ -195,21 +213,28 @@ impl Task {
         state.in_flight += files.len();
         let PassState { pass_targets, program, load_crashes: _, is_needed: _ } = &state.passes[pass];
         let (pass_targets, program) = (Arc::clone(pass_targets), Arc::clone(program));
-        Batch { task: Arc::clone(self), pass, pass_targets, program, files, isolated }
+        let downloads = files.iter().filter_map(|file| Some((*file, state.downloads.take(*file)?))).collect();
+        Batch { task: Arc::clone(self), pass, pass_targets, program, files, isolated, downloads }
     }
 
-    fn take_files(&self, files: &mut VecDeque<FileOrdinal>, max_weight: u64) -> Vec<FileOrdinal> {
-        let (mut bytes, mut weight) = (0, 0_u64);
-        let mut count = 0;
-        for file in files.iter().take(MAX_FILES_PER_BATCH) {
-            bytes += self.files.size(*file);
+    fn take_files(
+        &self,
+        files: &mut VecDeque<FileOrdinal>,
+        downloads: &Downloads,
+        max_weight: u64,
+    ) -> Vec<FileOrdinal> {
+        let (mut bytes, mut weight) = (0_u64, 0_u64);
+        let mut positions = Vec::new();
+        let ready = files.iter().enumerate().filter(|(_, file)| downloads.is_ready(**file));
+        for (position, file) in ready.take(MAX_FILES_PER_BATCH) {
+            bytes = bytes.saturating_add(self.files.size(*file));
             weight = weight.saturating_add(self.files.weight(*file));
-            if count > 0 && (bytes > MAX_BYTES_PER_BATCH || weight > max_weight) {
+            if !positions.is_empty() && (bytes > MAX_BYTES_PER_BATCH || weight > max_weight) {
                 break;
             }
-            count += 1;
+            positions.push(position);
         }
-        files.drain(..count).collect()
+        positions.into_iter().enumerate().filter_map(|(removed, position)| files.remove(position - removed)).collect()
     }
 
     /// Requeues files that were not started, or whose results were lost when a scanner died.
@@ -246,7 +271,7 @@ impl Task {
 
     /// Marks the rulesets that do not compile as failed, and continues scanning with the other rulesets.
     pub(super) fn rules_failed(&self, batch: Batch, failures: &[CompileFailure]) {
-        let Batch { task: _, pass, pass_targets, program, files, isolated: _ } = batch;
+        let Batch { task: _, pass, pass_targets, program, files, isolated: _, downloads: _ } = batch;
         let mut state = self.lock();
         state.in_flight -= files.len();
         if failures.len() >= pass_targets.len() && pass_targets.len() > 1 {
@@ -267,7 +292,7 @@ impl Task {
 
     /// Handles a scanner that crashed or hung while compiling this batch's program.
     pub(super) fn load_crashed(&self, batch: Batch, reason: &str) {
-        let Batch { task: _, pass, pass_targets, program: _, files, isolated: _ } = batch;
+        let Batch { task: _, pass, pass_targets, program: _, files, isolated: _, downloads: _ } = batch;
         let mut state = self.lock();
         state.in_flight -= files.len();
         state.passes[pass].load_crashes += 1;
@@ -287,7 +312,7 @@ impl Task {
     /// Ends the task with a transient failure.
     pub(super) fn fail_transient(&self, reason: String) {
         let mut state = self.lock();
-        state.queue.clear();
+        state.clear_queue();
         state.steals.clear();
         state.result.transient_failure.get_or_insert(reason);
         self.finish_if_done(&mut state);
@@ -296,7 +321,7 @@ impl Task {
     /// Stops handing out files and discards the result.
     pub(super) fn cancel(&self) {
         let mut state = self.lock();
-        state.queue.clear();
+        state.clear_queue();
         state.steals.clear();
         state.done = None;
     }
@@ -322,6 +347,11 @@ impl Task {
 }
 
 impl State {
+    fn clear_queue(&mut self) {
+        self.queue.clear();
+        self.downloads.retain_queued(&self.queue);
+    }
+
     /// Adds files to the front of the queue. Does nothing if all rulesets for those files have failed, or if the task
     /// has failed or ended.
     fn push_front(&mut self, work: Work) {
@@ -381,6 +411,7 @@ impl State {
             let (Work::Files { pass, .. } | Work::Isolated { pass, .. }) = work;
             passes[*pass].is_needed
         });
+        self.downloads.retain_queued(&self.queue);
         self.steals.retain(|steal| passes[steal.pass].is_needed);
     }
 }

@@ -187,7 +187,7 @@ impl State {
             self.member_hashes += count;
         }
         if !fits || self.member_hashes >= MEMBER_HASHES_SOFT_LIMIT {
-            self.queue.clear();
+            self.clear_queue();
         }
         fits
     }

@@ -13,7 +13,7 @@ use scanner::wire::Hit;
 use serde::{Deserialize, Serialize};
 use types::{ArchiveReport, Digest, FileOrdinal};
 
-use super::{Batch, FileOutcome, FileResult, PassState, PassTarget, Program, Task, Work};
+use super::{Batch, FileOutcome, FileResult, PassState, PassTarget, Program, State, Task, Work};
 use crate::pool::ScannedArchive;
 
 #[derive(Debug)]
@@ -52,14 +52,18 @@ pub struct StolenFileResult {
 
 impl Task {
     /// Returns the number of bytes to scan in the queued files. Excludes files that are being scanned or have been
-    /// stolen.
+    /// stolen, and downloads that are not worth repeating.
     pub(in crate::pool) fn queued_weight(&self) -> u64 {
         let state = self.lock();
         let files = state.queue.iter().filter_map(|queued| match queued {
             Work::Files { files, .. } => Some(files),
             Work::Isolated { .. } => None,
         });
-        files.flatten().map(|file| self.files.weight(*file)).fold(0, u64::saturating_add)
+        files
+            .flatten()
+            .filter(|file| state.downloads.may_be_stolen(**file))
+            .map(|file| self.files.weight(*file))
+            .fold(0, u64::saturating_add)
     }
 
     /// Takes files from the back of the queue for another worker to steal, stopping once they total `weight` bytes to
@@ -68,11 +72,13 @@ impl Task {
     /// An offer has a single set of rules, so it takes files from only the last queue entry.
     pub(in crate::pool) fn offer_steal(self: &Arc<Self>, steal_id: u64, weight: u64) -> Option<StealOffer> {
         let mut state = self.lock();
-        let Work::Files { pass, files: queued } = state.queue.back_mut()? else { return None };
+        let State { queue, downloads, .. } = &mut *state;
+        let Work::Files { pass, files: queued } = queue.back_mut()? else { return None };
         let (pass, mut files, mut taken) = (*pass, VecDeque::new(), 0_u64);
         while taken < weight
-            && let Some(file) = queued.pop_back()
+            && let Some(file) = queued.pop_back_if(|file| downloads.may_be_stolen(*file))
         {
+            downloads.take(file);
             taken = taken.saturating_add(self.files.weight(file));
             files.push_front(file);
         }
@@ -117,8 +123,16 @@ impl Task {
     pub(in crate::pool) fn reclaim_batch(self: &Arc<Self>, weight: u64) -> Option<Batch> {
         let mut state = self.lock();
         let index = state.steals.iter().position(|steal| steal.is_returned).unwrap_or(0);
-        let steal = state.steals.get_mut(index)?;
-        let (pass, files) = (steal.pass, self.take_files(&mut steal.files, weight));
+        if state.downloads.is_used() && index < state.steals.len() {
+            // Objects must pass through the queue to be downloaded.
+            let Steal { pass, files, .. } = state.steals.remove(index);
+            state.push_front(Work::Files { pass, files });
+            drop(state);
+            return self.take_batch(weight);
+        }
+        let State { steals, downloads, .. } = &mut *state;
+        let steal = steals.get_mut(index)?;
+        let (pass, files) = (steal.pass, self.take_files(&mut steal.files, downloads, weight));
         if steal.files.is_empty() {
             state.steals.remove(index);
         }

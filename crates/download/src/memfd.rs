@@ -10,7 +10,7 @@ use rustix::fs::{CWD, MemfdFlags, Mode, OFlags, SealFlags, fcntl_add_seals, memf
 const MAX_IN_MEMORY_BYTES: u64 = 32 << 20;
 
 /// Creates an empty anonymous file for `bytes` bytes of content.
-pub(super) fn create(bytes: u64) -> io::Result<File> {
+pub fn create(bytes: u64) -> io::Result<File> {
     if bytes > MAX_IN_MEMORY_BYTES {
         let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
         let mode = Mode::RUSR | Mode::WUSR;
@@ -27,7 +27,7 @@ pub(super) fn create(bytes: u64) -> io::Result<File> {
 
 /// Seals an in-memory file against further writes. Has no effect on a temporary file on disk, which is protected only
 /// by having no path.
-pub(super) fn seal(file: &File) {
+pub fn seal(file: &File) {
     let seals = SealFlags::SHRINK | SealFlags::GROW | SealFlags::WRITE | SealFlags::SEAL;
     let _ = fcntl_add_seals(file, seals); // fails for files on disk
 }

@@ -1,0 +1,239 @@
+//! Downloads one version of an object, in parallel ranges if it is large, and classifies failures.
+
+use std::{fs::File, io, ops::Range, os::unix::fs::FileExt as _, sync::Arc};
+
+use bytes::Bytes;
+use futures::{
+    StreamExt as _, TryStreamExt as _,
+    stream::{self, BoxStream},
+};
+use store::{Entry, Read, ReadEvent, ReadObserver, Store};
+use tracing::warn;
+
+use crate::{Usage, concurrency::Concurrency, hedge::Hedger, memfd};
+
+/// Maximum size of one request. Cloud providers recommend 8 to 16 MB.
+pub const RANGE_BYTES: u64 = 8 << 20;
+/// Maximum number of concurrent ranges per object. At 80 MB/s each, they exceed the speed of one scanner.
+const MAX_CONCURRENT_RANGES: usize = 16;
+
+/// The reason why an object was not downloaded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Failure {
+    /// The object was deleted or replaced.
+    Gone,
+    /// The current version exceeds the size limit. Only [`Downloader::download_current`] returns this.
+    TooLarge,
+    /// The storage works, but does not return this object. Holds the reason, which does not name the object.
+    Unreadable(String),
+    /// The storage or this machine has failed, so nothing is known about the object.
+    Transient(String),
+}
+
+/// The reason why one attempt failed.
+enum AttemptError {
+    Final(Failure),
+    /// An error that may concern the object or the whole storage.
+    Store(store::Error),
+}
+
+/// Downloads the objects of one bucket. Clones share connections and the concurrency limit.
+#[derive(Clone, Debug)]
+pub struct Downloader {
+    store: Store,
+    concurrency: Arc<Concurrency>,
+    hedger: Arc<Hedger>,
+}
+
+impl Downloader {
+    pub fn new(store: Store) -> Self {
+        Self { store, concurrency: Arc::new(Concurrency::new()), hedger: Arc::default() }
+    }
+
+    pub fn store(&self) -> &Store {
+        &self.store
+    }
+
+    /// Downloads the listed version of an object into an anonymous file.
+    ///
+    /// Every request is conditional on the ETag, so the file never mixes two versions.
+    pub async fn download(&self, entry: &Entry, usage: &Usage) -> Result<File, Failure> {
+        // The second attempt reads the whole object at once, in case the server does not support ranges.
+        let attempt = |is_first| self.read(entry, if is_first { RANGE_BYTES } else { u64::MAX }, usage);
+        self.try_twice(&entry.key, attempt).await
+    }
+
+    /// Downloads whichever version of an object exists now, and returns it with its size.
+    pub async fn download_current(&self, key: &str, max_bytes: u64, usage: &Usage) -> Result<(File, u64), Failure> {
+        let attempt = |_| async move {
+            let _permit = self.concurrency.acquire().await;
+            let (size, read) = self.store.read_current(key, self.observer(usage)).await?;
+            let content = content(read)?;
+            if size > max_bytes {
+                return Err(AttemptError::Final(Failure::TooLarge));
+            }
+            let file = memfd::create(size)?;
+            write(content, &file, 0..size, usage).await?;
+            memfd::seal(&file);
+            Ok((file, size))
+        };
+        self.try_twice(key, attempt).await
+    }
+
+    /// Runs `attempt`, which is told whether it is the first.
+    ///
+    /// An object is unreadable if it fails twice while the storage is healthy. One failure is not enough, because the
+    /// storage may have only just recovered.
+    async fn try_twice<T, F: Future<Output = Result<T, AttemptError>>>(
+        &self,
+        key: &str,
+        attempt: impl Fn(bool) -> F,
+    ) -> Result<T, Failure> {
+        let mut reason = String::new();
+        for is_first in [true, false] {
+            let error = match attempt(is_first).await {
+                Ok(downloaded) => return Ok(downloaded),
+                Err(AttemptError::Final(failure)) => return Err(failure),
+                Err(AttemptError::Store(error)) => error,
+            };
+            if error.is_throttled() || Box::pin(self.store.is_outage(&error, key)).await {
+                return Err(Failure::Transient(error.summary()));
+            }
+            warn!(key, error = error.summary(), "failed to read object");
+            // Remove the key from the message, so that objects with the same problem share one reason.
+            reason = error.summary().replacen(&error.to_string(), "the storage fails to return the object", 1);
+        }
+        Err(Failure::Unreadable(reason))
+    }
+
+    async fn read(&self, entry: &Entry, range_bytes: u64, usage: &Usage) -> Result<File, AttemptError> {
+        let file = memfd::create(entry.bytes)?;
+        let read_range = |range| self.read_range(entry, range, &file, usage);
+        stream::iter(ranges(entry.bytes, range_bytes))
+            .map(Ok)
+            .try_for_each_concurrent(MAX_CONCURRENT_RANGES, read_range)
+            .await?;
+        memfd::seal(&file);
+        Ok(file)
+    }
+
+    async fn read_range(
+        &self,
+        entry: &Entry,
+        range: Range<u64>,
+        file: &File,
+        usage: &Usage,
+    ) -> Result<(), AttemptError> {
+        let _permit = self.concurrency.acquire().await;
+        let (range, bytes) = (&range, range.end - range.start);
+        // Two copies of the request write the same bytes to the same offsets.
+        let request = || async move {
+            let part = (bytes < entry.bytes).then(|| range.clone());
+            let read = self.store.read_range_if_unchanged(entry, part, Some(self.observer(usage))).await?;
+            write(content(read)?, file, range.clone(), usage).await
+        };
+        self.hedger.run(bytes, || !self.concurrency.is_throttled(), request).await?;
+        self.concurrency.on_success();
+        Ok(())
+    }
+
+    fn observer(&self, usage: &Usage) -> ReadObserver {
+        let (usage, concurrency) = (usage.clone(), Arc::clone(&self.concurrency));
+        ReadObserver::new(move |event| match event {
+            ReadEvent::Sent => usage.record(1, 0),
+            ReadEvent::Throttled => concurrency.on_throttled(),
+        })
+    }
+}
+
+/// Splits `size` bytes into the fewest ranges of about equal size and at most `max_bytes`. Returns at least one.
+fn ranges(size: u64, max_bytes: u64) -> impl Iterator<Item = Range<u64>> {
+    let count = size.div_ceil(max_bytes).max(1);
+    let step = size.div_ceil(count);
+    (0..count).map(move |index| index * step..size.min((index + 1).saturating_mul(step)))
+}
+
+type Content = BoxStream<'static, Result<Bytes, store::Error>>;
+
+fn content(read: Read) -> Result<Content, AttemptError> {
+    match read {
+        Read::Content(content) => Ok(content),
+        Read::Gone => Err(AttemptError::Final(Failure::Gone)),
+        Read::Unreadable(reason) => Err(AttemptError::Final(Failure::Unreadable(reason))),
+    }
+}
+
+/// Writes `content` to `range` of `file`. Content of another length belongs to another version.
+async fn write(mut content: Content, file: &File, range: Range<u64>, usage: &Usage) -> Result<(), AttemptError> {
+    let mut offset = range.start;
+    while let Some(chunk) = content.try_next().await? {
+        usage.record(0, chunk.len() as u64);
+        if chunk.len() as u64 > range.end - offset {
+            return Err(AttemptError::Final(Failure::Gone));
+        }
+        file.write_all_at(&chunk, offset)?;
+        offset += chunk.len() as u64;
+    }
+    if offset == range.end { Ok(()) } else { Err(AttemptError::Final(Failure::Gone)) }
+}
+
+impl From<store::Error> for AttemptError {
+    fn from(error: store::Error) -> Self {
+        match error {
+            store::Error::NotFound { .. } => Self::Final(Failure::Gone),
+            error => Self::Store(error),
+        }
+    }
+}
+
+impl From<io::Error> for AttemptError {
+    fn from(error: io::Error) -> Self {
+        Self::Final(Failure::Transient(format!("failed to store a downloaded object: {error}")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read as _;
+
+    use object_store::{ObjectStoreExt as _, memory::InMemory};
+
+    use super::*;
+
+    #[test]
+    fn ranges_cover_the_object_exactly() {
+        let split = |size, max_bytes| ranges(size, max_bytes).map(|it| (it.start, it.end)).collect::<Vec<_>>();
+        assert_eq!(split(0, 8), [(0, 0)]);
+        assert_eq!(split(8, 8), [(0, 8)]);
+        assert_eq!(split(9, 8), [(0, 5), (5, 9)]);
+        assert_eq!(split(24, 8), [(0, 8), (8, 16), (16, 24)]);
+        assert_eq!(split(25, u64::MAX), [(0, 25)]);
+    }
+
+    fn read_all(mut file: File) -> Vec<u8> {
+        let mut content = Vec::new();
+        file.read_to_end(&mut content).unwrap();
+        content
+    }
+
+    #[tokio::test]
+    async fn downloads_only_the_listed_version_unless_asked_for_the_current_one() {
+        let objects = Arc::new(InMemory::new());
+        let downloader = Downloader::new(Store::with_backend("s3://bucket", Box::new(Arc::clone(&objects))));
+        let (key, usage) = ("large".into(), Usage::default());
+        let old = b"0123456789a".repeat(1 << 20);
+        objects.put(&key, old.clone().into()).await.unwrap();
+        let entry = downloader.store().entries().next().await.unwrap().unwrap();
+
+        assert!(read_all(downloader.download(&entry, &usage).await.unwrap()) == old);
+        assert_eq!(usage.bytes(), 11 << 20);
+
+        objects.put(&key, vec![0; old.len()].into()).await.unwrap();
+        assert_eq!(downloader.download(&entry, &usage).await.err(), Some(Failure::Gone));
+        assert_eq!(downloader.download_current("large", 3, &usage).await.err(), Some(Failure::TooLarge));
+        objects.put(&key, "new".into()).await.unwrap();
+        let (file, size) = downloader.download_current("large", 3, &usage).await.unwrap();
+        assert_eq!((read_all(file), size), (b"new".to_vec(), 3));
+        assert_eq!(downloader.download_current("missing", 3, &usage).await.err(), Some(Failure::Gone));
+    }
+}

@@ -18,7 +18,7 @@ use std::{
 use futures::future::BoxFuture;
 use object_store::{
     Certificate, ClientOptions, CredentialProvider,
-    aws::{AmazonS3Builder, AwsCredential},
+    aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential},
 };
 use tokio::time::Instant;
 use url::Url;
@@ -54,10 +54,22 @@ pub(crate) fn builder(url: &Url, options: Vec<(String, String)>) -> Result<Amazo
             builder = builder.with_config(key, value);
         }
     }
+    let builder = configure_express(builder, url);
     Ok(match files {
         Some(files) => builder.with_credentials(Arc::new(files)),
         None => builder,
     })
+}
+
+/// Enables S3 Express sessions for a directory bucket, which is recognized by its name, and disables them for others.
+///
+/// With a custom endpoint, `AWS_S3_EXPRESS` decides for directory buckets, because sessions always come from Amazon.
+fn configure_express(builder: AmazonS3Builder, url: &Url) -> AmazonS3Builder {
+    let Some(bucket) = url.host_str().filter(|_| url.scheme() != "https") else { return builder };
+    let is_directory_bucket = bucket.ends_with("--x-s3") || bucket.ends_with("--xa-s3");
+    let endpoints = [AmazonS3ConfigKey::Endpoint, AmazonS3ConfigKey::S3Endpoint];
+    let has_endpoint = endpoints.iter().any(|key| builder.get_config_value(key).is_some());
+    if is_directory_bucket && has_endpoint { builder } else { builder.with_s3_express(is_directory_bucket) }
 }
 
 /// Returns the HTTP client options shared by all cloud providers.
@@ -152,7 +164,6 @@ impl CredentialProvider for KeyFiles {
 
 #[cfg(test)]
 mod tests {
-    use object_store::aws::AmazonS3ConfigKey;
     use tempfile::TempDir;
 
     use super::*;
@@ -174,6 +185,19 @@ mod tests {
         }
         let builder = bucket_with(&[("REGION", "theirs"), ("AWS_REGION", "eu-north-1")]).unwrap();
         assert_eq!(builder.get_config_value(&AmazonS3ConfigKey::Region).as_deref(), Some("eu-north-1"));
+    }
+
+    #[test]
+    fn s3_express_depends_on_the_bucket() {
+        let is_express = |url: &str, pairs: &[(&str, &str)]| {
+            let builder = builder(&Url::parse(url).unwrap(), options(pairs)).unwrap();
+            builder.get_config_value(&AmazonS3ConfigKey::S3Express).unwrap() == "true"
+        };
+        let (directory, endpoint) = ("s3://fast--usw2-az1--x-s3/in", ("AWS_ENDPOINT", "https://s3.invalid"));
+        assert!(is_express(directory, &[]));
+        assert!(!is_express("s3://ordinary", &[("AWS_S3_EXPRESS", "true")]));
+        assert!(!is_express(directory, &[endpoint]));
+        assert!(is_express(directory, &[endpoint, ("AWS_S3_EXPRESS", "true")]));
     }
 
     #[test]

@@ -19,12 +19,20 @@ pub struct AwsClient {
 impl AwsClient {
     /// Creates a client from the `AWS_*` environment variables in `variables`. Sends no request.
     pub fn new(variables: Vec<(String, String)>, allow_http: bool) -> Result<Self, Error> {
-        let http = http_client::connect(&s3_config::client_options(&variables)?.with_allow_http(allow_http))?;
         // `object_store` exposes its chain of credential providers only through a bucket client, so build one for a
         // dummy bucket.
         let unused = Url::parse("s3://unused").expect("it is a valid URL");
-        let bucket = key_escaping::connect(s3_config::builder(&unused, variables)?)?;
-        Ok(Self { credentials: bucket.credentials().clone(), http })
+        let bucket = key_escaping::connect(s3_config::builder(&unused, variables.clone())?)?;
+        Self::with_credentials(bucket.credentials().clone(), &variables, allow_http)
+    }
+
+    pub(crate) fn with_credentials(
+        credentials: AwsCredentialProvider,
+        variables: &[(String, String)],
+        allow_http: bool,
+    ) -> Result<Self, Error> {
+        let http = http_client::connect(&s3_config::client_options(variables)?.with_allow_http(allow_http))?;
+        Ok(Self { credentials, http })
     }
 
     /// Signs and sends a request. Returns `Ok` even if the response has an HTTP error status.

@@ -14,7 +14,7 @@ use url::Url;
 
 use crate::{key_escaping, s3_config};
 
-const ACCOUNT_VAR: &str = "AZURE_STORAGE_ACCOUNT_NAME";
+pub(crate) const ACCOUNT_VAR: &str = "AZURE_STORAGE_ACCOUNT_NAME";
 const AUTHORITY_HOST_VAR: &str = "AZURE_AUTHORITY_HOST";
 
 /// Returns a client for a bucket such as `gs://bucket`.

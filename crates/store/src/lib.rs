@@ -10,7 +10,9 @@
 //!
 //! `s3://` reads its endpoint and credentials from the environment (`AWS_ENDPOINT`, `AWS_ACCESS_KEY_ID`, …) or from key
 //! files that may be rotated. `gs://` and `az://` use the process's Google or Azure identity.
+//! [`profiles`] give URL prefixes other endpoints and identities.
 
+mod assume_role;
 mod aws;
 mod backend;
 mod cas;
@@ -26,6 +28,7 @@ mod key_escaping;
 pub mod keys;
 mod list;
 mod marker;
+pub mod profiles;
 mod read_errors;
 mod resume;
 mod s3_config;
@@ -39,5 +42,6 @@ pub use cas::{CasResult, ObjectVersion};
 pub use entries::{Entry, Read};
 pub use entries_from::{offset_before, valid_offset};
 pub use error::{Error, summarize};
+pub use http_client::{ReadEvent, ReadObserver};
 pub use list::{ListedObject, ObjectInfo};
 pub use store::Store;

@@ -5,7 +5,7 @@ use std::{env, io, ops::Range, path::PathBuf, sync::Arc};
 use bytes::Bytes;
 use object_store::{
     ObjectStore, ObjectStoreExt as _, ObjectStoreScheme, PutPayload,
-    aws::AmazonS3ConfigKey,
+    aws::{AmazonS3ConfigKey, AwsCredentialProvider},
     local::LocalFileSystem,
     path::{self, Path},
     prefix::PrefixStore,
@@ -83,9 +83,13 @@ impl Store {
         let parsed = Url::parse(url).map_err(|error| invalid(error.to_string()))?;
         let inner = match parsed.scheme() {
             "file" => open_local(url, &parsed, create)?,
-            _ => open_remote(url, &parsed, options)?,
+            _ => open_remote(url, &parsed, options, None)?,
         };
-        Ok(Self { inner: Arc::new(inner), probes_before_write: false, marker: None })
+        Ok(Self::from_inner(inner))
+    }
+
+    pub(crate) fn from_inner(inner: Inner) -> Self {
+        Self { inner: Arc::new(inner), probes_before_write: false, marker: None }
     }
 
     /// Returns the URL that the store was opened with.
@@ -252,7 +256,7 @@ fn open_local(url: &str, parsed: &Url, create: bool) -> Result<Inner, Error> {
     Ok(Inner { url: url.to_owned(), objects, dirs, server: None, probe_passed, has_access })
 }
 
-fn env_pairs() -> Vec<(String, String)> {
+pub(crate) fn env_pairs() -> Vec<(String, String)> {
     env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))).collect()
 }
 
@@ -286,7 +290,13 @@ pub(crate) fn select_prefixed(all: Vec<(String, String)>, prefix: &str) -> Vec<(
     prefixed
 }
 
-fn open_remote(url: &str, parsed: &Url, options: Vec<(String, String)>) -> Result<Inner, Error> {
+/// Opens the bucket at `parsed`, which users know as `url`. For S3, `credentials` replace those in `options`.
+pub(crate) fn open_remote(
+    url: &str,
+    parsed: &Url,
+    options: Vec<(String, String)>,
+    credentials: Option<AwsCredentialProvider>,
+) -> Result<Inner, Error> {
     let to_error = |source| Error::Open { url: url.to_owned(), source: Box::new(source) };
     let invalid = |reason| Error::Url { url: url.to_owned(), reason };
     let unsupported = || invalid(format!("this build has no {} support", parsed.scheme()));
@@ -294,7 +304,10 @@ fn open_remote(url: &str, parsed: &Url, options: Vec<(String, String)>) -> Resul
     let mut server = None;
     let objects: Box<dyn ObjectStore> = match scheme {
         ObjectStoreScheme::AmazonS3 => {
-            let builder = s3_config::builder(parsed, options).map_err(to_error)?;
+            let mut builder = s3_config::builder(parsed, options).map_err(to_error)?;
+            if let Some(credentials) = credentials {
+                builder = builder.with_credentials(credentials);
+            }
             let config_value = |key| builder.get_config_value(&key);
             server = config_value(AmazonS3ConfigKey::S3Endpoint).or_else(|| config_value(AmazonS3ConfigKey::Endpoint));
             Box::new(PrefixStore::new(key_escaping::connect(builder).map_err(to_error)?, prefix))

@@ -7,6 +7,7 @@ mod amazon;
 mod azure;
 mod google;
 mod http;
+mod profiles;
 mod read_errors;
 
 use std::{env, fs, process::Command};

@@ -16,6 +16,7 @@ use enrichment::Source;
 use protocol::dialer::Dialer;
 use scanner::{Passwords, Sandbox};
 use service::MetricsAuth;
+use store::profiles::Profiles;
 use types::parse;
 
 use crate::passwords;
@@ -63,6 +64,11 @@ pub struct Args {
     /// restart
     #[arg(long, env = "DRAGNET_ARCHIVE_PASSWORDS", value_name = "FILE")]
     pub archive_passwords: Option<PathBuf>,
+
+    /// YAML or JSON file that gives bucket prefixes their own region, endpoint and credentials, and names the tenants
+    /// that may read them. It can be changed without a restart
+    #[arg(long, env = "DRAGNET_STORAGE_PROFILES", value_name = "FILE")]
+    pub storage_profiles: Option<PathBuf>,
 
     /// Disable the prefilter and run every rule on every file. Many times slower; use it if you suspect a false
     /// negative
@@ -180,6 +186,8 @@ pub enum Error {
     MetricsAuth(#[from] service::MetricsAuthError),
     #[error("--archive-passwords: failed to load the file")]
     Passwords(#[from] passwords::Error),
+    #[error("--storage-profiles: failed to load the file")]
+    Profiles(#[from] store::profiles::Error),
     #[error("invalid --kv-candidate or --dark-reads")]
     DarkReads(#[from] enrichment::Error),
     #[error("--name: must be 1 to 253 bytes long")]
@@ -200,6 +208,9 @@ pub struct Config {
     pub password_file: Option<PathBuf>,
     /// The content of `password_file` at start-up.
     pub passwords: Passwords,
+    pub profile_file: Option<PathBuf>,
+    /// The content of `profile_file` at start-up.
+    pub profiles: Profiles,
     pub prefilter: bool,
     /// Whether work stealing is enabled.
     pub work_stealing: bool,
@@ -229,6 +240,7 @@ impl Config {
             file_timeout,
             memory_limit_mib,
             archive_passwords,
+            storage_profiles,
             no_prefilter,
             no_work_stealing,
             exclude_dir,
@@ -272,6 +284,8 @@ impl Config {
             sandbox: Sandbox { memory_limit_bytes: u64::from(memory_limit_mib) << 20 },
             passwords: archive_passwords.as_deref().map(passwords::read).transpose()?.unwrap_or_default(),
             password_file: archive_passwords,
+            profiles: storage_profiles.as_deref().map(Profiles::read).transpose()?.unwrap_or_default(),
+            profile_file: storage_profiles,
             prefilter: !no_prefilter,
             work_stealing: !no_work_stealing,
             excluded_dirs: exclude_dir.into_iter().flat_map(split_dirs).chain(cache_dir.clone()).collect(),
@@ -394,6 +408,8 @@ mod tests {
         for path in ["/", "/no/such/file"] {
             let error = config(&["--orchestrators", "h:1", "--archive-passwords", path]).unwrap_err();
             assert!(matches!(error, Error::Passwords(_)) && telemetry::chain(&error).contains(path), "{error:?}");
+            let error = config(&["--orchestrators", "h:1", "--storage-profiles", path]).unwrap_err();
+            assert!(matches!(error, Error::Profiles(_)) && telemetry::chain(&error).contains(path), "{error:?}");
         }
         assert!(Args::try_parse_from(["scan-worker"]).is_err());
     }

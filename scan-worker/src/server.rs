@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, future::Future, path::PathBuf, sync::Arc, time::Duration};
 
+use download::Buffer;
 use enrichment::Datasets;
 use protocol::{
     client::LeaderClient,
@@ -31,6 +32,7 @@ use crate::{
     origin::Buckets,
     passwords::{CurrentPasswords, Reloader},
     pool::{self, Costs, Meter, Pool},
+    profiles::{self, CurrentProfiles},
     watch::{self, Watches},
     work_stealing,
 };
@@ -69,6 +71,8 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         sandbox,
         password_file,
         passwords,
+        profile_file,
+        profiles,
         prefilter,
         work_stealing,
         excluded_dirs,
@@ -93,6 +97,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         comparisons.spawn(async move { dark_reads.run().await });
     }
     let (reloader, passwords) = Reloader::new(password_file, passwords);
+    let (profile_reloader, profiles) = profiles::Reloader::new(profile_file, profiles);
     let metrics = Metrics::default();
     metrics.set_scanners(scanners);
     let endpoint = Endpoint::bind(metrics_listen, metrics_auth, &metrics, &datasets).await?;
@@ -106,9 +111,10 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
     };
     let costs = Arc::new(Costs::default());
     let limits = Limits::for_file_timeout(file_timeout);
-    let pool = Pool::start(scanners, &launcher, limits, &metrics, &costs)?;
+    let buffer = Buffer::new(Buffer::default_bytes(scanners));
+    let pool = Pool::start(scanners, &launcher, limits, &metrics, &costs, &buffer)?;
     // The scanner for on-demand scans starts with its first file, then stays running.
-    let mut reserved = Pool::start(1, &launcher, limits, &metrics, &costs)?;
+    let mut reserved = Pool::start(1, &launcher, limits, &metrics, &costs, &buffer)?;
     let disk_cache = RulesetDiskCache::new(cache_dir);
     let client = Arc::new(LeaderClient::new(orchestrators.clone()).with_dialer(dialer.clone()));
     let connected_to = tokio::sync::watch::Sender::new(String::new());
@@ -121,7 +127,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         launcher: launcher.clone(),
         disk_cache: disk_cache.clone(),
         datasets: Arc::clone(&datasets),
-        buckets: Arc::new(Buckets::new(buckets_only)),
+        buckets: Arc::new(Buckets::new(buckets_only, profiles.clone())),
         passwords: passwords.clone(),
         metrics: metrics.clone(),
     };
@@ -149,6 +155,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         excluded_dirs,
         disk_cache,
         buckets_only,
+        profiles,
         range_files,
         datasets,
         passwords,
@@ -179,6 +186,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         error = endpoint.serve() => Err(error.into()),
         never = probe.run() => match never {},
         never = reloader.run() => match never {},
+        never = profile_reloader.run() => match never {},
         never = on_demand.run() => match never {},
         Some(Err(error)) = comparisons.join_next() => Err(Error::DarkReadsPanicked(error)),
         () = reserved.thread_exited() => Err(Error::ScannerThreadExited),
@@ -194,6 +202,7 @@ struct Worker {
     excluded_dirs: Vec<PathBuf>,
     disk_cache: RulesetDiskCache,
     buckets_only: bool,
+    profiles: CurrentProfiles,
     range_files: u64,
     datasets: Arc<Datasets>,
     passwords: CurrentPasswords,
@@ -311,6 +320,7 @@ impl Worker {
     fn replace_watches(&mut self, watches: Vec<v1::Watch>) {
         let limits = watch::Limits {
             buckets_only: self.buckets_only,
+            profiles: self.profiles.clone(),
             excluded_dirs: self.excluded_dirs.clone(),
             storage_url: self.storage_url.clone(),
         };
@@ -360,7 +370,7 @@ impl Worker {
             })?;
         let datasets = Arc::clone(&self.datasets);
         let metrics = self.metrics.clone();
-        let buckets = Arc::new(Buckets::new(self.buckets_only));
+        let buckets = Arc::new(Buckets::new(self.buckets_only, self.profiles.clone()));
         let inputs = Inputs::new(store.clone(), self.disk_cache.clone());
         let leader = Arc::clone(&self.client);
         let runner = Runner {

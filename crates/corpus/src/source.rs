@@ -98,7 +98,7 @@ impl Source {
     #[must_use]
     pub fn exclude_dirs(mut self, dirs: Vec<PathBuf>) -> Self {
         match &mut self.kind {
-            Kind::Local(dir) => dir.exclude_dirs = dirs,
+            Kind::Local(dir) => dir.exclude_dirs.extend(dirs),
         }
         self
     }

@@ -111,8 +111,8 @@ impl Lister {
         let walk = move || {
             let mut rebuilder = Rebuilder::new(index.lost.values().copied());
             let (mut diff, mut rebuilt) = (index.files.diff(), 0);
-            let mut listing =
-                buckets.open(&corpus.url, &corpus.approved_urls)?.exclude(excluded_dirs, store.url()).list();
+            let origin = buckets.open(&corpus.key.tenant, &corpus.url, &corpus.approved_urls)?;
+            let mut listing = origin.exclude(excluded_dirs, store.url()).list();
             while let Some(entry) = listing.next() {
                 if stop.is_cancelled() {
                     return Err(Error::Dropped);

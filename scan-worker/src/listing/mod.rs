@@ -229,7 +229,8 @@ impl Lister {
     async fn open_origin(&self, job: &Job<'_>) -> Result<Origin, Error> {
         let (buckets, url, approved) =
             (Arc::clone(&self.buckets), job.corpus.url.clone(), job.corpus.approved_urls.clone());
-        let origin = tokio::task::spawn_blocking(move || buckets.open(&url, &approved)).await??;
+        let tenant = job.corpus.key.tenant.clone();
+        let origin = tokio::task::spawn_blocking(move || buckets.open(&tenant, &url, &approved)).await??;
         Ok(origin.exclude(self.excluded_dirs.clone(), self.store.url()))
     }
 

@@ -8,6 +8,7 @@ use discovery::{
     sqs::{self, Queue},
 };
 use protocol::v1;
+use store::profiles::{Denied, Profile, Profiles};
 use telemetry::chain;
 use tokio::{sync::watch, task::spawn_blocking, time::sleep};
 use types::Mount;
@@ -17,6 +18,7 @@ use super::sink::SessionSink;
 use crate::{
     job::Corpus,
     origin::{Buckets, Origin, unmounted},
+    profiles::CurrentProfiles,
 };
 
 const MOUNT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -24,10 +26,11 @@ const MOUNT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The mounts that a corpus's last listing recorded.
 type Mounts = watch::Receiver<Vec<Mount>>;
 
-/// Restricts which local directories the worker may watch. The same restrictions apply to listings.
+/// Restricts which corpora the worker may watch. The same restrictions apply to listings.
 #[derive(Clone, Debug)]
 pub(crate) struct Limits {
     pub(crate) buckets_only: bool,
+    pub(crate) profiles: CurrentProfiles,
     pub(crate) excluded_dirs: Vec<PathBuf>,
     pub(crate) storage_url: String,
 }
@@ -41,16 +44,11 @@ pub(super) async fn run(watch: v1::Watch, limits: Limits, mounts: Mounts, sink: 
 
 async fn try_run(watch: v1::Watch, limits: Limits, mounts: Mounts, sink: &SessionSink) -> Result<Infallible, String> {
     let source = watch.source.unwrap_or_default();
+    let corpus = Corpus::from_wire(watch.corpus.unwrap_or_default()).map_err(|error| chain(&error))?;
     match source.kind() {
-        v1::EventSourceKind::Sqs => {
-            let variables =
-                env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-            let queue = Queue::new(&source.queue_url, variables.collect()).map_err(|error| chain(&error))?;
-            Ok(sqs::watch(&queue, sink).await)
-        }
+        v1::EventSourceKind::Sqs => Ok(Box::pin(watch_queue(&source.queue_url, &corpus, limits.profiles, sink)).await),
         v1::EventSourceKind::Inotify => {
-            let corpus = Corpus::from_wire(watch.corpus.unwrap_or_default()).map_err(|error| chain(&error))?;
-            let checking = check_mounts(corpus.clone(), limits.buckets_only, mounts, sink);
+            let checking = check_mounts(corpus.clone(), limits.clone(), mounts, sink);
             tokio::select! {
                 never = inotify::watch(Arc::new(move || locate(&corpus, &limits)), sink) => Ok(never),
                 never = checking => Ok(never),
@@ -62,13 +60,46 @@ async fn try_run(watch: v1::Watch, limits: Limits, mounts: Mounts, sink: &Sessio
     }
 }
 
+/// Watches an SQS queue with the identity that reads the corpus. Starts again whenever the corpus's storage profile
+/// changes.
+async fn watch_queue(url: &str, corpus: &Corpus, mut profiles: CurrentProfiles, sink: &SessionSink) -> Infallible {
+    let select = |profiles: &Profiles| match local_path(&corpus.url) {
+        Some(_) => Ok(None),
+        None => profiles.select(&corpus.key.tenant, &corpus.url).map(Option::<&Profile>::cloned),
+    };
+    loop {
+        let profile = select(&profiles.borrow());
+        let polling = async {
+            match open_queue(url, &profile) {
+                Ok(queue) => return sqs::watch(&queue, sink).await,
+                Err(reason) => sink.set_problem(Some(reason)),
+            }
+            std::future::pending().await
+        };
+        let changed = async { profiles.wait_for(|current| select(current) != profile).await.is_ok() };
+        tokio::select! {
+            never = polling => return never,
+            true = changed => {}
+        }
+    }
+}
+
+fn open_queue(url: &str, profile: &Result<Option<Profile>, Denied>) -> Result<Queue, String> {
+    let variables = env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+    let queue = match profile.as_ref().map_err(Denied::to_string)? {
+        Some(profile) => Queue::with_profile(url, profile),
+        None => Queue::new(url, variables.collect()),
+    };
+    queue.map_err(|error| chain(&error))
+}
+
 /// Reports a problem while this worker lacks one of the corpus's volumes, so that the leader can move the watch.
 /// Watching the empty mount point succeeds, but finds nothing.
-async fn check_mounts(corpus: Corpus, buckets_only: bool, mounts: Mounts, sink: &SessionSink) -> Infallible {
+async fn check_mounts(corpus: Corpus, limits: Limits, mounts: Mounts, sink: &SessionSink) -> Infallible {
     loop {
-        let (url, approved_urls) = (corpus.url.clone(), corpus.approved_urls.clone());
+        let (corpus, limits) = (corpus.clone(), limits.clone());
         // The watch itself reports a directory that cannot be opened.
-        if let Ok(Ok(origin)) = spawn_blocking(move || Buckets::new(buckets_only).open(&url, &approved_urls)).await {
+        if let Ok(Ok(origin)) = spawn_blocking(move || open(&corpus, &limits)).await {
             let recorded = mounts.borrow().clone();
             sink.set_unmounted(unmounted::check_all(&recorded, &origin).await.err().map(|error| error.to_string()));
         }
@@ -78,12 +109,16 @@ async fn check_mounts(corpus: Corpus, buckets_only: bool, mounts: Mounts, sink: 
 
 /// Checks that the worker may read the corpus's directory, and returns the directory. Blocks the calling thread.
 fn locate(corpus: &Corpus, limits: &Limits) -> Result<Directory, String> {
-    let origin = Buckets::new(limits.buckets_only).open(&corpus.url, &corpus.approved_urls);
-    let (Origin::Directory(_), Some(root)) = (origin.map_err(|error| chain(&error))?, local_path(&corpus.url)) else {
+    let (Origin::Directory(_), Some(root)) = (open(corpus, limits)?, local_path(&corpus.url)) else {
         return Err("inotify can watch only a directory".to_owned());
     };
     let excluded = limits.excluded_dirs.iter().cloned().chain(local_path(&limits.storage_url)).collect();
     Ok(Directory { root, excluded })
+}
+
+fn open(corpus: &Corpus, limits: &Limits) -> Result<Origin, String> {
+    let buckets = Buckets::new(limits.buckets_only, limits.profiles.clone());
+    buckets.open(&corpus.key.tenant, &corpus.url, &corpus.approved_urls).map_err(|error| chain(&error))
 }
 
 fn local_path(url: &str) -> Option<PathBuf> {

@@ -34,7 +34,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(30);
 pub enum Error {
     #[error(
         "the queue's URL is not https://sqs.REGION.amazonaws.com/ACCOUNT/NAME; for another server, set \
-         AWS_ENDPOINT_URL_SQS on the workers"
+         AWS_ENDPOINT_URL_SQS on the workers, or sqs_endpoint if the corpus has a storage profile"
     )]
     QueueUrl,
     #[error("{variable} must be an http:// or https:// URL")]

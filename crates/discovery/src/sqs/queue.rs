@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use object_store::client::HttpRequest;
 use serde_json::{Value, json};
-use store::AwsClient;
+use store::{AwsClient, profiles::Profile};
 use tokio::time::timeout;
 
 use super::{Error, address::Address};
@@ -36,6 +36,13 @@ impl Queue {
     pub fn new(url: &str, variables: Vec<(String, String)>) -> Result<Self, Error> {
         let address = Address::of(url, &variables)?;
         let client = AwsClient::new(variables, address.endpoint.starts_with("http:")).map_err(Error::Client)?;
+        Ok(Self { url: url.to_owned(), address, client })
+    }
+
+    /// Creates a client with the identity and settings of a storage profile. Sends no request.
+    pub fn with_profile(url: &str, profile: &Profile) -> Result<Self, Error> {
+        let address = Address::of(url, profile.variables())?;
+        let client = profile.aws_client(address.endpoint.starts_with("http:")).map_err(Error::Client)?;
         Ok(Self { url: url.to_owned(), address, client })
     }
 

@@ -1,0 +1,95 @@
+//! Opens a corpus by its URL.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+};
+
+use corpus::Source;
+use download::Downloader;
+use store::{Store, profiles::Profile};
+use types::Tenant;
+
+use super::{Bucket, Error, Origin};
+use crate::profiles::CurrentProfiles;
+
+/// Cache of open buckets by URL, so that jobs share connections.
+#[derive(Debug)]
+pub struct Buckets {
+    /// Each bucket's downloader, and the storage profile that it was opened with.
+    downloaders: Mutex<BTreeMap<String, (Option<Profile>, Downloader)>>,
+    profiles: CurrentProfiles,
+    /// Whether directory corpora are rejected.
+    buckets_only: bool,
+}
+
+impl Buckets {
+    pub fn new(buckets_only: bool, profiles: CurrentProfiles) -> Self {
+        Self { downloaders: Mutex::default(), profiles, buckets_only }
+    }
+
+    /// Closes a bucket's connections once the jobs that use the bucket have ended. The bucket is reopened on demand.
+    pub fn release(&self, url: &str) {
+        self.downloaders.lock().unwrap_or_else(std::sync::PoisonError::into_inner).remove(url);
+    }
+
+    /// Opens a corpus's directory or bucket. Blocks, and must be called within a Tokio runtime.
+    ///
+    /// A directory must resolve to a path within each `approved` location. Buckets have no symlinks, so the leader's
+    /// check of the URL is sufficient. The current storage profiles must allow `tenant`, even if the bucket is cached.
+    pub fn open(&self, tenant: &Tenant, url: &str, approved: &[String]) -> Result<Origin, Error> {
+        let profiles = Arc::clone(&self.profiles.borrow());
+        if !Bucket::is_url(url) {
+            return if self.buckets_only {
+                Err(Error::BucketsOnly)
+            } else {
+                Ok(Origin::Directory(Source::open_within(url, approved)?.exclude_dirs(profiles.credential_dirs())))
+            };
+        }
+        let profile = profiles.select(tenant, url)?;
+        let mut downloaders = self.downloaders.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let downloader = match downloaders.get(url) {
+            Some((opened_with, downloader)) if opened_with.as_ref() == profile => downloader.clone(),
+            Some(_) | None => {
+                let store = profile.map_or_else(|| Store::open(url), |profile| profile.open(url))?;
+                let downloader = Downloader::new(store);
+                downloaders.insert(url.to_owned(), (profile.cloned(), downloader.clone()));
+                downloader
+            }
+        };
+        Ok(Origin::Bucket(Bucket::new(downloader)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use store::profiles::Profiles;
+    use tokio::sync::watch;
+
+    use super::*;
+
+    #[test]
+    fn directory_urls_are_never_treated_as_buckets() {
+        let buckets = Buckets::new(true, watch::channel(Arc::default()).1);
+        for url in ["file:///x", "FILE:///x", " file:///x", "fi\tle:///x", "file:/x", "/x"] {
+            assert!(matches!(buckets.open(&Tenant::default(), url, &[]), Err(Error::BucketsOnly)), "{url:?}");
+        }
+    }
+
+    #[test]
+    fn credentials_of_profiles_are_not_listed() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join("keys")).unwrap();
+        for name in ["keys/GOOGLE_SERVICE_ACCOUNT_KEY", "sample"] {
+            fs::write(dir.path().join(name), "content").unwrap();
+        }
+        let text = "profiles: [{prefix: 'gs://a', tenants: [], credentials_dir: keys}]";
+        let (_, profiles) = watch::channel(Arc::new(Profiles::parse(text, dir.path(), &[]).unwrap()));
+        let url = format!("file://{}", dir.path().display());
+        let origin = Buckets::new(false, profiles).open(&Tenant::default(), &url, &[]).unwrap();
+        let keys: Vec<_> = origin.exclude(Vec::new(), "").list().map(|entry| entry.key).collect();
+        assert_eq!(keys, [b"sample"]);
+    }
+}

@@ -71,6 +71,8 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
         no_datasets: _,
         archive_passwords: _,
         no_archive_passwords: _,
+        storage_profiles: _,
+        no_storage_profiles: _,
         retention: _,
         group,
         no_group,

@@ -70,6 +70,9 @@ pub(crate) struct Settings {
     /// Absolute path of the file with archive passwords. The passwords themselves are never stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) archive_passwords: Option<PathBuf>,
+    /// Absolute path of the file with storage profiles.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) storage_profiles: Option<PathBuf>,
     /// The retention period. `None` keeps everything.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) retention_ms: Option<u64>,
@@ -99,6 +102,7 @@ impl Settings {
                 dark_reads: DarkReads::default(),
                 group: None,
                 archive_passwords: None,
+                storage_profiles: None,
                 retention_ms: None,
                 cells: None,
             });
@@ -173,6 +177,20 @@ impl Settings {
             scan_worker::passwords::read(path).context(UsageError(problem.to_owned()))?;
         }
         Ok(Self { archive_passwords, ..self })
+    }
+
+    /// Like [`Settings::with_archive_passwords`], for the file of storage profiles.
+    pub(crate) fn with_storage_profiles(self, given: Option<PathBuf>, clear: bool) -> Result<Self> {
+        let problem = match given {
+            Some(_) => "--storage-profiles: failed to load the file",
+            None => "failed to load the remembered storage profiles; use --storage-profiles or --no-storage-profiles",
+        };
+        let given = given.map(std::path::absolute).transpose().context(UsageError(problem.to_owned()))?;
+        let storage_profiles = given.or(self.storage_profiles).filter(|_| !clear);
+        if let Some(path) = &storage_profiles {
+            store::profiles::Profiles::read(path).context(UsageError(problem.to_owned()))?;
+        }
+        Ok(Self { storage_profiles, ..self })
     }
 
     /// Replaces the remembered retention period, if one is `given`. Zero turns retention off.
@@ -359,6 +377,7 @@ mod tests {
             dark_reads: DarkReads::default(),
             group: None,
             archive_passwords: None,
+            storage_profiles: None,
             retention_ms: None,
             cells: None,
         })

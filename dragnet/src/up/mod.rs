@@ -109,6 +109,13 @@ pub(crate) struct Args {
     /// Clear the remembered --archive-passwords file
     #[arg(long, conflicts_with_all = ["archive_passwords", "demo"])]
     pub(crate) no_archive_passwords: bool,
+    /// YAML or JSON file that gives bucket prefixes their own region, endpoint and credentials, and names the tenants
+    /// that may read them. The file can be changed without a restart. Its path is remembered across restarts
+    #[arg(long, value_name = "FILE", conflicts_with = "demo")]
+    pub(crate) storage_profiles: Option<PathBuf>,
+    /// Clear the remembered --storage-profiles file
+    #[arg(long, conflicts_with_all = ["storage_profiles", "demo"])]
+    pub(crate) no_storage_profiles: bool,
     /// How long to keep obsolete data: the records and findings of deleted files, superseded ruleset versions, and the
     /// findings of retired rulesets. 0 keeps everything. Remembered across restarts [default: 0]
     #[arg(long, value_name = "DURATION", value_parser = parse_retention, conflicts_with = "demo")]
@@ -170,6 +177,8 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
         no_datasets,
         archive_passwords,
         no_archive_passwords,
+        storage_profiles,
+        no_storage_profiles,
         retention,
         group,
         no_group,
@@ -186,6 +195,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
     let settings = Settings::merge(layout.settings()?, port, orchestrators)?.with_cells(cells)?;
     let settings = settings.with_datasets(datasets, kv, kv_servers, no_datasets).with_group(group, no_group);
     let settings = settings.with_archive_passwords(archive_passwords, no_archive_passwords)?;
+    let settings = settings.with_storage_profiles(storage_profiles, no_storage_profiles)?;
     let settings = settings.with_retention(retention);
     let settings = Settings { dark_reads: settings.dark_reads.merge(dark_reads)?, ..settings };
     let kv = KvConfig::from_settings(&settings).await?;

@@ -108,6 +108,9 @@ pub(super) fn worker(config: &ClusterConfig, worker: Worker<'_>) -> ProcessSpec 
     if let Some(path) = &settings.archive_passwords {
         flag("--archive-passwords", path.into());
     }
+    if let Some(path) = &settings.storage_profiles {
+        flag("--storage-profiles", path.into());
+    }
     if let Some(port) = kv.metrics_port() {
         flag("--metrics-listen", format!("127.0.0.1:{}", port + index).into());
         flag("--local-auth", layout.objects().into());

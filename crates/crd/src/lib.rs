@@ -44,7 +44,7 @@ pub use orchestrator::{
     Access, AccessStatus, Backup, BackupStatus, Bootstrap, ClassBacklog, MemberRole, MemberStatus, Orchestrator,
     OrchestratorSpec, OrchestratorStatus, Recovery, RecoveryStatus, RollStatus, Snapshots,
 };
-pub use scan_worker::{Autoscaling, DarkRead, Engine, ScanWorker, ScanWorkerSpec, ScanWorkerStatus};
+pub use scan_worker::{Autoscaling, DarkRead, Engine, ScanWorker, ScanWorkerSpec, ScanWorkerStatus, StorageProfiles};
 pub use shared::{
     LocalRef, ObjectCredentials, OrchestratorRef, PodOverrides, Resources, RetainPolicy, SiteRef, Span, SpanError,
     StorageLocation, Volume, VolumePolicy, bytes_of,

@@ -70,6 +70,10 @@ pub struct ScanWorkerSpec {
     /// Credentials for reading the files of corpora. Default: those of the Orchestrator's `storage`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub storage: Option<ObjectCredentials>,
+    /// Storage profiles, which give bucket prefixes their own region, endpoint and credentials, and name the tenants
+    /// that may read them. Use the same profiles for all ScanWorkers of an Orchestrator.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub storage_profiles: Option<StorageProfiles>,
     /// Secret with a `passwords` key that lists passwords for encrypted archives, one per line. The password `infected`
     /// is always tried. Running pods pick up changes. Use the same Secret for all ScanWorkers of an Orchestrator.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -97,6 +101,18 @@ pub struct ScanWorkerSpec {
     /// Suspends reconciliation. Pods keep running.
     #[serde(default)]
     pub paused: bool,
+}
+
+/// The Secrets that hold storage profiles and their credentials. Running pods pick up changes to their content.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct StorageProfiles {
+    /// Secret whose `profiles.yaml` key holds the profiles.
+    pub secret: LocalRef,
+    /// Secrets that the profiles refer to. Each is mounted at `/etc/dragnet/storage-credentials/NAME`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
+    pub credentials_secrets: Vec<LocalRef>,
 }
 
 /// A possible replacement for a dataset, and the percentage of lookups that are sent to the replacement.

@@ -12,6 +12,7 @@ mod dark_reads;
 mod objects;
 mod scaling;
 mod status;
+mod storage_profiles;
 #[cfg(test)]
 mod tests;
 

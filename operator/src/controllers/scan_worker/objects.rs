@@ -13,7 +13,10 @@ use k8s_openapi::{
 };
 use kube::ResourceExt as _;
 
-use super::dark_reads::{self, Candidate};
+use super::{
+    dark_reads::{self, Candidate},
+    storage_profiles,
+};
 use crate::{
     config::Settings,
     controllers::{dataset, orchestrator::access::ACCESS},
@@ -102,6 +105,7 @@ fn requested(worker: &ScanWorker) -> serde_json::Value {
     }
     if let Some(inputs) = inputs.as_array_mut() {
         inputs.extend(spec.dark_reads.iter().map(|entry| serde_json::json!([entry.dataset, entry.candidate])));
+        inputs.extend(spec.storage_profiles.iter().map(|profiles| serde_json::json!(profiles)));
     }
     inputs
 }
@@ -138,6 +142,9 @@ pub(crate) fn deployment(settings: &Settings, worker: &ScanWorker, dependencies:
         let file = secret_files::project_keys(&secret.name, &[(ARCHIVE_PASSWORDS, ARCHIVE_PASSWORDS)]);
         let dir = secret_files::mount(&mut container, &mut volumes, "archive-passwords", vec![file]);
         arguments.push(format!("--archive-passwords={dir}/{ARCHIVE_PASSWORDS}"));
+    }
+    if let Some(profiles) = &spec.storage_profiles {
+        arguments.push(storage_profiles::configure(profiles, &mut container, &mut volumes));
     }
     if dependencies.certified {
         arguments.push(format!("--identity={IDENTITY_DIR}"));

@@ -117,6 +117,24 @@ fn archive_passwords_are_mounted_as_a_file_that_follows_the_secret() {
 }
 
 #[test]
+fn storage_profiles_and_their_credentials_are_mounted() {
+    let built = |spec| serde_json::to_value(deployment(&settings(), &worker(spec), &dependencies())).unwrap();
+    let profiles = json!({ "secret": { "name": "profiles" }, "credentialsSecrets": [{ "name": "partner" }] });
+    let (with, without) = (built(json!({ "storageProfiles": profiles })), built(json!({})));
+    let pod = &with["spec"]["template"]["spec"];
+    let has = |list: &serde_json::Value, item: serde_json::Value| list.as_array().unwrap().contains(&item);
+    let container = &pod["containers"][0];
+    assert!(has(&container["args"], json!("--storage-profiles=/etc/dragnet/storage-profiles/profiles.yaml")), "{pod}");
+    let mount = json!({ "name": "storage-credentials-0", "mountPath": "/etc/dragnet/storage-credentials/partner" });
+    assert!(has(&container["volumeMounts"], mount), "{pod}");
+    let sources = json!([{ "secret": { "name": "partner", "optional": true } }]);
+    assert!(has(&pod["volumes"], json!({ "name": "storage-credentials-0", "projected": { "sources": sources } })));
+
+    let requested = |built: &serde_json::Value| built["metadata"]["annotations"]["dragnet.dev/requested"].clone();
+    assert_ne!(requested(&with), requested(&without), "the change comes from a user, not from an operator upgrade");
+}
+
+#[test]
 fn a_worker_has_the_cores_it_uses_and_no_privileges() {
     let deployment = deployment(&settings(), &worker(json!({ "cores": 2 })), &dependencies());
     let pod = deployment.spec.unwrap().template.spec.unwrap();

@@ -216,7 +216,7 @@ impl Check<'_> {
 }
 
 fn compare_file(origin: &Origin, entry: &FileEntry, expected: Digest, max_bytes: u64) -> Result<Content, Error> {
-    let opened = origin.opener(vec![entry], u64::MAX)(entry);
+    let opened = origin.opener(u64::MAX)(entry);
     let file = match opened {
         Ok(file) => file,
         Err(OpenError::Outcome(Exception::Gone)) => return Ok(Content::Gone),

@@ -102,7 +102,7 @@ impl OpenFile {
         let missing = || Failure::Missing(format!("is not in corpus {} at present", corpus.key.name));
         let (source, entry) = found.ok_or_else(missing)?;
         let (origin, listed, max_bytes) = (source.clone(), entry.clone(), corpus.max_file_bytes);
-        let opened = spawn_blocking(move || origin.opener(vec![&listed], max_bytes)(&listed)).await;
+        let opened = spawn_blocking(move || origin.opener(max_bytes)(&listed)).await;
         match opened.map_err(|error| chain(&error))? {
             Ok(file) => Ok(Self { corpus, source, entry, file: Arc::new(file), sha256 }),
             Err(OpenError::Outcome(Exception::Gone)) => Err(Failure::Missing("has changed or was deleted".to_owned())),

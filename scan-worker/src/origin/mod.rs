@@ -3,7 +3,7 @@
 //! ```text
 //! Origin::list ──FileEntry──► listing        Origin::opener ──File──► scanner
 //!     directory: corpus::Source                  opened in place
-//!     bucket: store::Store                       fetched into memory, or into an unlinked file when large
+//!     bucket: download::Downloader               fetched into memory, or into an unlinked file when large
 //! ```
 //!
 //! In both cases the scanner receives an open descriptor, and the content is the one that was listed. A file's etag is
@@ -13,19 +13,20 @@
 mod bucket;
 mod bucket_order;
 mod bucket_span;
+mod buckets;
 mod copy;
-mod memfd;
 pub(crate) mod unmounted;
 mod upload;
 
-use std::{collections::BTreeMap, fs::File, path::PathBuf, sync::Mutex};
+use std::{fs::File, path::PathBuf};
 
 use corpus::{FileEntry, KeySpan, ListingSummary, Presence, Source, SpanListing};
-use store::Store;
+use download::Usage;
 use tokio::task::spawn_blocking;
 use types::Mount;
 
 pub use bucket::Bucket;
+pub use buckets::Buckets;
 pub use copy::Copied;
 pub use corpus::OpenError;
 pub use upload::{Upload, UploadedFile};
@@ -36,6 +37,8 @@ pub enum Error {
     Directory(#[from] corpus::Error),
     #[error("failed to access the corpus's bucket")]
     Bucket(#[from] store::Error),
+    #[error(transparent)]
+    Denied(#[from] store::profiles::Denied),
     #[error("the corpus is a directory, but this worker reads buckets only; use a URL such as s3://bucket/prefix")]
     BucketsOnly,
     #[error("a blocking task panicked or was cancelled")]
@@ -58,52 +61,8 @@ pub enum Origin {
     Uploaded(UploadedFile),
 }
 
-/// A function that opens the files passed to [`Origin::opener`]. The files must be requested in the order in which they
-/// were passed.
+/// A function that opens files. See [`Origin::opener`].
 pub type Opener<'o> = Box<dyn FnMut(&FileEntry) -> Result<File, OpenError> + 'o>;
-
-/// Cache of open buckets by URL, so that jobs share connections.
-#[derive(Debug)]
-pub struct Buckets {
-    stores: Mutex<BTreeMap<String, Store>>,
-    /// Whether directory corpora are rejected.
-    buckets_only: bool,
-}
-
-impl Buckets {
-    pub fn new(buckets_only: bool) -> Self {
-        Self { stores: Mutex::default(), buckets_only }
-    }
-
-    /// Closes a bucket's connections once the jobs that use the bucket have ended. The bucket is reopened on demand.
-    pub fn release(&self, url: &str) {
-        self.stores.lock().unwrap_or_else(std::sync::PoisonError::into_inner).remove(url);
-    }
-
-    /// Opens a corpus's directory or bucket. Blocks, and must be called within a Tokio runtime.
-    ///
-    /// A directory must resolve to a path within each `approved` location. Buckets are not checked here. They have no
-    /// symlinks, so the leader's check of the URL is sufficient.
-    pub fn open(&self, url: &str, approved: &[String]) -> Result<Origin, Error> {
-        if !Bucket::is_url(url) {
-            return if self.buckets_only {
-                Err(Error::BucketsOnly)
-            } else {
-                Ok(Origin::Directory(Source::open_within(url, approved)?))
-            };
-        }
-        let mut stores = self.stores.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-        let store = match stores.get(url) {
-            Some(store) => store.clone(),
-            None => {
-                let store = Store::open(url)?;
-                stores.insert(url.to_owned(), store.clone());
-                store
-            }
-        };
-        Ok(Origin::Bucket(Bucket::new(store)))
-    }
-}
 
 /// A listing in progress. Iterating over it blocks.
 pub enum Listing {
@@ -157,24 +116,25 @@ impl Origin {
         }
     }
 
-    /// Returns a function that opens `files` in order. For a bucket, this call blocks while the objects are fetched
-    /// concurrently.
-    pub fn opener<'o>(&'o self, files: Vec<&'o FileEntry>, max_bytes: u64) -> Opener<'o> {
+    /// Returns a function that opens files. For a bucket, it blocks while the object is downloaded, so scans use
+    /// [`Bucket::download`] instead.
+    pub fn opener(&self, max_bytes: u64) -> Opener<'_> {
         match self {
             Self::Directory(source) => {
                 let mut opener = source.opener();
                 Box::new(move |entry| opener.open_file(entry, max_bytes))
             }
-            Self::Bucket(bucket) => {
-                let mut fetched = bucket.fetch(files, max_bytes).into_iter();
-                // A request out of order is a bug, so it must not become the file's outcome.
-                let bug = || OpenError::Transient("a file was opened out of order".to_owned());
-                Box::new(move |entry| match fetched.next() {
-                    Some((key, file)) if key == entry.key => file,
-                    _ => Err(bug()),
-                })
-            }
+            Self::Bucket(bucket) => Box::new(move |entry| bucket.runtime.block_on(bucket.download(entry, max_bytes))),
             Self::Uploaded(upload) => Box::new(|_| upload.open()),
+        }
+    }
+
+    /// Returns the requests and bytes of the objects that were read through this value and its clones. Returns `None`
+    /// unless the corpus is a bucket.
+    pub fn usage(&self) -> Option<&Usage> {
+        match self {
+            Self::Bucket(bucket) => Some(&bucket.usage),
+            Self::Directory(_) | Self::Uploaded(_) => None,
         }
     }
 
@@ -246,18 +206,6 @@ impl Listing {
             Self::Directory(listing) => Ok(listing.finish()?),
             Self::Bucket(listing) => Ok(listing.finish()?),
             Self::Empty => Ok(ListingSummary::default()),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn directory_urls_are_never_treated_as_buckets() {
-        for url in ["file:///x", "FILE:///x", " file:///x", "fi\tle:///x", "file:/x", "/x"] {
-            assert!(matches!(Buckets::new(true).open(url, &[]), Err(Error::BucketsOnly)), "{url:?}");
         }
     }
 }

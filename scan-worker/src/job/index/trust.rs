@@ -47,7 +47,7 @@ pub(super) async fn untrusted_files(
 /// thread.
 fn touched(files: &SegmentFiles, mut suspects: Vec<FileOrdinal>, ctimes: Option<&Ctimes>) -> Vec<FileOrdinal> {
     let entry = |file: &FileOrdinal| &files.manifest.files[file.0 as usize];
-    let mut open = files.source.opener(suspects.iter().map(entry).collect(), files.max_file_bytes);
+    let mut open = files.source.opener(files.max_file_bytes);
     suspects.retain(|file| {
         let metadata = open(entry(file)).ok().and_then(|open| open.metadata().ok());
         !metadata.is_some_and(|metadata| is_untouched(&metadata, ctimes.and_then(|ctimes| ctimes.get(*file))))

@@ -21,8 +21,6 @@ mod dataset_probe;
 pub mod leader;
 
 mod compaction;
-#[cfg(test)]
-mod gated_store;
 pub mod job;
 pub mod listing;
 mod maintenance;

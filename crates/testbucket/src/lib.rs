@@ -1,14 +1,13 @@
-//! A bucket for tests that counts reads, and can hold them until several are in flight.
+//! A bucket for tests that counts requests, and can hold them until several are in flight.
 //!
-//! Holding reads shows that code overlaps its requests, without measuring any time. The objects are files in a
-//! directory.
+//! Holding requests shows that code overlaps them, without measuring any time.
 
 use std::{fmt, sync::Arc};
 
 use futures::stream::BoxStream;
 use object_store::{
     CopyOptions, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, PutMultipartOptions,
-    PutOptions, PutPayload, PutResult, Result, local::LocalFileSystem, path::Path,
+    PutOptions, PutPayload, PutResult, Result, local::LocalFileSystem, memory::InMemory, path::Path,
 };
 use store::Store;
 use tokio::{sync::watch, time::timeout};
@@ -16,14 +15,19 @@ use tokio::{sync::watch, time::timeout};
 /// A handle to the bucket. Clones share the counts.
 #[derive(Clone, Debug)]
 pub struct Bucket {
-    objects: Arc<LocalFileSystem>,
-    reads: watch::Sender<Reads>,
+    objects: Arc<dyn ObjectStore>,
+    reads: Gate,
+    writes: Gate,
 }
 
+/// Counts and holds the requests of one kind.
+#[derive(Clone, Debug, Default)]
+struct Gate(watch::Sender<Requests>);
+
 #[derive(Debug, Default)]
-struct Reads {
+struct Requests {
     started: usize,
-    /// The value that `started` must reach before any further read completes.
+    /// The value that `started` must reach before any further request completes.
     held_until: usize,
 }
 
@@ -32,7 +36,12 @@ impl Bucket {
     pub fn new(dir: &std::path::Path) -> Self {
         std::fs::create_dir_all(dir).expect("the directory can be created");
         let objects = LocalFileSystem::new_with_prefix(dir).expect("the directory exists");
-        Self { objects: Arc::new(objects), reads: watch::Sender::default() }
+        Self { objects: Arc::new(objects), reads: Gate::default(), writes: Gate::default() }
+    }
+
+    /// Returns an empty bucket that keeps its objects in memory.
+    pub fn in_memory() -> Self {
+        Self { objects: Arc::new(InMemory::new()), reads: Gate::default(), writes: Gate::default() }
     }
 
     /// Returns a store that is backed by this bucket.
@@ -42,19 +51,30 @@ impl Bucket {
 
     /// Returns the number of GET and HEAD requests so far.
     pub fn reads(&self) -> usize {
-        self.reads.borrow().started
+        self.reads.0.borrow().started
     }
 
     /// Holds the next `count` reads until all of them have started. They panic if that takes [`testkit::TIMEOUT`].
     pub fn expect_concurrent_reads(&self, count: usize) {
-        self.reads.send_modify(|reads| reads.held_until = reads.started + count);
+        self.reads.hold(count);
     }
 
-    async fn start_read(&self) {
-        self.reads.send_modify(|reads| reads.started += 1);
-        let mut reads = self.reads.subscribe();
-        let released = timeout(testkit::TIMEOUT, reads.wait_for(|reads| reads.started >= reads.held_until));
-        assert!(released.await.is_ok(), "too few concurrent reads: {:?}", *self.reads.borrow());
+    /// Like [`Bucket::expect_concurrent_reads`], but for PUT requests.
+    pub fn expect_concurrent_writes(&self, count: usize) {
+        self.writes.hold(count);
+    }
+}
+
+impl Gate {
+    fn hold(&self, count: usize) {
+        self.0.send_modify(|requests| requests.held_until = requests.started + count);
+    }
+
+    async fn pass(&self) {
+        self.0.send_modify(|requests| requests.started += 1);
+        let mut requests = self.0.subscribe();
+        let released = timeout(testkit::TIMEOUT, requests.wait_for(|it| it.started >= it.held_until));
+        assert!(released.await.is_ok(), "too few concurrent requests: {:?}", *self.0.borrow());
     }
 }
 
@@ -67,11 +87,12 @@ impl fmt::Display for Bucket {
 #[tonic::async_trait]
 impl ObjectStore for Bucket {
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
-        self.start_read().await;
+        self.reads.pass().await;
         self.objects.get_opts(location, options).await
     }
 
     async fn put_opts(&self, location: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
+        self.writes.pass().await;
         self.objects.put_opts(location, payload, options).await
     }
 

@@ -1,14 +1,11 @@
 //! Tests compaction jobs on an in-memory object storage.
 
-use std::sync::Arc;
-
 use corpus::{Ctimes, FileEntry, Hashes, Manifest};
 use findings::{Finding, RuleFailureRecord};
 use store::keys;
 use types::{Digest, FileOrdinal, RulesetKey, RulesetVersion, Tenant, Timestamp};
 
 use super::*;
-use crate::gated_store::{self, Gates};
 
 const VERSION: RulesetVersion = RulesetVersion(2);
 
@@ -55,12 +52,13 @@ struct Fixture {
     ruleset: RulesetKey,
     corpus: CorpusKey,
     job: v1::CompactJob,
-    gates: Arc<Gates>,
+    bucket: testbucket::Bucket,
 }
 
 impl Fixture {
     async fn new(omit: &[u32]) -> Self {
-        let (store, gates) = gated_store::open();
+        let bucket = testbucket::Bucket::in_memory();
+        let store = bucket.store();
         let ruleset = RulesetKey { tenant: Tenant::default(), name: "rules".parse().unwrap() };
         let corpus = CorpusKey { tenant: Tenant::default(), name: "files".parse().unwrap() };
         let mut sources = Vec::new();
@@ -101,7 +99,7 @@ impl Fixture {
             targets: vec![target],
             index_format: content_index::FORMAT,
         };
-        Self { store, ruleset, corpus, job, gates }
+        Self { store, ruleset, corpus, job, bucket }
     }
 
     fn findings_key(&self, segment: u32, index: u64) -> String {
@@ -177,9 +175,9 @@ async fn uncounted_rule_failures_are_kept_and_stay_uncounted() {
 
 #[tokio::test]
 async fn sources_are_read_and_merged_objects_are_written_concurrently() {
-    let Fixture { store, job, gates, .. } = &Fixture::new(&[]).await;
+    let Fixture { store, job, bucket, .. } = &Fixture::new(&[]).await;
     // 3 records and the rule failures of each source, and the findings of one.
-    gates.reads.expect_concurrent(2 * 4 + 1);
-    gates.writes.expect_concurrent(3 + 2);
+    bucket.expect_concurrent_reads(2 * 4 + 1);
+    bucket.expect_concurrent_writes(3 + 2);
     assert_eq!(run(store, lease(20), job).await.unwrap().results[0].findings, 3);
 }

@@ -362,8 +362,8 @@ mod tests {
 
     #[tokio::test]
     async fn rules_earlier_results_and_marker_are_read_concurrently() {
-        let (store, gates) = crate::gated_store::open();
-        let store = store.requiring_marker("marker");
+        let bucket = testbucket::Bucket::in_memory();
+        let store = bucket.store().requiring_marker("marker");
         store.write_marker().await.unwrap();
         let lease = LeaseId { index: 1, slot: 0 };
         let target = incremental_target(&store.clone().requiring_marker("")).await;
@@ -378,7 +378,7 @@ mod tests {
         let inputs = Inputs::new(store, RulesetDiskCache::default());
 
         // The marker, the shared rules, and each ruleset's findings and rule failures.
-        gates.reads.expect_concurrent(2 + 3 * 2);
+        bucket.expect_concurrent_reads(2 + 3 * 2);
         let ((), loaded) = tokio::join!(inputs.store().refresh_marker(), inputs.targets(&job));
         assert_eq!(loaded.iter().flatten().filter(|it| it.prior.is_ok() && it.parts.is_ok()).count(), 3);
     }

@@ -219,7 +219,8 @@ mod tests {
 
     #[tokio::test]
     async fn manifests_are_read_concurrently_and_returned_in_order() {
-        let (store, gates) = crate::gated_store::open();
+        let bucket = testbucket::Bucket::in_memory();
+        let store = bucket.store();
         let (mut segments, mut expected) = (Vec::new(), Vec::new());
         for number in 0..40_u8 {
             let files = vec![FileEntry { key: vec![b'a' + number], size: 1, etag: "1".to_owned() }];
@@ -229,7 +230,7 @@ mod tests {
             segments.push((SegmentOrdinal(number.into()), manifest.descriptor()));
             expected.push(Some(manifest));
         }
-        gates.reads.expect_concurrent(CONCURRENT_READS);
+        bucket.expect_concurrent_reads(CONCURRENT_READS);
         let read: Vec<_> = read_all(&store, segments).map_ok(|(.., manifest)| manifest).try_collect().await.unwrap();
         assert_eq!(read, expected);
     }

@@ -7,7 +7,7 @@ use rustix::fs::{CWD, MemfdFlags, Mode, OFlags, SealFlags, fcntl_add_seals, memf
 
 /// Size limit for objects held in memory. Larger objects go to disk, so that the kernel can evict those objects from
 /// memory when scanners need the space.
-const MAX_IN_MEMORY_BYTES: u64 = 32 << 20;
+pub const MAX_IN_MEMORY_BYTES: u64 = 32 << 20;
 
 /// Creates an empty anonymous file for `bytes` bytes of content.
 pub fn create(bytes: u64) -> io::Result<File> {

@@ -3,7 +3,7 @@
 use std::{fs::File, path::PathBuf, sync::Arc};
 
 use corpus::GlobFilter;
-use download::{Downloader, Failure, Reservation, Share, Usage};
+use download::{Downloader, Failure, Reservation, Share, Usage, memfd::MAX_IN_MEMORY_BYTES};
 use futures::StreamExt as _;
 use local_scan::{Content, ListedFile};
 use store::Entry;
@@ -19,8 +19,6 @@ use crate::{commands::scan::selection::too_large, render::one_line};
 /// Maximum number of download tasks, at a few KB each. The buffer usually admits fewer, but does not count a task that
 /// has failed and is waiting to report that.
 const MAX_TASKS: usize = 4096;
-/// Size up to which the downloader holds an object in memory. Larger objects go to temporary files.
-const MAX_IN_MEMORY_BYTES: u64 = 32 << 20;
 
 /// Turns the entries of listings into events.
 pub(super) struct Fetcher {

@@ -88,7 +88,12 @@ impl Download {
             options.extensions.insert(observer);
         }
         let found = self.store.inner.objects.get_opts(&self.path, options).await;
-        self.chunks = found.map_err(|error| self.convert_error(error))?.into_stream();
+        let found = found.map_err(|error| self.convert_error(error))?;
+        // Some servers ignore `If-Match`.
+        if found.meta.e_tag.is_some() && found.meta.e_tag != self.etag {
+            return Err(Error::NotFound { key: self.key.clone() });
+        }
+        self.chunks = found.into_stream();
         Ok(())
     }
 

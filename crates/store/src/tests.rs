@@ -255,6 +255,19 @@ async fn download_resumes_while_it_makes_progress() {
 }
 
 #[tokio::test]
+async fn resumed_download_rejects_another_version_if_the_server_ignores_if_match() {
+    let server = Server::start(|request| {
+        let etag = if request.contains("range: bytes=") { "\"two\"" } else { ETAG };
+        let response = String::from_utf8(partial_response(&[b'a'; 20], request)).unwrap();
+        (response.replace(ETAG, etag).into_bytes(), AfterResponse::Close)
+    })
+    .await;
+    let entry = Entry { key: "file".to_owned(), bytes: 20, etag: ETAG.to_owned() };
+    let Read::Content(chunks) = server.store.read_if_unchanged(&entry).await.unwrap() else { panic!("no content") };
+    assert!(matches!(resume::collect(chunks).await, Err(Error::NotFound { .. })));
+}
+
+#[tokio::test]
 async fn stalled_download_fails() {
     let server = Server::start(|_| (response("200 OK", "content-length: 9\r\n", b""), AfterResponse::Stall)).await;
     let error = server.store.get("file").await.unwrap_err();

@@ -62,7 +62,7 @@ impl Queue {
         state.listed.files += 1;
         state.listed.bytes += file.size;
         state.files.push_back(QueuedFile { index, file });
-        self.changed.notify_all();
+        self.changed.notify_one();
         !state.stopped
     }
 
@@ -89,9 +89,10 @@ impl Queue {
             count += 1;
         }
         state.taken += count as u64;
-        let batch = state.files.drain(..count).collect();
-        self.changed.notify_all();
-        batch
+        if state.files.len() >= MAX_QUEUED {
+            self.changed.notify_all(); // `put` may be waiting
+        }
+        state.files.drain(..count).collect()
     }
 
     pub(crate) fn listed(&self) -> ListingTotals {

@@ -78,6 +78,11 @@ fn complete_steal(pool: &Handle, steal_id: u64, files: &[u32]) -> usize {
 }
 
 #[test]
+fn task_without_files_ends_at_once() {
+    assert!(submit(&pool(), 1, 0).try_recv().unwrap().results.is_empty());
+}
+
+#[test]
 fn each_file_gets_only_its_first_result() {
     let pool = pool();
     let mut scanned = submit(&pool, 1, 32);
@@ -201,4 +206,31 @@ async fn stalled_bucket_blocks_neither_other_jobs_nor_the_buffer() {
     while pool.queue.buffer.used() > 0 {
         tokio::task::yield_now().await;
     }
+}
+
+#[tokio::test]
+async fn requeued_object_is_downloaded_again() {
+    let pool = pool();
+    let task = submit_objects(&pool, 1, 8, false).await;
+    let next = async || loop {
+        match pool.queue.next(false, ONE_FILE) {
+            Next::Batch(batch) => break batch,
+            _ => tokio::task::yield_now().await,
+        }
+    };
+    let first = next().await;
+    task.requeue(first.pass, first.files.clone());
+    drop(first);
+
+    let mut scanned = Vec::new();
+    while !task.is_done() {
+        let batch = tokio::time::timeout(testkit::TIMEOUT, next()).await.unwrap();
+        let Batch { pass, pass_targets, files, downloads, .. } = batch;
+        assert!(downloads[&files[0]].file.is_ok());
+        scanned.push(files[0].0);
+        task.record_results(pass, vec![FileResult { file: files[0], pass_targets, outcome: clean() }]);
+    }
+    scanned.sort_unstable();
+    assert_eq!(scanned, (0..8).collect::<Vec<_>>());
+    assert_eq!((task.files.source.usage().unwrap().bytes(), pool.queue.buffer.used()), (9 * FILE_BYTES, 0));
 }

@@ -34,6 +34,11 @@ pub(super) struct Downloads {
     /// The state of each file, by ordinal. Empty unless the corpus is a bucket.
     slots: Vec<Slot>,
     share: Option<Share>,
+    /// The number of slots that are [`Slot::Arrived`].
+    arrived: usize,
+    /// The number of files at the front of the queue that are known not to be [`Slot::NotStarted`]. Any change to the
+    /// queue must lower it accordingly, or reset it to 0.
+    pub(super) started_prefix: usize,
 }
 
 #[derive(Debug)]
@@ -58,16 +63,27 @@ impl Downloads {
     pub(super) fn new(files: &SegmentFiles) -> Self {
         let slot = |file| if files.is_opened(file) { Slot::NotStarted } else { Slot::Unneeded };
         let slots = files.ordinals().filter(|_| matches!(files.source, Origin::Bucket(_))).map(slot).collect();
-        Self { slots, share: None }
+        Self { slots, ..Self::default() }
     }
 
     pub(super) fn is_used(&self) -> bool {
         !self.slots.is_empty()
     }
 
-    /// Returns whether a scanner thread can open the file without waiting for a download.
-    pub(super) fn is_ready(&self, file: FileOrdinal) -> bool {
-        matches!(self.slots.get(file.0 as usize), None | Some(Slot::Unneeded | Slot::Arrived(_)))
+    /// Returns files that a scanner thread can open without waiting for a download, with their positions in `files`.
+    ///
+    /// Stops at the first pending file after the last arrived one, so that the cost does not grow with the segment.
+    pub(super) fn ready(&self, files: impl Iterator<Item = FileOrdinal>) -> impl Iterator<Item = (usize, FileOrdinal)> {
+        let mut unseen = self.arrived;
+        let check = move |(position, file): (usize, FileOrdinal)| match self.slots.get(file.0 as usize) {
+            None | Some(Slot::Unneeded) => Some(Some((position, file))),
+            Some(Slot::Arrived(_)) => {
+                unseen = unseen.saturating_sub(1);
+                Some(Some((position, file)))
+            }
+            Some(Slot::NotStarted | Slot::Running(_)) => (unseen > 0).then_some(None),
+        };
+        files.enumerate().map_while(check).flatten()
     }
 
     pub(super) fn may_be_stolen(&self, file: FileOrdinal) -> bool {
@@ -80,9 +96,13 @@ impl Downloads {
 
     /// Returns the file's finished download, or cancels a running one. Call this when the file leaves the queue.
     pub(super) fn take(&mut self, file: FileOrdinal) -> Option<Downloaded> {
+        self.started_prefix = 0;
         let slot = self.slots.get_mut(file.0 as usize).filter(|slot| !matches!(slot, Slot::Unneeded))?;
         match mem::replace(slot, Slot::NotStarted) {
-            Slot::Arrived(downloaded) => Some(*downloaded),
+            Slot::Arrived(downloaded) => {
+                self.arrived -= 1;
+                Some(*downloaded)
+            }
             Slot::Running(handle) => {
                 handle.abort();
                 None
@@ -91,8 +111,17 @@ impl Downloads {
         }
     }
 
+    /// Stores the result of a download, unless it has been cancelled.
+    fn finish(&mut self, file: FileOrdinal, downloaded: Downloaded) {
+        if let slot @ Slot::Running(_) = &mut self.slots[file.0 as usize] {
+            *slot = Slot::Arrived(Box::new(downloaded));
+            self.arrived += 1;
+        }
+    }
+
     /// Releases the downloads of all files that are no longer in `queue`.
     pub(super) fn retain_queued(&mut self, queue: &VecDeque<Work>) {
+        self.started_prefix = 0;
         let mut is_queued = vec![false; self.slots.len()];
         for file in queue.iter().flat_map(Work::files).filter(|_| self.is_used()) {
             is_queued[file.0 as usize] = true;
@@ -109,9 +138,9 @@ impl Task {
     /// The first queued file is always downloaded, so every task makes progress, however large its files are.
     pub(in crate::pool) fn start_downloads(self: &Arc<Self>, pool: &Arc<Queue>) {
         let Origin::Bucket(bucket) = &self.files.source else { return };
-        let State { queue, downloads: Downloads { slots, share }, .. } = &mut *self.lock();
+        let State { queue, downloads: Downloads { slots, share, started_prefix, .. }, .. } = &mut *self.lock();
         let share = share.get_or_insert_with(|| pool.buffer.share());
-        for (position, file) in queue.iter().flat_map(Work::files).enumerate() {
+        for (position, file) in queue.iter().flat_map(Work::files).enumerate().skip(*started_prefix) {
             let slot = &mut slots[file.0 as usize];
             if matches!(slot, Slot::NotStarted) {
                 let size = self.files.size(file);
@@ -120,6 +149,7 @@ impl Task {
                 let download = Arc::clone(self).download(bucket.clone(), file, reservation, Arc::downgrade(pool));
                 *slot = Slot::Running(AbortOnDropHandle::new(bucket.runtime.spawn(download)));
             }
+            *started_prefix = position + 1;
         }
     }
 
@@ -131,9 +161,7 @@ impl Task {
         if let Err(OpenError::Transient(reason)) = &opened {
             self.fail_transient(format!("failed to read the corpus: {reason}"));
         }
-        if let slot @ Slot::Running(_) = &mut self.lock().downloads.slots[file.0 as usize] {
-            *slot = Slot::Arrived(Box::new(Downloaded { file: opened, at: Instant::now(), _reservation: reservation }));
-        }
+        self.lock().downloads.finish(file, Downloaded { file: opened, at: Instant::now(), _reservation: reservation });
         if let Some(pool) = pool.upgrade() {
             pool.download_ended(&self);
         }

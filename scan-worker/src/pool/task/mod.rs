@@ -166,7 +166,7 @@ impl Task {
         let (done, result) = oneshot::channel();
         let mut work = VecDeque::new();
         let mut states = Vec::new();
-        for Pass { pass_targets, files } in passes {
+        for Pass { pass_targets, files } in passes.into_iter().filter(|pass| !pass.files.is_empty()) {
             work.push_back(Work::Files { pass: states.len(), files: files.into() });
             states.push(PassState::new(pass_targets, &parts));
         }
@@ -193,7 +193,9 @@ impl Task {
     pub(super) fn take_batch(self: &Arc<Self>, weight: u64) -> Option<Batch> {
         let mut state = self.lock();
         let State { queue, downloads, .. } = &mut *state;
-        let index = queue.iter().position(|work| work.files().any(|file| downloads.is_ready(file)))?;
+        let index = queue.iter().position(|work| downloads.ready(work.files()).next().is_some())?;
+        // With several entries, a file may be queued again, and must then be downloaded again.
+        let started_prefix = if queue.len() == 1 { downloads.started_prefix } else { 0 };
         let (pass, files, isolated) = match &mut queue[index] {
             Work::Isolated { pass, file } => (*pass, vec![*file], true),
             Work::Files { pass, files } => (*pass, self.take_files(files, downloads, weight), false),
@@ -201,7 +203,9 @@ impl Task {
         if !matches!(&queue[index], Work::Files { files, .. } if !files.is_empty()) {
             queue.remove(index);
         }
-        Some(self.dispatch(&mut state, pass, files, isolated))
+        let batch = self.dispatch(&mut state, pass, files, isolated);
+        state.downloads.started_prefix = started_prefix.saturating_sub(batch.files.len());
+        Some(batch)
     }
 
     /// Returns whether any files are neither in flight nor stolen.
@@ -225,10 +229,9 @@ impl Task {
     ) -> Vec<FileOrdinal> {
         let (mut bytes, mut weight) = (0_u64, 0_u64);
         let mut positions = Vec::new();
-        let ready = files.iter().enumerate().filter(|(_, file)| downloads.is_ready(**file));
-        for (position, file) in ready.take(MAX_FILES_PER_BATCH) {
-            bytes = bytes.saturating_add(self.files.size(*file));
-            weight = weight.saturating_add(self.files.weight(*file));
+        for (position, file) in downloads.ready(files.iter().copied()).take(MAX_FILES_PER_BATCH) {
+            bytes = bytes.saturating_add(self.files.size(file));
+            weight = weight.saturating_add(self.files.weight(file));
             if !positions.is_empty() && (bytes > MAX_BYTES_PER_BATCH || weight > max_weight) {
                 break;
             }
@@ -359,6 +362,7 @@ impl State {
         let wanted = self.passes[*pass].is_needed && self.result.transient_failure.is_none() && self.done.is_some();
         if wanted && !matches!(&work, Work::Files { files, .. } if files.is_empty()) {
             self.queue.push_front(work);
+            self.downloads.started_prefix = 0;
         }
     }
 
@@ -380,6 +384,7 @@ impl State {
     }
 
     fn take_queued_files(&mut self, wanted: usize) -> Vec<FileOrdinal> {
+        self.downloads.started_prefix = 0;
         let mut taken = Vec::new();
         self.queue.retain(|work| match work {
             Work::Files { pass, files } if *pass == wanted => {

@@ -18,8 +18,9 @@ use futures::{Stream, StreamExt as _, future::join_all, stream};
 use protocol::v1::{self, receipts_server};
 use scheduling::State;
 use store::{Store, keys};
-use tokio::{sync::Semaphore, time::timeout};
+use tokio::{sync::Semaphore, task::JoinSet, time::timeout};
 use tonic::{Request, Response, Status};
+use tracing::Instrument as _;
 use types::LeaseId;
 
 use super::{
@@ -119,22 +120,28 @@ impl Reader {
         Self { store, with_gaps, listings: BTreeMap::new(), outage: OnceLock::new() }
     }
 
-    /// Streams the details of `results`, in order. Each batch is read completely before any of it is sent, so a slow
-    /// client holds no part of [`READ_BUDGET`].
+    /// Streams the details of `results`, in order.
+    ///
+    /// The server stops polling the stream whenever its client stalls, even in the middle of a batch. Each batch is
+    /// therefore read on its own task, so that a slow client holds no part of [`READ_BUDGET`].
     fn into_stream(
         self,
         state: State,
         results: Vec<ResultId>,
     ) -> impl Stream<Item = v1::ReadExceptionsResponse> + Send {
-        let batches =
-            stream::unfold((self, state, results.into_iter()), |(mut reader, state, mut results)| async move {
-                let mut reads = Vec::new();
-                for candidate in reader.next_batch(&state, &mut results).await {
-                    reads.push(Box::pin(reader.segment(&state, candidate)));
-                }
-                let messages = join_all(reads).await;
-                (!messages.is_empty()).then_some((messages, (reader, state, results)))
-            });
+        let read_batch = |(mut reader, state, mut results): (Self, State, std::vec::IntoIter<ResultId>)| async move {
+            let mut reads = Vec::new();
+            for candidate in reader.next_batch(&state, &mut results).await {
+                reads.push(Box::pin(reader.segment(&state, candidate)));
+            }
+            let messages = join_all(reads).await;
+            (!messages.is_empty()).then_some((messages, (reader, state, results)))
+        };
+        let batches = stream::unfold((self, state, results.into_iter()), move |rest| {
+            let mut task = JoinSet::new();
+            task.spawn(read_batch(rest).in_current_span());
+            async move { task.join_all().await.pop().flatten() }
+        });
         batches.flat_map(|messages| stream::iter(messages.into_iter().flatten()))
     }
 
@@ -291,15 +298,17 @@ impl Reader {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
     use scheduling::{AttemptResult, Command, ScanDone, SegmentGrant, Stamp};
     use testbucket::Bucket;
+    use testkit::asynchronous::eventually;
     use types::{CorpusId, Exception, FileOrdinal, RulesetId, SegmentOrdinal};
 
     use super::*;
     use crate::testing::fixtures::{SESSION, state_with};
 
     #[tokio::test]
-    async fn manifests_are_read_concurrently_and_reported_in_order() {
+    async fn manifests_are_read_concurrently_in_order_and_without_waiting_for_the_client() {
         let (mut state, corpus, ruleset) = (state_with(&[("red", 40)]), CorpusId(1), RulesetId(1));
         let results: Vec<_> = (0..40).map(|segment| (corpus, SegmentOrdinal(segment), ruleset)).collect();
         for (index, &(_, segment, _)) in (100..).step_by(2).zip(&results) {
@@ -314,7 +323,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let bucket = Bucket::new(dir.path());
         bucket.expect_concurrent_reads(BATCH_SEGMENTS);
-        let messages: Vec<_> = Reader::new(bucket.store(), false).into_stream(state, results).collect().await;
+        let budget = READ_BUDGET.available_permits();
+        let mut messages = Reader::new(bucket.store(), false).into_stream(state, results).boxed();
+        assert!(messages.next().now_or_never().is_none());
+        let is_released = async || bucket.reads() == BATCH_SEGMENTS && READ_BUDGET.available_permits() == budget;
+        eventually("the batch of a stalled client releases its budget", is_released).await;
+        let messages: Vec<_> = messages.collect().await;
         assert!(messages.iter().all(|message| message.error.contains("is missing")), "{messages:?}");
         let ordinals = messages.into_iter().map(|message| message.segment.unwrap().segment.unwrap().ordinal);
         assert_eq!((ordinals.collect::<Vec<_>>(), bucket.reads()), ((0..40).collect(), 40));

@@ -508,6 +508,44 @@ spec:
                 x-kubernetes-validations:
                 - message: 'endpoint is unencrypted (http://); use https://, or set allowHttp: true'
                   rule: '!has(self.endpoint) || !self.endpoint.startsWith(''http://'') || (has(self.allowHttp) && self.allowHttp)'
+              storageProfiles:
+                description: |-
+                  Storage profiles, which give bucket prefixes their own region, endpoint and credentials, and name the tenants
+                  that may read them. Use the same profiles for all ScanWorkers of an Orchestrator.
+                nullable: true
+                properties:
+                  credentialsSecrets:
+                    description: Secrets that the profiles refer to. Each is mounted at `/etc/dragnet/storage-credentials/NAME`.
+                    items:
+                      description: Reference to an object in the same namespace.
+                      properties:
+                        name:
+                          description: Name of the object.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                      required:
+                      - name
+                      type: object
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  secret:
+                    description: Secret whose `profiles.yaml` key holds the profiles.
+                    properties:
+                      name:
+                        description: Name of the object.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                required:
+                - secret
+                type: object
             type: object
             x-kubernetes-validations:
             - message: each dataset in darkReads must also be listed in datasets

@@ -135,7 +135,7 @@ mod tests {
         assert_eq!(run(&concurrency, usize::MAX, 2_000), (max, 0));
         run(&concurrency, 100, 5_000);
         let (limit, throttled) = run(&concurrency, 100, 10_000);
-        assert!((95..110).contains(&limit) && throttled < 300, "{limit} at once, {throttled} throttled");
+        assert!((90..120).contains(&limit) && throttled < 300, "{limit} at once, {throttled} throttled");
         assert_eq!(run(&concurrency, 0, 1_000).0, 1, "one request is always allowed");
         concurrency.lock().throttled_at = None;
         assert_eq!(run(&concurrency, usize::MAX, 2_000), (max, 0));

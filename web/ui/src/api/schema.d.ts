@@ -769,7 +769,7 @@ export interface paths {
          * List the files that lack a complete result
          * @description Returns files in the order in which they were discovered. For the files that matched, use `list_findings` or group
          *     the findings by file. Clean and pending files cannot be listed, because the cluster only counts them.
-         *     A file may appear on two pages if compaction moves it between the requests.
+         *     If compaction has moved a file of an earlier page, which would list it twice, the request fails with status 409.
          */
         get: operations["list_hunt_files"];
         put?: never;
@@ -1194,6 +1194,11 @@ export interface components {
             segments: number;
             skipped: components["schemas"]["SkippedEntries"];
             url: string;
+            /**
+             * @description The defaults that the cluster could not apply. Present only in the response that adds the corpus, if there are
+             *     any.
+             */
+            warnings?: string[];
         };
         /** @description Whether the files inside archives are scanned, and the limits for each stored file. */
         CorpusArchives: {
@@ -1803,6 +1808,17 @@ export interface components {
             archives: components["schemas"]["HuntArchives"] | null;
             /**
              * Format: int64
+             * @description The number of bytes that those requests returned.
+             */
+            bucket_bytes: number;
+            /**
+             * Format: int64
+             * @description The number of object requests that scans sent to the corpus's bucket. Rulesets that were scanned together share
+             *     the requests equally. 0 for a directory.
+             */
+            bucket_requests: number;
+            /**
+             * Format: int64
              * @description The total size of `files`.
              */
             bytes: number;
@@ -2167,6 +2183,11 @@ export interface components {
                 segments: number;
                 skipped: components["schemas"]["SkippedEntries"];
                 url: string;
+                /**
+                 * @description The defaults that the cluster could not apply. Present only in the response that adds the corpus, if there are
+                 *     any.
+                 */
+                warnings?: string[];
             }[];
             /** @description The `cursor` parameter that requests the next page, or null on the last page. */
             next_cursor: string | null;
@@ -2233,6 +2254,17 @@ export interface components {
         Page_Hunt: {
             items: {
                 archives: components["schemas"]["HuntArchives"] | null;
+                /**
+                 * Format: int64
+                 * @description The number of bytes that those requests returned.
+                 */
+                bucket_bytes: number;
+                /**
+                 * Format: int64
+                 * @description The number of object requests that scans sent to the corpus's bucket. Rulesets that were scanned together share
+                 *     the requests equally. 0 for a directory.
+                 */
+                bucket_requests: number;
                 /**
                  * Format: int64
                  * @description The total size of `files`.
@@ -2686,6 +2718,16 @@ export interface components {
         };
         /** @description The part of a corpus that a test scanned. */
         RuleTestSample: {
+            /**
+             * Format: int64
+             * @description The number of bytes that those requests returned.
+             */
+            bucket_bytes: number;
+            /**
+             * Format: int64
+             * @description The number of object requests that the test sent to the corpus's bucket. 0 for a directory.
+             */
+            bucket_requests: number;
             /** Format: int64 */
             bytes: number;
             corpus: string;
@@ -8226,6 +8268,15 @@ export interface operations {
             };
             /** @description There is no such hunt */
             404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description Compaction has reordered the files; start again without a cursor */
+            409: {
                 headers: {
                     [name: string]: unknown;
                 };

@@ -13,7 +13,7 @@ mod event;
 pub use event::{Event, Exit, ScannedFile};
 pub use supervision::{ExitCause, Limits, RetryDecision};
 
-use std::{collections::VecDeque, fs::File, mem, sync::Arc, time::Duration};
+use std::{collections::VecDeque, fs::File, mem, num::NonZeroU64, sync::Arc, time::Duration};
 
 use supervision::{Action, Event as LifecycleEvent, Lifecycle, retry_decisions};
 use tokio::time::Instant;

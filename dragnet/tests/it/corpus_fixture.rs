@@ -16,12 +16,17 @@ pub(crate) struct CorpusFixture {
 
 impl CorpusFixture {
     pub(crate) fn start() -> Self {
+        Self::start_with(&[])
+    }
+
+    /// Starts the orchestrator with extra flags.
+    pub(crate) fn start_with(flags: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let address = free_address();
         let storage = format!("file://{}/objects", dir.path().display());
         let mut command =
             dragnet(&["orchestrator", "--bootstrap", "--dir", "node", "--listen", &address, "--storage", &storage]);
-        let orchestrator = Process::spawn(command.current_dir(dir.path()));
+        let orchestrator = Process::spawn(command.args(flags).current_dir(dir.path()));
         let fixture = Self { _orchestrator: orchestrator, address, dir };
         fs::create_dir(fixture.path("files")).unwrap();
         fixture

@@ -19,7 +19,8 @@ fn chmod(fixture: &CorpusFixture, name: &str) {
 }
 
 fn with_three_files() -> CorpusFixture {
-    let fixture = CorpusFixture::start();
+    // Disable the scrub. It repairs lost hashes with a rescan, which finds a rewrite without a listing's help.
+    let fixture = CorpusFixture::start_with(&["--verify-objects-per-s", "0"]);
     fixture.write("files/rewritten", "clean!");
     fixture.write("files/chmodded", "needle");
     fixture.write("files/untouched", "clean!");

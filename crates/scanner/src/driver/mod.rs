@@ -15,6 +15,7 @@ pub use supervision::{ExitCause, Limits, RetryDecision};
 
 use std::{collections::VecDeque, fs::File, mem, num::NonZeroU64, sync::Arc, time::Duration};
 
+use rustix::fs::{Advice, fadvise};
 use supervision::{Action, Event as LifecycleEvent, Lifecycle, retry_decisions};
 use tokio::time::Instant;
 use tracing::{debug, warn};
@@ -187,6 +188,11 @@ impl<T> Driver<T> {
             running.last_sent += 1;
             let sequence = running.last_sent;
             self.in_flight.push_back(InFlight { context, sequence, is_isolated, starts_batch: files.is_empty() });
+            // Files that are not in the page cache load in parallel, while the scanner works on earlier ones. The
+            // kernel's own readahead takes over in a large file.
+            if let Some(length) = NonZeroU64::new(size.min(wire::MAX_BYTES_PER_BATCH)) {
+                let _ = fadvise(&*file, 0, Some(length), Advice::WillNeed); // only a hint
+            }
             let owner = wire::owner_of(&file);
             files.push(FileToScan { sequence, size, hash, enrichment, unpack, index_percent, owner, path });
             descriptors.push(file);

@@ -27,6 +27,7 @@ struct Case<'c> {
 }
 
 pub(super) fn measure_cluster(setup: &Setup, results: &mut Results) -> Result<()> {
+    warm_up(setup)?;
     for delay_ms in DELAYS_MS {
         let cluster = setup.start_cluster(&setup.ruleset.rules)?;
         setup.set_delay(delay_ms);
@@ -37,6 +38,14 @@ pub(super) fn measure_cluster(setup: &Setup, results: &mut Results) -> Result<()
         }
     }
     Ok(())
+}
+
+/// Runs the first hunts without timing them. Cold caches would otherwise slow the baseline, which flatters every ratio.
+fn warm_up(setup: &Setup) -> Result<()> {
+    let cluster = setup.start_cluster(&setup.ruleset.rules)?;
+    setup.set_delay(0);
+    let hunt = |workload: &Workload| first_hunt(&cluster, workload.name, &workload.url(), &[], workload.keys.len());
+    setup.workloads.iter().try_for_each(|workload| hunt(workload).map(drop))
 }
 
 pub(super) fn measure_command(setup: &Setup, results: &mut Results) -> Result<()> {

@@ -10,13 +10,16 @@ use std::{
 
 use tokio::time::{Instant, timeout};
 
+use crate::RANGE_BYTES;
+
 /// A request is repeated once it has taken this many times the expected time.
 const SLOW_FACTOR: u32 = 3;
 /// Minimum time before a request is repeated. Shorter delays are usually caused by our own load.
 const MIN_DELAY: Duration = Duration::from_millis(50);
 /// The number of bytes whose transfer takes about as long as the wait for the first byte.
 const BYTES_PER_ROUND_TRIP: u64 = 2 << 20;
-/// One request may be repeated for every `REQUESTS_PER_HEDGE` that have succeeded, which is 2%.
+/// One request may be repeated for every `REQUESTS_PER_HEDGE` that have succeeded, which is 2%. The same holds for
+/// bytes.
 const REQUESTS_PER_HEDGE: u32 = 50;
 /// Maximum number of repetitions that can be saved up.
 const MAX_BURST: u32 = 20;
@@ -33,6 +36,8 @@ struct State {
     round_trip: Option<Duration>,
     /// The number of successful requests that have not yet paid for a repetition.
     credit: u32,
+    /// The same in bytes, because the largest requests are the most likely to look slow on a busy machine.
+    byte_credit: u64,
 }
 
 impl Hedger {
@@ -48,28 +53,32 @@ impl Hedger {
         let (started, mut first) = (Instant::now(), pin!(request()));
         match timeout(expected.saturating_mul(SLOW_FACTOR).max(MIN_DELAY), &mut first).await {
             Ok(result) => result?,
-            Err(_) if may_repeat() && self.spend() => tokio::select! {
+            Err(_) if may_repeat() && self.spend(bytes) => tokio::select! {
                 result = first => result?,
                 result = Box::pin(request()) => result?,
             },
             Err(_) => first.await?,
         }
-        self.record(started.elapsed() / round_trips);
+        self.record(bytes, started.elapsed() / round_trips);
         Ok(())
     }
 
-    fn spend(&self) -> bool {
+    fn spend(&self, bytes: u64) -> bool {
         let mut state = self.lock();
-        state.credit.checked_sub(REQUESTS_PER_HEDGE).map(|credit| state.credit = credit).is_some()
+        let byte_cost = bytes.saturating_mul(REQUESTS_PER_HEDGE.into());
+        let left = state.credit.checked_sub(REQUESTS_PER_HEDGE).zip(state.byte_credit.checked_sub(byte_cost));
+        left.map(|left| (state.credit, state.byte_credit) = left).is_some()
     }
 
-    fn record(&self, sample: Duration) {
+    fn record(&self, bytes: u64, sample: Duration) {
         let mut state = self.lock();
         let average = state.round_trip.unwrap_or(sample);
         // One stalled request must not hide the next.
         let sample = sample.min(MIN_DELAY.max(average * SLOW_FACTOR));
         state.round_trip = Some((average * (AVERAGE_OVER - 1) + sample) / AVERAGE_OVER);
         state.credit = (state.credit + 1).min(MAX_BURST * REQUESTS_PER_HEDGE);
+        let max_bytes = RANGE_BYTES * u64::from(MAX_BURST * REQUESTS_PER_HEDGE);
+        state.byte_credit = state.byte_credit.saturating_add(bytes).min(max_bytes);
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -112,6 +121,7 @@ mod tests {
         for _ in 0..2 * REQUESTS_PER_HEDGE {
             hedger.run(1, || panic!("the request is not slow"), || async { Ok::<_, ()>(()) }).await.unwrap();
         }
+        assert!(!hedger.spend(3), "100 bytes pay for 2");
         assert_eq!(stalled(&hedger, false).await, 1);
         for expected in [2, 2, 1] {
             assert_eq!(stalled(&hedger, true).await, expected);

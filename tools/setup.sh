@@ -208,7 +208,7 @@ install_python_tools() { # NAME REQUIREMENTS DESCRIPTION
     at_least "$found" 3.11 || fail "Python 3.11 or newer is needed by the checks, this is $found"
     say "installing $3"
     python3 -m venv --clear "$venv" &&
-        "$venv/bin/pip" install --quiet --disable-pip-version-check --no-deps --requirement "$requirements" ||
+        "$venv/bin/pip" install --quiet --disable-pip-version-check --no-compile --no-deps --requirement "$requirements" ||
         fail "pip could not install $requirements"
     cp "$requirements" "$venv/requirements.txt"
 }
@@ -265,22 +265,41 @@ nextest=(nextest cargo-nextest=0.9.132)
 if [ "$for" = test ] && have micromamba; then
     install_conda "${nextest[@]}" || say "continuing without cargo-nextest"
 fi
-if [ "$for" = check ] || [ "$for" = everything ]; then
+# The package managers run side by side, because each uses one core and often waits for the network.
+install_with_conda() {
     install_conda check cargo-deny=0.19.0 actionlint=1.7.12
+    [ "$for" = everything ] || return 0
+    install_conda "${nextest[@]}"
+    install_conda cluster kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0 etcd=3.4.16 coredns=1.8.4
+}
+install_with_npm() {
     install_buf
     install_ui_tools
+    [ "$for" != everything ] || install_ecs
+}
+install_with_pip() {
     install_python_tools python examples/spark/tests/requirements.txt "PySpark and the Python linters, which take about 600 MB"
-fi
-if [ "$for" = everything ]; then
+    [ "$for" = everything ] || return 0
     install_python_tools schemathesis web/tests/schemathesis/requirements.txt schemathesis
     install_python_tools validators crates/formats/tests/validators/requirements.txt "the validators of output formats"
     install_python_tools moto dragnet/tests/moto/requirements.txt "moto, a mock of S3 and SQS"
-    install_ecs
+}
+installers=()
+if [ "$for" = check ] || [ "$for" = everything ]; then
+    mkdir -p "$tools"
+    installers+=(install_with_conda install_with_npm install_with_pip)
+fi
+if [ "$for" = everything ]; then
     check_java
     check_go
-    install_go_programs
-    install_conda "${nextest[@]}"
-    install_conda cluster kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0 etcd=3.4.16 coredns=1.8.4
+    installers+=(install_go_programs)
     [ "$(command -v promtool)" = "$tools/promtool" ] || ln -sf "$(command -v promtool)" "$tools/promtool"
 fi
+pids=() installed=true
+for installer in "${installers[@]}"; do
+    "$installer" &
+    pids+=($!)
+done
+for pid in "${pids[@]}"; do wait "$pid" || installed=false; done
+$installed || fail "some tools could not be installed: see above"
 say "everything needed is here"

@@ -7,9 +7,14 @@ use crate::process::cargo;
 /// Default numbers of generated test cases. The values are copied from the prefilter's tests.
 const SEEDS: u64 = 240;
 const FILES: u64 = 4_000;
+const GUIDE_SEEDS: u64 = 40;
 
 pub(crate) fn run(times: u64) -> Result<()> {
-    let test = ["test", "--workspace", "--test", "it", "--", "--nocapture", "preconditions::", "forms::"];
+    let test = ["test", "--workspace", "--test", "it", "--", "--nocapture", "preconditions::", "forms::", "guided::"];
     let more = |usual: u64| usual.saturating_mul(times).to_string();
-    cargo(&test).with_env("DRAGNET_NEED_SEEDS", &more(SEEDS)).with_env("DRAGNET_FORM_FILES", &more(FILES)).run()
+    cargo(&test)
+        .with_env("DRAGNET_NEED_SEEDS", &more(SEEDS))
+        .with_env("DRAGNET_FORM_FILES", &more(FILES))
+        .with_env("DRAGNET_GUIDE_SEEDS", &more(GUIDE_SEEDS))
+        .run()
 }

@@ -157,7 +157,7 @@ fn xor_patterns(parts: &[Part<'_>]) -> XorPatterns {
     patterns.collect()
 }
 
-fn namespace(part: usize, source: &RulesetSource) -> String {
+pub(crate) fn namespace(part: usize, source: &RulesetSource) -> String {
     format!("{part}:{}", source.namespace)
 }
 

@@ -1,20 +1,24 @@
 //! Holds the full program, which contains all units, and decides when to compile it.
 //!
-//! Compilation is deferred because 10,000 rules take about 1 s, which is longer than many scans. The full program is
-//! used only for self-checks of the prefilter, and for files on which many units pass the prefilter.
+//! Compilation is deferred because 10,000 rules take about 1 s, which is longer than many scans. With the prefilter, the
+//! full program is used only for self-checks.
 
-use std::{
-    cell::{Cell, OnceCell},
-    time::Duration,
-};
+use std::{cell::OnceCell, time::Duration};
 
 use crate::Compiled;
 
 /// Typical time to compile 1 KiB of rule text.
 const COMPILE_TIME_PER_KIB: Duration = Duration::from_micros(150);
+/// Typical time to compile a program without rules.
+const FIXED_COMPILE_TIME: Duration = Duration::from_millis(1);
 /// Safety margin for slow or busy machines. The estimated compile time is multiplied by this factor before it is
 /// compared with a timeout.
 const SAFETY_FACTOR: u32 = 4;
+
+/// Estimates the time to compile `bytes` of rule text.
+pub(crate) fn compile_time(bytes: usize) -> Duration {
+    FIXED_COMPILE_TIME + COMPILE_TIME_PER_KIB * u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX)
+}
 
 #[derive(Debug)]
 pub(crate) struct FullProgram {
@@ -22,15 +26,12 @@ pub(crate) struct FullProgram {
     /// failed.
     compiled: OnceCell<Option<Compiled>>,
     estimated_compile_time: Duration,
-    /// Total time spent scanning with fallback programs because the full program was not compiled yet.
-    missed: Cell<Duration>,
 }
 
 impl FullProgram {
     /// Creates an uncompiled program for `source_bytes` of rule text.
     pub(crate) fn new(source_bytes: usize) -> Self {
-        let kib = u32::try_from(source_bytes.div_ceil(1024)).unwrap_or(u32::MAX);
-        Self { compiled: OnceCell::new(), estimated_compile_time: COMPILE_TIME_PER_KIB * kib, missed: Cell::default() }
+        Self { compiled: OnceCell::new(), estimated_compile_time: compile_time(source_bytes) }
     }
 
     pub(crate) fn get(&self) -> Option<&Compiled> {
@@ -51,18 +52,6 @@ impl FullProgram {
     pub(crate) fn compiles_within(&self, timeout: Duration) -> bool {
         self.remaining_cost() * SAFETY_FACTOR <= timeout
     }
-
-    /// Records the duration of a scan that had to use a fallback because the full program was not compiled yet. The
-    /// total determines when compiling pays off.
-    pub(crate) fn record_miss(&self, time: Duration) {
-        self.missed.set(self.missed.get() + time);
-    }
-
-    /// Returns whether the full program should be compiled now. Compiling pays off once the fallback scans have taken
-    /// longer than the estimated compile time.
-    pub(crate) fn pays_off(&self) -> bool {
-        self.compiled.get().is_none() && self.missed.get() > self.estimated_compile_time
-    }
 }
 
 #[cfg(test)]
@@ -70,17 +59,6 @@ mod tests {
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
-
-    #[test]
-    fn pays_off_once_misses_cost_more_than_compiling() {
-        let full = FullProgram::new(10 << 20);
-        full.record_miss(SECOND);
-        assert!(!full.pays_off());
-        full.record_miss(SECOND);
-        assert!(full.pays_off());
-        full.compile_once(|| None);
-        assert!(!full.pays_off(), "a failure is not retried");
-    }
 
     #[test]
     fn does_not_compile_close_to_a_timeout() {

@@ -1,13 +1,15 @@
-//! Saves compile time by combining rule units into groups that share one program.
+//! Decides which units share a compiled program.
 //!
-//! Compiling a group takes only slightly longer than compiling one unit. Units that pass the prefilter together often
-//! do so again, so the ungrouped units that pass for one file become a new group.
+//! A guided scan evaluates only the wanted units of a program, so the others cost almost nothing. The units that a file
+//! is the first to need are compiled together. Each program adds a fixed cost per file, such as parsing PE headers, so
+//! programs that often run together are merged once that cost exceeds the time to compile them again.
 
-use std::{cell::RefCell, collections::HashMap, rc::Rc};
+use std::{cell::RefCell, collections::HashMap, rc::Rc, time::Duration};
 
-/// Number of times that a unit may cause unneeded units of its group to run. After that, it leaves the group and gets
-/// its own program.
-const MAX_WASTED_RUNS: u32 = 4;
+use crate::full_program::compile_time;
+
+/// Maximum size of the rule text of a merged program. It limits the pause for compiling to a fraction of a second.
+const MAX_MERGED_BYTES: usize = 1 << 20;
 
 /// Units that run in one program.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -24,83 +26,147 @@ impl Group {
     }
 }
 
-/// The group of each unit.
-#[derive(Debug, Default)]
-pub(crate) struct Groups(RefCell<HashMap<usize, Member>>);
+/// The work that a program does for every file, whichever of its units are wanted. Only equal classes share a program.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub(crate) struct Class {
+    /// Whether a module parses the file.
+    pub(crate) parses: bool,
+    /// Whether the variable `md5` is computed.
+    pub(crate) hashes: bool,
+}
 
-#[derive(Debug)]
-struct Member {
-    /// All units in this unit's group, in ascending order. Includes the unit itself.
-    group: Rc<[usize]>,
-    wasted_runs: u32,
+/// The program that a unit belongs to.
+#[derive(Clone, Debug)]
+struct Membership {
+    units: Rc<[usize]>,
+    /// `None` if the program must not be merged.
+    class: Option<Class>,
+    /// Size of the program's rule text.
+    bytes: usize,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Groups {
+    members: RefCell<HashMap<usize, Membership>>,
+    /// The time that merging would have saved, since the last merge in each class.
+    overhead: RefCell<HashMap<Class, Duration>>,
 }
 
 impl Groups {
-    /// Chooses the groups to run so that they cover `units`, which must be sorted. Groups can overlap, so each unit is
-    /// `wanted` in only one of them, which reports its hits.
-    pub(crate) fn assign(&self, units: &[usize]) -> Vec<Group> {
-        let mut members = self.0.borrow_mut();
-        let (known, new): (Vec<_>, Vec<_>) = units.iter().copied().partition(|unit| members.contains_key(unit));
-        let new: Rc<[usize]> = new.into();
-        members.extend(new.iter().map(|unit| (*unit, Member { group: Rc::clone(&new), wasted_runs: 0 })));
-        let mut groups: Vec<Group> = Vec::new();
-        for unit in known {
-            let Some(member) = members.get_mut(&unit) else { continue };
-            if member.group.iter().any(|other| units.binary_search(other).is_err()) {
-                member.wasted_runs += 1;
-                if member.wasted_runs > MAX_WASTED_RUNS {
-                    *member = Member::singleton(unit);
-                }
-            }
-            match groups.iter_mut().find(|group| group.units == member.group) {
-                Some(group) => group.wanted.push(unit),
-                None => groups.push(Group { units: Rc::clone(&member.group), wanted: vec![unit] }),
-            }
+    /// Returns groups that cover `units`, which must be sorted. `describe` returns a unit's class and size in bytes.
+    pub(crate) fn assign(&self, units: &[usize], describe: impl Fn(usize) -> (Class, usize)) -> Vec<Group> {
+        let mut members = self.members.borrow_mut();
+        let new = units.iter().filter(|unit| !members.contains_key(unit));
+        let mut new: Vec<_> = new.map(|unit| (describe(*unit), *unit)).collect();
+        new.sort_by_key(|((class, _), _)| *class);
+        for new in new.chunk_by(|((one, _), _), ((other, _), _)| one == other) {
+            let ((class, _), _) = new[0];
+            let (units, bytes) = (new.iter().map(|(_, unit)| *unit), new.iter().map(|((_, bytes), _)| bytes).sum());
+            join(&mut members, Membership { units: units.collect(), class: Some(class), bytes });
         }
-        if !new.is_empty() {
-            groups.push(Group::new(&new));
+        let mut groups: Vec<Group> = Vec::new();
+        for unit in units {
+            let program = &members[unit].units;
+            match groups.iter_mut().find(|group| Rc::ptr_eq(&group.units, program)) {
+                Some(group) => group.wanted.push(*unit),
+                None => groups.push(Group { units: Rc::clone(program), wanted: vec![*unit] }),
+            }
         }
         groups
     }
 
-    /// Moves each unit in `units` into its own group. Called after one of them fails on a file. A later failure of that
-    /// unit then cannot affect the others.
-    pub(crate) fn split(&self, units: &[usize]) {
-        let mut members = self.0.borrow_mut();
-        for unit in units {
-            if let Some(member) = members.get_mut(unit) {
-                *member = Member::singleton(*unit);
+    /// Records how long each group took for one file, with each group given by one of its wanted units. Merges groups
+    /// if that pays off.
+    pub(crate) fn record(&self, times: &[(usize, Duration)]) {
+        let mut members = self.members.borrow_mut();
+        let program = |(unit, time): &(usize, Duration)| Some((members.get(unit)?.clone(), *time));
+        let mut programs: Vec<_> = times.iter().filter_map(program).collect();
+        programs.sort_by_key(|(program, _)| (program.class, program.bytes));
+        for programs in programs.chunk_by(|(one, _), (other, _)| one.class == other.class) {
+            let mut bytes = 0;
+            let fits = |(program, _): &&(Membership, Duration)| {
+                let fits = bytes + program.bytes <= MAX_MERGED_BYTES;
+                bytes += if fits { program.bytes } else { 0 };
+                fits
+            };
+            let programs = &programs[..programs.iter().take_while(fits).count()];
+            let [(Membership { class: Some(class), .. }, _), _, ..] = programs else { continue };
+            // The shortest run is an estimate of the fixed cost.
+            let fixed = programs.iter().map(|(_, time)| *time).min().unwrap_or_default();
+            let mut overhead = self.overhead.borrow_mut();
+            let overhead = overhead.entry(*class).or_default();
+            *overhead += fixed * u32::try_from(programs.len() - 1).unwrap_or(0);
+            if *overhead > compile_time(bytes) {
+                *overhead = Duration::ZERO;
+                let mut units: Vec<_> = programs.iter().flat_map(|(it, _)| current(&members, &it.units)).collect();
+                units.sort_unstable();
+                join(&mut members, Membership { units: units.into(), class: Some(*class), bytes });
             }
+        }
+    }
+
+    /// Gives a unit its own program for good. Called after it fails, so that it cannot fail a whole group again.
+    pub(crate) fn isolate(&self, unit: usize) {
+        join(&mut self.members.borrow_mut(), Membership { units: [unit].into(), class: None, bytes: 0 });
+    }
+
+    /// Forgets a group that failed to compile. Its units get new groups when they are next needed.
+    pub(crate) fn dissolve(&self, group: &Group) {
+        let mut members = self.members.borrow_mut();
+        for unit in current(&members, &group.units) {
+            members.remove(&unit);
         }
     }
 }
 
-impl Member {
-    fn singleton(unit: usize) -> Self {
-        Self { group: [unit].into(), wasted_runs: 0 }
-    }
+fn join(members: &mut HashMap<usize, Membership>, program: Membership) {
+    members.extend(program.units.iter().map(|unit| (*unit, program.clone())));
+}
+
+/// Returns the units of a program that have not moved to another.
+fn current(members: &HashMap<usize, Membership>, program: &Rc<[usize]>) -> Vec<usize> {
+    let is_member = |unit: &usize| members.get(unit).is_some_and(|member| Rc::ptr_eq(&member.units, program));
+    program.iter().copied().filter(is_member).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    /// Assigns units of `bytes` bytes each, of which those from 100 parse the file. Returns each group's two lists.
+    fn assign(groups: &Groups, units: &[usize], bytes: usize) -> Vec<(Vec<usize>, Vec<usize>)> {
+        let assigned = groups.assign(units, |unit| (Class { parses: unit >= 100, hashes: false }, bytes));
+        assigned.into_iter().map(|Group { units, wanted }| (units.to_vec(), wanted)).collect()
+    }
+
     #[test]
-    fn unit_leaves_its_group_after_repeated_wasted_runs() {
+    fn new_units_of_one_class_share_a_program() {
         let groups = Groups::default();
-        let of = |units: &[usize]| {
-            let of = groups.assign(units).into_iter();
-            of.map(|Group { units, wanted }| (units.to_vec(), wanted)).collect::<Vec<_>>()
-        };
-        let all = vec![3, 5, 9];
-        assert_eq!(of(&all), [(all.clone(), all.clone())]);
-        assert_eq!(of(&[4, 5, 9]), [(all.clone(), vec![5, 9]), (vec![4], vec![4])]);
-        for _ in 1..MAX_WASTED_RUNS {
-            assert_eq!(of(&[5]), [(all.clone(), vec![5])]);
+        assert_eq!(assign(&groups, &[3, 5, 100], 1), [(vec![3, 5], vec![3, 5]), (vec![100], vec![100])]);
+        assert_eq!(assign(&groups, &[4, 5], 1), [(vec![4], vec![4]), (vec![3, 5], vec![5])]);
+    }
+
+    #[test]
+    fn programs_merge_once_their_overhead_exceeds_the_compile_time() {
+        let groups = Groups::default();
+        for units in [&[1, 2][..], &[3], &[100]] {
+            assign(&groups, units, 1 << 10);
         }
-        assert_eq!(of(&[5]), [(vec![5], vec![5])]);
-        assert_eq!(of(&all), [(all.clone(), vec![3, 9]), (vec![5], vec![5])], "each is wanted once");
-        groups.split(&all);
-        assert_eq!(of(&[3, 9]), [(vec![3], vec![3]), (vec![9], vec![9])]);
+        groups.isolate(2);
+        let time = compile_time(3 << 10);
+        for programs in [4, 3] {
+            groups.record(&[(1, time), (2, time), (3, 10 * time), (100, time)]);
+            assert_eq!(assign(&groups, &[1, 2, 3, 100], 0).len(), programs);
+        }
+        assert_eq!(assign(&groups, &[3], 0), [(vec![1, 3], vec![3])]);
+    }
+
+    #[test]
+    fn large_programs_do_not_merge() {
+        let groups = Groups::default();
+        assign(&groups, &[1], MAX_MERGED_BYTES);
+        assign(&groups, &[2], 1);
+        groups.record(&[(1, Duration::from_secs(100)), (2, Duration::from_secs(100))]);
+        assert_eq!(assign(&groups, &[1, 2], 0).len(), 2);
     }
 }

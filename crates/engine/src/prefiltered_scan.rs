@@ -1,20 +1,17 @@
 //! Scans each file with the units that pass the prefilter.
 
-use std::{fs::File, rc::Rc, time::Duration};
+use std::{fs::File, time::Duration};
 
-use prefilter::{Prefilter, Search};
+use prefilter::{Locator, Prefilter, Search};
 use types::FileKind;
 
 use crate::{
-    FalseNegative, FileVars, Hit, PrefilterMode, Program, Reporting, RuleFailure, ScanError, Scanner, UnitCost, bytes,
-    cost::Costs, deadline::Deadline, groups::Group, scan::Hits,
+    FalseNegative, FileVars, Hit, Program, Reporting, RuleFailure, ScanError, Scanner, UnitCost, bytes,
+    confirm::{Confirmation, split_failed},
+    cost::Costs,
+    deadline::Deadline,
+    scan::Hits,
 };
-
-/// File size from which all units that pass the prefilter are compiled into one program, so that the file is scanned
-/// only once.
-///
-/// Each additional scan would take at least 1 ms per MiB, even with a small program.
-const LARGE_FILE_BYTES: usize = 1 << 20;
 
 /// Scans files sequentially with one program and its prefilter.
 #[derive(Debug)]
@@ -22,6 +19,8 @@ pub struct ProgramScanner<'p> {
     program: &'p Program,
     reporting: Reporting,
     search: Option<Search<'p>>,
+    /// Created on first use, because most files have no candidates.
+    locator: Option<Locator>,
     /// Scanner for the full program, created on first use.
     full: Option<Scanner<'p>>,
     candidates: Vec<usize>,
@@ -39,6 +38,7 @@ impl<'p> ProgramScanner<'p> {
             program,
             reporting: Reporting::default(),
             search,
+            locator: None,
             full: None,
             candidates: Vec::new(),
             false_negatives: Vec::new(),
@@ -135,9 +135,7 @@ impl<'p> ProgramScanner<'p> {
         let self_check = self_check && self.rule_failures.is_empty();
         // Compile only if it fits in this file's remaining time, so that compiling cannot cause a timeout or look like
         // a hang.
-        if (self_check || program.full.pays_off())
-            && deadline.remaining().is_ok_and(|remaining| program.full.compiles_within(remaining))
-        {
+        if self_check && deadline.remaining().is_ok_and(|remaining| program.full.compiles_within(remaining)) {
             program.compile_full();
         }
         if self_check {
@@ -152,152 +150,36 @@ impl<'p> ProgramScanner<'p> {
     }
 
     fn scan_prefiltered(&mut self, bytes: &[u8], vars: &FileVars, deadline: Deadline) -> Result<Vec<Hit>, ScanError> {
-        let program = self.program;
-        let kind = FileKind::detect(bytes);
         self.candidates.clear();
-        let (Some(search), Some(prefilter)) = (&mut self.search, &program.prefilter) else {
-            let all: Vec<usize> = (0..program.units()).collect();
-            return self.scan_full_or_split(&all, bytes, vars, deadline);
+        let Self { program, reporting, search, locator, candidates, rule_failures, costs, .. } = self;
+        let (Some(search), Some(prefilter)) = (search, &program.prefilter) else {
+            return self.scan_full_or_split(bytes, vars, deadline);
         };
-        if prefilter.small_set(kind).is_some_and(|fast| !fast.may_match(bytes)) {
+        if prefilter.small_set(FileKind::detect(bytes)).is_none_or(|fast| fast.may_match(bytes)) {
+            search.candidates(bytes, vars.texts(), candidates);
+        }
+        if candidates.is_empty() {
             return Ok(Vec::new());
         }
-        search.candidates(bytes, vars.texts(), &mut self.candidates);
-        let candidates = std::mem::take(&mut self.candidates);
-        let found = self.scan_candidates(kind, &candidates, bytes, vars, deadline);
-        self.candidates = candidates;
-        found
+        let mut confirmation =
+            Confirmation { program, reporting: *reporting, costs, rule_failures, bytes, vars, deadline };
+        let runs = confirmation.plan(candidates, locator.get_or_insert_default())?;
+        confirmation.run(runs)
     }
 
-    fn scan_candidates(
-        &mut self,
-        kind: FileKind,
-        candidates: &[usize],
-        bytes: &[u8],
-        vars: &FileVars,
-        deadline: Deadline,
-    ) -> Result<Vec<Hit>, ScanError> {
-        let program = self.program;
-        if bytes.len() >= LARGE_FILE_BYTES && candidates.len() * 2 < program.units() {
-            return self.scan_groups(vec![Group::new(candidates)], candidates, bytes, vars, deadline);
-        }
-        let hot = match program.mode {
-            // The hot set also runs units that are not candidates, which would hide false negatives.
-            PrefilterMode::Strict => Rc::default(),
-            PrefilterMode::Paced | PrefilterMode::On { .. } | PrefilterMode::Off => {
-                program.hot[kind as usize].record(candidates, program.units())
-            }
-        };
-        let cold: Vec<_> = candidates.iter().copied().filter(|unit| hot.binary_search(unit).is_err()).collect();
-        if program.prefers_full_program(cold.len()) {
-            if program.full.get().is_some() {
-                return self.scan_full_or_split(candidates, bytes, vars, deadline);
-            }
-            let started = Costs::start();
-            let found = self.scan_groups(vec![Group::new(candidates)], candidates, bytes, vars, deadline);
-            program.full.record_miss(started.elapsed());
-            return found;
-        }
-        let mut groups = match program.mode {
-            PrefilterMode::Strict => cold.chunks(1).map(Group::new).collect(),
-            PrefilterMode::Paced | PrefilterMode::On { .. } | PrefilterMode::Off => program.groups.assign(&cold),
-        };
-        if cold.len() < candidates.len() {
-            groups.insert(0, Group::new(&hot));
-        }
-        self.scan_groups(groups, candidates, bytes, vars, deadline)
-    }
-
-    /// Scans with the program that contains all units. If the scan fails, retries the candidate units in smaller groups
-    /// to isolate the failing unit.
-    fn scan_full_or_split(
-        &mut self,
-        candidates: &[usize],
-        bytes: &[u8],
-        vars: &FileVars,
-        deadline: Deadline,
-    ) -> Result<Vec<Hit>, ScanError> {
+    /// Scans with the program that contains all units. If the scan fails, retries in smaller groups to isolate the
+    /// failing unit.
+    fn scan_full_or_split(&mut self, bytes: &[u8], vars: &FileVars, deadline: Deadline) -> Result<Vec<Hit>, ScanError> {
         let for_all = if self.program.units() == 1 { deadline } else { deadline.half()? };
-        let started = Costs::start();
-        let result = self.scan_full(bytes, vars, for_all);
-        if self.program.prefilter.is_some() {
-            self.costs.add(candidates, started);
-        }
-        match result {
-            Ok(_) | Err(ScanError::Unreadable) => result,
+        match self.scan_full(bytes, vars, for_all) {
+            result @ (Ok(_) | Err(ScanError::Unreadable)) => result,
             Err(error) => {
                 deadline.remaining()?;
-                self.scan_groups(split_failed(candidates, &error).collect(), candidates, bytes, vars, deadline)
+                let Self { program, reporting, rule_failures, costs, .. } = self;
+                let runs = split_failed(&(0..program.units()).collect::<Vec<_>>(), &error).collect();
+                Confirmation { program, reporting: *reporting, costs, rule_failures, bytes, vars, deadline }.run(runs)
             }
         }
-    }
-
-    /// Scans the file once for each group of units, using that group's program.
-    fn scan_groups(
-        &mut self,
-        groups: Vec<Group>,
-        candidates: &[usize],
-        bytes: &[u8],
-        vars: &FileVars,
-        deadline: Deadline,
-    ) -> Result<Vec<Hit>, ScanError> {
-        let mut hits = Hits::new(self.reporting);
-        let mut todo: Vec<_> = groups.into_iter().rev().collect();
-        while let Some(mut group) = todo.pop() {
-            if group.units.is_empty() {
-                continue;
-            }
-            let is_last = group.units.len() == 1 && todo.is_empty();
-            match (self.scan_group(&group, bytes, vars, deadline, is_last, &mut hits), &group.units[..]) {
-                (Ok(()), _) => {}
-                (Err(ScanError::Unreadable), _) => return Err(ScanError::Unreadable),
-                (Err(error), [unit]) => self.rule_failures.push(self.program.rule_failure(*unit, error)),
-                // Split the group to isolate the failing unit and get results for the others.
-                (Err(error), units) => {
-                    self.program.groups.split(units);
-                    group.wanted.retain(|unit| candidates.binary_search(unit).is_ok());
-                    todo.extend(split_failed(&group.wanted, &error).rev());
-                }
-            }
-        }
-        Ok(hits.into_sorted())
-    }
-
-    /// Scans with one group of units and appends the hits to `hits`.
-    ///
-    /// The scan gets half of the time left until `deadline`, so that a slow unit leaves time for the others. Set
-    /// `is_last` for the last remaining unit to give it all the time.
-    ///
-    /// A failed scan appends nothing, with one exception: a single unit keeps its hits if it failed because a pattern
-    /// exceeded libyara's match limit.
-    fn scan_group(
-        &self,
-        Group { units, wanted }: &Group,
-        bytes: &[u8],
-        vars: &FileVars,
-        deadline: Deadline,
-        is_last: bool,
-        hits: &mut Hits,
-    ) -> Result<(), ScanError> {
-        deadline.remaining()?;
-        let compiled = self.program.program_for(units)?;
-        let owns = |rule: &yara::Rule<'_>| self.program.owns(wanted, rule);
-        let before = hits.len();
-        let mut scanner = compiled.scanner()?.reporting(self.reporting);
-        let deadline = if is_last { deadline } else { deadline.half()? };
-        let started = Costs::start();
-        let scanned = scanner.scan_into(bytes, vars, deadline, hits, owns);
-        self.costs.add(wanted, started);
-        // libyara disables a pattern that has too many matches. That is not a failure if the group has only one rule
-        // and the rule matched anyway.
-        let matches = (hits.len() > before) != self.reporting.unmatched;
-        let has_disabled_pattern = hits.take_disabled_pattern() && !(matches && self.program.is_one_rule(units));
-        // A single unit cannot be split further, so keep its hits.
-        let keep_hits = scanned.is_ok() && (!has_disabled_pattern || (units.len() == 1 && !self.reporting.unmatched));
-        if !keep_hits {
-            hits.truncate(before);
-        }
-        if has_disabled_pattern { scanned.and(Err(ScanError::TooManyMatches)) } else { scanned }
     }
 
     fn scan_full(&mut self, bytes: &[u8], vars: &FileVars, deadline: Deadline) -> Result<Vec<Hit>, ScanError> {
@@ -309,16 +191,10 @@ impl<'p> ProgramScanner<'p> {
             }
         };
         let mut hits = Hits::new(self.reporting);
-        scanner.scan_into(bytes, vars, deadline, &mut hits, |_| true)?;
+        scanner.scan_into(bytes, vars, None, deadline, &mut hits, |_| true)?;
         if hits.take_disabled_pattern() {
             return Err(ScanError::TooManyMatches);
         }
         Ok(hits.into_sorted())
     }
-}
-
-/// Splits a failed group of units to isolate the unit that caused the failure. Normally returns two halves. After a
-/// timeout, returns one group per unit, because bisecting would wait for another timeout at every step.
-fn split_failed(units: &[usize], error: &ScanError) -> impl DoubleEndedIterator<Item = Group> {
-    units.chunks(if *error == ScanError::TimedOut { 1 } else { units.len().div_ceil(2).max(1) }).map(Group::new)
 }

@@ -1,37 +1,31 @@
 //! Combines the prefilter with libyara, so that only the units that may match a file are run.
 //!
 //! ```text
-//! file ──prefilter──► no candidates: nothing to report
-//!                     a few: small programs compiled on demand, and one for the hot units
-//!                     many: the full program; until it is compiled, one program with all the candidates
+//! file ──prefilter──► candidates ──guide──► places where their patterns may match ──libyara──► hits
 //! ```
+//!
+//! Units are compiled when a file first needs them.
 
-use std::{collections::BTreeSet, rc::Rc, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, rc::Rc, sync::Arc, time::Duration};
 
 use prefilter::Prefilter;
 use rules::{Unit, Units};
-use types::{Digest, FileKind, RulesetSource};
+use types::{Digest, RulesetSource};
 
 use crate::{
     CompileFailure, Compiled, Hit, Part, ProgramScanner, ScanError, UnitCost,
     check::keep_freed_memory,
-    compile::{SerializedProgram, compile},
+    compile::{SerializedProgram, compile, namespace},
     cost::Usage,
+    externals::{MD5, with_aliases},
     full_program::FullProgram,
-    groups::Groups,
-    hot_units::HotUnits,
-    program_cache::UnitProgramCache,
+    groups::{Class, Groups},
+    program_cache::{Loaded, UnitProgramCache},
     self_check::SelfCheck,
 };
 
-/// Threshold for switching from small programs to the full program, if it is already compiled. The full program is
-/// faster when more than this many units pass the prefilter for a file.
-///
-/// Hot units, which pass for many files and share one program, are not counted.
-const MAX_CANDIDATES: usize = 16;
-/// Like `MAX_CANDIDATES`, but relative to the total number of units: the full program is faster when more than 1 in
-/// this many units pass the prefilter.
-const FULL_SCAN_RATIO: usize = 4;
+/// The modules that parse a file when they are imported.
+const PARSING_MODULES: [&str; 5] = ["pe", "elf", "dotnet", "macho", "dex"];
 
 /// The units of one ruleset.
 #[derive(Clone, Debug)]
@@ -52,11 +46,11 @@ pub enum PrefilterMode {
     On { check_every: u32 },
     /// Scan every file with all units.
     Off,
-    /// For tests: never fall back to the full program, which would hide prefilter false negatives.
+    /// For tests: use the prefilter without self-checks, which would hide its false negatives.
     Strict,
 }
 
-/// A prefilter false negative: the prefilter skipped a unit although the unit matches the file.
+/// A unit whose result differed with and without the prefilter. For example, it was skipped although it matches.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FalseNegative {
     pub part: usize,
@@ -81,13 +75,10 @@ pub struct Program {
     /// The location of each unit as (ruleset index, index within that ruleset), indexed by the program-wide unit
     /// number.
     unit_indexes: Vec<(usize, usize)>,
-    pub(crate) mode: PrefilterMode,
     pub(crate) prefilter: Option<Prefilter>,
     pub(crate) full: FullProgram,
     cache: UnitProgramCache,
     pub(crate) groups: Groups,
-    /// The units that often pass the prefilter, for each [`FileKind`].
-    pub(crate) hot: [HotUnits; FileKind::ALL.len()],
     pub(crate) self_check: SelfCheck,
 }
 
@@ -122,9 +113,9 @@ impl Program {
         let numbered = parts.iter().enumerate();
         let unit_indexes =
             numbered.flat_map(|(part, entry)| (0..entry.units.len()).map(move |unit| (part, unit))).collect();
-        let (cache, groups, hot) = (UnitProgramCache::default(), Groups::default(), Default::default());
+        let (cache, groups) = (UnitProgramCache::default(), Groups::default());
         let full = FullProgram::new(parts.iter().map(|part| part.units.bytes()).sum());
-        Self { parts, unit_indexes, mode, prefilter, full, cache, groups, hot, self_check: SelfCheck::new(mode) }
+        Self { parts, unit_indexes, prefilter, full, cache, groups, self_check: SelfCheck::new(mode) }
     }
 
     /// Compiles the full program in advance if compiling it on demand might make a scan time out. `timeout` is the time
@@ -157,7 +148,7 @@ impl Program {
     }
 
     /// Returns the program for a few units, compiling it on a cache miss.
-    pub(crate) fn program_for(&self, units: &[usize]) -> Result<Rc<Compiled>, ScanError> {
+    pub(crate) fn program_for(&self, units: &[usize]) -> Result<Rc<Loaded>, ScanError> {
         let compile = || {
             let texts = self.parts.iter().enumerate().map(|(number, part)| {
                 let of_part = units.iter().map(|unit| self.unit_indexes[*unit]).filter(|(part, _)| *part == number);
@@ -170,10 +161,24 @@ impl Program {
         self.cache.get(units, compile).map_err(|message| ScanError::Engine { message })
     }
 
-    pub(crate) fn prefers_full_program(&self, candidates: usize) -> bool {
-        let are_many = candidates > MAX_CANDIDATES || candidates > 1 && candidates * FULL_SCAN_RATIO > self.units();
-        let is_compiled = candidates == self.units() && self.full.get().is_some();
-        (are_many || is_compiled) && self.mode != PrefilterMode::Strict
+    /// Returns a unit's text, under the namespace that it has in libyara.
+    pub(crate) fn source_of(&self, unit: usize) -> RulesetSource {
+        let (number, part, unit) = self.unit(unit);
+        let source = part.units.sources_for([unit]).pop().expect("a unit has one source");
+        RulesetSource { namespace: namespace(number, &source), text: source.text }
+    }
+
+    /// Returns a unit's class, and the size of its text in bytes.
+    pub(crate) fn describe(&self, unit: usize) -> (Class, usize) {
+        let text = self.source_of(unit).text;
+        let hashes = with_aliases(&text).is_some_and(|aliased| aliased.names.contains(MD5));
+        (Class { parses: rules::mentions(&text, &PARSING_MODULES), hashes }, text.len())
+    }
+
+    /// Returns whether a unit has failed a self-check, so that libyara must run it without help.
+    pub(crate) fn is_unfiltered(&self, unit: usize) -> bool {
+        let (_, part, unit) = self.unit(unit);
+        part.units.is_unfiltered(unit)
     }
 
     /// Returns whether any of `units` is responsible for reporting matches of `rule`. A unit does not report a rule
@@ -204,17 +209,21 @@ impl Program {
         costs.map(named).collect()
     }
 
-    /// Returns the units that have a hit in the full scan (`all`) but not in the prefiltered scan (`found`).
+    /// Returns the units whose hits differ between the full scan (`all`) and the prefiltered scan (`found`).
     pub(crate) fn false_negatives(&self, all: &[Hit], found: &[Hit]) -> Vec<FalseNegative> {
-        let found: BTreeSet<_> = found.iter().map(|hit| (hit.part, &hit.namespace, &hit.rule)).collect();
-        let is_found = |hit: &Hit| found.contains(&(hit.part, &hit.namespace, &hit.rule));
+        let mut pairs: BTreeMap<_, Vec<&Hit>> = BTreeMap::new();
+        for hit in all.iter().chain(found) {
+            pairs.entry((hit.part, &hit.namespace, &hit.rule)).or_default().push(hit);
+        }
+        // The number of matches that a truncated hit keeps depends on the order in which the rules ran.
+        let agree = |hits: &[&Hit]| matches!(hits, [one, other] if one == other || one.truncated || other.truncated);
         let owner = |hit: &Hit| {
             let units = &self.parts.get(hit.part)?.units;
             let owns = |unit: &&Unit| units.namespace(unit) == hit.namespace && unit.owns(&hit.rule);
             let unit = units.iter().find(owns)?;
             Some(FalseNegative { part: hit.part, unit: unit.digest, rule: hit.rule.clone() })
         };
-        all.iter().filter(|hit| !is_found(hit)).filter_map(owner).collect()
+        pairs.values().filter(|hits| !agree(hits)).filter_map(|hits| owner(hits[0])).collect()
     }
 }
 

@@ -3,21 +3,59 @@
 //! A loaded libyara program takes about 100 KB, and a serialised one a few KB. The cache therefore holds many programs
 //! in serialised form, and also keeps the most recently used programs loaded. Loading is 50 times as fast as compiling.
 
-use std::{cell::RefCell, collections::HashMap, rc::Rc};
+use std::{
+    cell::{OnceCell, RefCell},
+    collections::HashMap,
+    rc::Rc,
+};
 
-use crate::{Compiled, compile::SerializedProgram};
+use types::RulesetSource;
+
+use crate::{Compiled, compile::SerializedProgram, guide::Patterns};
 
 /// Size limit for serialised programs, enough for a few thousand.
 const MAX_SERIALIZED_BYTES: usize = 24 << 20;
-/// Size limit for loaded programs, enough for a few dozen.
-const MAX_LOADED_BYTES: usize = 6 << 20;
+/// Size limit for loaded programs, enough for 200 small ones or a few merged ones.
+const MAX_LOADED_BYTES: usize = 32 << 20;
 /// Overhead of a loaded program: libyara allocates 12 buffers of at least 10 KiB.
 const BUFFER_BYTES: usize = 120 << 10;
+
+/// A program that is ready to scan.
+#[derive(Debug)]
+pub(crate) struct Loaded {
+    pub(crate) compiled: Compiled,
+    patterns: OnceCell<Option<Patterns>>,
+    /// The numbers of the rules in each unit that has been selected so far, including its dependencies.
+    rules: RefCell<HashMap<usize, Vec<u32>>>,
+}
+
+impl Loaded {
+    /// Returns the program's patterns, and the sorted numbers of the rules that `units` consist of. Returns `None` if
+    /// the program cannot be guided.
+    pub(crate) fn select(
+        &self,
+        units: &[usize],
+        source_of: impl Fn(usize) -> RulesetSource,
+    ) -> Option<(&Patterns, Vec<u32>)> {
+        let patterns = self.patterns.get_or_init(|| Patterns::new(&self.compiled)).as_ref()?;
+        let look_up = |unit| {
+            let RulesetSource { namespace, text } = source_of(unit);
+            rules::rule_names(&text).iter().filter_map(|name| patterns.rule_number(&namespace, name)).collect()
+        };
+        let (mut known, mut selected) = (self.rules.borrow_mut(), Vec::new());
+        for unit in units {
+            selected.extend_from_slice(known.entry(*unit).or_insert_with(|| look_up(*unit)));
+        }
+        selected.sort_unstable();
+        selected.dedup();
+        Some((patterns, selected))
+    }
+}
 
 #[derive(Debug)]
 pub(crate) struct UnitProgramCache {
     serialized: RefCell<LruCache<SerializedProgram>>,
-    loaded: RefCell<LruCache<Compiled>>,
+    loaded: RefCell<LruCache<Loaded>>,
 }
 
 impl Default for UnitProgramCache {
@@ -32,13 +70,14 @@ impl UnitProgramCache {
         &self,
         units: &[usize],
         compile: impl FnOnce() -> Result<SerializedProgram, String>,
-    ) -> Result<Rc<Compiled>, String> {
+    ) -> Result<Rc<Loaded>, String> {
         self.loaded.borrow_mut().get(units, || {
             let serialized = self
                 .serialized
                 .borrow_mut()
                 .get(units, || compile().map(|serialized| (serialized.bytes(), serialized)))?;
-            Ok((BUFFER_BYTES + 2 * serialized.bytes(), serialized.load()?))
+            let loaded = Loaded { compiled: serialized.load()?, patterns: OnceCell::new(), rules: RefCell::default() };
+            Ok((BUFFER_BYTES + 3 * serialized.bytes(), loaded))
         })
     }
 }

@@ -6,7 +6,12 @@ use serde::{Deserialize, Serialize};
 use yara::{CallbackMsg, CallbackReturn, Rule, Rules, YaraErrorKind};
 
 use crate::{
-    EnrichmentVars, FileVars, Reporting, deadline::Deadline, externals::alias, lazy_externals::LazyExternals, modules,
+    EnrichmentVars, FileVars, Reporting,
+    deadline::Deadline,
+    externals::alias,
+    guide::{self, Guide},
+    lazy_externals::LazyExternals,
+    modules,
 };
 
 /// Maximum number of bytes kept per match. libyara has the same limit.
@@ -127,6 +132,10 @@ impl<'c> Scanner<'c> {
         })
     }
 
+    pub(crate) fn raw(&self) -> &yara::Scanner<'c> {
+        &self.scanner
+    }
+
     /// Sets the reporting options.
     pub(crate) fn reporting(mut self, reporting: Reporting) -> Self {
         self.reporting = reporting;
@@ -140,7 +149,7 @@ impl<'c> Scanner<'c> {
     /// libyara checks it only periodically, so a scan may take slightly longer.
     pub fn scan_mem(&mut self, bytes: &[u8], vars: &FileVars, timeout: Duration) -> Result<Vec<Hit>, ScanError> {
         let mut hits = Hits::new(self.reporting);
-        self.scan_into(bytes, vars, Deadline::after(timeout), &mut hits, |_| true)?;
+        self.scan_into(bytes, vars, None, Deadline::after(timeout), &mut hits, |_| true)?;
         Ok(hits.into_sorted())
     }
 
@@ -149,30 +158,36 @@ impl<'c> Scanner<'c> {
         &mut self,
         bytes: &[u8],
         vars: &FileVars,
+        guide: Option<&Guide>,
         deadline: Deadline,
         hits: &mut Hits,
         should_report: impl Fn(&Rule<'_>) -> bool,
     ) -> Result<(), ScanError> {
         let xor_patterns = self.xor_patterns;
-        self.run(bytes, vars, deadline, |message| hits.take(message, xor_patterns, &should_report))?;
+        self.run(bytes, vars, guide, deadline, |message| hits.take(message, xor_patterns, &should_report))?;
         hits.check()
     }
 
-    /// Runs libyara and passes its messages to `callback`, which must not panic.
+    /// Runs libyara and passes its messages to `callback`, which must not panic. Without a guide, libyara searches
+    /// the file itself.
     pub(crate) fn run(
         &mut self,
         bytes: &[u8],
         vars: &FileVars,
+        guide: Option<&Guide>,
         deadline: Deadline,
         mut callback: impl FnMut(CallbackMsg<'_>) -> CallbackReturn,
     ) -> Result<(), ScanError> {
         self.prepare(bytes, vars, deadline)?;
         let module_data = self.reporting.module_data;
-        let result = self.scanner.scan_mem_callback(bytes, |mut message| {
+        let callback = |mut message: CallbackMsg<'_>| {
             modules::supply(module_data, &mut message);
             callback(message)
-        });
-        let result = result.map_err(|error| scan_error(error.kind));
+        };
+        let result = match guide {
+            Some(guide) => guide::scan(&mut self.scanner, guide, bytes, deadline, callback),
+            None => self.scanner.scan_mem_callback(bytes, callback).map_err(|error| scan_error(error.kind)),
+        };
         self.is_stale = self.uses_entry_point || result.is_err();
         result
     }
@@ -220,7 +235,7 @@ const STACK_OVERFLOW: i32 = 25;
 /// `ERROR_INVALID_MODULE_DATA` of libyara.
 const INVALID_MODULE_DATA: i32 = 57;
 
-fn scan_error(kind: YaraErrorKind) -> ScanError {
+pub(crate) fn scan_error(kind: YaraErrorKind) -> ScanError {
     match kind {
         YaraErrorKind::ScanTimeout => ScanError::TimedOut,
         YaraErrorKind::CouldNotOpenFile | YaraErrorKind::CouldNotMapFile => ScanError::Unreadable,

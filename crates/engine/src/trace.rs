@@ -58,7 +58,7 @@ pub fn trace(
         output.push(b'\n');
         CallbackReturn::Continue
     };
-    scanner.run(bytes, &FileVars::new(b"", bytes.len() as u64), deadline, collect)?;
+    scanner.run(bytes, &FileVars::new(b"", bytes.len() as u64), None, deadline, collect)?;
     if output.len() > MAX_OUTPUT_BYTES {
         let message = format!("the rules print more than {} MiB for this file", MAX_OUTPUT_BYTES >> 20);
         return Err(ScanError::Engine { message });

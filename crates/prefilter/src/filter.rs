@@ -55,10 +55,9 @@ impl Scratch {
     }
 }
 
-/// A chunk of a file, and the literals to search it for.
+/// A chunk of a file.
 struct Chunk<'p> {
     file: &'p [u8],
-    literals: &'p [Literal],
     /// Offset in the file.
     start: usize,
     length: usize,
@@ -236,7 +235,7 @@ impl Table {
         &candidates[..count]
     }
 
-    /// Verifies each candidate position, and adds the literals that occur there to `found`.
+    /// Compares up to 8 bytes at each candidate position, and passes the literals that remain to `report`.
     ///
     /// To collect statistics, pass a list and the window's byte mask in `hits`. A literal is appended whenever its
     /// window matches, even if the rest of it does not, up to `MAX_HITS` entries. A 3-byte window counts only if the
@@ -245,7 +244,7 @@ impl Table {
         &self,
         chunk: &Chunk<'_>,
         candidates: &[Candidate],
-        found: &mut BitSet,
+        report: &mut impl FnMut(u32, usize),
         mut hits: Option<(&mut Vec<u32>, u64)>,
     ) {
         for candidate in candidates {
@@ -259,11 +258,9 @@ impl Table {
                     hits.push(entry.literal);
                 }
                 if differs == 0
-                    && !found.contains(entry.literal)
                     && let Some(start) = (chunk.start + at).checked_sub(usize::from(entry.offset))
-                    && chunk.literals[entry.literal as usize].matches_at(chunk.file, start)
                 {
-                    found.insert(entry.literal);
+                    report(entry.literal, start);
                 }
             }
         }
@@ -277,11 +274,10 @@ pub(crate) struct Filter {
 }
 
 impl Filter {
-    /// Builds a filter for the literals in `anchors`.
-    pub(crate) fn new(literals: &[Literal], anchors: impl Iterator<Item = (u32, Anchor)>) -> Self {
+    /// Builds a filter from each literal's number, text and anchor.
+    pub(crate) fn new<'l>(literals: impl Iterator<Item = (u32, &'l Literal, Anchor)>) -> Self {
         let mut entries = [const { Vec::new() }; SHAPES.len()];
-        for (literal, anchor) in anchors {
-            let source = &literals[literal as usize];
+        for (literal, source, anchor) in literals {
             for offset in anchor.start..anchor.start + SHAPES[anchor.shape].stride {
                 let entry = Entry::new(literal, offset, source);
                 entries[anchor.shape]
@@ -293,7 +289,7 @@ impl Filter {
     }
 
     /// Adds the literals that occur in the file to `found`.
-    pub(crate) fn search(
+    pub(crate) fn mark_present(
         &self,
         file: &[u8],
         literals: &[Literal],
@@ -301,30 +297,44 @@ impl Filter {
         scratch: &mut Scratch,
         found: &mut BitSet,
     ) {
-        simd.run(Search { filter: self, file, literals, scratch, found });
+        self.search(file, simd, scratch, |literal, start| {
+            if !found.contains(literal) && literals[literal as usize].matches_at(file, start) {
+                found.insert(literal);
+            }
+        });
+    }
+
+    /// Calls `report` with a literal's number and offset wherever that literal may occur. The caller must compare it.
+    pub(crate) fn search(
+        &self,
+        file: &[u8],
+        simd: InstructionSet,
+        scratch: &mut Scratch,
+        report: impl FnMut(u32, usize),
+    ) {
+        simd.run(Search { filter: self, file, scratch, report });
     }
 }
 
-struct Search<'s> {
+struct Search<'s, F> {
     filter: &'s Filter,
     file: &'s [u8],
-    literals: &'s [Literal],
     scratch: &'s mut Scratch,
-    found: &'s mut BitSet,
+    report: F,
 }
 
-impl SimdTask for Search<'_> {
+impl<F: FnMut(u32, usize)> SimdTask for Search<'_, F> {
     type Output = ();
 
     #[inline(always)]
     fn run<L: Lanes>(self, lanes: L) {
-        let Self { filter, file, literals, scratch: Scratch { folded, candidates, chunks, hits }, found } = self;
+        let Self { filter, file, scratch: Scratch { folded, candidates, chunks, hits }, mut report } = self;
         let [long, short] = &filter.tables;
         hits.clear();
         for start in (0..file.len()).step_by(CHUNK_BYTES) {
             let rest = &file[start..file.len().min(start + CHUNK_BYTES + OVERREAD_BYTES)];
             window_bitmap::fold_chunk(lanes, rest, folded);
-            let chunk = Chunk { file, literals, start, length: rest.len().min(CHUNK_BYTES), folded };
+            let chunk = Chunk { file, start, length: rest.len().min(CHUNK_BYTES), folded };
             *chunks = chunks.wrapping_add(1);
             let is_sampled = *chunks % SAMPLE_INTERVAL == 0;
             // Interleave the work on the two tables. Each step prefetches data for its table's next step, and
@@ -333,8 +343,8 @@ impl SimdTask for Search<'_> {
             let for_long = long.mark::<{ window::LONG }, L>(lanes, &chunk, for_long);
             let for_short = short.mark::<{ window::SHORT }, L>(lanes, &chunk, for_short);
             let (for_long, for_short) = (long.look_up(lanes, for_long), short.look_up(lanes, for_short));
-            long.verify(&chunk, for_long, found, is_sampled.then_some((hits, SHAPES[window::LONG].mask())));
-            short.verify(&chunk, for_short, found, is_sampled.then_some((hits, SHAPES[window::SHORT].mask())));
+            long.verify(&chunk, for_long, &mut report, is_sampled.then_some((hits, SHAPES[window::LONG].mask())));
+            short.verify(&chunk, for_short, &mut report, is_sampled.then_some((hits, SHAPES[window::SHORT].mask())));
         }
     }
 }
@@ -355,13 +365,14 @@ mod tests {
         let texts: [&[u8]; 6] =
             [b"abc", b"four", b"seven b", b"ten bytes.", b"eleven here", b"rather long, as most of them are"];
         let literals: Vec<_> = texts.into_iter().map(known).chain([any_case, half_known]).collect();
-        let anchors = literals.iter().zip(0..).map(|(literal, number)| (number, window::cheapest(literal).unwrap()));
-        let filter = Filter::new(&literals, anchors);
+        let anchors =
+            literals.iter().zip(0..).map(|(literal, number)| (number, literal, window::cheapest(literal).unwrap()));
+        let filter = Filter::new(anchors);
         let (mut scratch, mut found) = (Scratch::new(), BitSet::new(literals.len()));
         let mut find = |file: &[u8]| {
             let mut with = |simd| {
                 found.clear();
-                filter.search(file, &literals, simd, &mut scratch, &mut found);
+                filter.mark_present(file, &literals, simd, &mut scratch, &mut found);
                 found.members().to_vec()
             };
             let widest = with(InstructionSet::widest());

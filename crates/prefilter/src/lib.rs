@@ -10,19 +10,24 @@
 //!
 //! Literals that the filter does not cover are searched for one at a time. All units share a budget for these searches,
 //! so no ruleset can make the prefilter slower than the engine.
+//!
+//! The engine uses the same searches, through [`Locator`], to find where the candidates' patterns may match.
 
 mod bit_set;
 mod byte_frequency;
+mod byte_set;
 mod catalog;
 mod evaluate;
 mod filter;
 mod find;
 pub mod integers;
 mod kind;
+mod locate;
 mod metadata;
 pub mod pe;
 mod plan;
 mod rarity;
+mod sequence;
 mod simd;
 mod small_set;
 mod stats;
@@ -40,13 +45,16 @@ use rules::Units;
 use types::FileKind;
 
 use bit_set::BitSet;
+pub use byte_set::ByteSet;
 use catalog::Catalog;
 use evaluate::Evaluation;
 use filter::Scratch;
 use find::Finder;
 use kind::FileClass;
+pub use locate::{Locator, Observer};
 pub use metadata::metadata_may_match;
 use plan::Plan;
+pub use sequence::Sequence;
 use simd::InstructionSet;
 pub use small_set::SmallSetSearcher;
 use stats::{AdaptiveStats, FileSample};
@@ -183,7 +191,7 @@ impl Search<'_> {
         let (catalog, literals) = (&prefilter.catalog, prefilter.catalog.literals());
         let ClassState { class, plan, stats } = prefilter.state_for(file);
         let (mut current, mut stats) = (plan.borrow_mut(), stats.borrow_mut());
-        current.filter.search(file, literals, *simd, scratch, found);
+        current.filter.mark_present(file, literals, *simd, scratch, found);
         for unit in found.members().iter().flat_map(|literal| current.triggered.get(*literal)) {
             triggered.insert(*unit);
         }

@@ -58,9 +58,10 @@ impl Plan {
             }
         }
         let anchored = in_filter.iter().zip(0..).filter(|(in_filter, _)| **in_filter);
-        let anchored = anchored.filter_map(|(_, literal)| Some((literal, catalog.anchor(literal)?)));
+        let anchored =
+            anchored.filter_map(|(_, literal)| Some((literal, &literals[literal as usize], catalog.anchor(literal)?)));
         Self {
-            filter: Filter::new(literals, anchored),
+            filter: Filter::new(anchored),
             in_filter,
             triggered: UnitsByLiteral::new(literals.len(), &triggered),
             untriggered,

@@ -14,7 +14,7 @@ const SAMPLE_BYTES: usize = 16;
 pub(crate) struct Rarity([u8; 256]);
 
 impl Rarity {
-    const TYPICAL: Self = {
+    pub(crate) const TYPICAL: Self = {
         let mut rarity = [64; 256];
         let mut rank = 0;
         while (rank as usize) < COMMON.len() {
@@ -25,8 +25,13 @@ impl Rarity {
     };
 
     pub(crate) fn of_file(file: &[u8]) -> Self {
+        Self::sample(file).unwrap_or(Self::TYPICAL)
+    }
+
+    /// Measures the byte frequencies of a file, unless it is too small for that to pay off.
+    pub(crate) fn sample(file: &[u8]) -> Option<Self> {
         if file.len() < MIN_SAMPLED_BYTES {
-            return Self::TYPICAL;
+            return None;
         }
         let mut counts = [1_u64; 256];
         // Use an odd stride, so that a file of fixed-size records is not sampled at the same field every time.
@@ -34,7 +39,7 @@ impl Rarity {
             run[..SAMPLE_BYTES].iter().for_each(|byte| counts[usize::from(*byte)] += 1);
         }
         // The score falls by 5 each time the count doubles. Counts are at most about 4,096.
-        Self(counts.map(|count| u8::try_from(64_u32.saturating_sub(count.pow(5).ilog2())).unwrap_or(0)))
+        Some(Self(counts.map(|count| u8::try_from(64_u32.saturating_sub(count.pow(5).ilog2())).unwrap_or(0))))
     }
 
     /// Scores how selective a masked byte is.

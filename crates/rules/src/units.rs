@@ -26,6 +26,8 @@ pub struct Units {
     units: Vec<Unit>,
     /// The literal table that preconditions index into.
     literals: Vec<Literal>,
+    /// See [`Units::without_preconditions_for`].
+    unfiltered: BTreeSet<Digest>,
 }
 
 /// A self-contained part of a ruleset. It is either one rule and its dependencies, or a whole source file.
@@ -77,7 +79,7 @@ impl Units {
             }
             analyzed
         });
-        Self { sources, units, literals }
+        Self { sources, units, literals, unfiltered: BTreeSet::new() }
     }
 
     /// Derives the preconditions of the units in `by_source`. `texts` holds the text of each source, in the same order.
@@ -119,7 +121,7 @@ impl Units {
             ranges: Vec::new(),
         };
         let units = sources.iter().zip(0..).map(unit).collect();
-        Self { sources, units, literals: Vec::new() }
+        Self { sources, units, literals: Vec::new(), unfiltered: BTreeSet::new() }
     }
 
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Unit> {
@@ -148,7 +150,13 @@ impl Units {
             .iter_mut()
             .filter(|unit| digests.contains(&unit.digest))
             .for_each(|unit| unit.precondition = Precondition::Always);
+        units.unfiltered.extend(digests);
         units
+    }
+
+    /// Returns whether `unit` bypasses the prefilter because of [`Self::without_preconditions_for`].
+    pub fn is_unfiltered(&self, unit: &Unit) -> bool {
+        self.unfiltered.contains(&unit.digest)
     }
 
     /// Frees the preconditions, for callers that have already built a prefilter from them.

@@ -32,7 +32,6 @@ fn ran(mode: PrefilterMode) -> BTreeMap<String, u32> {
 fn units_are_charged_only_where_they_run() {
     let expected = BTreeMap::from([("always".to_owned(), 3), ("needle".to_owned(), 1)]);
     assert_eq!(ran(PrefilterMode::Strict), expected);
-    // With 2 candidates of 4 units, the full program runs, but only the candidates are charged.
-    assert_eq!(ran(PrefilterMode::On { check_every: 0 }), expected);
+    assert_eq!(ran(PrefilterMode::On { check_every: 1 }), expected, "self-checks are not charged");
     assert_eq!(ran(PrefilterMode::Off), BTreeMap::new());
 }

@@ -11,6 +11,7 @@ mod edge_cases;
 mod enrichment;
 mod file_types;
 mod forms;
+mod guided;
 mod index;
 mod lazy;
 mod metadata;

@@ -38,6 +38,8 @@ pub(crate) trait Lanes: Copy {
     fn one_bit_per_byte(self, words: Self::Words) -> Self::Words;
     /// Returns the smaller byte at each position.
     fn min_bytes(self, one: Self::Words, other: Self::Words) -> Self::Words;
+    /// Subtracts each byte with wrapping.
+    fn subtract_bytes(self, one: Self::Words, other: Self::Words) -> Self::Words;
     /// Gathers the table word selected by the high bits of each hash.
     fn gather(self, table: &Table, hashes: [Self::Words; BATCH]) -> [Self::Words; BATCH];
     /// Hints that `items[at]` will be read soon. `at` may be out of bounds.
@@ -186,6 +188,13 @@ impl Lanes for Portable {
         let (one, other) = (one.map(u32::to_le_bytes), other.map(u32::to_le_bytes));
         let (one, other) = (one.as_flattened(), other.as_flattened());
         self.load(&from_fn::<_, { Self::BYTES }, _>(|at| one[at].min(other[at])))
+    }
+
+    #[inline(always)]
+    fn subtract_bytes(self, one: Self::Words, other: Self::Words) -> Self::Words {
+        let (one, other) = (one.map(u32::to_le_bytes), other.map(u32::to_le_bytes));
+        let (one, other) = (one.as_flattened(), other.as_flattened());
+        self.load(&from_fn::<_, { Self::BYTES }, _>(|at| one[at].wrapping_sub(other[at])))
     }
 
     #[inline(always)]

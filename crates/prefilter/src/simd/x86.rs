@@ -92,6 +92,7 @@ impl Lanes for Avx2 {
         one_bit_per_byte(words: __m256i) -> __m256i =
             _mm256_shuffle_epi8(_mm256_set1_epi64x(SINGLE_BITS), _mm256_and_si256(words, _mm256_set1_epi8(7)));
         min_bytes(one: __m256i, other: __m256i) -> __m256i = _mm256_min_epu8(one, other);
+        subtract_bytes(one: __m256i, other: __m256i) -> __m256i = _mm256_sub_epi8(one, other);
         // Separate loads are faster than the gather instruction, which is microcoded on AMD CPUs.
         gather(table: &Table, hashes: [__m256i; BATCH]) -> [__m256i; BATCH] = {
             let mut words = hashes;
@@ -154,6 +155,7 @@ impl Lanes for Avx512 {
         one_bit_per_byte(words: __m512i) -> __m512i =
             _mm512_shuffle_epi8(_mm512_set1_epi64(SINGLE_BITS), _mm512_and_si512(words, _mm512_set1_epi8(7)));
         min_bytes(one: __m512i, other: __m512i) -> __m512i = _mm512_min_epu8(one, other);
+        subtract_bytes(one: __m512i, other: __m512i) -> __m512i = _mm512_sub_epi8(one, other);
         gather(table: &Table, hashes: [__m512i; BATCH]) -> [__m512i; BATCH] = {
             let mut words = hashes;
             for word in &mut words {
@@ -199,13 +201,14 @@ mod tests {
         pages[8192 - TEXT.len()..].copy_from_slice(TEXT);
         let texts: [&[u8]; 4] = [TEXT, b"ytes", b"tes", b"last bytes and more"];
         let literals = texts.map(|text| Literal { bytes: text.to_vec(), mask: vec![0xff; text.len()] });
-        let anchors = literals.iter().zip(0..).map(|(literal, number)| (number, window::cheapest(literal).unwrap()));
-        let filter = Filter::new(&literals, anchors);
+        let anchors =
+            literals.iter().zip(0..).map(|(literal, number)| (number, literal, window::cheapest(literal).unwrap()));
+        let filter = Filter::new(anchors);
         for simd in InstructionSet::all() {
             for length in (0..200).chain(4000..4200).chain([8192]) {
                 let file = &pages[8192 - length..];
                 let mut found = BitSet::new(literals.len());
-                filter.search(file, &literals, simd, &mut Scratch::new(), &mut found);
+                filter.mark_present(file, &literals, simd, &mut Scratch::new(), &mut found);
                 for ((literal, text), number) in literals.iter().zip(texts).zip(0..) {
                     let is_present = file.ends_with(text);
                     assert_eq!(found.contains(number), is_present, "{simd:?}, {length} bytes");

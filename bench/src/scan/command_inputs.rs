@@ -8,6 +8,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use clap::ValueEnum;
 use tempfile::TempDir;
 
 use super::many::Options;
@@ -23,17 +24,31 @@ const LIBRARY_DIRS: [&str; 2] = ["/usr/lib", "/usr/local/lib"];
 const MAX_PROGRAM_BYTES: u64 = 1_000_000_000;
 const MAX_LIBRARY_BYTES: u64 = 1_000_000_000;
 const MAX_PE_BYTES: u64 = 400_000_000;
+const MAX_CAPABILITY_BYTES: u64 = 40_000_000;
+const MAX_MOST_MATCH_BYTES: u64 = 250_000_000;
 /// Limits a single file to 1/`MAX_FILE_DIVISOR` of the input's size limit. Larger files are skipped, because the scan
 /// of one file cannot be spread over several cores.
 const MAX_FILE_DIVISOR: u64 = 4;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// An input that `--inputs` can select.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum InputKind {
+    /// One generated file of 4 KiB
     SmallFile,
+    /// 10 generated files of 4 KiB
     SmallFolder,
+    /// This machine's programs
     Programs,
+    /// This machine's shared libraries
     Libraries,
+    /// PE files
     Pe,
+    /// PE files, with the rules of `--capability-rules`
+    Capability,
+    /// PE files with appended bytes, so that most match one rule
+    MostMatch,
+    /// PE files, with a single rule that matches many of them
+    OneRule,
 }
 
 /// The file or directory to scan. It is removed on drop.
@@ -42,10 +57,6 @@ pub(super) struct Input {
     pub(super) label: String,
     pub(super) path: PathBuf,
     _dir: TempDir,
-}
-
-impl InputKind {
-    pub(super) const ALL: [Self; 5] = [Self::SmallFile, Self::SmallFolder, Self::Programs, Self::Libraries, Self::Pe];
 }
 
 impl Input {
@@ -66,7 +77,9 @@ impl Input {
             InputKind::Libraries => {
                 copy(&LIBRARY_DIRS.map(PathBuf::from), is_shared_library, scaled(MAX_LIBRARY_BYTES), &folder)?
             }
-            InputKind::Pe => copy(options.pe, is_pe, scaled(MAX_PE_BYTES), &folder)?,
+            InputKind::Pe | InputKind::OneRule => copy(options.pe, is_pe, scaled(MAX_PE_BYTES), &folder)?,
+            InputKind::Capability => copy(options.pe, is_pe, scaled(MAX_CAPABILITY_BYTES), &folder)?,
+            InputKind::MostMatch => copy(options.pe, is_pe, scaled(MAX_MOST_MATCH_BYTES), &folder)?,
         };
         let label = format!("{kind} ({} MB)", bytes.div_ceil(1_000_000));
         Ok((bytes > 0).then_some(Self { label, path: folder, _dir: dir }))
@@ -97,10 +110,14 @@ pub(super) fn copy(from: &[PathBuf], is_wanted: fn(&Path) -> bool, max_bytes: u6
             bytes += size;
         }
     }
-    // Flush now, so that writeback does not slow down the first rounds.
-    let flushed = File::open(to).and_then(|dir| Ok(rustix::fs::syncfs(dir)?));
-    flushed.with_context(|| format!("failed to flush {}", to.display()))?;
+    flush(to)?;
     Ok(bytes)
+}
+
+/// Flushes the file system of `dir`, so that writeback does not slow down the first rounds.
+pub(super) fn flush(dir: &Path) -> Result<()> {
+    let flushed = File::open(dir).and_then(|dir| Ok(rustix::fs::syncfs(dir)?));
+    flushed.with_context(|| format!("failed to flush {}", dir.display()))
 }
 
 /// Returns whether the file is named like `libz.so` or `libz.so.1.2`.
@@ -117,6 +134,9 @@ impl fmt::Display for InputKind {
             Self::Programs => PROGRAM_DIR,
             Self::Libraries => "shared libraries",
             Self::Pe => "PE files",
+            Self::Capability => "capability rules",
+            Self::MostMatch => "most files match one rule",
+            Self::OneRule => "one rule alone",
         })
     }
 }

@@ -6,11 +6,14 @@
 
 mod archives;
 mod command_inputs;
+mod command_report;
+mod command_workloads;
 mod concatenate;
 mod libyara;
 mod many;
 mod mixture;
 pub(crate) mod peers;
+mod plant;
 mod quick;
 pub(crate) mod ruleset;
 pub(crate) mod samples;
@@ -57,6 +60,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "FOLDER")]
     pe: Option<PathBuf>,
     #[command(flatten)]
+    whole_command: command_workloads::Args,
+    #[command(flatten)]
     archives: archives::Args,
     /// Sample size per file type for the many-rule benchmarks, in MB. Also scales the `whole-command` inputs. 10% of
     /// the default is enough for a trial run
@@ -97,7 +102,7 @@ enum Benchmark {
     FirstAnswer,
     /// Scanner memory with many rules
     Memory,
-    /// `dragnet yara` and `dragnet scan` against `yara` and `yr`, from process start to exit
+    /// `dragnet yara` and `dragnet scan` against `yara`, `yr` and `boreal`, from process start to exit
     WholeCommand,
     /// `dragnet scan` against `bsdtar` and `yara`, and the CPU time and memory of opening archives
     Archives,
@@ -142,7 +147,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     };
     rows.extend(many::run(&options)?);
     if only.contains(&Benchmark::WholeCommand) {
-        rows.extend(whole_command::run(&options)?);
+        rows.extend(command_workloads::run(&args.whole_command, &options)?);
     }
     if only.contains(&Benchmark::Archives) {
         rows.extend(archives::run(&args.archives, &options)?);

@@ -1,30 +1,24 @@
 //! Measures commands from process start to exit, which is the time that a new user would see.
 //!
 //! All programs use the same rule source file and the same input files. The times include all startup work, such as
-//! compiling the rules.
+//! compiling the rules, unless a peer is given precompiled rules.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::fs;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, ExitStatus};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
-use super::command_inputs::{Input, InputKind};
 use super::many::{GENERATED, Options, TIME_BUDGET_SECONDS, format_cores};
 use super::peers::Peer;
 use super::{concatenate, mixture};
 use crate::measure::timed;
-use crate::report::{Better, Report, Row, median};
 use crate::{cluster, machine};
 
-/// Maximum factor by which `dragnet scan` may be slower than `dragnet yara`.
-const MAX_SCAN_SLOWDOWN: f64 = 1.2;
-/// Maximum number of differing findings that are printed for each program and input.
-const MAX_DIFFERENCES_SHOWN: usize = 10;
 /// Control rules that match many ordinary files. Malware rules match no ordinary files, so without the control rules
 /// there would be no findings to compare.
 const CONTROL_RULES: &str = r#"
@@ -48,7 +42,12 @@ pub(super) enum Side {
     DragnetYara(Cache),
     DragnetScan(Cache),
     Yara,
+    /// `yara` with rules that `yarac` has compiled.
+    YaraCompiled,
     Yr,
+    /// `yr scan` with rules that `yr compile` has compiled.
+    YrCompiled,
+    Boreal,
 }
 
 /// The rounds of one command on one input.
@@ -61,46 +60,28 @@ pub(super) struct Rounds {
 #[derive(Clone)]
 pub(super) struct WholeCommand {
     dragnet: PathBuf,
-    rules: PathBuf,
-    control_rules: PathBuf,
+    pub(super) rules: PathBuf,
+    /// A file with `CONTROL_RULES`, or `None` if `rules` has enough findings to compare.
+    control_rules: Option<PathBuf>,
     /// The parent of the cache directories.
     caches: PathBuf,
     rounds: u32,
     cores: NonZeroUsize,
 }
 
-pub(super) fn run(options: &Options) -> Result<Vec<Row>> {
-    let temporary = tempfile::tempdir().context("failed to create a directory for files and rules")?;
-    // Findings are compared by path, and some programs resolve links in their arguments.
-    let dir = temporary.path().canonicalize().context("failed to resolve the temporary directory")?;
-    let (mut rows, mut peers) = (Vec::new(), vec![Peer::Yara]);
-    let caches = [Cache::Empty, Cache::Warm];
-    let mut sides = [&caches.map(Side::DragnetYara)[..], &caches.map(Side::DragnetScan), &[Side::Yara]].concat();
-    match machine::version_of("yr") {
-        Ok(version) => {
-            println!("yr {version}");
-            peers.push(Peer::Yr);
-            sides.push(Side::Yr);
-        }
-        Err(_) => rows.push(Row::skipped("whole command: skipped yr (YARA-X), which is not installed")),
+impl Side {
+    pub(super) fn is_peer(self) -> bool {
+        !matches!(self, Self::DragnetYara(_) | Self::DragnetScan(_))
     }
-
-    let bench = WholeCommand::prepare(options, &dir, &peers)?;
-    for kind in InputKind::ALL {
-        let Some(input) = Input::create(kind, options, &dir)? else {
-            rows.push(Row::skipped(&format!("whole command: skipped {kind}, because none were found")));
-            continue;
-        };
-        println!("\nwhole command, {}", input.label);
-        let results = bench.measure(&sides, |commands, side| commands.run_once(side, &input.path))?;
-        let report = Report(compare(&input.label, kind, &results));
-        print!("{report}");
-        rows.extend(report.0);
-    }
-    Ok(rows)
 }
 
 impl WholeCommand {
+    /// Creates commands that use the source file `rules` and no control rules. Their caches are under `dir`.
+    pub(super) fn new(options: &Options, dir: &Path, rules: PathBuf) -> Result<Self> {
+        let (dragnet, caches) = (cluster::binary_dir()?.join("dragnet"), dir.join("caches"));
+        Ok(Self { dragnet, rules, control_rules: None, caches, rounds: options.rounds, cores: options.cores })
+    }
+
     /// Writes one rule file under `dir` that Dragnet and all `peers` can compile.
     pub(super) fn prepare(options: &Options, dir: &Path, peers: &[Peer]) -> Result<Self> {
         let generated = dir.join("generated");
@@ -110,39 +91,51 @@ impl WholeCommand {
         let rules = dir.join("rules.yar");
         let count = concatenate::rules(options.rules.unwrap_or(&generated), dir, peers, &rules)?;
         println!("whole commands with {count} rules in one file, {}", format_cores(options.cores));
-        let dragnet = cluster::binary_dir()?.join("dragnet");
-        let (control_rules, caches) = (dir.join("control.yar"), dir.join("caches"));
+        let control_rules = dir.join("control.yar");
         fs::write(&control_rules, CONTROL_RULES).context("failed to write the control rules")?;
-        Ok(Self { dragnet, rules, control_rules, caches, rounds: options.rounds, cores: options.cores })
+        Ok(Self { control_rules: Some(control_rules), ..Self::new(options, dir, rules)? })
     }
 
-    /// Times the commands in `sides`, which take turns until each has used up its rounds or its time budget.
+    /// Times the commands in `sides`, which take turns until each has used up its rounds or its time budget. Returns
+    /// one result for each side, in order. A command that fails is not run again.
     ///
-    /// So that there are findings to compare, each command also runs once, untimed, with `CONTROL_RULES`, which match
-    /// ordinary files. Those findings are added to every round.
+    /// If there are control rules, each command also runs once with them, untimed. Those findings are added to every
+    /// round.
     ///
     /// List a command's cold-cache run before its warm-cache run, because the former fills the cache.
     pub(super) fn measure(
         &self,
         sides: &[Side],
         mut run_once: impl FnMut(&Self, Side) -> Result<(f64, Findings)>,
-    ) -> Result<Vec<Rounds>> {
-        let start = |side: &Side| Rounds { side: *side, seconds: Vec::new(), findings: Vec::new() };
-        let mut results: Vec<_> = sides.iter().map(start).collect();
+    ) -> Vec<Result<Rounds>> {
+        let start = |side: &Side| Ok(Rounds { side: *side, seconds: Vec::new(), findings: Vec::new() });
+        let mut results: Vec<Result<Rounds>> = sides.iter().map(start).collect();
         for _ in 0..self.rounds {
-            for rounds in results.iter_mut().filter(|rounds| rounds.seconds.iter().sum::<f64>() < TIME_BUDGET_SECONDS) {
-                let (seconds, findings) = self.pinned(|| run_once(self, rounds.side))?;
-                rounds.seconds.push(seconds);
-                rounds.findings.push(findings);
+            for result in &mut results {
+                let Ok(rounds) = result.as_mut() else { continue };
+                if rounds.seconds.iter().sum::<f64>() >= TIME_BUDGET_SECONDS {
+                    continue;
+                }
+                match self.pinned(|| run_once(self, rounds.side)) {
+                    Ok((seconds, findings)) => {
+                        rounds.seconds.push(seconds);
+                        rounds.findings.push(findings);
+                    }
+                    Err(error) => *result = Err(error),
+                }
             }
         }
-        let control = Self { rules: self.control_rules.clone(), ..self.clone() };
-        for Rounds { side, seconds, findings } in &mut results {
-            println!("  {side}: {seconds:.2?} s");
-            let (_, controls) = run_once(&control, *side)?;
-            findings.iter_mut().for_each(|found| found.extend(controls.iter().cloned()));
-        }
-        Ok(results)
+        let control = self.control_rules.clone().map(|rules| Self { rules, ..self.clone() });
+        let finish = |result: Result<Rounds>| -> Result<Rounds> {
+            let mut rounds = result?;
+            println!("  {}: {:.2?} s", rounds.side, rounds.seconds);
+            if let Some(control) = &control {
+                let (_, controls) = run_once(control, rounds.side)?;
+                rounds.findings.iter_mut().for_each(|found| found.extend(controls.iter().cloned()));
+            }
+            Ok(rounds)
+        };
+        results.into_iter().map(finish).collect()
     }
 
     /// Runs `work` pinned to a fixed set of cores. There is one core for each thread that a benchmarked command uses.
@@ -150,22 +143,22 @@ impl WholeCommand {
         machine::pinned_to(&machine::first_cores(self.cores)?, work)?
     }
 
-    fn run_once(&self, side: Side, input: &Path) -> Result<(f64, Findings)> {
+    /// Runs the command for `side` on `input`. Returns its time in seconds and its findings.
+    pub(super) fn run_once(&self, side: Side, input: &Path) -> Result<(f64, Findings)> {
         let mut command = self.command(side, input)?;
         if let Side::DragnetScan(_) = side {
             // The other commands do not open archives.
-            command.arg("--no-archives");
+            let (seconds, printed) = run_timed(command.arg("--no-archives"))?;
+            return Ok((seconds, parse_json(&printed, "/path")?));
         }
-        let (seconds, printed) = run_timed(&mut command)?;
-        let findings = match side {
-            Side::DragnetScan(_) => parse_json(&printed, "/path")?,
-            Side::DragnetYara(_) | Side::Yara | Side::Yr => parse_lines(&printed, input),
-        };
-        Ok((seconds, findings))
+        let (seconds, printed) = if side.is_peer() { run_peer(&mut command)? } else { run_timed(&mut command)? };
+        Ok((seconds, parse_lines(&printed, input)))
     }
 
-    /// Returns the command for `side`. If `side` measures a cold start, also empties the command's cache directory.
+    /// Returns the command for `side`. If `side` measures a cold start, also empties the command's cache directory. If
+    /// it needs precompiled rules, compiles them on first use.
     pub(super) fn command(&self, side: Side, input: &Path) -> Result<Command> {
+        let mut rules = self.rules.clone();
         let threads = self.cores.to_string();
         let mut command;
         match side {
@@ -181,12 +174,34 @@ impl WholeCommand {
                 command = Command::new("yara");
                 command.args(["-w", "-p", &threads]);
             }
+            Side::YaraCompiled => {
+                rules.set_extension("yarac");
+                if !rules.exists() {
+                    run_peer(Command::new("yarac").arg("-w").arg(&self.rules).arg(&rules))?;
+                }
+                command = Command::new("yara");
+                command.args(["-w", "-p", &threads, "-C"]);
+            }
             Side::Yr => {
                 command = Command::new("yr");
                 command.args(["scan", "--disable-warnings", "--relaxed-re-syntax", "-p", &threads]);
             }
+            Side::YrCompiled => {
+                rules.set_extension("yarc");
+                if !rules.exists() {
+                    let flags = ["compile", "--disable-warnings", "--relaxed-re-syntax", "-o"];
+                    run_peer(Command::new("yr").args(flags).arg(&rules).arg(&self.rules))?;
+                }
+                command = Command::new("yr");
+                command.args(["scan", "-p", &threads, "-C"]);
+            }
+            Side::Boreal => {
+                // Some versions use 1 thread if `-p` has any value. The default is one for each core that it may use.
+                command = Command::new("boreal");
+                command.args(["yr", "-w"]);
+            }
         }
-        command.arg(&self.rules).arg(input);
+        command.arg(rules).arg(input);
         Ok(command)
     }
 
@@ -210,57 +225,24 @@ pub(super) fn run_timed(command: &mut Command) -> Result<(f64, String)> {
     Ok((time.as_secs_f64(), String::from_utf8_lossy(&output.stdout).into_owned()))
 }
 
-/// Returns the report rows for one input.
+/// Like [`run_timed`], but also fails if the peer could not scan a file. The error is a single line.
+fn run_peer(command: &mut Command) -> Result<(f64, String)> {
+    let (output, time) = timed(|| command.output().with_context(|| format!("failed to run {command:?}")))?;
+    if let Some(line) = first_error(output.status, &String::from_utf8_lossy(&output.stderr)) {
+        bail!("{line}");
+    }
+    Ok((time.as_secs_f64(), String::from_utf8_lossy(&output.stdout).into_owned()))
+}
+
+/// Returns a peer's first error line, or `None` if it succeeded.
 ///
-/// The timing rows compare `dragnet yara` with the faster baseline program, and `dragnet scan` with `dragnet yara`. The
-/// other rows compare Dragnet's findings with each baseline program's findings.
-fn compare(input: &str, kind: InputKind, results: &[Rounds]) -> Vec<Row> {
-    let (peers, ours): (Vec<_>, Vec<_>) = results.iter().partition(|it| matches!(it.side, Side::Yara | Side::Yr));
-    let seconds = |side| median(&results.iter().find(|it| it.side == side).expect("every side has run").seconds);
-    let faster = peers.iter().map(|peer| peer.side).min_by(|a, b| seconds(*a).total_cmp(&seconds(*b)));
-    let faster = faster.expect("yara is always a peer");
-    let row = |side: Side, baseline: Side, name: &dyn fmt::Display| {
-        let label = format!("whole command, {input}: {side} against {name}");
-        Row::against_peer(&label, "s", seconds(side), seconds(baseline), Better::Lower)
-    };
-
-    let mut rows = Vec::new();
-    for cache in [Cache::Empty, Cache::Warm] {
-        rows.push(row(Side::DragnetYara(cache), faster, &faster).with_ratio_at_least(target(kind, cache)));
+/// The status is not enough, because the peers exit with 0 even if they fail to scan some files of a directory.
+fn first_error(status: ExitStatus, stderr: &str) -> Option<String> {
+    let error = stderr.lines().find(|line| line.starts_with("error") || line.starts_with("Cannot scan"));
+    if status.success() {
+        return error.map(str::to_owned);
     }
-    for cache in [Cache::Empty, Cache::Warm] {
-        let row = row(Side::DragnetScan(cache), Side::DragnetYara(cache), &"dragnet yara");
-        rows.push(row.with_ratio_at_least(1.0 / MAX_SCAN_SLOWDOWN));
-    }
-    rows.extend(peers.iter().map(|peer| compare_findings(&format!("whole command, {input}"), &ours, peer)));
-    rows
-}
-
-/// Returns the target speedup of `dragnet yara` over the faster peer.
-fn target(kind: InputKind, cache: Cache) -> f64 {
-    let (empty, warm) = match kind {
-        InputKind::SmallFile | InputKind::SmallFolder => (0.9, 4.0),
-        InputKind::Programs | InputKind::Pe => (3.0, 8.0),
-        InputKind::Libraries => (4.0, 10.0),
-    };
-    if cache == Cache::Empty { empty } else { warm }
-}
-
-/// Checks that Dragnet reported the same (rule, file) pairs as `peer` in every round. Prints the first differences.
-pub(super) fn compare_findings(label: &str, ours: &[&Rounds], peer: &Rounds) -> Row {
-    let expected = &peer.findings[0];
-    let mut all = ours.iter().flat_map(|rounds| rounds.findings.iter().map(|found| (rounds.side, found)));
-    let different = all.find(|(_, found)| *found != expected);
-    if let Some((side, found)) = different {
-        for pair @ (rule, file) in found.symmetric_difference(expected).take(MAX_DIFFERENCES_SHOWN) {
-            let (with, without) = if found.contains(pair) { (side, peer.side) } else { (peer.side, side) };
-            println!("  {rule} matches {file} with {with}, but not with {without}");
-        }
-    }
-    let found = different.map_or(expected, |(_, found)| found);
-    let label = format!("{label}: findings against {}", peer.side);
-    let row = Row::expect_equal(&label, "pairs", found.len() as u64, expected.len() as u64);
-    Row { met: Some(different.is_none()), ..row }
+    Some(error.or(stderr.lines().next()).map_or_else(|| status.to_string(), str::to_owned))
 }
 
 /// Parses lines of the form `RULE PATH`. Skips other lines, such as messages of the `console` module.
@@ -292,13 +274,18 @@ impl fmt::Display for Side {
             Self::DragnetScan(Cache::Empty) => "dragnet scan (empty cache)",
             Self::DragnetScan(Cache::Warm) => "dragnet scan (warm cache)",
             Self::Yara => "yara",
+            Self::YaraCompiled => "yara (precompiled)",
             Self::Yr => "yr",
+            Self::YrCompiled => "yr (precompiled)",
+            Self::Boreal => "boreal",
         })
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::process::ExitStatusExt;
+
     use super::*;
 
     fn findings(rule: &str) -> Findings {
@@ -313,20 +300,12 @@ mod tests {
     }
 
     #[test]
-    fn compares_with_the_faster_peer_and_checks_each_pair() {
-        let rounds = |side, seconds, rule| Rounds { side, seconds: vec![seconds], findings: vec![findings(rule)] };
-        let results = [
-            rounds(Side::DragnetYara(Cache::Empty), 2.0, "one"),
-            rounds(Side::DragnetYara(Cache::Warm), 1.0, "one"),
-            rounds(Side::DragnetScan(Cache::Empty), 4.0, "one"),
-            rounds(Side::DragnetScan(Cache::Warm), 1.0, "one"),
-            rounds(Side::Yara, 12.0, "one"),
-            rounds(Side::Yr, 6.0, "another"),
-        ];
-        let rows = compare("PE files", InputKind::Pe, &results);
-        assert_eq!(rows[0].what, "whole command, PE files: dragnet yara (empty cache) against yr");
-        let verdicts: Vec<_> = rows.iter().map(|row| (row.ratio, row.met.unwrap())).collect();
-        let speed = [(Some(3.0), true), (Some(6.0), false), (Some(0.5), false), (Some(1.0), true)];
-        assert_eq!(verdicts, [&speed[..], &[(None, true), (None, false)]].concat());
+    fn peer_fails_by_its_status_or_by_an_error_line() {
+        let (success, failure) = (ExitStatus::from_raw(0), ExitStatus::from_raw(1 << 8));
+        assert_eq!(first_error(success, "warning: slow\n"), None);
+        let stderr = "warning: slow\nerror scanning a: error: 46\nerror scanning b: error: 46\n";
+        assert_eq!(first_error(success, stderr).unwrap(), "error scanning a: error: 46");
+        assert_eq!(first_error(failure, "a.yar(1): syntax error\nmore\n").unwrap(), "a.yar(1): syntax error");
+        assert_eq!(first_error(failure, "").unwrap(), failure.to_string());
     }
 }

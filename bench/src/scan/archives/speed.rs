@@ -14,11 +14,10 @@ use types::Digest;
 use crate::measure::timed;
 use crate::report::{Better, Report, Row, median};
 use crate::scan::command_inputs::{copy, scaled};
+use crate::scan::command_report::compare_findings;
 use crate::scan::many::Options;
 use crate::scan::samples::shuffled;
-use crate::scan::whole_command::{
-    Cache, Findings, Rounds, Side, WholeCommand, compare_findings, parse_json, parse_lines, run_timed,
-};
+use crate::scan::whole_command::{Cache, Findings, Rounds, Side, WholeCommand, parse_json, parse_lines, run_timed};
 
 const TARGET: f64 = 10.0;
 /// Maximum compressed size of each input with the default `--sample`.
@@ -57,7 +56,8 @@ pub(super) fn run(
             }
             let (seconds, printed) = run_timed(&mut commands.command(side, &input)?)?;
             Ok((seconds, parse_json(&printed, "/member/sha256")?))
-        })?;
+        });
+        let results = results.into_iter().collect::<Result<Vec<_>>>()?;
         let report = Report(compare(&label, results, &extracted));
         print!("{report}");
         rows.extend(report.0);

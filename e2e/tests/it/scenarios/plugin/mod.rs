@@ -124,8 +124,9 @@ fn check_admin_commands(user: &User<'_>, namespace: &str) -> Result<()> {
 
 /// Interrupts a query at a terminal, which sends SIGINT to the whole foreground process group.
 fn check_ctrl_c(user: &User<'_>) -> Result<()> {
-    let mut shell =
-        user.start(&format!("script --quiet --flush --command 'exec {}' /dev/null", user.command_line("sql")))?;
+    // Background jobs and `nohup` ignore signals, and their children inherit that.
+    let command = format!("exec env --default-signal {}", user.command_line("sql"));
+    let mut shell = user.start(&format!("script --quiet --flush --command '{command}' /dev/null"))?;
     shell.wait_for_output("Ctrl-D")?;
     let endless = "with recursive n(i) as (select 1 union all select i + 1 from n) select count(*) from n";
     shell.send(&format!("select 'be' || 'fore' as word; {endless};\n"))?;

@@ -43,8 +43,11 @@ impl Confirmation<'_> {
     pub(crate) fn plan(&self, candidates: &[usize], locator: &mut Locator) -> Result<Vec<Run>, ScanError> {
         let program = self.program;
         // The bindings pass an empty block as a null pointer, which modules treat differently from an empty file.
+        if self.bytes.is_empty() || !guide::is_supported() {
+            return Ok(vec![Run::unguided(candidates)]);
+        }
         let (mut unguided, guided): (Vec<_>, Vec<_>) =
-            candidates.iter().partition(|unit| self.bytes.is_empty() || program.is_unfiltered(**unit));
+            candidates.iter().partition(|unit| program.is_unfiltered(**unit));
         let mut groups = Vec::new();
         for group in program.groups.assign(&guided, |unit| program.describe(unit)) {
             self.deadline.remaining()?;
@@ -76,11 +79,15 @@ impl Confirmation<'_> {
         while let Some(run) = runs.pop() {
             let (wanted, started) = (&run.group.wanted[..], Costs::start());
             let is_last = wanted.len() == 1 && runs.is_empty();
+            // A unit that gets no time has no result, but it did not cause the timeout.
+            let has_time = self.deadline.remaining().is_ok();
             match (self.scan(&run, is_last, &mut hits), wanted) {
                 (Ok(()), _) => times.extend(run.guided.is_some().then(|| (wanted[0], started.elapsed()))),
                 (Err(ScanError::Unreadable), _) => return Err(ScanError::Unreadable),
                 (Err(error), [unit]) => {
-                    self.program.groups.isolate(*unit);
+                    if has_time {
+                        self.program.groups.isolate(*unit);
+                    }
                     self.rule_failures.push(self.program.rule_failure(*unit, error));
                 }
                 (Err(error), _) => runs.extend(split_failed(wanted, &error).rev()),

@@ -4,9 +4,14 @@
 //! is the first to need are compiled together. Each program adds a fixed cost per file, such as parsing PE headers, so
 //! programs that often run together are merged once that cost exceeds the time to compile them again.
 
-use std::{cell::RefCell, collections::HashMap, rc::Rc, time::Duration};
+use std::{
+    cell::{Cell, RefCell},
+    collections::HashMap,
+    rc::Rc,
+    time::Duration,
+};
 
-use crate::full_program::compile_time;
+use crate::{cost::Costs, full_program::compile_time};
 
 /// Maximum size of the rule text of a merged program. It limits the pause for compiling to a fraction of a second.
 const MAX_MERGED_BYTES: usize = 1 << 20;
@@ -43,6 +48,14 @@ struct Membership {
     class: Option<Class>,
     /// Size of the program's rule text.
     bytes: usize,
+    /// The time that compiling took. A few patterns, such as those with `xor`, take far longer than their size suggests.
+    compiled_in: Rc<Cell<Duration>>,
+}
+
+impl Membership {
+    fn new(units: Vec<usize>, class: Option<Class>, bytes: usize) -> Self {
+        Self { units: units.into(), class, bytes, compiled_in: Rc::default() }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -62,7 +75,7 @@ impl Groups {
         for new in new.chunk_by(|((one, _), _), ((other, _), _)| one == other) {
             let ((class, _), _) = new[0];
             let (units, bytes) = (new.iter().map(|(_, unit)| *unit), new.iter().map(|((_, bytes), _)| bytes).sum());
-            join(&mut members, Membership { units: units.collect(), class: Some(class), bytes });
+            join(&mut members, Membership::new(units.collect(), Some(class), bytes));
         }
         let mut groups: Vec<Group> = Vec::new();
         for unit in units {
@@ -96,18 +109,29 @@ impl Groups {
             let mut overhead = self.overhead.borrow_mut();
             let overhead = overhead.entry(*class).or_default();
             *overhead += fixed * u32::try_from(programs.len() - 1).unwrap_or(0);
-            if *overhead > compile_time(bytes) {
+            let measured = programs.iter().map(|(program, _)| program.compiled_in.get()).sum();
+            if *overhead > compile_time(bytes).max(measured) {
                 *overhead = Duration::ZERO;
                 let mut units: Vec<_> = programs.iter().flat_map(|(it, _)| current(&members, &it.units)).collect();
                 units.sort_unstable();
-                join(&mut members, Membership { units: units.into(), class: Some(*class), bytes });
+                join(&mut members, Membership::new(units, Some(*class), bytes));
             }
         }
     }
 
+    /// Calls `compile`, and records its duration if `units` are a group.
+    pub(crate) fn timed<T>(&self, units: &[usize], compile: impl FnOnce() -> T) -> T {
+        let (started, compiled) = (Costs::start(), compile());
+        let members = self.members.borrow();
+        if let Some(program) = units.first().and_then(|unit| members.get(unit)).filter(|it| *it.units == *units) {
+            program.compiled_in.set(started.elapsed());
+        }
+        compiled
+    }
+
     /// Gives a unit its own program for good. Called after it fails, so that it cannot fail a whole group again.
     pub(crate) fn isolate(&self, unit: usize) {
-        join(&mut self.members.borrow_mut(), Membership { units: [unit].into(), class: None, bytes: 0 });
+        join(&mut self.members.borrow_mut(), Membership::new(vec![unit], None, 0));
     }
 
     /// Forgets a group that failed to compile. Its units get new groups when they are next needed.

@@ -158,7 +158,7 @@ impl Program {
             SerializedProgram::compile(&named(&self.parts, &texts))
         };
         // A subset of units that compiled together should also compile. If it does not, the scan fails.
-        self.cache.get(units, compile).map_err(|message| ScanError::Engine { message })
+        self.cache.get(units, || self.groups.timed(units, compile)).map_err(|message| ScanError::Engine { message })
     }
 
     /// Returns a unit's text, under the namespace that it has in libyara.

@@ -17,6 +17,10 @@ use crate::{Compiled, compile::SerializedProgram, guide::Patterns};
 const MAX_SERIALIZED_BYTES: usize = 24 << 20;
 /// Size limit for loaded programs, enough for 200 small ones or a few merged ones.
 const MAX_LOADED_BYTES: usize = 32 << 20;
+/// The programs of this many latest lookups may exceed a limit by `MAX_EXCESS` times. If the programs that every file
+/// needs did not fit, each would evict the next one.
+const RECENT_USES: u64 = 32;
+const MAX_EXCESS: usize = 4;
 /// Overhead of a loaded program: libyara allocates 12 buffers of at least 10 KiB.
 const BUFFER_BYTES: usize = 120 << 10;
 
@@ -113,7 +117,10 @@ impl<T> LruCache<T> {
         }
         let (bytes, value) = make()?;
         while self.bytes + bytes > self.max_bytes {
-            let oldest = self.entries.iter().min_by_key(|(_, entry)| entry.last_use).map(|(units, _)| units.clone());
+            let must_evict = self.bytes + bytes > MAX_EXCESS * self.max_bytes;
+            let oldest = self.entries.iter().min_by_key(|(_, entry)| entry.last_use);
+            let oldest = oldest.filter(|(_, entry)| must_evict || self.uses - entry.last_use > RECENT_USES);
+            let oldest = oldest.map(|(units, _)| units.clone());
             let Some(evicted) = oldest.and_then(|oldest| self.entries.remove(&oldest)) else { break };
             self.bytes -= evicted.bytes;
         }
@@ -128,18 +135,29 @@ impl<T> LruCache<T> {
 mod tests {
     use super::*;
 
-    #[test]
-    fn evicts_least_recently_used_entries() {
-        let mut cache = LruCache::new(10);
-        let mut created = Vec::new();
-        for (unit, bytes) in [(1, 4), (2, 4), (1, 4), (3, 4), (1, 4), (2, 4), (9, 99), (9, 99), (2, 4)] {
+    /// Looks up units with the given sizes in a cache of 10 bytes, and returns those that had to be created.
+    fn created(lookups: impl IntoIterator<Item = (usize, usize)>) -> Vec<usize> {
+        let (mut cache, mut created) = (LruCache::new(10), Vec::new());
+        for (unit, bytes) in lookups {
             let make = || {
                 created.push(unit);
                 Ok((bytes, unit))
             };
             assert_eq!(*cache.get(&[unit], make).unwrap(), unit);
-            assert!(cache.bytes <= 10 || cache.entries.len() == 1);
+            assert!(cache.bytes <= MAX_EXCESS * 10 || cache.entries.len() == 1);
         }
-        assert_eq!(created, [1, 2, 3, 2, 9, 2]);
+        created
+    }
+
+    #[test]
+    fn evicts_least_recently_used_entries() {
+        let lookups =
+            [(2, 4)].into_iter().chain([(1, 4); 40]).chain([(3, 4), (1, 4), (2, 4), (9, 99), (9, 99), (2, 4)]);
+        assert_eq!(created(lookups), [2, 1, 3, 2, 9, 2]);
+    }
+
+    #[test]
+    fn programs_that_every_file_needs_stay_beyond_the_limit() {
+        assert_eq!(created([(1, 8), (2, 8), (3, 8)].repeat(50)), [1, 2, 3]);
     }
 }

@@ -305,11 +305,12 @@ impl ScannerThread {
     fn record_results(&self, files: Vec<ScannedFile<InFlight>>) {
         let mut grouped: Vec<(Arc<Task>, usize, Vec<FileResult>)> = Vec::new();
         for ScannedFile { context, outcome, false_negatives } in files {
-            false_negatives.iter().for_each(|false_negative| self.on_false_negative(&context, false_negative));
             if has_changed(&context) {
                 self.on_changed(context);
                 continue;
             }
+            // Only now, because a file that changed between the two scans of a self-check can also give different results.
+            false_negatives.iter().for_each(|false_negative| self.on_false_negative(&context, false_negative));
             let InFlight { task, pass, pass_targets, file, copied, open: _, program: _ } = context;
             let result = FileResult { file, pass_targets, outcome: file_outcome(&task, file, copied, outcome) };
             match grouped.last_mut() {

@@ -7,7 +7,6 @@
 use std::{
     collections::VecDeque,
     ffi::{CStr, c_char},
-    marker::PhantomData,
     slice,
 };
 
@@ -61,7 +60,11 @@ pub(super) struct Atom<'r> {
 #[derive(Clone, Copy)]
 pub(super) struct Tables<'r> {
     rules: &'r YR_RULES,
-    _program: PhantomData<&'r yara::Rules>,
+}
+
+/// Returns whether the linked libyara has the tables that this module expects.
+pub(crate) fn is_supported() -> bool {
+    crate::engine_version().starts_with("4.5.")
 }
 
 /// Returns the libyara scanner that the bindings wrap.
@@ -76,7 +79,7 @@ impl<'r> Tables<'r> {
     pub(super) fn of(scanner: &yara::Scanner<'r>) -> Option<Self> {
         // SAFETY: the scanner is alive, and borrows its program for `'r`.
         let rules = unsafe { &*(*context_of(scanner)).rules };
-        crate::engine_version().starts_with("4.5.").then_some(Self { rules, _program: PhantomData })
+        is_supported().then_some(Self { rules })
     }
 
     /// Returns the namespace and name of each rule, in the order of their numbers.

@@ -213,7 +213,7 @@ spec:
                   rule: duration(self) >= duration('1s') && duration(self) <= duration('1h')
               engine:
                 default: libyara
-                description: Scan engine.
+                description: Has no effect. Workers run each ruleset with the engine in its YaraRuleset.
                 enum:
                 - libyara
                 type: string

@@ -57,7 +57,8 @@ pub fn documents(text: &str) -> Result<Vec<Object>> {
     }
     let mut objects = Vec::new();
     for text in texts {
-        let value: Value = yaml_serde::from_str(&text).with_context(|| format!("invalid YAML:\n{text}"))?;
+        let mut value: Value = yaml_serde::from_str(&text).with_context(|| format!("invalid YAML:\n{text}"))?;
+        value.sort_all_objects();
         if !value.is_null() {
             objects.push(Object(value));
         }

@@ -2,13 +2,19 @@
 
 use std::num::{NonZeroU64, NonZeroUsize};
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 pub use types::parse::{address, positive_duration, positive_size};
-use types::{ArchiveLimits, CorpusSpec};
+use types::{ArchiveLimits, CorpusSpec, Engine};
 
 use crate::render::{bytes, count};
 
 /// Maximum number of scanners. A larger value is probably a typo.
 const MAX_SCANNERS: usize = 1024;
+
+/// Returns a parser of engine names, which lists them in help and completions.
+pub fn engine() -> impl TypedValueParser<Value = Engine> {
+    PossibleValuesParser::new(Engine::ALL.map(Engine::name)).try_map(|name: String| name.parse::<Engine>())
+}
 
 /// Parses a corpus's file size limit.
 pub fn file_limit(text: &str) -> Result<u64, String> {

@@ -9,6 +9,9 @@
 //! Plans are pure functions without a client or a clock. Executing a plan makes no decisions and is safe to repeat. The
 //! operator never reads scanned files, findings or dataset contents.
 
+// Proving that the controllers' nested futures are `Send` exceeds the default limit.
+#![recursion_limit = "256"]
+
 pub mod config;
 pub mod controllers;
 pub mod fail_point;

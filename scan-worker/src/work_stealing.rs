@@ -17,7 +17,7 @@ use protocol::{MAX_PIECE_BYTES, v1};
 use scanner::wire::{EnrichmentVars, HashPolicy};
 use serde::{Deserialize, Serialize};
 use tracing::{debug, warn};
-use types::{ARCHIVE_FORMATS_VERSION, ArchiveLimits, Digest, FileOrdinal, LeaseId};
+use types::{ARCHIVE_FORMATS_VERSION, ArchiveLimits, Digest, Engine, FileOrdinal, LeaseId};
 
 use crate::{
     metrics::Metrics,
@@ -33,8 +33,9 @@ const RESULTS_HEADER_BYTES: usize = 128;
 /// Returns a compatibility token. Workers with equal tokens can decode each other's messages and produce the same
 /// results.
 pub(crate) fn format_token(prefilter: bool) -> String {
-    let (program, engine, analyzer) = (telemetry::build_info(), engine::engine_version(), rules::ANALYZER_VERSION);
-    let token = format!("{FORMAT} {program} {engine} {analyzer} {prefilter} {ARCHIVE_FORMATS_VERSION}");
+    let (program, analyzer) = (telemetry::build_info(), rules::ANALYZER_VERSION);
+    let engines = Engine::ALL.map(engine::version_of).join(" ");
+    let token = format!("{FORMAT} {program} {engines} {analyzer} {prefilter} {ARCHIVE_FORMATS_VERSION}");
     Digest::of(token.as_bytes()).to_string()
 }
 

@@ -14,6 +14,7 @@ use anyhow::{Context as _, Result, ensure};
 use cpu_time::ThreadTime;
 use engine::{FileVars, Hit, PrefilterMode, Program, ProgramPart, ProgramScanner, UnitCost};
 use rules::{RuleLoader, Severity, SymlinkPolicy, Units};
+use types::Engine;
 
 use super::samples::{is_pe, shuffled};
 use super::{Benchmark, as_f64, mixture};
@@ -93,11 +94,11 @@ pub(super) fn run(options: &Options) -> Result<Vec<Row>> {
 /// Loads the rule files in a directory and returns their units. Skips files that fail to compile.
 fn load_units(rules: &Path) -> Result<Arc<Units>> {
     let mut sources = RuleLoader::open(rules, SymlinkPolicy::Report)?.sources()?;
-    let problems = engine::check_each(&sources, &[]);
+    let problems = engine::check_each(Engine::Libyara, &sources, &[]);
     let mut is_good = problems.iter().map(|found| found.iter().all(|problem| problem.severity != Severity::Error));
     sources.retain(|_| is_good.next().unwrap_or(false));
     ensure!(!sources.is_empty(), "none of the rules in {} compiles", rules.display());
-    Ok(Arc::new(rules::program(&rules::split_loaded(&sources, &[]).0, None).units))
+    Ok(Arc::new(rules::program(&rules::split_loaded(Engine::Libyara, &sources, &[]).0, None).units))
 }
 
 /// The throughput of one round, in MB/s or files/s.

@@ -83,9 +83,10 @@ spec:
                 x-kubernetes-list-type: set
               engine:
                 default: libyara
-                description: Scan engine.
+                description: Engine that runs the rules. Changing it rescans every file.
                 enum:
                 - libyara
+                - yara-x
                 type: string
               expires:
                 description: Time at which the ruleset is retired, as if it were deleted. Its findings are kept.

@@ -69,7 +69,7 @@ async fn add(location: &Path, ctx: &mut Context) -> Result<()> {
     let response = call(ctx, request, async |mut client, request| client.approve(request).await).await;
     let v1::ApproveResponse { resumed } = response.context("failed to approve the location")?;
     if ctx.out.is_json() {
-        return ctx.out.object(&json!({ "url": url, "approved": true, "resumed": resumed }));
+        return ctx.out.value(&json!({ "url": url, "approved": true, "resumed": resumed }));
     }
     ctx.out.line(format!("{} is approved for analysts of tenant {}", one_line(&url), ctx.cluster.tenant()))?;
     if !resumed.is_empty() {
@@ -96,7 +96,7 @@ async fn revoke(location: &Path, ctx: &mut Context) -> Result<()> {
     let still_within = Some(still_within).filter(|url| !url.is_empty());
     if ctx.out.is_json() {
         let row = json!({ "url": url, "revoked": true, "suspended": suspended, "still_within": still_within });
-        return ctx.out.object(&row);
+        return ctx.out.value(&row);
     }
     ctx.out.line(format!("revoked the approval of {}", one_line(&url)))?;
     if let Some(outer) = still_within {
@@ -118,7 +118,7 @@ async fn list(ctx: &mut Context) -> Result<()> {
     if ctx.out.is_json() {
         return approvals.iter().try_for_each(|approval| {
             let v1::Approval { tenant, url, approved_by, approved_at_ms, corpus, used_by } = approval;
-            ctx.out.object(&json!({
+            ctx.out.value(&json!({
                 "tenant": tenant, "url": url, "approved_by": approved_by, "approved_at_ms": approved_at_ms,
                 "corpus": Some(corpus).filter(|name| !name.is_empty()), "used_by": used_by
             }))

@@ -118,7 +118,7 @@ async fn rescan(args: &Rescan, ctx: &mut Context) -> Result<()> {
     names::ensure_exists(&ctx.cluster, Some(ruleset), corpus.as_ref()).await?;
     let segments = ctx.cluster.rescan(ruleset, corpus.as_ref(), *exceptions).await?;
     if ctx.out.is_json() {
-        return ctx.out.object(&serde_json::json!({ "ruleset": ruleset, "corpus": corpus, "segments": segments }));
+        return ctx.out.value(&serde_json::json!({ "ruleset": ruleset, "corpus": corpus, "segments": segments }));
     }
     if segments > 0 {
         let pending = plural(segments, "segment");
@@ -300,10 +300,15 @@ fn timeout_message(hunts: &[v1::Hunt], waited: Duration) -> Option<String> {
     for (corpus, error) in failing_listings(hunts) {
         text.push_str(&format!("; listing corpus {corpus} failed: {error}"));
     }
-    if hunts.iter().any(|hunt| hunt.needs_newer_workers) {
-        text.push_str("; the workers are too old to open archives");
+    if let Some(hunt) = hunts.iter().find(|hunt| hunt.needs_newer_workers) {
+        text.push_str(&format!("; {}", outdated_workers(hunt)));
     }
     (remaining > 0).then_some(text)
+}
+
+/// Returns the reason why a hunt needs newer workers.
+fn outdated_workers(hunt: &v1::Hunt) -> &'static str {
+    if hunt.needs_yara_x { "the workers are too old to run YARA-X" } else { "the workers are too old to open archives" }
 }
 
 /// Returns the requested hunts that can make progress. Fails if there are none, because watching zero hunts would look
@@ -399,7 +404,7 @@ fn progress_line(hunt: &v1::Hunt, speed: &Speed, elapsed: Duration) -> String {
     let state = match (is_caught_up(hunt), hunt.listing_error.is_empty()) {
         (true, true) => "caught up".to_owned(),
         (_, false) => "listing failed".to_owned(),
-        (false, true) if hunt.needs_newer_workers => "the workers are too old to open archives".to_owned(),
+        (false, true) if hunt.needs_newer_workers => outdated_workers(hunt).to_owned(),
         (false, true) => speed.text(&progress),
     };
     let version =

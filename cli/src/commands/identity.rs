@@ -124,7 +124,7 @@ fn parse_validity(text: &str) -> Result<SignedDuration, String> {
 /// Prints the state of the newest CA as JSON. The state is `signs` if the CA signs new certificates, or `trusted` if
 /// the CA is trusted but not used for signing yet.
 fn print_ca_state(dir: &Path, state: &str, out: &mut Out) -> Result<()> {
-    out.object(&serde_json::json!({ "folder": dir.to_string_lossy(), "newest": state }))?;
+    out.value(&serde_json::json!({ "folder": dir.to_string_lossy(), "newest": state }))?;
     out.flush()
 }
 
@@ -144,7 +144,7 @@ fn rotate(dir: &Path, out: &mut Out) -> Result<()> {
 pub(super) fn show(dir: &Path, out: &mut Out) -> Result<()> {
     let certificate = Credentials::read(dir)?.certificate();
     if out.is_json() {
-        return out.object(&serde_json::json!({
+        return out.value(&serde_json::json!({
             "identity": certificate.identity.to_string(),
             "until": certificate.expires_at.to_string(),
             "folder": dir.to_string_lossy(),

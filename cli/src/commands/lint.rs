@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result};
 use rules::{Definition, LoadedSource, Severity};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
-use types::RulesetSource;
+use types::{Engine, RulesetSource};
 
 use super::Context;
 use crate::{render::plural, report::AlreadyReported};
@@ -33,7 +33,8 @@ pub fn run(args: &Args, ctx: &mut Context) -> Result<()> {
     let (mut checked, mut invalid) = (0_u64, 0_u64);
     for (name, text) in read_inputs(&args.files)? {
         for document in yaml_serde::Deserializer::from_str(&text) {
-            let document = Value::deserialize(document).with_context(|| format!("{name} is not valid YAML"))?;
+            let mut document = Value::deserialize(document).with_context(|| format!("{name} is not valid YAML"))?;
+            document.sort_all_objects();
             // `kubectl get` wraps several objects in a `List`.
             let objects = match document["items"].as_array() {
                 Some(items) if document["kind"].as_str().is_some_and(|kind| kind.ends_with("List")) => items.as_slice(),
@@ -47,8 +48,7 @@ pub fn run(args: &Args, ctx: &mut Context) -> Result<()> {
                 let kind = object["kind"].as_str().unwrap_or_default();
                 for error in validation_errors {
                     if ctx.out.is_json() {
-                        ctx.out
-                            .object(&json!({ "file": name, "kind": kind, "name": object_name, "mistake": error }))?;
+                        ctx.out.value(&json!({ "file": name, "kind": kind, "name": object_name, "mistake": error }))?;
                     } else {
                         ctx.out.line(format!("{name}: {kind} {object_name}: {error}"))?;
                     }
@@ -92,15 +92,22 @@ fn validate(object: &Value) -> Result<Option<Vec<String>>> {
         Some(LoadedSource::from_source(&RulesetSource { namespace, text }))
     });
     let sources: Vec<_> = sources.collect();
+    let engine = match spec["engine"].as_str().map(str::parse::<Engine>) {
+        None => Engine::default(),
+        Some(Ok(engine)) => engine,
+        // The schema check has already reported an unknown engine.
+        Some(Err(_)) => return Ok(Some(validation_errors)),
+    };
     if spec["skipInvalid"] == true {
         // Sources in ConfigMaps cannot be checked here, and may contain valid rules.
         let has_others = sources.len() < list("sources").len();
-        let skipped = scanner::compiler::skip_invalid(&sources, &definitions)?;
+        let skipped = scanner::compiler::skip_invalid(engine, &sources, &definitions)?;
         if has_others || sources.iter().zip(&skipped).any(|(source, skipped)| skipped.keeps_any_rule(source)) {
             return Ok(Some(validation_errors));
         }
     }
-    let problems = engine::summarize(scanner::compiler::check_each(&sources, &definitions)?).err().unwrap_or_default();
+    let problems =
+        engine::summarize(scanner::compiler::check_each(engine, &sources, &definitions)?).err().unwrap_or_default();
     let errors = problems.iter().filter(|problem| problem.severity == Severity::Error);
     validation_errors
         .extend(errors.map(|it| format!("spec.sources: {}:{}:{}: {}", it.file, it.line, it.column, it.message)));

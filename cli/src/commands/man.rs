@@ -35,7 +35,7 @@ pub fn run(args: &Args, programs: Vec<clap::Command>, out: &mut Out) -> Result<(
         write_pages(&program, dir, &mut pages).with_context(failed)?;
     }
     if out.is_json() {
-        return out.object(&serde_json::json!({ "folder": dir.to_string_lossy(), "pages": pages }));
+        return out.value(&serde_json::json!({ "folder": dir.to_string_lossy(), "pages": pages }));
     }
     out.line(format!("{} written to {}", plural(pages, "man page"), dir.display()))
 }

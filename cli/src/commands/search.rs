@@ -104,7 +104,7 @@ impl Printer {
             let SearchMatch { corpus, path, member, sha256, member_sha256, .. } = found;
             let identity = format!("{corpus} {sha256} {path:?} {member:?} {member_sha256:?}");
             if self.matches.insert(Digest::of(identity.as_bytes())) {
-                if out.is_json() { out.object(&json!({ "match": found })) } else { out.line(describe(found)) }?;
+                if out.is_json() { out.value(&json!({ "match": found })) } else { out.line(describe(found)) }?;
                 if found.omitted_members > 0 && !out.is_json() {
                     let members = plural(found.omitted_members, "more matching member");
                     notify(one_line(&format!("not listed: {members} of {path}; a rule finds all of them")));
@@ -114,7 +114,7 @@ impl Printer {
         out.flush()?;
         for file in &page.unreadable {
             if out.is_json() {
-                out.object(&json!({ "unreadable": file }))?;
+                out.value(&json!({ "unreadable": file }))?;
             } else if self.unreadable_lines < MAX_UNREADABLE_LINES {
                 self.unreadable_lines += 1;
                 let reason = file.reason.as_ref().map_or(String::new(), |reason| format!(" ({reason})"));
@@ -128,7 +128,7 @@ impl Printer {
         let (counts, is_limited) = (self.counts, self.is_truncated || remaining_files > 0);
         if out.is_json() {
             let summary = json!({ "counts": counts, "remaining_files": remaining_files, "limited": is_limited });
-            out.object(&json!({ "summary": summary }))?;
+            out.value(&json!({ "summary": summary }))?;
         } else {
             notify(format!(
                 "{} of {} matched: {} excluded by the index ({}), {} read ({}), {} unreadable",

@@ -63,7 +63,7 @@ async fn create(name: &str, role: Option<Role>, lifetime: Duration, ctx: &mut Co
     if ctx.out.is_json() {
         let mut object = to_json(&token);
         object["secret"] = secret.expose().into();
-        return ctx.out.object(&object);
+        return ctx.out.value(&object);
     }
     let Token { id, role, tenant, expires_at, .. } = token;
     let expiry = utc(expires_at.0);
@@ -74,7 +74,7 @@ async fn create(name: &str, role: Option<Role>, lifetime: Duration, ctx: &mut Co
 async fn list(ctx: &mut Context) -> Result<()> {
     let tokens = ctx.cluster.tokens().await?;
     if ctx.out.is_json() {
-        return tokens.iter().try_for_each(|token| ctx.out.object(&to_json(token)));
+        return tokens.iter().try_for_each(|token| ctx.out.value(&to_json(token)));
     }
     if tokens.is_empty() {
         return ctx.out.line("no tokens; create one with `dragnet token create NAME`");
@@ -90,7 +90,7 @@ async fn revoke(id_or_secret: String, ctx: &mut Context) -> Result<()> {
     let id = id_or_secret.parse::<TokenSecret>().map_or(id_or_secret, |secret| secret.id());
     ctx.cluster.revoke_token(&id).await?;
     if ctx.out.is_json() {
-        return ctx.out.object(&json!({ "id": id, "revoked": true }));
+        return ctx.out.value(&json!({ "id": id, "revoked": true }));
     }
     ctx.out.line(format!("revoked token {id}"))
 }

@@ -100,7 +100,7 @@ async fn set(state: TriageState, ids: &[String], note: Option<&str>, ctx: &mut C
     set_in_batches(&ctx.cluster, &findings, state, note).await?;
     let total = findings.len() as u64;
     if ctx.out.is_json() {
-        return ctx.out.object(&json!({ "state": state, "findings": total }));
+        return ctx.out.value(&json!({ "state": state, "findings": total }));
     }
     ctx.out.line(format!("set {} to {state}", plural(total, "finding")))
 }
@@ -185,7 +185,7 @@ async fn prune(dry_run: bool, superseded: bool, ctx: &mut Context) -> Result<()>
         set_in_batches(&ctx.cluster, &Vec::from_iter(obsolete), TriageState::New, Some("")).await?;
     }
     if ctx.out.is_json() {
-        return if dry_run { Ok(()) } else { ctx.out.object(&json!({ "removed": total, "kept": kept })) };
+        return if dry_run { Ok(()) } else { ctx.out.value(&json!({ "removed": total, "kept": kept })) };
     }
     let (remove, keep) = if dry_run { ("would remove", "would keep") } else { ("removed", "kept") };
     ctx.out.line(format!("{remove} the triage of {}", plural(total, "finding")))?;
@@ -256,7 +256,7 @@ fn print(decisions: &[(Decision, Vec<FindingId>)], ctx: &mut Context) -> Result<
     if ctx.out.is_json() {
         return rows.try_for_each(|(id, it)| {
             let id = id.to_string();
-            ctx.out.object(&json!({ "id": id, "state": it.state, "note": it.note, "user": it.user, "at_ms": it.at.0 }))
+            ctx.out.value(&json!({ "id": id, "state": it.state, "note": it.note, "user": it.user, "at_ms": it.at.0 }))
         });
     }
     let mut table = Table::new(&["finding", "state", "user", "changed", "note"].map(|title| (title, Align::Left)));

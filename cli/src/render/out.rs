@@ -118,6 +118,13 @@ impl Out {
         self.json(&text)
     }
 
+    /// Writes a JSON value as one line, with sorted keys.
+    pub fn value(&mut self, value: &serde_json::Value) -> Result<()> {
+        let mut value = value.clone();
+        value.sort_all_objects();
+        self.object(&value)
+    }
+
     /// Writes a line of JSON.
     pub fn json(&mut self, text: &str) -> Result<()> {
         let written = writeln!(self.stdout, "{}", escape_control_json(text));

@@ -3,14 +3,14 @@
 use local_scan::check;
 use rules::{Analyzer, Definition, LoadError, LoadedSource, Problem, Program, RuleLoader, Severity};
 use scanner::compiler;
-use types::{RulesetArtifact, RulesetSource, SkippedSource, VersionError};
+use types::{Engine, RulesetArtifact, RulesetSource, SkippedSource, VersionError};
 
 /// Selects how rules are checked.
 #[derive(Clone, Copy, Debug)]
 pub enum Mode {
     /// Every rule must compile.
     Strict,
-    /// Like `Strict`, but runs libyara in this process, which must already be sandboxed.
+    /// Like `Strict`, but runs the compiler in this process, which must already be sandboxed.
     InSandbox,
     /// Skips files that cannot be loaded and rules that do not compile. Also skips the rules that depend on a skipped
     /// rule.
@@ -74,19 +74,20 @@ impl Compiled {
     }
 }
 
-/// Loads and compiles rules, and splits them into units. May block for several seconds.
+/// Loads rules, compiles them with `engine`, and splits them into units. May block for several seconds.
 pub fn compile(
     analyzer: &Analyzer<'_>,
     loader: &mut RuleLoader,
     definitions: &[Definition],
     mode: Mode,
+    engine: Engine,
 ) -> Result<Compiled, Error> {
     let Checked { sources, warnings } = match mode {
-        Mode::Strict => check_all(loader, |sources| check::check_each(analyzer, sources, definitions))?,
-        Mode::InSandbox => check_all(loader, |sources| Ok(engine::check_each(sources, definitions)))?,
-        Mode::SkipInvalid => check_skipping_invalid(analyzer, loader, definitions)?,
+        Mode::Strict => check_all(loader, |sources| check::check_each(analyzer, engine, sources, definitions))?,
+        Mode::InSandbox => check_all(loader, |sources| Ok(engine::check_each(engine, sources, definitions)))?,
+        Mode::SkipInvalid => check_skipping_invalid(analyzer, engine, loader, definitions)?,
     };
-    let (artifact, unused) = analyzer.split_loaded(&sources, definitions);
+    let (artifact, unused) = analyzer.split_loaded(engine, &sources, definitions);
     let unused = unused.into_iter().map(ToOwned::to_owned).collect();
     artifact.validate()?;
     let program = analyzer.program(&artifact, None);
@@ -125,12 +126,13 @@ fn check_all(
 
 fn check_skipping_invalid(
     analyzer: &Analyzer<'_>,
+    engine: Engine,
     loader: &mut RuleLoader,
     definitions: &[Definition],
 ) -> Result<Checked, Error> {
     let (loaded, mut errors) = loader.valid_sources()?;
     let (mut sources, mut warnings) = (Vec::new(), Vec::new());
-    for (source, skipped) in loaded.iter().zip(check::skip_invalid(analyzer, &loaded, definitions)?) {
+    for (source, skipped) in loaded.iter().zip(check::skip_invalid(analyzer, engine, &loaded, definitions)?) {
         sources.push(source.without(&skipped.dropped, |file| loader.relative(file)));
         errors.extend(skipped.dropped.into_iter().map(|dropped| dropped.problem));
         warnings.push(skipped.warnings);

@@ -105,6 +105,8 @@ impl<'a> Dependencies<'a> {
 
 #[cfg(test)]
 mod tests {
+    use types::Engine;
+
     use super::*;
 
     const SHARP: &str = "rule sharp { strings: $a = \"a long string\" condition: $a }";
@@ -130,6 +132,15 @@ mod tests {
         assert_eq!(deferred(&format!("{both} rule user {{ condition: weak1 }}"), None).unwrap(), ["weak2"]);
         assert_eq!(deferred(&format!("{both} rule user {{ condition: any of (weak*) }}"), None), None);
         assert_eq!(deferred(&format!("global rule weak1 {{ condition: true }} {SHARP}"), None), None);
+    }
+
+    #[test]
+    fn first_version_keeps_the_engine() {
+        let text = format!("rule weak {{ condition: true }} {SHARP}");
+        let full = rules::split_for(Engine::YaraX, vec![RulesetSource { namespace: "n".to_owned(), text }]);
+        let first = without(&full, None, &[("n", "weak")].into()).unwrap().artifact;
+        assert_eq!((first.engine, first.validate()), (Engine::YaraX, Ok(())));
+        assert!(full.unit_digests().contains(&first.units[0].digest));
     }
 
     #[test]

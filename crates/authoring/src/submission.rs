@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use rules::{Analyzer, LoadError, Problem, Units};
 use scanner::compiler::{self, Limits};
 use serde::{Deserialize, Serialize};
-use types::RulesetArtifact;
+use types::{Engine, RulesetArtifact};
 
 use crate::{Compiled, Error, Mode, compile, draft::Files, push, weak};
 
@@ -21,6 +21,15 @@ pub enum Purpose {
     Save {
         base: Option<RulesetArtifact>,
     },
+}
+
+impl Purpose {
+    fn default_engine(&self) -> Engine {
+        match self {
+            Self::Save { base: Some(base) } => base.engine,
+            Self::Check | Self::Test | Self::Save { base: None } => Engine::default(),
+        }
+    }
 }
 
 /// The result for rules that compile.
@@ -47,9 +56,16 @@ pub enum Rejected {
 }
 
 /// Compiles `files`, and blocks until that is done. An error means that the compiler could not be run.
-pub fn submit(files: Files, purpose: Purpose) -> Result<Result<Accepted, Rejected>, compiler::Error> {
+///
+/// If `engine` is `None`, an edit keeps the engine of its base version, and other rules use the default engine.
+pub fn submit(
+    files: Files,
+    purpose: Purpose,
+    engine: Option<Engine>,
+) -> Result<Result<Accepted, Rejected>, compiler::Error> {
+    let engine = engine.unwrap_or_else(|| purpose.default_engine());
     let limits = Limits::for_rules(files.bytes());
-    match compiler::call_limited(OPERATION, &(files, purpose), limits) {
+    match compiler::call_limited(OPERATION, &(files, purpose, engine), limits) {
         Err(error @ (compiler::Error::Crashed { .. } | compiler::Error::TimedOut { .. })) => {
             Ok(Err(Rejected::Message(error.to_string())))
         }
@@ -59,8 +75,8 @@ pub fn submit(files: Files, purpose: Purpose) -> Result<Result<Accepted, Rejecte
 
 /// Runs this process as the sandboxed process of [`submit`] if it was started as one. Otherwise returns `None`.
 pub fn run_if_child() -> Option<ExitCode> {
-    compiler::serve_if_child(OPERATION, |(files, purpose): (Files, Purpose)| {
-        let compiled = compile(&Analyzer::default(), &mut files.into_loader(), &[], Mode::InSandbox);
+    compiler::serve_if_child(OPERATION, |(files, purpose, engine): (Files, Purpose, Engine)| {
+        let compiled = compile(&Analyzer::default(), &mut files.into_loader(), &[], Mode::InSandbox, engine);
         compiled.map(|compiled| accept(compiled, purpose)).map_err(reject)
     })
 }
@@ -87,4 +103,24 @@ fn reject(error: Error) -> Rejected {
         Error::Load(LoadError::TooLarge { .. }) => "the sources are too large with their includes expanded".to_owned(),
         error @ (Error::Load(_) | Error::Compiler(_) | Error::Invalid(_)) => error.to_string(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use types::RulesetSource;
+
+    use super::*;
+    use crate::draft;
+
+    #[test]
+    fn an_edit_keeps_the_engine_of_its_base() {
+        let text = "rule r { condition: filesize > 1_000 }".to_owned();
+        let base =
+            rules::split_for(Engine::YaraX, vec![RulesetSource { namespace: "a".to_owned(), text: text.clone() }]);
+        let purpose = Purpose::Save { base: Some(base) };
+        let mut loader = draft::load([("a.yar".to_owned(), text + "\n// edited")].into_iter()).unwrap().into_loader();
+        let compiled = compile(&Analyzer::default(), &mut loader, &[], Mode::InSandbox, purpose.default_engine());
+        let saved: RulesetArtifact = serde_json::from_str(&accept(compiled.unwrap(), purpose).artifact).unwrap();
+        assert_eq!((saved.engine, saved.validate()), (Engine::YaraX, Ok(())));
+    }
 }

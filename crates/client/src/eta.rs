@@ -78,6 +78,7 @@ impl EtaEstimator {
         let share = hunt.worker_share.unwrap_or_else(|| self.assumed_share());
         let waits_because = match (self.workers, hunt.listed_once) {
             (0, _) => Some("no worker is connected".to_owned()),
+            _ if hunt.needs_yara_x => Some("the workers are too old to run YARA-X".to_owned()),
             _ if hunt.needs_newer_workers => Some("the workers are too old to open archives".to_owned()),
             _ if hunt.retries.is_some() => Some("attempts failed".to_owned()),
             _ if hunt.pending_files == 0 && hunt.missing_files > 0 => Some(format!(

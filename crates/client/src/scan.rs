@@ -81,6 +81,12 @@ pub fn findings(response: &v1::ScanFileResponse, tenant: String) -> Result<Vec<F
         source: fact.source.clone(),
     };
     let finding = |found: &v1::FileFinding| {
+        // Older workers name one engine for the whole response.
+        let (engine, engine_version) = if found.engine.is_empty() {
+            (response.engine.clone(), response.engine_version.clone())
+        } else {
+            (found.engine.clone(), found.engine_version.clone())
+        };
         Ok(Finding {
             tenant: tenant.clone(),
             ruleset: found.ruleset.clone(),
@@ -98,8 +104,8 @@ pub fn findings(response: &v1::ScanFileResponse, tenant: String) -> Result<Vec<F
             tags: found.tags.clone(),
             metadata: found.metadata.clone(),
             unit: found.unit()?,
-            engine: response.engine.clone(),
-            engine_version: response.engine_version.clone(),
+            engine,
+            engine_version,
             matches: found.matches.iter().map(pattern).collect(),
             matches_truncated: found.matches_truncated,
             found_in: found.version,

@@ -16,8 +16,15 @@ pub fn crds() -> Vec<CustomResourceDefinition> {
 ///
 /// This does not fail in practice, because YAML can represent every CRD.
 pub fn yaml(crd: &CustomResourceDefinition) -> Result<String, yaml_serde::Error> {
-    let text = yaml_serde::to_string(crd)?;
+    let text = yaml_serde::to_string(&with_sorted_defaults(crd))?;
     Ok(format!("# Generated from crates/crd by `cargo xtask fix`; not to be edited.\n{text}"))
+}
+
+/// Sorts the keys of default values. All other objects in a CRD are structs or sorted maps.
+fn with_sorted_defaults(crd: &CustomResourceDefinition) -> CustomResourceDefinition {
+    let mut json = serde_json::to_value(crd).expect("a CRD always serializes to JSON");
+    json.sort_all_objects();
+    serde_json::from_value(json).expect("a CRD deserializes from its own JSON")
 }
 
 fn definition(kind: Kind) -> CustomResourceDefinition {

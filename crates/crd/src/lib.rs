@@ -54,8 +54,8 @@ pub use site::{
 };
 pub use web::{GroupGrant, Oidc, UserRole, Web, WebIngress};
 pub use yara_ruleset::{
-    ArchiveTotals, ConfigMapKey, CorpusProgress, PriorityClass, RuleSource, RulesetState, YaraRuleset, YaraRulesetSpec,
-    YaraRulesetStatus,
+    ArchiveTotals, ConfigMapKey, CorpusProgress, PriorityClass, RuleSource, RulesetEngine, RulesetState, YaraRuleset,
+    YaraRulesetSpec, YaraRulesetStatus,
 };
 
 /// The API group of all kinds.

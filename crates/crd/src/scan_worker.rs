@@ -55,7 +55,7 @@ pub struct ScanWorkerSpec {
     #[serde(default = "one")]
     #[x_kube(validation = ("self >= 1 && self <= 256", "cores must be between 1 and 256"))]
     pub cores: i32,
-    /// Scan engine.
+    /// Has no effect. Workers run each ruleset with the engine in its YaraRuleset.
     #[serde(default)]
     pub engine: Engine,
     /// Timeout for scanning one file. Default: 60s.

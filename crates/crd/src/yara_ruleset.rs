@@ -7,7 +7,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Engine, Feed, FeedStatus, OrchestratorRef, SiteRef, schemas};
+use crate::{Feed, FeedStatus, OrchestratorRef, SiteRef, schemas};
 
 /// A named set of YARA rules. Changing the rules creates a new version, for which only new and changed rules run.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -63,9 +63,9 @@ pub struct YaraRulesetSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), inner(length(min = 1, max = 63)), extend("x-kubernetes-list-type" = "set"))]
     pub corpora: Vec<String>,
-    /// Scan engine.
+    /// Engine that runs the rules. Changing it rescans every file.
     #[serde(default)]
-    pub engine: Engine,
+    pub engine: RulesetEngine,
     /// Priority of the sweep over existing files. New files are always scanned first.
     #[serde(default)]
     pub priority_class: PriorityClass,
@@ -124,6 +124,24 @@ pub struct ConfigMapKey {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub key: Option<String>,
+}
+
+/// Engine that runs a ruleset.
+#[derive(JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum RulesetEngine {
+    #[default]
+    Libyara,
+    YaraX,
+}
+
+impl From<RulesetEngine> for types::Engine {
+    fn from(engine: RulesetEngine) -> Self {
+        match engine {
+            RulesetEngine::Libyara => Self::Libyara,
+            RulesetEngine::YaraX => Self::YaraX,
+        }
+    }
 }
 
 /// Priority of a sweep over existing files.

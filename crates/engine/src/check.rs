@@ -1,7 +1,7 @@
 //! Validates a ruleset and reports all its errors and warnings with source locations.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     iter,
     num::NonZeroUsize,
     ops::Range,
@@ -11,7 +11,7 @@ use std::{
 };
 
 use rules::{Definition, LoadedSource, MAX_PROBLEMS, Problem, Severity, SyntaxProblem, Warning};
-use types::RulesetSource;
+use types::{Engine, RulesetSource};
 use yara::{CompileErrorLevel, Compiler};
 
 use crate::{
@@ -35,14 +35,15 @@ const STACK_BYTES: usize = 8 << 20;
 /// largest source.
 const MAX_THREADS: usize = 8;
 
-/// Checks that the sources compile. Returns `Ok` with any warnings, or `Err` with at least one error and any warnings.
+/// Checks that the sources compile with libyara. Returns `Ok` with any warnings, or `Err` with at least one error and
+/// any warnings.
 ///
 /// Problems are ordered by source and line. If there are more than [`MAX_PROBLEMS`], errors are moved to the front and
 /// the list is truncated.
 ///
 /// See [`check_each`] for the cost.
 pub fn check(sources: &[LoadedSource]) -> Result<Vec<Problem>, Vec<Problem>> {
-    summarize(check_each(sources, &[]))
+    summarize(check_each(Engine::Libyara, sources, &[]))
 }
 
 /// Converts the result of [`check_each`] to the result of [`check`].
@@ -62,11 +63,8 @@ pub fn summarize(problems: Vec<Vec<Problem>>) -> Result<Vec<Problem>, Vec<Proble
 ///
 /// Costs one partial compilation per source, on up to 8 cores. A source with an error costs 3 more compilations and a
 /// parse.
-pub fn check_each(sources: &[LoadedSource], definitions: &[Definition]) -> Vec<Vec<Problem>> {
-    let mut problems = in_parallel(sources, |source| check_one(source, definitions));
-    for found in &mut problems {
-        found.sort_by_key(|problem| (problem.line, problem.column));
-    }
+pub fn check_each(engine: Engine, sources: &[LoadedSource], definitions: &[Definition]) -> Vec<Vec<Problem>> {
+    let mut problems = in_parallel(sources, |source| with_lints(source, check_one(engine, source, definitions)));
     // Compile the sources together only if some of them share a namespace. Names in different namespaces cannot
     // conflict.
     let namespaces: BTreeSet<_> = sources.iter().map(|source| &source.namespace).collect();
@@ -74,14 +72,18 @@ pub fn check_each(sources: &[LoadedSource], definitions: &[Definition]) -> Vec<V
         && !problems.iter().flatten().any(is_error)
         && let Some(last) = problems.last_mut()
     {
-        last.extend(check_together(sources));
+        last.extend(match engine {
+            Engine::Libyara => check_together(sources),
+            Engine::YaraX => check_concatenated(sources, definitions),
+        });
     }
     cross_file_refs::add_include_hints(sources, &mut problems);
     problems
 }
 
-/// Converts libyara's warnings about a source to the problems that [`check_each`] would return for it.
-pub fn describe_warnings(source: &LoadedSource, warnings: &[Warning]) -> Vec<Problem> {
+/// Converts libyara's warnings about a source to the problems that [`check_each`] would return for it. `lints`
+/// are the source's [`rules::ambiguous_patterns`].
+pub fn describe_warnings(source: &LoadedSource, warnings: &[Warning], lints: Vec<SyntaxProblem>) -> Vec<Problem> {
     let describe = |Warning { line, rule: _, text }: &Warning| {
         let warning = yara::CompileError {
             level: CompileErrorLevel::Warning,
@@ -91,7 +93,20 @@ pub fn describe_warnings(source: &LoadedSource, warnings: &[Warning]) -> Vec<Pro
         };
         problem(source, &[], &[], &warning)
     };
-    let mut problems: Vec<_> = warnings.iter().map(describe).collect();
+    merge_lints(source, warnings.iter().map(describe).collect(), lints)
+}
+
+/// Adds Dragnet's own warnings to the problems of a valid source, and sorts the problems by line.
+pub(crate) fn with_lints(source: &LoadedSource, problems: Vec<Problem>) -> Vec<Problem> {
+    let lints = if problems.iter().any(is_error) { Vec::new() } else { rules::ambiguous_patterns(&source.text) };
+    merge_lints(source, problems, lints)
+}
+
+fn merge_lints(source: &LoadedSource, mut problems: Vec<Problem>, lints: Vec<SyntaxProblem>) -> Vec<Problem> {
+    let warn = |SyntaxProblem { message, span, hint }: SyntaxProblem| {
+        Problem::at(source, Severity::Warning, message, span).with_hint(hint)
+    };
+    problems.extend(lints.into_iter().take(MAX_PROBLEMS).map(warn));
     problems.sort_by_key(|problem| (problem.line, problem.column));
     problems
 }
@@ -109,7 +124,7 @@ pub(crate) fn in_parallel<S: Sync, R: Send>(sources: &[S], work: impl Fn(&S) -> 
     let drain = || iter::from_fn(take).collect::<Vec<_>>();
     let mut done = thread::scope(|scope| {
         let cores = thread::available_parallelism().map_or(1, NonZeroUsize::get);
-        // libyara recurses over regular expressions, which needs more than the default thread stack.
+        // The compilers recurse over expressions, which needs more than the default thread stack.
         let start = |_| thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, drain).ok();
         let threads: Vec<_> = (0..cores.min(MAX_THREADS).min(sources.len())).filter_map(start).collect();
         let mut done = if threads.is_empty() { drain() } else { Vec::new() };
@@ -151,13 +166,44 @@ fn check_together(sources: &[LoadedSource]) -> Option<Problem> {
     Some(Problem::at(sources.first()?, Severity::Error, failure.to_string(), 0..0))
 }
 
-/// Returns the errors and warnings of one source.
-pub(crate) fn check_one(source: &LoadedSource, definitions: &[Definition]) -> Vec<Problem> {
-    warnings_if_valid(source, definitions).unwrap_or_else(|| errors(source, definitions))
+/// Checks the sources of each namespace as one text, with YARA-X. Returns the first error.
+fn check_concatenated(sources: &[LoadedSource], definitions: &[Definition]) -> Option<Problem> {
+    let mut texts: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for source in sources {
+        texts.entry(&source.namespace).or_default().push(&source.text);
+    }
+    let concatenate = |(namespace, texts): (&str, Vec<&str>)| {
+        LoadedSource::from_source(&RulesetSource { namespace: namespace.to_owned(), text: texts.join("\n") })
+    };
+    let shared: Vec<_> = texts.into_iter().filter(|(_, texts)| texts.len() > 1).map(concatenate).collect();
+    let problems = in_parallel(&shared, |source| check_one(Engine::YaraX, source, definitions));
+    let error = problems.into_iter().flatten().find(is_error)?;
+    let message = format!("failed to compile the sources that share a namespace: {}", error.message);
+    Some(Problem::at(sources.first()?, Severity::Error, message, 0..0))
 }
 
-/// Returns the warnings of a source that compiles, or `None` if it does not compile. Compiles the source at most once.
-pub(crate) fn warnings_if_valid(source: &LoadedSource, definitions: &[Definition]) -> Option<Vec<Problem>> {
+/// Returns the compiler's errors and warnings for one source.
+pub(crate) fn check_one(engine: Engine, source: &LoadedSource, definitions: &[Definition]) -> Vec<Problem> {
+    match engine {
+        Engine::Libyara => libyara_warnings(source, definitions).unwrap_or_else(|| errors(source, definitions)),
+        Engine::YaraX => crate::yara_x::check::problems(source, definitions),
+    }
+}
+
+/// Returns the compiler's warnings for a source that compiles, or `None` if it does not compile.
+pub(crate) fn warnings_if_valid(
+    engine: Engine,
+    source: &LoadedSource,
+    definitions: &[Definition],
+) -> Option<Vec<Problem>> {
+    match engine {
+        Engine::Libyara => libyara_warnings(source, definitions),
+        Engine::YaraX => Some(check_one(engine, source, definitions)).filter(|found| !found.iter().any(is_error)),
+    }
+}
+
+/// Like [`warnings_if_valid`], for libyara. Compiles the source at most once.
+pub(crate) fn libyara_warnings(source: &LoadedSource, definitions: &[Definition]) -> Option<Vec<Problem>> {
     if !unsafe_syntax(source).is_empty() {
         return None;
     }
@@ -165,8 +211,8 @@ pub(crate) fn warnings_if_valid(source: &LoadedSource, definitions: &[Definition
     compiles.then_some(warnings)
 }
 
-/// Returns the problems that make a source unsafe to pass to libyara.
-fn unsafe_syntax(source: &LoadedSource) -> Vec<Problem> {
+/// Returns the problems that make a source unsafe to pass to a compiler.
+pub(crate) fn unsafe_syntax(source: &LoadedSource) -> Vec<Problem> {
     if source.namespace.contains('\0') {
         return vec![Problem::at(source, Severity::Error, "the namespace contains a NUL byte", 0..0)];
     }
@@ -182,7 +228,7 @@ fn compiler_for(source: &LoadedSource, definitions: &[Definition]) -> Result<Com
     new_compiler(usable(&source.text).into_iter().map(|it| (it.name, it.kind)), definitions)
 }
 
-/// Describes the errors and warnings of a source that is not valid.
+/// Describes libyara's errors and warnings for a source that is not valid.
 fn errors(source: &LoadedSource, definitions: &[Definition]) -> Vec<Problem> {
     let rejected = unsafe_syntax(source);
     if !rejected.is_empty() {
@@ -421,9 +467,13 @@ fn rewrite_message(
     rewrite(text.to_owned(), "", None)
 }
 
-fn undefined_hint(source: &LoadedSource, name: &str, span: &Range<usize>) -> Option<String> {
+pub(crate) fn import_hint(module: &str) -> String {
+    format!("add a line at the top of the file: import \"{module}\"")
+}
+
+pub(crate) fn undefined_hint(source: &LoadedSource, name: &str, span: &Range<usize>) -> Option<String> {
     if MODULES.split(", ").any(|module| module == name) {
-        return Some(format!("add a line at the top of the file: import \"{name}\""));
+        return Some(import_hint(name));
     }
     let rest = source.text.get(span.end..)?;
     if rest.match_indices("rule").any(|(at, _)| {

@@ -94,20 +94,22 @@ pub fn compile(parts: &[Part<'_>]) -> Result<Compiled, CompileFailure> {
             })
         }
         Err(together) => {
-            let blame = |(part, message)| PartFailure { part, name: parts[part].name.to_owned(), message };
-            let alone = |(index, part)| compile_new([(index, part)].into_iter()).err().map(|message| (index, message));
-            let mut failing: Vec<_> = parts.iter().enumerate().filter_map(alone).map(blame).collect();
-            if failing.is_empty() {
-                // The parts compile separately but not together, so they exceed a libyara limit. Report all of them.
-                failing.extend(
-                    (0..parts.len()).map(|part| {
-                        blame((part, format!("fails only in combination with other rulesets: {together}")))
-                    }),
-                );
-            }
-            Err(CompileFailure { parts: failing })
+            let alone = |part: usize| compile_new([(part, &parts[part])].into_iter()).err();
+            Err(CompileFailure { parts: blame(parts, &together, alone) })
         }
     }
+}
+
+/// Finds the parts that caused the error `together`. `alone` compiles one part by itself and returns its error.
+pub(crate) fn blame(parts: &[Part<'_>], together: &str, alone: impl Fn(usize) -> Option<String>) -> Vec<PartFailure> {
+    let failure = |part: usize, message: String| PartFailure { part, name: parts[part].name.to_owned(), message };
+    let failing: Vec<_> = (0..parts.len()).filter_map(|part| Some(failure(part, alone(part)?))).collect();
+    if !failing.is_empty() {
+        return failing;
+    }
+    // The parts compile separately but not together, so they exceed a limit of the engine. Report all of them.
+    let message = format!("fails only in combination with other rulesets: {together}");
+    (0..parts.len()).map(|part| failure(part, message.clone())).collect()
 }
 
 /// A serialised program. It takes much less memory than a newly compiled program, for which libyara allocates megabytes

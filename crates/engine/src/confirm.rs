@@ -1,11 +1,11 @@
 //! Runs libyara with groups of units on one file, and isolates the units that fail.
 
-use std::rc::Rc;
+use std::{rc::Rc, slice::Chunks};
 
 use prefilter::Locator;
 
 use crate::{
-    FileVars, Hit, Program, Reporting, RuleFailure, ScanError,
+    FileVars, Program, Reporting, RuleFailure, ScanError,
     cost::Costs,
     deadline::Deadline,
     groups::Group,
@@ -22,7 +22,7 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    fn unguided(units: &[usize]) -> Self {
+    pub(crate) fn unguided(units: &[usize]) -> Self {
         Self { group: Group::new(units), guided: None }
     }
 }
@@ -72,16 +72,18 @@ impl Confirmation<'_> {
         Ok(runs.chain((!unguided.is_empty()).then(|| Run::unguided(&unguided))).collect())
     }
 
-    /// Runs the scans and returns their hits. A group that fails is split until the failing units are known.
-    pub(crate) fn run(&mut self, mut runs: Vec<Run>) -> Result<Vec<Hit>, ScanError> {
-        let (mut hits, mut times) = (Hits::new(self.reporting), Vec::new());
+    /// Runs the scans and appends their hits. A group that fails is split until the failing units are known.
+    ///
+    /// Set `is_final` unless YARA-X has yet to scan the file, and needs a share of the time.
+    pub(crate) fn run(&mut self, mut runs: Vec<Run>, is_final: bool, hits: &mut Hits) -> Result<(), ScanError> {
+        let mut times = Vec::new();
         runs.reverse();
         while let Some(run) = runs.pop() {
             let (wanted, started) = (&run.group.wanted[..], Costs::start());
-            let is_last = wanted.len() == 1 && runs.is_empty();
+            let is_last = is_final && wanted.len() == 1 && runs.is_empty();
             // A unit that gets no time has no result, but it did not cause the timeout.
             let has_time = self.deadline.remaining().is_ok();
-            match (self.scan(&run, is_last, &mut hits), wanted) {
+            match (self.scan(&run, is_last, hits), wanted) {
                 (Ok(()), _) => times.extend(run.guided.is_some().then(|| (wanted[0], started.elapsed()))),
                 (Err(ScanError::Unreadable), _) => return Err(ScanError::Unreadable),
                 (Err(error), [unit]) => {
@@ -90,13 +92,13 @@ impl Confirmation<'_> {
                     }
                     self.rule_failures.push(self.program.rule_failure(*unit, error));
                 }
-                (Err(error), _) => runs.extend(split_failed(wanted, &error).rev()),
+                (Err(error), _) => runs.extend(split_failed(wanted, &error).rev().map(Run::unguided)),
             }
         }
         if times.len() > 1 && self.rule_failures.is_empty() {
             self.program.groups.record(&times);
         }
-        Ok(hits.into_sorted())
+        Ok(())
     }
 
     /// Scans with one group of units and appends the hits to `hits`.
@@ -113,7 +115,7 @@ impl Confirmation<'_> {
             None => (self.program.program_for(&group.units)?, None),
         };
         let wanted = &group.wanted[..];
-        let owns = |rule: &yara::Rule<'_>| self.program.owns(wanted, rule);
+        let owns = |rule: &yara::Rule<'_>| self.program.owns(wanted, rule.namespace, rule.identifier);
         let before = hits.len();
         let mut scanner = loaded.compiled.scanner()?.reporting(self.reporting);
         let deadline = if is_last { self.deadline } else { self.deadline.half()? };
@@ -134,7 +136,7 @@ impl Confirmation<'_> {
 }
 
 /// Splits a failed group of units to isolate the unit that caused the failure. Normally returns two halves. After a
-/// timeout, returns one scan per unit, because bisecting would wait for another timeout at every step.
-pub(crate) fn split_failed(units: &[usize], error: &ScanError) -> impl DoubleEndedIterator<Item = Run> {
-    units.chunks(if *error == ScanError::TimedOut { 1 } else { units.len().div_ceil(2).max(1) }).map(Run::unguided)
+/// timeout, returns each unit by itself, because bisecting would wait for another timeout at every step.
+pub(crate) fn split_failed<'u>(units: &'u [usize], error: &ScanError) -> Chunks<'u, usize> {
+    units.chunks(if *error == ScanError::TimedOut { 1 } else { units.len().div_ceil(2).max(1) })
 }

@@ -1,4 +1,4 @@
-//! Tracks the cost of each unit: how many files libyara ran it on, and for how long.
+//! Tracks the cost of each unit: how many files the engine ran it on, and for how long.
 #![expect(clippy::disallowed_types, reason = "libyara runs in real time")]
 
 use std::{
@@ -13,7 +13,7 @@ pub struct UnitCost {
     pub part: usize,
     /// Index of the unit within its ruleset (`part`).
     pub index: usize,
-    /// Number of files that libyara ran the unit on.
+    /// Number of files that the engine ran the unit on.
     pub files: u32,
     /// The unit's share of the scan time. When several units run together, the time is divided equally among them.
     pub time: Duration,
@@ -45,7 +45,7 @@ impl Costs {
     }
 
     /// Charges the time since `started` to `units` in equal shares, and counts the current file at most once for each
-    /// unit. Call this after every libyara run, even a failed one.
+    /// unit. Call this after every run, even a failed one.
     pub(crate) fn add(&self, units: &[usize], started: Instant) {
         let share = started.elapsed() / u32::try_from(units.len().max(1)).unwrap_or(u32::MAX);
         let mut all = self.usage.borrow_mut();

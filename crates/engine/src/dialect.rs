@@ -1,8 +1,30 @@
-//! Replaces libyara's errors for YARA-X features with errors that name the feature.
+//! Replaces libyara's errors for YARA-X features with errors that name the feature, and explains why some modules
+//! cannot be imported under YARA-X.
 
 use std::collections::BTreeSet;
 
 use rules::{LoadedSource, Problem, Severity, Statement, YaraXFeature, statements, yara_x_feature};
+
+const SKIP: &str = "--skip-invalid (skipInvalid in a YaraRuleset)";
+
+/// Returns the message and hint for importing a module of YARA-X that Dragnet leaves out. Returns `None` for any other
+/// name.
+pub(crate) fn omitted_module(name: &str) -> Option<(String, String)> {
+    let (reason, remedy) = match name {
+        "vt" => (
+            "it needs data that only VirusTotal has, and its rules would never match",
+            "remove the conditions that use it",
+        ),
+        "magic" => (
+            "Dragnet's YARA-X is built without libmagic",
+            "use the filetype variable or --engine libyara (engine: libyara in a YaraRuleset)",
+        ),
+        "msi" | "olecf" | "vba" => ("it is an experimental part of YARA-X", "remove the conditions that use it"),
+        _ => return None,
+    };
+    let message = format!("the module {name:?} is not available: {reason}");
+    Some((message, format!("{remedy}, or skip the rules that need it with {SKIP}")))
+}
 
 /// Identifies the compile errors in one source that are caused by YARA-X features.
 pub(crate) struct Dialect<'a> {
@@ -38,11 +60,18 @@ impl<'a> Dialect<'a> {
             let statement = &self.statements[index];
             let Some(YaraXFeature { description, span }) = yara_x_feature(statement.text, error) else { continue };
             let span = statement.range.start + span.start..statement.range.start + span.end;
-            let message = format!("{description} is only available in YARA-X; Dragnet's engine is libyara");
-            let hint = "rewrite the rule for YARA 4, or skip it with --skip-invalid (skipInvalid in a YaraRuleset)";
+            // Changing the engine would not help with an omitted module.
+            let module = error.strip_prefix("unknown module ").map(|name| name.trim_matches('"'));
+            let (message, hint) = module.and_then(omitted_module).unwrap_or_else(|| {
+                let option = "--engine yara-x (engine: yara-x in a YaraRuleset)";
+                (
+                    format!("{description} is only available in YARA-X; this ruleset's engine is libyara"),
+                    format!("use {option}, rewrite the rule for YARA 4, or skip it with {SKIP}"),
+                )
+            });
             let problem = Problem::at(self.source, Severity::Error, message, span);
             self.explained.insert(index);
-            return Explanation::YaraX(problem.with_label("written for YARA-X").with_hint(Some(hint.to_owned())));
+            return Explanation::YaraX(problem.with_label("written for YARA-X").with_hint(Some(hint)));
         }
         if first < last && (first..last).all(|index| self.explained.contains(&index)) {
             Explanation::Repeated

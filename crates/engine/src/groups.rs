@@ -3,6 +3,9 @@
 //! A guided scan evaluates only the wanted units of a program, so the others cost almost nothing. The units that a file
 //! is the first to need are compiled together. Each program adds a fixed cost per file, such as parsing PE headers, so
 //! programs that often run together are merged once that cost exceeds the time to compile them again.
+//!
+//! YARA-X evaluates every unit of a program, but its main cost is the pass over the file, which merging also saves. Its
+//! programs take too much memory to cache thousands, so small ones are also merged when there are too many.
 
 use std::{
     cell::{Cell, RefCell},
@@ -11,10 +14,16 @@ use std::{
     time::Duration,
 };
 
+use types::Engine;
+
 use crate::{cost::Costs, full_program::compile_time};
 
 /// Maximum size of the rule text of a merged program. It limits the pause for compiling to a fraction of a second.
 const MAX_MERGED_BYTES: usize = 1 << 20;
+/// Maximum number of small YARA-X programs per class. The cache must have room for those of all 4 classes.
+const MAX_SMALL_PROGRAMS: usize = 16;
+/// Maximum size of the rule text of a small program, so that half of them fit in a merged one.
+const MAX_SMALL_BYTES: usize = MAX_MERGED_BYTES / (MAX_SMALL_PROGRAMS / 2);
 
 /// Units that run in one program.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -34,6 +43,7 @@ impl Group {
 /// The work that a program does for every file, whichever of its units are wanted. Only equal classes share a program.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub(crate) struct Class {
+    pub(crate) engine: Engine,
     /// Whether a module parses the file.
     pub(crate) parses: bool,
     /// Whether the variable `md5` is computed.
@@ -74,8 +84,16 @@ impl Groups {
         new.sort_by_key(|((class, _), _)| *class);
         for new in new.chunk_by(|((one, _), _), ((other, _), _)| one == other) {
             let ((class, _), _) = new[0];
-            let (units, bytes) = (new.iter().map(|(_, unit)| *unit), new.iter().map(|((_, bytes), _)| bytes).sum());
-            join(&mut members, Membership::new(units.collect(), Some(class), bytes));
+            let mut units: Vec<_> = new.iter().map(|(_, unit)| *unit).collect();
+            let mut bytes: usize = new.iter().map(|((_, bytes), _)| bytes).sum();
+            if class.engine == Engine::YaraX {
+                for program in surplus(&members, class) {
+                    units.extend(current(&members, &program.units));
+                    bytes += program.bytes;
+                }
+                units.sort_unstable();
+            }
+            join(&mut members, Membership::new(units, Some(class), bytes));
         }
         let mut groups: Vec<Group> = Vec::new();
         for unit in units {
@@ -110,7 +128,7 @@ impl Groups {
             let overhead = overhead.entry(*class).or_default();
             *overhead += fixed * u32::try_from(programs.len() - 1).unwrap_or(0);
             let measured = programs.iter().map(|(program, _)| program.compiled_in.get()).sum();
-            if *overhead > compile_time(bytes).max(measured) {
+            if *overhead > compile_time(class.engine, bytes).max(measured) {
                 *overhead = Duration::ZERO;
                 let mut units: Vec<_> = programs.iter().flat_map(|(it, _)| current(&members, &it.units)).collect();
                 units.sort_unstable();
@@ -134,7 +152,7 @@ impl Groups {
         join(&mut self.members.borrow_mut(), Membership::new(vec![unit], None, 0));
     }
 
-    /// Forgets a group that failed to compile. Its units get new groups when they are next needed.
+    /// Forgets a group that failed. Its units get new groups when they are next needed.
     pub(crate) fn dissolve(&self, group: &Group) {
         let mut members = self.members.borrow_mut();
         for unit in current(&members, &group.units) {
@@ -145,6 +163,16 @@ impl Groups {
 
 fn join(members: &mut HashMap<usize, Membership>, program: Membership) {
     members.extend(program.units.iter().map(|unit| (*unit, program.clone())));
+}
+
+/// Returns the smaller half of a class's small programs if there is no room for another, and otherwise none.
+fn surplus(members: &HashMap<usize, Membership>, class: Class) -> Vec<&Membership> {
+    let is_small = |program: &&Membership| program.class == Some(class) && program.bytes <= MAX_SMALL_BYTES;
+    let mut programs: Vec<_> = members.values().filter(is_small).collect();
+    programs.sort_unstable_by_key(|program| (program.bytes, program.units[0]));
+    programs.dedup_by(|one, other| Rc::ptr_eq(&one.units, &other.units));
+    programs.truncate(if programs.len() < MAX_SMALL_PROGRAMS { 0 } else { MAX_SMALL_PROGRAMS / 2 });
+    programs
 }
 
 /// Returns the units of a program that have not moved to another.
@@ -159,7 +187,7 @@ mod tests {
 
     /// Assigns units of `bytes` bytes each, of which those from 100 parse the file. Returns each group's two lists.
     fn assign(groups: &Groups, units: &[usize], bytes: usize) -> Vec<(Vec<usize>, Vec<usize>)> {
-        let assigned = groups.assign(units, |unit| (Class { parses: unit >= 100, hashes: false }, bytes));
+        let assigned = groups.assign(units, |unit| (Class { parses: unit >= 100, ..Class::default() }, bytes));
         assigned.into_iter().map(|Group { units, wanted }| (units.to_vec(), wanted)).collect()
     }
 
@@ -177,12 +205,24 @@ mod tests {
             assign(&groups, units, 1 << 10);
         }
         groups.isolate(2);
-        let time = compile_time(3 << 10);
+        let time = compile_time(Engine::Libyara, 3 << 10);
         for programs in [4, 3] {
             groups.record(&[(1, time), (2, time), (3, 10 * time), (100, time)]);
             assert_eq!(assign(&groups, &[1, 2, 3, 100], 0).len(), programs);
         }
         assert_eq!(assign(&groups, &[3], 0), [(vec![1, 3], vec![3])]);
+    }
+
+    #[test]
+    fn yara_x_programs_merge_when_there_are_too_many() {
+        let groups = Groups::default();
+        let describe = |_: usize| (Class { engine: Engine::YaraX, ..Class::default() }, 100);
+        let units: Vec<usize> = (0..200).collect();
+        let compiled: usize = units.iter().map(|unit| groups.assign(&[*unit], describe)[0].units.len()).sum();
+        assert!(compiled < 5 * units.len(), "{compiled}");
+        let assigned = groups.assign(&units, describe);
+        assert!(assigned.len() <= MAX_SMALL_PROGRAMS);
+        assert!(assigned.iter().all(|group| group.units[..] == group.wanted[..]));
     }
 
     #[test]

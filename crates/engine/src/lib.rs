@@ -1,10 +1,10 @@
-//! Compiles rules and scans bytes with libyara.
+//! Compiles rules and scans bytes with libyara or YARA-X.
 //!
 //! Several rulesets compile into one program, so a file is read once for all of them. Each hit identifies its ruleset.
 //! Callers use `rules::Owners` to decide whether a hit becomes a finding. Callers also open the files, start processes
 //! and limit memory.
 //!
-//! libyara has a few limits of its own, which depend only on the rules and the bytes. For example, a pattern stops
+//! Each engine has a few limits of its own, which depend only on the rules and the bytes. For example, a pattern stops
 //! matching after 1 million matches in one file.
 
 pub mod as_bytes;
@@ -36,6 +36,7 @@ mod scan;
 mod self_check;
 mod skip;
 mod trace;
+mod yara_x;
 
 pub use bytes::with_contents;
 pub use check::{check, check_each, describe_warnings, keep_freed_memory, summarize};
@@ -56,8 +57,15 @@ pub use scan::{
 pub use skip::skip_invalid;
 pub use trace::{TraceOptions, trace, trace_file};
 
-/// The engine name recorded with every finding.
-pub const ENGINE_NAME: &str = "libyara";
+pub use crate::yara_x::start_yara_x_timer;
+
+/// Returns the version of an engine.
+pub const fn version_of(engine: types::Engine) -> &'static str {
+    match engine {
+        types::Engine::Libyara => engine_version(),
+        types::Engine::YaraX => ::yara_x::VERSION,
+    }
+}
 
 /// Returns the version of the linked libyara.
 pub const fn engine_version() -> &'static str {

@@ -3,13 +3,14 @@
 use std::{fs::File, time::Duration};
 
 use prefilter::{Locator, Prefilter, Search};
-use types::FileKind;
+use types::{Engine, FileKind};
 
 use crate::{
     FalseNegative, FileVars, Hit, Program, Reporting, RuleFailure, ScanError, Scanner, UnitCost, bytes,
-    confirm::{Confirmation, split_failed},
+    confirm::{Confirmation, Run, split_failed},
     cost::Costs,
     deadline::Deadline,
+    groups::Group,
     scan::Hits,
 };
 
@@ -21,7 +22,7 @@ pub struct ProgramScanner<'p> {
     search: Option<Search<'p>>,
     /// Created on first use, because most files have no candidates.
     locator: Option<Locator>,
-    /// Scanner for the full program, created on first use.
+    /// libyara's scanner for the full program, created on first use.
     full: Option<Scanner<'p>>,
     candidates: Vec<usize>,
     false_negatives: Vec<FalseNegative>,
@@ -161,40 +162,74 @@ impl<'p> ProgramScanner<'p> {
         if candidates.is_empty() {
             return Ok(Vec::new());
         }
+        let (libyara, yara_x): (Vec<usize>, Vec<usize>) =
+            candidates.iter().partition(|unit| program.engine_of(**unit) == Engine::Libyara);
+        let mut hits = Hits::new(*reporting);
         let mut confirmation =
             Confirmation { program, reporting: *reporting, costs, rule_failures, bytes, vars, deadline };
-        let runs = confirmation.plan(candidates, locator.get_or_insert_default())?;
-        confirmation.run(runs)
+        if !libyara.is_empty() {
+            let runs = confirmation.plan(&libyara, locator.get_or_insert_default())?;
+            confirmation.run(runs, yara_x.is_empty(), &mut hits)?;
+        }
+        if !yara_x.is_empty() {
+            confirmation.run_yara_x(program.yara_x_groups(yara_x), &mut hits);
+        }
+        Ok(hits.into_sorted())
     }
 
-    /// Scans with the program that contains all units. If the scan fails, retries in smaller groups to isolate the
+    /// Scans with the programs that contain all units. If a scan fails, retries in smaller groups to isolate the
     /// failing unit.
     fn scan_full_or_split(&mut self, bytes: &[u8], vars: &FileVars, deadline: Deadline) -> Result<Vec<Hit>, ScanError> {
-        let for_all = if self.program.units() == 1 { deadline } else { deadline.half()? };
-        match self.scan_full(bytes, vars, for_all) {
-            result @ (Ok(_) | Err(ScanError::Unreadable)) => result,
+        let (program, reporting) = (self.program, self.reporting);
+        let for_all = if program.units() == 1 { deadline } else { deadline.half()? };
+        let (mut hits, runs) = match self.scan_full_libyara(bytes, vars, for_all) {
+            Ok(hits) => (hits, Vec::new()),
+            Err(ScanError::Unreadable) => return Err(ScanError::Unreadable),
             Err(error) => {
                 deadline.remaining()?;
-                let Self { program, reporting, rule_failures, costs, .. } = self;
-                let runs = split_failed(&(0..program.units()).collect::<Vec<_>>(), &error).collect();
-                Confirmation { program, reporting: *reporting, costs, rule_failures, bytes, vars, deadline }.run(runs)
+                let units: Vec<_> =
+                    (0..program.units()).filter(|unit| program.engine_of(*unit) == Engine::Libyara).collect();
+                (Hits::new(reporting), split_failed(&units, &error).map(Run::unguided).collect())
             }
+        };
+        let Self { rule_failures, costs, .. } = self;
+        let mut confirmation = Confirmation { program, reporting, costs, rule_failures, bytes, vars, deadline };
+        confirmation.run(runs, program.yara_x_units.is_empty(), &mut hits)?;
+        if !program.yara_x_units.is_empty() {
+            confirmation.run_yara_x(vec![Group::new(&program.yara_x_units)], &mut hits);
         }
+        Ok(hits.into_sorted())
     }
 
+    /// Scans with the programs that contain all units. Fails if any unit fails.
     fn scan_full(&mut self, bytes: &[u8], vars: &FileVars, deadline: Deadline) -> Result<Vec<Hit>, ScanError> {
+        let mut hits = self.scan_full_libyara(bytes, vars, deadline)?;
+        if let Some(compiled) = self.program.full.get().and_then(|all| all.yara_x.as_ref()) {
+            deadline.remaining()?;
+            compiled.scan(bytes, vars, self.reporting, deadline, |results| {
+                results.append_to(&mut hits, |_, _| true);
+                if results.limited().is_empty() { Ok(()) } else { Err(ScanError::TooManyMatches) }
+            })??;
+        }
+        Ok(hits.into_sorted())
+    }
+
+    /// Scans with all of libyara's units. Fails if the full program is not compiled, even if there are no such units.
+    fn scan_full_libyara(&mut self, bytes: &[u8], vars: &FileVars, deadline: Deadline) -> Result<Hits, ScanError> {
+        let uncompiled = || ScanError::Engine { message: "the full program is not compiled".to_owned() };
+        let program = self.program;
+        let Some(compiled) = &program.full.get().ok_or_else(uncompiled)?.libyara else {
+            return Ok(Hits::new(self.reporting));
+        };
         let scanner = match &mut self.full {
             Some(scanner) => scanner,
-            none => {
-                let uncompiled = || ScanError::Engine { message: "the full program is not compiled".to_owned() };
-                none.insert(self.program.full.get().ok_or_else(uncompiled)?.scanner()?.reporting(self.reporting))
-            }
+            none => none.insert(compiled.scanner()?.reporting(self.reporting)),
         };
         let mut hits = Hits::new(self.reporting);
         scanner.scan_into(bytes, vars, None, deadline, &mut hits, |_| true)?;
         if hits.take_disabled_pattern() {
             return Err(ScanError::TooManyMatches);
         }
-        Ok(hits.into_sorted())
+        Ok(hits)
     }
 }

@@ -1,31 +1,34 @@
-//! Combines the prefilter with libyara, so that only the units that may match a file are run.
+//! Combines the prefilter with the engines, so that only the units that may match a file are run.
 //!
 //! ```text
 //! file ──prefilter──► candidates ──guide──► places where their patterns may match ──libyara──► hits
 //! ```
 //!
-//! Units are compiled when a file first needs them.
+//! YARA-X takes the candidates of its rulesets without a guide. Units are compiled when a file first needs them.
 
-use std::{collections::BTreeMap, rc::Rc, sync::Arc, time::Duration};
+use std::{cell::Cell, collections::BTreeMap, rc::Rc, sync::Arc, time::Duration};
 
 use prefilter::Prefilter;
 use rules::{Unit, Units};
-use types::{Digest, RulesetSource};
+use types::{Digest, Engine, RulesetSource};
 
 use crate::{
-    CompileFailure, Compiled, Hit, Part, ProgramScanner, ScanError, UnitCost,
+    CompileFailure, Hit, Part, PartFailure, ProgramScanner, ScanError, UnitCost,
     check::keep_freed_memory,
-    compile::{SerializedProgram, compile, namespace},
+    compile::{SerializedProgram, blame, compile, namespace},
     cost::Usage,
     externals::{MD5, with_aliases},
-    full_program::FullProgram,
-    groups::{Class, Groups},
+    full_program::{AllUnits, FullProgram, compile_time},
+    groups::{Class, Group, Groups},
     program_cache::{Loaded, UnitProgramCache},
     self_check::SelfCheck,
+    yara_x,
 };
 
 /// The modules that parse a file when they are imported.
 const PARSING_MODULES: [&str; 5] = ["pe", "elf", "dotnet", "macho", "dex"];
+/// The further such modules of YARA-X.
+const YARA_X_PARSING_MODULES: [&str; 3] = ["crx", "lnk", "zip"];
 
 /// The units of one ruleset.
 #[derive(Clone, Debug)]
@@ -68,13 +71,17 @@ pub struct RuleFailure {
     pub error: ScanError,
 }
 
-/// The compiled form of several rulesets (parts), with a prefilter and caches.
+/// The compiled form of several rulesets (parts), with a prefilter and caches. Each part runs on its own engine.
 #[derive(Debug)]
 pub struct Program {
     parts: Vec<ProgramPart>,
     /// The location of each unit as (ruleset index, index within that ruleset), indexed by the program-wide unit
     /// number.
     unit_indexes: Vec<(usize, usize)>,
+    /// The numbers of the units that YARA-X runs, in ascending order.
+    pub(crate) yara_x_units: Rc<[usize]>,
+    /// Whether the timeout leaves YARA-X no time to compile, so that its candidates run in the full program.
+    is_short_of_time: Cell<bool>,
     pub(crate) prefilter: Option<Prefilter>,
     pub(crate) full: FullProgram,
     cache: UnitProgramCache,
@@ -111,11 +118,18 @@ impl Program {
         // with the prefilter, `Arc::get_mut` returns `None` and they are left unchanged.
         parts.iter_mut().filter_map(|part| Arc::get_mut(&mut part.units)).for_each(Units::clear_preconditions);
         let numbered = parts.iter().enumerate();
-        let unit_indexes =
+        let unit_indexes: Vec<(usize, usize)> =
             numbered.flat_map(|(part, entry)| (0..entry.units.len()).map(move |unit| (part, unit))).collect();
         let (cache, groups) = (UnitProgramCache::default(), Groups::default());
-        let full = FullProgram::new(parts.iter().map(|part| part.units.bytes()).sum());
-        Self { parts, unit_indexes, prefilter, full, cache, groups, self_check: SelfCheck::new(mode) }
+        let is_yara_x = |unit: &usize| parts[unit_indexes[*unit].0].units.engine() == Engine::YaraX;
+        let yara_x_units = (0..unit_indexes.len()).filter(is_yara_x).collect();
+        let time = |engine: Engine| {
+            let sizes = parts.iter().filter(|part| part.units.engine() == engine).map(|part| part.units.bytes());
+            sizes.reduce(|sum, bytes| sum + bytes).map_or(Duration::ZERO, |bytes| compile_time(engine, bytes))
+        };
+        let full = FullProgram::new(time(Engine::Libyara) + time(Engine::YaraX));
+        let (is_short_of_time, self_check) = (Cell::new(false), SelfCheck::new(mode));
+        Self { parts, unit_indexes, yara_x_units, is_short_of_time, prefilter, full, cache, groups, self_check }
     }
 
     /// Compiles the full program in advance if compiling it on demand might make a scan time out. `timeout` is the time
@@ -123,6 +137,7 @@ impl Program {
     pub fn prepare_for(&self, timeout: Duration) {
         if !self.full.compiles_within(timeout) {
             self.compile_full();
+            self.is_short_of_time.set(self.full.get().is_some());
         }
     }
 
@@ -132,7 +147,8 @@ impl Program {
         self.full.compile_once(|| compile_all(&self.parts).ok());
     }
 
-    /// Creates a scanner for this program. Reuse the scanner for as many files as possible; see [`Compiled::scanner`].
+    /// Creates a scanner for this program. Reuse the scanner for as many files as possible; see
+    /// [`crate::Compiled::scanner`].
     pub fn scanner(&self) -> ProgramScanner<'_> {
         ProgramScanner::new(self)
     }
@@ -147,21 +163,49 @@ impl Program {
         (part, entry, entry.units.get(index))
     }
 
-    /// Returns the program for a few units, compiling it on a cache miss.
+    pub(crate) fn engine_of(&self, unit: usize) -> Engine {
+        self.parts[self.unit_indexes[unit].0].units.engine()
+    }
+
+    /// Returns the text to compile for `units`, for each part.
+    fn texts_for(&self, units: &[usize]) -> Vec<Vec<RulesetSource>> {
+        let texts = self.parts.iter().enumerate().map(|(number, part)| {
+            let of_part = units.iter().map(|unit| self.unit_indexes[*unit]).filter(|(part, _)| *part == number);
+            part.units.sources_for(of_part.map(|(_, index)| part.units.get(index)))
+        });
+        texts.collect()
+    }
+
+    /// Returns the libyara program for a few units, compiling it on a cache miss.
     pub(crate) fn program_for(&self, units: &[usize]) -> Result<Rc<Loaded>, ScanError> {
-        let compile = || {
-            let texts = self.parts.iter().enumerate().map(|(number, part)| {
-                let of_part = units.iter().map(|unit| self.unit_indexes[*unit]).filter(|(part, _)| *part == number);
-                part.units.sources_for(of_part.map(|(_, index)| part.units.get(index)))
-            });
-            let texts: Vec<_> = texts.collect();
-            SerializedProgram::compile(&named(&self.parts, &texts))
-        };
+        let compile = || SerializedProgram::compile(&named(&self.parts, &self.texts_for(units)));
         // A subset of units that compiled together should also compile. If it does not, the scan fails.
         self.cache.get(units, || self.groups.timed(units, compile)).map_err(|message| ScanError::Engine { message })
     }
 
-    /// Returns a unit's text, under the namespace that it has in libyara.
+    /// Returns the YARA-X program for some of its units, compiling it on a cache miss.
+    pub(crate) fn yara_x_program_for(&self, units: &[usize]) -> Result<Rc<yara_x::Compiled>, ScanError> {
+        if units.len() == self.yara_x_units.len()
+            && let Some(full) = self.full.get().and_then(|all| all.yara_x.as_ref())
+        {
+            return Ok(Rc::clone(full));
+        }
+        let compile = || yara_x::compile(&named(&self.parts, &self.texts_for(units)));
+        self.cache
+            .get_yara_x(units, || self.groups.timed(units, compile))
+            .map_err(|message| ScanError::Engine { message })
+    }
+
+    /// Returns groups that cover the YARA-X units in `wanted`, which must be sorted.
+    pub(crate) fn yara_x_groups(&self, wanted: Vec<usize>) -> Vec<Group> {
+        if self.is_short_of_time.get() {
+            vec![Group { units: Rc::clone(&self.yara_x_units), wanted }]
+        } else {
+            self.groups.assign(&wanted, |unit| self.describe(unit))
+        }
+    }
+
+    /// Returns a unit's text, under the namespace that it has in a compiled program.
     pub(crate) fn source_of(&self, unit: usize) -> RulesetSource {
         let (number, part, unit) = self.unit(unit);
         let source = part.units.sources_for([unit]).pop().expect("a unit has one source");
@@ -172,7 +216,10 @@ impl Program {
     pub(crate) fn describe(&self, unit: usize) -> (Class, usize) {
         let text = self.source_of(unit).text;
         let hashes = with_aliases(&text).is_some_and(|aliased| aliased.names.contains(MD5));
-        (Class { parses: rules::mentions(&text, &PARSING_MODULES), hashes }, text.len())
+        let engine = self.engine_of(unit);
+        let parses = rules::mentions(&text, &PARSING_MODULES)
+            || (engine == Engine::YaraX && rules::mentions(&text, &YARA_X_PARSING_MODULES));
+        (Class { engine, parses, hashes }, text.len())
     }
 
     /// Returns whether a unit has failed a self-check, so that libyara must run it without help.
@@ -183,12 +230,12 @@ impl Program {
 
     /// Returns whether any of `units` is responsible for reporting matches of `rule`. A unit does not report a rule
     /// that it includes only as a dependency.
-    pub(crate) fn owns(&self, units: &[usize], rule: &yara::Rule<'_>) -> bool {
+    pub(crate) fn owns(&self, units: &[usize], namespace: &str, rule: &str) -> bool {
         units.iter().any(|unit| {
             let (number, part, unit) = self.unit(*unit);
             let is_in_namespace =
-                || rule.namespace.split_once(':') == Some((&number.to_string(), part.units.namespace(unit)));
-            unit.owns(rule.identifier) && is_in_namespace()
+                || namespace.split_once(':') == Some((&number.to_string(), part.units.namespace(unit)));
+            unit.owns(rule) && is_in_namespace()
         })
     }
 
@@ -216,7 +263,10 @@ impl Program {
             pairs.entry((hit.part, &hit.namespace, &hit.rule)).or_default().push(hit);
         }
         // The number of matches that a truncated hit keeps depends on the order in which the rules ran.
-        let agree = |hits: &[&Hit]| matches!(hits, [one, other] if one == other || one.truncated || other.truncated);
+        let agree = |hits: &[&Hit]| match hits {
+            [one, other] => one.truncated || other.truncated || self.has_same_matches(one, other),
+            _ => false,
+        };
         let owner = |hit: &Hit| {
             let units = &self.parts.get(hit.part)?.units;
             let owns = |unit: &&Unit| units.namespace(unit) == hit.namespace && unit.owns(&hit.rule);
@@ -225,11 +275,42 @@ impl Program {
         };
         pairs.values().filter(|hits| !agree(hits)).filter_map(|hits| owner(hits[0])).collect()
     }
+
+    /// Compares two hits of one rule, from different programs.
+    ///
+    /// Of several matches at one offset, as with `/abcd|abc/`, YARA-X keeps the first that it finds. Its search
+    /// algorithm depends on the size of the program, so only the offsets are comparable.
+    fn has_same_matches(&self, one: &Hit, other: &Hit) -> bool {
+        if self.parts.get(one.part).is_none_or(|part| part.units.engine() == Engine::Libyara) {
+            return one == other;
+        }
+        one.matches.len() == other.matches.len()
+            && one.matches.iter().zip(&other.matches).all(|(a, b)| a.pattern == b.pattern && a.offset == b.offset)
+    }
 }
 
-fn compile_all(parts: &[ProgramPart]) -> Result<Compiled, CompileFailure> {
-    let texts: Vec<_> = parts.iter().map(|part| part.units.sources_for(part.units.iter())).collect();
-    compile(&named(parts, &texts))
+/// Compiles all units, in one program per engine.
+fn compile_all(parts: &[ProgramPart]) -> Result<AllUnits, CompileFailure> {
+    let (mut all, mut failures) = (AllUnits::default(), Vec::<PartFailure>::new());
+    for engine in Engine::ALL {
+        let is_own = |part: &ProgramPart| part.units.engine() == engine;
+        // The other engine's parts stay in the list without sources, so that every part keeps its index.
+        let texts = parts.iter().map(|part| part.units.sources_for(part.units.iter().filter(|_| is_own(part))));
+        let texts: Vec<_> = texts.collect();
+        if texts.iter().all(Vec::is_empty) {
+            continue;
+        }
+        let named = named(parts, &texts);
+        let failed = match engine {
+            Engine::Libyara => compile(&named).map(|it| all.libyara = Some(it)).map_err(|failure| failure.parts),
+            Engine::YaraX => yara_x::compile(&named)
+                .map(|it| all.yara_x = Some(Rc::new(it)))
+                .map_err(|together| blame(&named, &together, |part| yara_x::compile(&[named[part]]).err())),
+        };
+        failures.extend(failed.err().into_iter().flatten().filter(|failure| is_own(&parts[failure.part])));
+    }
+    failures.sort_by_key(|failure| failure.part);
+    if failures.is_empty() { Ok(all) } else { Err(CompileFailure { parts: failures }) }
 }
 
 fn named<'t>(parts: &'t [ProgramPart], texts: &'t [Vec<RulesetSource>]) -> Vec<Part<'t>> {

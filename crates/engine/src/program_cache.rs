@@ -2,6 +2,8 @@
 //!
 //! A loaded libyara program takes about 100 KB, and a serialised one a few KB. The cache therefore holds many programs
 //! in serialised form, and also keeps the most recently used programs loaded. Loading is 50 times as fast as compiling.
+//!
+//! YARA-X programs are only kept loaded, because loading one takes half as long as compiling it.
 
 use std::{
     cell::{OnceCell, RefCell},
@@ -11,12 +13,14 @@ use std::{
 
 use types::RulesetSource;
 
-use crate::{Compiled, compile::SerializedProgram, guide::Patterns};
+use crate::{Compiled, compile::SerializedProgram, guide::Patterns, yara_x};
 
 /// Size limit for serialised programs, enough for a few thousand.
 const MAX_SERIALIZED_BYTES: usize = 24 << 20;
 /// Size limit for loaded programs, enough for 200 small ones or a few merged ones.
 const MAX_LOADED_BYTES: usize = 32 << 20;
+/// Size limit for YARA-X programs, enough for 100 small ones or a dozen merged ones.
+const MAX_YARA_X_BYTES: usize = 128 << 20;
 /// The programs of this many latest lookups may exceed a limit by `MAX_EXCESS` times. If the programs that every file
 /// needs did not fit, each would evict the next one.
 const RECENT_USES: u64 = 32;
@@ -60,11 +64,16 @@ impl Loaded {
 pub(crate) struct UnitProgramCache {
     serialized: RefCell<LruCache<SerializedProgram>>,
     loaded: RefCell<LruCache<Loaded>>,
+    yara_x: RefCell<LruCache<yara_x::Compiled>>,
 }
 
 impl Default for UnitProgramCache {
     fn default() -> Self {
-        Self { serialized: LruCache::new(MAX_SERIALIZED_BYTES).into(), loaded: LruCache::new(MAX_LOADED_BYTES).into() }
+        Self {
+            serialized: LruCache::new(MAX_SERIALIZED_BYTES).into(),
+            loaded: LruCache::new(MAX_LOADED_BYTES).into(),
+            yara_x: LruCache::new(MAX_YARA_X_BYTES).into(),
+        }
     }
 }
 
@@ -83,6 +92,15 @@ impl UnitProgramCache {
             let loaded = Loaded { compiled: serialized.load()?, patterns: OnceCell::new(), rules: RefCell::default() };
             Ok((BUFFER_BYTES + 3 * serialized.bytes(), loaded))
         })
+    }
+
+    /// Returns the YARA-X program for `units`, calling `compile` on a cache miss.
+    pub(crate) fn get_yara_x(
+        &self,
+        units: &[usize],
+        compile: impl FnOnce() -> Result<yara_x::Compiled, String>,
+    ) -> Result<Rc<yara_x::Compiled>, String> {
+        self.yara_x.borrow_mut().get(units, || compile().map(|compiled| (compiled.bytes(), compiled)))
     }
 }
 

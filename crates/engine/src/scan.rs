@@ -68,13 +68,13 @@ pub struct PatternMatch {
 /// The reason that a scan did not complete. Such a file must never be treated as clean.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ScanError {
-    #[error("a pattern exceeded libyara's match limit and was disabled for this file")]
+    #[error("a pattern exceeded the match limit and was disabled for this file")]
     TooManyMatches,
     #[error("the scan took longer than its timeout")]
     TimedOut,
     #[error("the file could not be mapped, or shrank while it was scanned")]
     Unreadable,
-    #[error("libyara failed: {message}")]
+    #[error("the engine failed: {message}")]
     Engine { message: String },
 }
 
@@ -288,16 +288,24 @@ impl Hits {
         } else if let CallbackMsg::RuleMatching(rule) | CallbackMsg::RuleNotMatching(rule) = message
             && should_report(&rule)
         {
-            match hit(&rule, xor_patterns, self.budget / 2, self.max_matches) {
-                Some(hit) => {
-                    let kept = hit.matches.iter().map(|found| match_size(&found.pattern, &found.data)).sum();
-                    self.budget = self.budget.saturating_sub(kept);
-                    self.hits.push(hit);
-                }
+            let (budget, max) = self.limits();
+            match hit(&rule, xor_patterns, budget, max) {
+                Some(hit) => self.push(hit),
                 None => self.unknown_namespace = Some(rule.namespace.to_owned()),
             }
         }
         CallbackReturn::Continue
+    }
+
+    /// Returns how many bytes of matches, and how many matches, the next hit may keep.
+    pub(crate) fn limits(&self) -> (usize, usize) {
+        (self.budget / 2, self.max_matches)
+    }
+
+    pub(crate) fn push(&mut self, hit: Hit) {
+        let kept = hit.matches.iter().map(|found| match_size(&found.pattern, &found.data)).sum();
+        self.budget = self.budget.saturating_sub(kept);
+        self.hits.push(hit);
     }
 
     /// Returns whether libyara has disabled a pattern since the last call.
@@ -344,29 +352,50 @@ fn hit(rule: &Rule<'_>, xor_patterns: &XorPatterns, budget: usize, max: usize) -
     })
 }
 
-/// Returns the matches to keep, and whether any were dropped.
-///
-/// `max` limits the number of matches, and `budget` limits their size in bytes. If either limit is exceeded, every
-/// pattern gets an equal share. This prevents a noisy pattern from hiding the other patterns.
+/// The number of matches that one hit keeps.
+pub(crate) struct Quota {
+    pub(crate) per_rule: usize,
+    pub(crate) per_pattern: usize,
+    /// Whether some matches are dropped.
+    pub(crate) truncated: bool,
+}
+
+impl Quota {
+    /// Computes the quota for a rule in which `matching` patterns matched. `sizes` returns the size of each match.
+    ///
+    /// `max` limits the number of matches, and `budget` limits their size in bytes. If either limit is exceeded, every
+    /// pattern gets an equal share. This prevents a noisy pattern from hiding the other patterns.
+    pub(crate) fn new<I: Iterator<Item = usize>>(
+        sizes: impl Fn() -> I,
+        matching: usize,
+        budget: usize,
+        max: usize,
+    ) -> Self {
+        let total = sizes().count();
+        let fit = if sizes().sum::<usize>() > budget { budget / sizes().max().unwrap_or(1) } else { total };
+        let per_rule = fit.clamp(1, max);
+        let truncated = total > per_rule;
+        let per_pattern = if truncated { (per_rule / matching.max(1)).max(1) } else { total };
+        Self { per_rule, per_pattern, truncated }
+    }
+}
+
+/// Returns the matches to keep, and whether any were dropped; see [`Quota::new`].
 fn matches(rule: &Rule<'_>, xor_patterns: &XorPatterns, budget: usize, max: usize) -> (Vec<PatternMatch>, bool) {
     let sizes = || {
         let patterns = rule.strings.iter();
         patterns
             .flat_map(|pattern| pattern.matches.iter().map(move |found| match_size(pattern.identifier, &found.data)))
     };
-    let total = sizes().count();
-    let fit = if sizes().sum::<usize>() > budget { budget / sizes().max().unwrap_or(1) } else { total };
-    let max = fit.clamp(1, max);
-    let truncated = total > max;
     let matching = rule.strings.iter().filter(|pattern| !pattern.matches.is_empty()).count();
-    let share = if truncated { (max / matching.max(1)).max(1) } else { total };
+    let Quota { per_rule, per_pattern, truncated } = Quota::new(sizes, matching, budget, max);
     let is_xored = |pattern: &str| {
         !xor_patterns.is_empty()
             && xor_patterns.contains(&(rule.namespace.to_owned(), rule.identifier.to_owned(), pattern.to_owned()))
     };
     let kept = rule.strings.iter().flat_map(|pattern| {
         let is_xored = !pattern.matches.is_empty() && is_xored(pattern.identifier);
-        pattern.matches.iter().take(share).map(move |found| PatternMatch {
+        pattern.matches.iter().take(per_pattern).map(move |found| PatternMatch {
             pattern: pattern.identifier.to_owned(),
             offset: (found.base as u64).saturating_add(found.offset as u64),
             length: found.length as u64,
@@ -374,11 +403,11 @@ fn matches(rule: &Rule<'_>, xor_patterns: &XorPatterns, budget: usize, max: usiz
             xor_key: (is_xored || found.xor_key > 0).then_some(found.xor_key),
         })
     });
-    (kept.take(max).collect(), truncated)
+    (kept.take(per_rule).collect(), truncated)
 }
 
 /// Returns the memory that a kept match uses, in bytes.
-fn match_size(pattern: &str, data: &[u8]) -> usize {
+pub(crate) fn match_size(pattern: &str, data: &[u8]) -> usize {
     size_of::<PatternMatch>() + pattern.len() + data.len().min(MAX_MATCH_DATA)
 }
 

@@ -4,6 +4,8 @@
 //! stops or misparses the remaining text. Rules are therefore compiled in small batches, with stubs for the earlier
 //! rules that they reference. A rule is invalid only if it also fails on its own.
 //!
+//! YARA-X's rules are selected in the same way, so that both engines drop the same dependent rules.
+//!
 //! The batch size shrinks after an error and grows after a success. The cost is linear in the size of the source.
 
 use std::{
@@ -12,11 +14,11 @@ use std::{
 };
 
 use rules::{Definition, Dropped, LoadedSource, PLACEHOLDER, Problem, Severity, Skipped, Statement, StatementKind};
-use types::RulesetSource;
+use types::{Engine, RulesetSource};
 
 use crate::{
     EXTERNALS,
-    check::{check_one, in_parallel, is_error, warnings_if_valid},
+    check::{check_one, in_parallel, is_error, warnings_if_valid, with_lints},
 };
 
 const MIN_BATCH: usize = 4;
@@ -28,16 +30,17 @@ const MAX_BATCH: usize = 512;
 /// The result lists the invalid statements and the rules that depend on them. A rule is dependent if it references a
 /// dropped rule, directly or through a wildcard set, or uses a module whose import failed. Dropping a global rule drops
 /// all rules of the source.
-pub fn skip_invalid(sources: &[LoadedSource], definitions: &[Definition]) -> Vec<Skipped> {
+pub fn skip_invalid(engine: Engine, sources: &[LoadedSource], definitions: &[Definition]) -> Vec<Skipped> {
     in_parallel(sources, |source| {
-        if let Some(warnings) = warnings_if_valid(source, definitions) {
-            return Skipped { dropped: Vec::new(), warnings };
+        if let Some(warnings) = warnings_if_valid(engine, source, definitions) {
+            return Skipped { dropped: Vec::new(), warnings: with_lints(source, warnings) };
         }
-        let dropped = Selection::new(source, &rules::statements(&source.text), definitions).run();
-        let warnings = check_one(&source.without(&dropped, str::to_owned), definitions);
+        let dropped = Selection::new(engine, source, &rules::statements(&source.text), definitions).run();
+        let rest = source.without(&dropped, str::to_owned);
+        let warnings = check_one(engine, &rest, definitions);
         match warnings.iter().find(|problem| is_error(problem)) {
             Some(error) => Skipped::whole_source(source, error.clone()),
-            None => Skipped { dropped, warnings },
+            None => Skipped { dropped, warnings: with_lints(&rest, warnings) },
         }
     })
 }
@@ -52,6 +55,7 @@ enum Unusable {
 
 /// Decides, in source order, which statements to keep.
 struct Selection<'a> {
+    engine: Engine,
     source: &'a LoadedSource,
     statements: &'a [Statement<'a>],
     definitions: &'a [Definition],
@@ -74,12 +78,18 @@ struct Selection<'a> {
 }
 
 impl<'a> Selection<'a> {
-    fn new(source: &'a LoadedSource, statements: &'a [Statement<'a>], definitions: &'a [Definition]) -> Self {
+    fn new(
+        engine: Engine,
+        source: &'a LoadedSource,
+        statements: &'a [Statement<'a>],
+        definitions: &'a [Definition],
+    ) -> Self {
         let is_built_in = |name: &&str| EXTERNALS.iter().any(|external| external.name == *name);
         let oversized = rules::oversized_sets(&source.text)
             .into_iter()
             .map(|set| (set.span.start, Problem::at(source, Severity::Error, set.message, set.span)));
         Self {
+            engine,
             source,
             statements,
             definitions,
@@ -227,7 +237,8 @@ impl<'a> Selection<'a> {
                 return;
             }
         };
-        let lines = check_one(&excerpt, self.definitions).into_iter().filter(is_error).map(|error| error.line);
+        let lines =
+            check_one(self.engine, &excerpt, self.definitions).into_iter().filter(is_error).map(|error| error.line);
         match lines.min() {
             None => (self.valid_until, self.batch) = (end, (self.batch * 2).min(MAX_BATCH)),
             Some(line) => {
@@ -243,7 +254,7 @@ impl<'a> Selection<'a> {
     /// Compiles one statement and returns its first error. The error's position refers to the original source.
     fn isolated_error(&self, index: usize) -> Option<Problem> {
         let (excerpt, starts) = self.excerpt(index..index + 1);
-        let error = check_one(&excerpt, self.definitions).into_iter().find(is_error)?;
+        let error = check_one(self.engine, &excerpt, self.definitions).into_iter().find(is_error)?;
         let line = excerpt.line(error.line);
         let Range { start, end } = self.statements[index].range;
         let offset = |column: usize| {

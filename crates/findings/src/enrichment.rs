@@ -46,11 +46,14 @@ impl Enrichment {
     /// Returns the value as JSON, or `None` if the lookup found no value.
     ///
     /// JSON objects and arrays are parsed, and anything else becomes a string. Invalid UTF-8 is replaced, but the
-    /// Parquet column keeps the original bytes.
+    /// Parquet column keeps the original bytes. Keys are sorted.
     pub fn json(&self) -> Option<Value> {
         let LookupResult::Found(value) = &self.result else { return None };
-        match serde_json::from_slice(value) {
-            Ok(parsed @ (Value::Object(_) | Value::Array(_))) => Some(parsed),
+        match serde_json::from_slice::<Value>(value) {
+            Ok(mut parsed @ (Value::Object(_) | Value::Array(_))) => {
+                parsed.sort_all_objects();
+                Some(parsed)
+            }
             _ => Some(Value::String(String::from_utf8_lossy(value).into_owned())),
         }
     }
@@ -111,6 +114,7 @@ mod tests {
     #[test]
     fn only_objects_and_arrays_are_parsed_as_json() {
         assert_eq!(found(r#"{"a":1}"#).json(), Some(json!({"a": 1})));
+        assert_eq!(found(r#"[{"b":1,"a":2}]"#).json().unwrap().to_string(), r#"[{"a":2,"b":1}]"#);
         assert_eq!(found("007").json(), Some(json!("007")));
         assert_eq!(found("7").json(), Some(json!("7")));
     }

@@ -4,7 +4,7 @@ use findings::Finding;
 use serde_json::Value;
 use types::Timestamp;
 
-use crate::{Decision, Problem, csv, ecs, event::Event, ocsf, sarif};
+use crate::{Decision, Problem, csv, ecs, event::Event, ocsf, sarif, text::sorted_json};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReportFormat {
@@ -56,8 +56,8 @@ impl Report {
         let header = self.header();
         let text = match self.format {
             ReportFormat::Csv => csv::row(&event, finding),
-            ReportFormat::Ocsf => ocsf::detection_finding(&event).to_string() + "\n",
-            ReportFormat::Ecs => ecs::document(&event).to_string() + "\n",
+            ReportFormat::Ocsf => sorted_json(ocsf::detection_finding(&event)) + "\n",
+            ReportFormat::Ecs => sorted_json(ecs::document(&event)) + "\n",
             ReportFormat::Sarif => self.sarif.result(&event, finding),
         };
         header + &text

@@ -3,7 +3,12 @@
 use serde_json::{Value, json};
 use types::{AlertFormat, Timestamp};
 
-use crate::{Alert, AlertId, data, ecs, event::Event, ocsf, slack, text::rfc3339};
+use crate::{
+    Alert, AlertId, data, ecs,
+    event::Event,
+    ocsf, slack,
+    text::{rfc3339, sorted_json},
+};
 
 /// The settings of a destination that affect its requests.
 #[derive(Clone, Copy, Debug)]
@@ -54,7 +59,7 @@ impl Request {
             _ => AlertId::of_parts(events.iter().map(|event| &event.id.as_bytes()[..])),
         };
         let join = |render: fn(&Event<'_>) -> Value, separator: &str| {
-            events.iter().map(|event| render(event).to_string()).collect::<Vec<_>>().join(separator)
+            events.iter().map(|event| sorted_json(render(event))).collect::<Vec<_>>().join(separator)
         };
         let one_or_array = |render: fn(&Event<'_>) -> Value| {
             if is_batch { format!("[{}]", join(render, ",")) } else { join(render, "") }
@@ -69,7 +74,7 @@ impl Request {
             AlertFormat::Ocsf => one_or_array(ocsf::detection_finding),
             AlertFormat::Ecs => one_or_array(ecs::document),
             AlertFormat::SplunkHec => join(splunk_event, "\n"),
-            AlertFormat::Slack => slack::message(events).to_string(),
+            AlertFormat::Slack => sorted_json(slack::message(events)),
         };
         Self { id, content_type: "application/json", body: body.into_bytes() }
     }

@@ -64,6 +64,12 @@ fn without_nulls(fields: Vec<(&str, Value)>) -> Map<String, Value> {
     fields.into_iter().filter(|(_, value)| !value.is_null()).map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
+/// Formats a value as compact JSON with sorted keys.
+pub(crate) fn sorted_json(mut value: Value) -> String {
+    value.sort_all_objects();
+    value.to_string()
+}
+
 /// Returns the text as a JSON string, or null if it is empty.
 pub(crate) fn non_empty(text: &str) -> Value {
     if text.is_empty() { Value::Null } else { text.into() }

@@ -1,12 +1,12 @@
 //! Checks rules in the sandbox. Rules that are already known to be valid are not compiled again. See
-//! [`Analyzer::check`].
+//! [`Analyzer::check`] for libyara, and [`Analyzer::cached_warnings`] for YARA-X.
 //!
 //! The functions return the same results as their counterparts in [`scanner::compiler`].
 
 use engine::{Message, Variable};
-use rules::{Analyzer, Checked, CompilerSettings, Definition, LoadedSource, Problem, Skipped, Warning};
+use rules::{Analyzer, Checked, CompilerSettings, Definition, LoadedSource, Problem, Severity, Skipped, Warning};
 use scanner::compiler::{self, Error, Input};
-use types::Digest;
+use types::{Digest, Engine};
 
 /// The options of the `yara` command that affect whether rules compile.
 #[derive(Clone, Copy, Debug)]
@@ -20,12 +20,30 @@ impl Options<'_> {
     pub fn input(&self, texts: Vec<String>) -> Input {
         Input::new(texts, self.variables, self.patterns_per_rule)
     }
+
+    fn settings(&self) -> CompilerSettings<'_> {
+        let Self { variables, patterns_per_rule, strict_escape } = self;
+        let identity = (engine::engine_version(), engine::module_names(), patterns_per_rule, strict_escape);
+        CompilerSettings {
+            identity: Digest::of(format!("{identity:?}").as_bytes()),
+            variables: variables.iter().map(|(name, value)| (name.as_str(), format!("{value:?}"))).collect(),
+        }
+    }
+
+    /// Compiles excerpts with libyara, and returns the warnings of those that are valid.
+    fn warnings(&self, excerpts: Vec<String>) -> Vec<Checked> {
+        let warning =
+            |Message { is_error, line, rule, text }| (!is_error).then_some(Warning { line, rule: rule?, text });
+        // Ignore a compiler failure here. The caller then checks the whole sources, which reports the error.
+        let messages = compiler::messages(&self.input(excerpts), self.strict_escape).unwrap_or_default();
+        messages.into_iter().map(|messages| messages.into_iter().map(warning).collect()).collect()
+    }
 }
 
 /// Returns the compiler's errors and warnings for each text. Like [`compiler::messages`], but reuses cached results.
 pub fn messages(analyzer: &Analyzer<'_>, texts: &[&str], options: &Options<'_>) -> Result<Vec<Vec<Message>>, Error> {
     let message = |Warning { line, rule, text }| Message { is_error: false, line, rule: Some(rule), text };
-    let known = warnings(analyzer, texts, options).into_iter();
+    let known = analyzer.check(texts, &options.settings(), |excerpts| options.warnings(excerpts)).into_iter();
     complete(texts, known.map(|warnings| Some(warnings?.into_iter().map(message).collect())).collect(), |rest| {
         compiler::messages(&options.input(rest.into_iter().map(str::to_owned).collect()), options.strict_escape)
     })
@@ -35,11 +53,17 @@ pub fn messages(analyzer: &Analyzer<'_>, texts: &[&str], options: &Options<'_>) 
 /// sources must have distinct namespaces.
 pub fn check_each(
     analyzer: &Analyzer<'_>,
+    engine: Engine,
     sources: &[LoadedSource],
     definitions: &[Definition],
 ) -> Result<Vec<Vec<Problem>>, Error> {
-    let known = warnings_as_problems(analyzer, sources, definitions);
-    let mut problems = complete(sources, known, |rest| compiler::check_each(&rest, definitions))?;
+    let known = warnings_as_problems(analyzer, engine, sources, definitions);
+    let mut problems = complete(sources, known, |rest| {
+        let problems = compiler::check_each(engine, &rest, definitions)?;
+        let valid = rest.iter().zip(&problems).filter(|(_, all)| all.iter().all(|it| it.severity != Severity::Error));
+        cache_valid(analyzer, engine, valid, definitions);
+        Ok(problems)
+    })?;
     engine::add_include_hints(sources, &mut problems);
     Ok(problems)
 }
@@ -47,12 +71,38 @@ pub fn check_each(
 /// Finds the invalid rules to skip in each source. Like [`compiler::skip_invalid`], but reuses cached results.
 pub fn skip_invalid(
     analyzer: &Analyzer<'_>,
+    engine: Engine,
     sources: &[LoadedSource],
     definitions: &[Definition],
 ) -> Result<Vec<Skipped>, Error> {
-    let known = warnings_as_problems(analyzer, sources, definitions).into_iter();
+    let known = warnings_as_problems(analyzer, engine, sources, definitions).into_iter();
     let known = known.map(|warnings| Some(Skipped { dropped: Vec::new(), warnings: warnings? })).collect();
-    complete(sources, known, |rest| compiler::skip_invalid(&rest, definitions))
+    complete(sources, known, |rest| {
+        let skipped = compiler::skip_invalid(engine, &rest, definitions)?;
+        let valid = rest.iter().zip(&skipped).filter(|(_, it)| it.dropped.is_empty());
+        cache_valid(analyzer, engine, valid.map(|(source, it)| (source, &it.warnings)), definitions);
+        Ok(skipped)
+    })
+}
+
+/// Caches the warnings of sources that compile with YARA-X. [`Analyzer::check`] caches those of libyara itself.
+fn cache_valid<'a>(
+    analyzer: &Analyzer<'_>,
+    engine: Engine,
+    valid: impl Iterator<Item = (&'a LoadedSource, &'a Vec<Problem>)>,
+    definitions: &[Definition],
+) {
+    if engine == Engine::YaraX {
+        let identity = yara_x_identity(definitions);
+        valid.for_each(|(source, warnings)| analyzer.cache_warnings(source, &identity, warnings));
+    }
+}
+
+/// Returns a digest of everything other than a source that affects YARA-X's results for it.
+fn yara_x_identity(definitions: &[Definition]) -> Digest {
+    // Dragnet's own version selects the modules and the wording of the warnings.
+    let versions = (engine::version_of(Engine::YaraX), env!("CARGO_PKG_VERSION"));
+    Digest::of(format!("{:?}", (Engine::YaraX, versions, engine::variables(definitions))).as_bytes())
 }
 
 /// Fills in missing results by calling `compile` with the sources that have no result yet.
@@ -73,26 +123,17 @@ fn complete<S: Clone, R>(
 /// Rules may use the built-in variables and the variables in `definitions`.
 fn warnings_as_problems(
     analyzer: &Analyzer<'_>,
+    engine: Engine,
     sources: &[LoadedSource],
     definitions: &[Definition],
 ) -> Vec<Option<Vec<Problem>>> {
+    if engine == Engine::YaraX {
+        let identity = yara_x_identity(definitions);
+        return sources.iter().map(|source| analyzer.cached_warnings(source, &identity)).collect();
+    }
     let texts: Vec<_> = sources.iter().map(|source| source.text.as_str()).collect();
     let options = Options { variables: &engine::variables(definitions), patterns_per_rule: None, strict_escape: false };
-    let describe = |(source, warnings): (&LoadedSource, Checked)| Some(engine::describe_warnings(source, &warnings?));
-    sources.iter().zip(warnings(analyzer, &texts, &options)).map(describe).collect()
-}
-
-fn warnings(analyzer: &Analyzer<'_>, texts: &[&str], options: &Options<'_>) -> Vec<Checked> {
-    let Options { variables, patterns_per_rule, strict_escape } = options;
-    let identity = (engine::engine_version(), engine::module_names(), patterns_per_rule, strict_escape);
-    let settings = CompilerSettings {
-        identity: Digest::of(format!("{identity:?}").as_bytes()),
-        variables: variables.iter().map(|(name, value)| (name.as_str(), format!("{value:?}"))).collect(),
-    };
-    let warning = |Message { is_error, line, rule, text }| (!is_error).then_some(Warning { line, rule: rule?, text });
-    analyzer.check(texts, &settings, |excerpts| {
-        // Ignore a compiler failure here. The caller then checks the whole sources, which reports the error.
-        let messages = compiler::messages(&options.input(excerpts), *strict_escape).unwrap_or_default();
-        messages.into_iter().map(|messages| messages.into_iter().map(warning).collect()).collect()
-    })
+    let checked = analyzer.check_and_lint(&texts, &options.settings(), |excerpts| options.warnings(excerpts));
+    let checked = sources.iter().zip(checked);
+    checked.map(|(source, (warnings, lints))| Some(engine::describe_warnings(source, &warnings?, lints))).collect()
 }

@@ -133,6 +133,7 @@ impl<'a> ScannerSlot<'a> {
 
     /// Starts the scanner after any restart backoff, and sends it the rules.
     fn start_scanner(&mut self) -> Result<(), Stopped> {
+        self.driver.require(self.plan.units.engine()); // cannot fail, because no scanner is running
         while !self.driver.start(&self.plan.launcher).map_err(|error| self.fail(error.into()))? {
             if self.queue.is_stopped() {
                 return Err(Stopped);

@@ -1,8 +1,8 @@
 //! Validating conversions between Protobuf messages and `types`.
 
 use types::{
-    CorpusKey, DestinationKey, Digest, DigestError, Exception, FileOrdinal, Name, NameError, OutcomeCounts,
-    RuleFailures, RulesetKey, Skipped, SkippedSource, Tenant,
+    CorpusKey, DestinationKey, Digest, DigestError, Engine, Exception, FileOrdinal, Name, NameError, OutcomeCounts,
+    RuleFailures, RulesetKey, Skipped, SkippedSource, Tenant, UnknownEngine,
 };
 
 use crate::v1;
@@ -16,6 +16,8 @@ pub enum ConvertError {
     Name { field: &'static str, source: NameError },
     #[error("the field {field} is not valid")]
     Digest { field: &'static str, source: DigestError },
+    #[error("the field engine is not valid")]
+    Engine { source: UnknownEngine },
     #[error("the field {field} has the unknown value {value}")]
     Unknown { field: &'static str, value: i32 },
     #[error("the field {field} must be at most {max}")]
@@ -52,6 +54,11 @@ fn tenant_and_name(key: v1::Key) -> Result<(Tenant, Name), ConvertError> {
 pub fn names(field: &'static str, names: Vec<String>) -> Result<Vec<Name>, ConvertError> {
     let name = |name: String| Name::new(name).map_err(|source| ConvertError::Name { field, source });
     names.into_iter().map(name).collect()
+}
+
+/// Parses an `engine` field. An empty one means libyara.
+pub fn engine(name: &str) -> Result<Engine, ConvertError> {
+    if name.is_empty() { Ok(Engine::default()) } else { name.parse().map_err(|source| ConvertError::Engine { source }) }
 }
 
 /// Returns `None` for an empty string, and the text otherwise.

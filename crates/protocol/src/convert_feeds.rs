@@ -45,6 +45,7 @@ impl From<&FeedSpec> for v1::FeedSettings {
             max_loss_percent: Some(spec.max_loss_percent),
             skip_invalid: spec.skip_invalid,
             definitions: spec.definitions.clone(),
+            engine: spec.engine.to_string(),
         }
     }
 }
@@ -72,6 +73,7 @@ impl v1::FeedSettings {
             max_loss_percent: self.max_loss_percent.unwrap_or(FeedSpec::DEFAULT_MAX_LOSS_PERCENT),
             skip_invalid: self.skip_invalid,
             definitions: self.definitions,
+            engine: crate::engine(&self.engine)?,
         })
     }
 }
@@ -98,6 +100,7 @@ mod tests {
             known_good: Some("clean".parse().unwrap()),
             max_loss_percent: 0,
             skip_invalid: true,
+            engine: types::Engine::YaraX,
             definitions: vec!["owner=soc".to_owned()],
             ..FeedSpec::new(source)
         };

@@ -22,7 +22,7 @@ mod secret;
 
 pub use changes::{MAX_CHANGES, MAX_KEY_BYTES};
 pub use channel::{Channel, WITH_TOKEN, caller_name};
-pub use convert::{ConvertError, names, non_empty};
+pub use convert::{ConvertError, engine, names, non_empty};
 pub use convert_archives::{problem_from_number, problem_number};
 
 /// Metadata key for the leader's address in a redirect.

@@ -7,7 +7,7 @@ use std::{
 };
 
 use serde::{Serialize, de::DeserializeOwned};
-use types::{Digest, RulesetSource};
+use types::{Digest, Engine, RulesetSource};
 
 use crate::{ANALYZER_VERSION, index::SourceIndex};
 
@@ -23,30 +23,39 @@ pub trait Cache: Sync {
 /// Analyses rules on all cores. Each source is indexed only once, and all methods share that index.
 ///
 /// With a cache, each method first looks for a cached result for its whole input, and then for cached results of
-/// individual rules. The default analyzer has no cache.
+/// individual rules. The default analyzer has no cache, and analyses rules for libyara.
 #[derive(Default)]
 pub struct Analyzer<'c> {
     pub(crate) memo: Memo<'c>,
-    /// The index of each source's statements, keyed by the digest of the source text. `None` for a source that cannot
-    /// be analysed.
-    indexes: Mutex<HashMap<Digest, Option<Arc<SourceIndex>>>>,
+    /// The index of each source's statements, keyed by the engine and the digest of the source text.
+    indexes: Mutex<HashMap<(Engine, Digest), SharedIndex>>,
 }
+
+/// A source's index, or `None` if the source cannot be analysed.
+type SharedIndex = Option<Arc<SourceIndex>>;
 
 impl<'c> Analyzer<'c> {
     /// Creates an analyzer that reuses results from `cache` and stores new results there.
     pub fn with_cache(cache: &'c dyn Cache) -> Self {
-        Self { memo: Memo(Some(cache)), indexes: Mutex::default() }
+        Self { memo: Memo { cache: Some(cache), engine: Engine::default() }, indexes: Mutex::default() }
+    }
+
+    /// Sets the engine for [`Self::split`] and [`Self::check`]. Methods that take an artifact use its engine instead.
+    #[must_use]
+    pub fn with_engine(self, engine: Engine) -> Self {
+        Self { memo: self.memo.for_engine(engine), ..self }
     }
 
     /// Returns the index of each text.
-    pub(crate) fn index(&self, texts: &[Text<'_>]) -> Vec<Option<Arc<SourceIndex>>> {
+    pub(crate) fn index(&self, engine: Engine, texts: &[Text<'_>]) -> Vec<SharedIndex> {
         let mut indexes = self.indexes.lock().unwrap_or_else(PoisonError::into_inner);
-        let known: Vec<_> = texts.iter().map(|text| indexes.get(&text.digest).cloned()).collect();
+        let known: Vec<_> = texts.iter().map(|text| indexes.get(&(engine, text.digest)).cloned()).collect();
         let new: Vec<_> = texts.iter().zip(&known).filter(|(_, it)| it.is_none()).map(|(text, _)| text).collect();
-        let built = SourceIndex::build_all(&new.iter().map(|new| new.text).collect::<Vec<_>>(), self.memo);
+        let memo = self.memo.for_engine(engine);
+        let built = SourceIndex::build_all(&new.iter().map(|new| new.text).collect::<Vec<_>>(), memo);
         let mut built = built.into_iter().zip(new).map(|(index, text)| {
             let index = index.map(Arc::new);
-            indexes.insert(text.digest, index.clone());
+            indexes.insert((engine, text.digest), index.clone());
             index
         });
         known.into_iter().map(|index| index.or_else(|| built.next())?).collect()
@@ -75,21 +84,28 @@ impl<'a> Text<'a> {
     }
 }
 
-/// A typed wrapper around an optional [`Cache`]. Entries are keyed by the name of a computation (`kind`) and the digest
-/// of its input (`input`).
+/// A typed wrapper around an optional [`Cache`]. Entries are keyed by the engine, the name of a computation (`kind`)
+/// and the digest of its input (`input`).
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Memo<'c>(Option<&'c dyn Cache>);
+pub(crate) struct Memo<'c> {
+    cache: Option<&'c dyn Cache>,
+    pub(crate) engine: Engine,
+}
 
 impl Memo<'_> {
+    pub(crate) fn for_engine(self, engine: Engine) -> Self {
+        Self { engine, ..self }
+    }
+
     pub(crate) fn get<T: DeserializeOwned>(self, kind: &[u8], input: &Digest) -> Option<T> {
-        rmp_serde::from_slice(self.0?.get(&key(kind, input))?).ok()
+        rmp_serde::from_slice(self.cache?.get(&self.key(kind, input))?).ok()
     }
 
     pub(crate) fn insert<T: Serialize>(self, kind: &[u8], input: &Digest, value: &T) {
-        if let Some(cache) = self.0
+        if let Some(cache) = self.cache
             && let Ok(bytes) = rmp_serde::to_vec(value)
         {
-            cache.insert(key(kind, input), bytes);
+            cache.insert(self.key(kind, input), bytes);
         }
     }
 
@@ -101,8 +117,8 @@ impl Memo<'_> {
     ) -> Option<T> {
         self.get(kind, input).or_else(|| compute().inspect(|value| self.insert(kind, input, value)))
     }
-}
 
-fn key(kind: &[u8], input: &Digest) -> Digest {
-    Digest::of_parts([ANALYZER_VERSION.as_bytes(), kind, input.as_bytes()])
+    fn key(self, kind: &[u8], input: &Digest) -> Digest {
+        Digest::of_parts([ANALYZER_VERSION.as_bytes(), self.engine.name().as_bytes(), kind, input.as_bytes()])
+    }
 }

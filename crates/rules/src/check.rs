@@ -12,9 +12,10 @@ use serde::{Deserialize, Serialize};
 use types::Digest;
 
 use crate::{
-    Analyzer, MAX_SET_MEMBERS,
+    Analyzer, MAX_PROBLEMS, MAX_SET_MEMBERS, SyntaxProblem, ambiguous_patterns,
     analyzer::Text,
     index::{IndexedRule, SourceIndex},
+    parallel,
 };
 
 /// Target size of an excerpt. Large enough to amortize starting a compiler, which costs about as much as compiling 2 KB
@@ -22,6 +23,7 @@ use crate::{
 const EXCERPT_BYTES: usize = 128 << 10;
 
 const ALL_WARNINGS: &[u8] = b"all warnings";
+const ALL_LINTS: &[u8] = b"all lints";
 
 /// A compiler warning about a rule.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -55,13 +57,41 @@ impl Analyzer<'_> {
         settings: &CompilerSettings<'_>,
         compile: impl FnOnce(Vec<String>) -> Vec<Checked>,
     ) -> Vec<Checked> {
+        self.check_texts(&Text::all(texts.iter().copied()), settings, compile)
+    }
+
+    /// Like [`Self::check`], but also returns the [`ambiguous_patterns`] of each text. Both results are cached, and
+    /// each text is hashed only once.
+    pub fn check_and_lint(
+        &self,
+        texts: &[&str],
+        settings: &CompilerSettings<'_>,
+        compile: impl FnOnce(Vec<String>) -> Vec<Checked>,
+    ) -> Vec<(Checked, Vec<SyntaxProblem>)> {
         let texts = Text::all(texts.iter().copied());
+        let key = Digest::of_parts(texts.iter().map(|text| &text.digest.as_bytes()[..]));
+        let cached = self.memo.get::<Vec<Vec<SyntaxProblem>>>(ALL_LINTS, &key);
+        let lints = cached.filter(|all| all.len() == texts.len()).unwrap_or_else(|| {
+            let lints: Vec<Vec<SyntaxProblem>> =
+                parallel::map(&texts, |text| ambiguous_patterns(text.text).into_iter().take(MAX_PROBLEMS).collect());
+            self.memo.insert(ALL_LINTS, &key, &lints);
+            lints
+        });
+        self.check_texts(&texts, settings, compile).into_iter().zip(lints).collect()
+    }
+
+    fn check_texts(
+        &self,
+        texts: &[Text<'_>],
+        settings: &CompilerSettings<'_>,
+        compile: impl FnOnce(Vec<String>) -> Vec<Checked>,
+    ) -> Vec<Checked> {
         let variables = settings.variables.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]);
         let digests =
             [Digest::of_parts(variables), settings.identity].into_iter().chain(texts.iter().map(|it| it.digest));
         let key = Digest::of_parts(digests.collect::<Vec<_>>().iter().map(|digest| &digest.as_bytes()[..]));
         self.memo.get(ALL_WARNINGS, &key).filter(|all: &Vec<_>| all.len() == texts.len()).unwrap_or_else(|| {
-            let checked = self.check_rules(&texts, settings, compile);
+            let checked = self.check_rules(texts, settings, compile);
             // Cache only successes, because a compiler failure may be transient.
             if checked.iter().all(Option::is_some) {
                 self.memo.insert(ALL_WARNINGS, &key, &checked);
@@ -76,7 +106,7 @@ impl Analyzer<'_> {
         settings: &CompilerSettings<'_>,
         compile: impl FnOnce(Vec<String>) -> Vec<Checked>,
     ) -> Vec<Checked> {
-        let (indexes, kind) = (self.index(texts), settings.identity.as_bytes());
+        let (indexes, kind) = (self.index(self.memo.engine, texts), settings.identity.as_bytes());
         let mut sources: Vec<Option<Source<'_>>> = (texts.iter().zip(&indexes))
             .map(|(text, index)| {
                 let index = index.as_deref().filter(|index| are_rules_independent(index, settings))?;

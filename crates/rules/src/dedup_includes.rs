@@ -2,28 +2,33 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::{Digest, RulesetArtifact, UnitSource};
+use types::{Digest, Engine, RulesetArtifact, UnitSource};
 
 use crate::{
     Analyzer, Definition, LoadedSource, Origin,
     lexer::{Lexer, rule_name_spans},
-    split, substitute_variables,
+    split_for, substitute_variables,
 };
 
-/// Like [`split()`], but keeps only one copy of a rule that several sources include. Also applies
+/// Like [`split_for`], but keeps only one copy of a rule that several sources include. Also applies
 /// [`substitute_variables`], and returns the names of unused variables.
 ///
 /// The first source in namespace order keeps the rule. Another source keeps its copy only if the rule behaves
 /// differently there, for example because of a global rule. Finding the copies costs one extra pass over the shared
 /// rules.
-pub fn split_loaded<'d>(sources: &[LoadedSource], definitions: &'d [Definition]) -> (RulesetArtifact, Vec<&'d str>) {
-    Analyzer::default().split_loaded(sources, definitions)
+pub fn split_loaded<'d>(
+    engine: Engine,
+    sources: &[LoadedSource],
+    definitions: &'d [Definition],
+) -> (RulesetArtifact, Vec<&'d str>) {
+    Analyzer::default().split_loaded(engine, sources, definitions)
 }
 
 impl Analyzer<'_> {
     /// See [`split_loaded`].
     pub fn split_loaded<'d>(
         &self,
+        engine: Engine,
         sources: &[LoadedSource],
         definitions: &'d [Definition],
     ) -> (RulesetArtifact, Vec<&'d str>) {
@@ -40,7 +45,7 @@ impl Analyzer<'_> {
         };
         let mut texts: Vec<_> = sources.iter().cloned().map(LoadedSource::into_source).collect();
         let unused = substitute_variables(&mut texts, definitions);
-        let mut artifact = self.split(texts);
+        let mut artifact = self.split_for(engine, texts);
         for source in sources {
             artifact.set_extension(&source.namespace, source.files().next().unwrap_or_default());
         }
@@ -61,7 +66,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// Recomputes the units of an untrusted artifact from its sources. Costs as much as [`split()`].
+/// Recomputes the units of an untrusted artifact from its sources. Costs as much as [`split_for`].
 ///
 /// A client could hide findings by omitting a unit, pointing it at another rule's text, or reusing a digest from an
 /// older ruleset version. The only omissions that are preserved are duplicates, which [`split_loaded`] removes on
@@ -69,7 +74,8 @@ impl Analyzer<'_> {
 #[must_use]
 pub fn recompute_units(artifact: RulesetArtifact) -> RulesetArtifact {
     let claimed: BTreeSet<Digest> = artifact.units.iter().map(|unit| unit.digest).collect();
-    let mut artifact = RulesetArtifact { extensions: artifact.extensions, ..split(artifact.sources) };
+    let mut artifact =
+        RulesetArtifact { extensions: artifact.extensions, ..split_for(artifact.engine, artifact.sources) };
     if artifact.units.iter().all(|unit| claimed.contains(&unit.digest)) {
         return artifact;
     }

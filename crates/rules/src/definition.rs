@@ -136,8 +136,8 @@ impl fmt::Display for Definition {
 
 /// Replaces each variable in the sources with its value. Returns the names of unused variables.
 ///
-/// The caller must first check that the sources compile with `definitions`. This guarantees that they also compile
-/// after the substitution.
+/// The caller must first check that the sources compile with `definitions`. That check guarantees that they also
+/// compile after the substitution.
 pub fn substitute_variables<'d>(sources: &mut [RulesetSource], definitions: &'d [Definition]) -> Vec<&'d str> {
     let constants: Vec<_> = definitions.iter().map(|it| (it.name(), it.constant())).collect();
     let constants: Vec<_> = constants.iter().map(|(name, constant)| (*name, constant.as_str())).collect();

@@ -11,14 +11,17 @@
 //! - `modules/elf/elf.c`, `modules/pe/pe.c`: the fields that are undefined or empty for other file types.
 //!
 //! Module constants are always defined, and `pe.is_pe` is 0 for other file types.
+//!
+//! YARA-X's modules imply no file type, because some of their functions are defined for every file.
 
-use types::FileTypeConstraint;
+use types::{Engine, FileTypeConstraint};
 use yara_x_parser::cst::SyntaxKind;
 
 use crate::syntax::Word;
 
 /// The modules and rules that a condition may refer to.
 pub(crate) struct Scope<'k> {
+    pub(crate) engine: Engine,
     /// Returns whether a module is imported before the rule.
     pub(crate) imported: &'k dyn Fn(&str) -> bool,
     /// Returns the file types that the named earlier rule can match.
@@ -113,7 +116,7 @@ pub(crate) fn is_module(name: &str) -> bool {
 fn analyze_modules(operand: &[Word<'_>], scope: &Scope<'_>) -> FileTypeConstraint {
     [(&ELF, FileTypeConstraint::Elf), (&PE, FileTypeConstraint::Pe)]
         .into_iter()
-        .filter(|(module, _)| (scope.imported)(module.name))
+        .filter(|(module, _)| scope.engine == Engine::Libyara && (scope.imported)(module.name))
         .find(|(module, _)| {
             module.is_flag(operand) || module.makes_undefined(operand) || module.makes_loop_empty(operand)
         })

@@ -6,7 +6,7 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
-use types::{Digest, FileTypeConstraint};
+use types::{Digest, Engine, FileTypeConstraint};
 
 use crate::{
     analyzer::Memo,
@@ -74,7 +74,7 @@ impl SourceIndex {
             .collect();
         let parse = |statement: &&str| {
             let digest = Digest::of(statement.as_bytes());
-            Some((digest, memo.get_or_compute(b"statement", &digest, || Statement::parse(statement))?))
+            Some((digest, memo.get_or_compute(b"statement", &digest, || Statement::parse(statement, memo.engine))?))
         };
         let mut parsed = parallel::map(&statements, parse).into_iter();
         let build = |(text, ranges): (&&str, Option<Vec<_>>)| {
@@ -103,7 +103,7 @@ impl SourceIndex {
                         summary.constraint
                     } else {
                         let text = &text[index.statements[statement].clone()];
-                        memo.get_or_compute(b"file types", &key, || index.constraint(text))?
+                        memo.get_or_compute(b"file types", &key, || index.constraint(text, memo.engine))?
                     };
                     if index.positions.insert(summary.name.clone(), index.rules.len()).is_some() {
                         return None;
@@ -158,9 +158,10 @@ impl SourceIndex {
 
     /// Returns the file types that `rule` can match. Resolves its references against the imports and rules indexed so
     /// far.
-    fn constraint(&self, rule: &str) -> Option<FileTypeConstraint> {
+    fn constraint(&self, rule: &str, engine: Engine) -> Option<FileTypeConstraint> {
         let constraint = |position: usize| self.rules[position].constraint;
         let scope = file_type::Scope {
+            engine,
             imported: &|module| self.modules.contains_key(module),
             rule: &|name| self.position(name).map_or(FileTypeConstraint::Any, constraint),
             // A wildcard may also match the rule itself. That member is always false, so it can be ignored.
@@ -171,20 +172,24 @@ impl SourceIndex {
 }
 
 impl Statement {
-    fn parse(text: &str) -> Option<Self> {
+    fn parse(text: &str, engine: Engine) -> Option<Self> {
         Some(match syntax::parse(text)? {
             // Give up on a module name with an escape sequence, because it would not match the name used in conditions.
             Item::Import { module } if module.contains('\\') => return None,
             Item::Import { module } => Self::Import(module.to_owned()),
-            Item::Rule(rule) => Self::Rule(Summary::new(&rule)),
+            Item::Rule(rule) => Self::Rule(Summary::new(&rule, engine)),
         })
     }
 }
 
 impl Summary {
-    fn new(rule: &Rule<'_>) -> Self {
-        let scope =
-            file_type::Scope { imported: &|_| true, rule: &|_| FileTypeConstraint::Any, rules: &|_| Vec::new() };
+    fn new(rule: &Rule<'_>, engine: Engine) -> Self {
+        let scope = file_type::Scope {
+            engine,
+            imported: &|_| true,
+            rule: &|_| FileTypeConstraint::Any,
+            rules: &|_| Vec::new(),
+        };
         Self {
             name: rule.name.to_owned(),
             is_global: rule.global,

@@ -17,11 +17,15 @@ pub const MAX_NESTING: usize = 200;
 /// message for a longer one says only that a buffer is full.
 pub const MAX_TEXT_BYTES: usize = 8190;
 
+/// The delimiter of a multi-line string.
+pub(crate) const TRIPLE_QUOTE: &str = "\"\"\"";
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
     /// A keyword or an identifier without `$`, `#`, `@` or `!`.
     Word,
-    /// A string with its quotes. The closing quote may be missing.
+    /// A string with its quotes. The closing quote may be missing. YARA-X's multi-line strings have 3 quotes at each
+    /// end, which is a syntax error in libyara.
     Quoted,
     /// One byte of punctuation.
     Punct(u8),
@@ -79,11 +83,13 @@ impl<'a> Lexer<'a> {
                 self.open = Some(start..start + 2);
                 self.bytes.len()
             }),
-            _ => end_of_quoted(self.bytes, start).unwrap_or_else(|end| {
-                if end == self.bytes.len() {
-                    self.open = Some(start..start + 1);
-                }
-                end
+            _ => end_of_multi_line(self.bytes, start).unwrap_or_else(|| {
+                end_of_quoted(self.bytes, start).unwrap_or_else(|end| {
+                    if end == self.bytes.len() {
+                        self.open = Some(start..start + 1);
+                    }
+                    end
+                })
             }),
         };
     }
@@ -149,6 +155,18 @@ pub(crate) fn end_of_quoted(bytes: &[u8], start: usize) -> Result<usize, usize> 
     }
 }
 
+/// Returns the end offset of the multi-line string that opens at `start`, or `None` if there is none. As in YARA-X,
+/// such a string cannot contain an unescaped quote.
+fn end_of_multi_line(bytes: &[u8], start: usize) -> Option<usize> {
+    let mut rest = bytes[start..].strip_prefix(TRIPLE_QUOTE.as_bytes())?;
+    loop {
+        match &rest[memchr2(b'"', b'\\', rest)?..] {
+            [b'\\', escaped, after @ ..] if *escaped != b'\n' => rest = after,
+            end => return end.strip_prefix(TRIPLE_QUOTE.as_bytes()).map(|after| bytes.len() - after.len()),
+        }
+    }
+}
+
 impl Iterator for Lexer<'_> {
     type Item = Lexeme;
 
@@ -201,6 +219,9 @@ impl Iterator for Lexer<'_> {
 
 /// Strips the quotes from a string literal.
 pub(crate) fn strip_quotes(quoted: &str) -> &str {
+    if let Some(inner) = quoted.strip_prefix(TRIPLE_QUOTE).and_then(|rest| rest.strip_suffix(TRIPLE_QUOTE)) {
+        return inner;
+    }
     let inner = quoted.strip_prefix('"').unwrap_or(quoted);
     inner.strip_suffix('"').unwrap_or(inner)
 }
@@ -213,8 +234,10 @@ pub fn rule_names(text: &str) -> Vec<String> {
 
 /// Returns the spans of all rule names that can be found without parsing.
 pub(crate) fn rule_name_spans(text: &str) -> impl Iterator<Item = Range<usize>> {
+    // YARA-X also accepts non-ASCII spaces, which the lexer does not skip.
+    let is_token = move |lexeme: &Lexeme| !text[lexeme.range.clone()].trim().is_empty();
     occurrences(text, "rule")
-        .filter_map(|(_, mut after)| after.next().filter(|name| name.kind == Kind::Word))
+        .filter_map(move |(_, mut after)| after.find(is_token).filter(|name| name.kind == Kind::Word))
         .map(|name| name.range)
 }
 

@@ -28,7 +28,9 @@
 //! assert_eq!(program.carried, [old.units[0].digest]);
 //! ```
 
+mod ambiguous;
 mod analyzer;
+mod cached_warnings;
 mod check;
 mod dedup_includes;
 mod definition;
@@ -55,6 +57,7 @@ mod units;
 mod variables;
 mod yara_x;
 
+pub use ambiguous::ambiguous_patterns;
 pub use analyzer::{Analyzer, Cache};
 pub use check::{Checked, CompilerSettings, Warning};
 pub use dedup_includes::{recompute_units, split_loaded};
@@ -75,7 +78,7 @@ pub use preconditions::{
 };
 pub use sets::{MAX_SET_MEMBERS, oversized_sets};
 pub use skipped_links::{skipped_extensions_file, skipped_links_file};
-pub use split::split;
+pub use split::{split, split_for};
 pub use statement::{Statement, StatementKind, statements};
 pub use stream::is_stream;
 pub use syntax::{SyntaxProblem, syntax_problems};

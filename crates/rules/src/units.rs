@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use types::{Digest, MAX_RULESET_BYTES, RulesetArtifact, RulesetSource, UnitSource};
+use types::{Digest, Engine, MAX_RULESET_BYTES, RulesetArtifact, RulesetSource, UnitSource};
 
 use crate::{
     Analyzer,
@@ -11,7 +11,7 @@ use crate::{
     index::SourceIndex,
     lexer,
     preconditions::{self, Literal, LiteralTable, Precondition, PreconditionDisplay, Request, Requirement, StepBudget},
-    split::members,
+    split::{engine_digest, members},
     syntax::{self, Item},
 };
 
@@ -28,6 +28,8 @@ pub struct Units {
     literals: Vec<Literal>,
     /// See [`Units::without_preconditions_for`].
     unfiltered: BTreeSet<Digest>,
+    #[serde(default)]
+    engine: Engine,
 }
 
 /// A self-contained part of a ruleset. It is either one rule and its dependencies, or a whole source file.
@@ -71,34 +73,37 @@ impl Units {
         // A unit's digest determines its rules and their ranges in a given text.
         let digests = by_source.values().flatten().map(|unit| &unit.digest);
         let key = Digest::of_parts([&key].into_iter().chain(digests).map(|digest| &digest.as_bytes()[..]));
-        let (units, literals) = analyzer.memo.get(ALL_PRECONDITIONS, &key).unwrap_or_else(|| {
+        let engine = artifact.engine;
+        let memo = analyzer.memo.for_engine(engine);
+        let (units, literals) = memo.get(ALL_PRECONDITIONS, &key).unwrap_or_else(|| {
             let budget = StepBudget::new();
-            let analyzed = Self::analyze(analyzer, &texts, &by_source, &budget);
+            let analyzed = Self::analyze(analyzer, engine, &texts, &by_source, &budget);
             if !budget.has_run_short() {
-                analyzer.memo.insert(ALL_PRECONDITIONS, &key, &analyzed);
+                memo.insert(ALL_PRECONDITIONS, &key, &analyzed);
             }
             analyzed
         });
-        Self { sources, units, literals, unfiltered: BTreeSet::new() }
+        Self { sources, units, literals, unfiltered: BTreeSet::new(), engine }
     }
 
     /// Derives the preconditions of the units in `by_source`. `texts` holds the text of each source, in the same order.
     fn analyze(
         analyzer: &Analyzer<'_>,
+        engine: Engine,
         texts: &[Text<'_>],
         by_source: &BTreeMap<u32, Vec<&UnitSource>>,
         budget: &StepBudget,
     ) -> (Vec<Unit>, Vec<Literal>) {
         // A source that cannot be analysed gets an empty index. Its units then have no preconditions and run on every
         // file.
-        let indexes: Vec<_> = analyzer.index(texts).into_iter().map(Option::unwrap_or_default).collect();
+        let indexes: Vec<_> = analyzer.index(engine, texts).into_iter().map(Option::unwrap_or_default).collect();
         let requests: Vec<_> = (texts.iter().zip(&indexes).zip(by_source.values()))
             .map(|((text, index), units)| {
                 let rules = units.iter().flat_map(|unit| &unit.rules);
                 Request::new(text.text, index, rules.filter_map(|rule| index.position(rule)))
             })
             .collect();
-        let derived = preconditions::derive_all(&requests, budget, analyzer.memo);
+        let derived = preconditions::derive_all(&requests, budget, analyzer.memo.for_engine(engine));
 
         let mut literals = LiteralTable::default();
         literals.reserve(derived.iter().flatten().map(|rule| rule.literals.len()).sum());
@@ -111,9 +116,9 @@ impl Units {
     }
 
     /// Makes each source one unit that runs on every file. Use this for scans without the prefilter.
-    pub fn from_whole_sources(sources: Vec<RulesetSource>) -> Self {
+    pub fn from_whole_sources(engine: Engine, sources: Vec<RulesetSource>) -> Self {
         let unit = |(source, index): (&RulesetSource, u32)| Unit {
-            digest: Digest::of(source.text.as_bytes()),
+            digest: engine_digest(engine, Digest::of(source.text.as_bytes())),
             rules: lexer::rule_names(&source.text),
             precondition: Precondition::Always,
             is_private: false,
@@ -121,7 +126,12 @@ impl Units {
             ranges: Vec::new(),
         };
         let units = sources.iter().zip(0..).map(unit).collect();
-        Self { sources, units, literals: Vec::new(), unfiltered: BTreeSet::new() }
+        Self { sources, units, literals: Vec::new(), unfiltered: BTreeSet::new(), engine }
+    }
+
+    /// Returns the engine that must run these units. Their preconditions may be wrong for another engine.
+    pub fn engine(&self) -> Engine {
+        self.engine
     }
 
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Unit> {
@@ -195,7 +205,7 @@ impl Units {
     /// Returns the text to compile for the given units, with one source per namespace.
     ///
     /// Wildcards such as `any of (prefix*)` are expanded into rule names. Otherwise libyara would count a rule twice if
-    /// an earlier namespace had a rule with the same name.
+    /// an earlier namespace had a rule with the same name. YARA-X has no such wildcards.
     pub fn sources_for<'u>(&self, units: impl IntoIterator<Item = &'u Unit>) -> Vec<RulesetSource> {
         let mut texts: BTreeMap<u32, Selection> = BTreeMap::new();
         for unit in units {
@@ -205,7 +215,12 @@ impl Units {
         }
         let text = |(index, wanted): (&u32, &Selection)| {
             let RulesetSource { namespace, text } = &self.sources[*index as usize];
-            if wanted.is_whole { expanded(namespace, text) } else { expanded(namespace, &wanted.extract(text)) }
+            let text = if wanted.is_whole { text.clone() } else { wanted.extract(text) };
+            let text = match self.engine {
+                Engine::Libyara => expand_wildcards(&text).unwrap_or(text),
+                Engine::YaraX => text,
+            };
+            RulesetSource { namespace: namespace.clone(), text }
         };
         texts.iter().map(text).collect()
     }
@@ -264,13 +279,8 @@ impl Selection {
 /// thousands of members each would exhaust memory.
 const MAX_EXPANDED_BYTES: usize = 2 * MAX_RULESET_BYTES;
 
-/// Expands rule name wildcards, for example `any of (a*)` to `any of (a1, a2)`. Returns the source unchanged if the
-/// result would be too long.
-fn expanded(namespace: &str, text: &str) -> RulesetSource {
-    let text = expand_wildcards(text).unwrap_or_else(|| text.to_owned());
-    RulesetSource { namespace: namespace.to_owned(), text }
-}
-
+/// Expands rule name wildcards, for example `any of (a*)` to `any of (a1, a2)`. Returns `None` if there are
+/// none, or if the result would be too long.
 fn expand_wildcards(text: &str) -> Option<String> {
     if !syntax::has_rule_wildcards(text) {
         return None;

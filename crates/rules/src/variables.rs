@@ -1,14 +1,18 @@
 //! Finds and replaces uses of external variables in conditions, without a parser.
 //!
 //! Every name in a condition counts as a variable, except for fields (names after a dot) and variables of enclosing
-//! loops. Invalid rule text gives an unspecified result, but takes no longer to process than valid text.
+//! loops and `with` statements. Invalid rule text gives an unspecified result, but takes no longer to process than
+//! valid text.
 
 use std::{collections::BTreeSet, ops::Range};
 
-use crate::lexer::{Kind, Lexeme, Lexer, mentions};
+use crate::{
+    lexer::{Kind, Lexeme, Lexer, mentions, strip_quotes},
+    preconditions::unescaped,
+};
 
-/// Maximum loop nesting depth tracked. libyara allows only 4.
-const MAX_LOOPS: usize = 16;
+/// Maximum nesting depth tracked for loops and `with` statements. libyara allows only 4, and YARA-X fewer than 100.
+const MAX_LOOPS: usize = 100;
 
 /// A text whose variables have been replaced.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -31,12 +35,30 @@ pub fn replace_variables<'n>(text: &str, replacements: &[(&'n str, &str)]) -> Op
     for span in uses(text, |word| replacement(word).is_some()) {
         let Some((name, value)) = replacement(&text[span.clone()]) else { continue };
         replaced.text.push_str(&text[done..span.start]);
-        replaced.text.push_str(value);
         replaced.names.insert(name);
         done = span.end;
+        // YARA-X has no methods on literals, so replace the whole call.
+        if let Some((length, call_bytes)) = length_call(value, &text[done..]) {
+            replaced.text.push_str(&length.to_string());
+            done += call_bytes;
+        } else {
+            replaced.text.push_str(value);
+        }
     }
     replaced.text.push_str(&text[done..]);
     (done > 0).then_some(replaced)
+}
+
+/// Evaluates `.len()` at the start of `after`, if `value` is a string literal. Returns the string's length, and the
+/// number of bytes that the call takes in `after`.
+fn length_call(value: &str, after: &str) -> Option<(usize, usize)> {
+    let mut lexemes = Lexer::new(after);
+    let mut end = 0;
+    for token in [".", "len", "(", ")"] {
+        end = lexemes.next().filter(|lexeme| &after[lexeme.range.clone()] == token)?.range.end;
+    }
+    let bytes = value.starts_with('"').then(|| unescaped(strip_quotes(value)))??;
+    Some((bytes.len(), end))
 }
 
 /// Returns the spans of the variable uses in conditions, in order. Includes only names that `is_wanted` accepts, and
@@ -69,19 +91,24 @@ struct Condition<'a> {
     before: Vec<Lexeme>,
 }
 
+/// A loop or a `with` statement.
 struct Loop<'a> {
-    stage: Stage,
+    stage: Stage<'a>,
     /// Parenthesis depth at which the loop starts.
     depth: usize,
     variables: Vec<&'a str>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum Stage<'a> {
     /// The quantifier and variables, up to `in` or `of`.
     Head,
     /// The iterable, up to the colon.
     Iterable,
+    /// The name that follows a comma in a `with` statement.
+    Name,
+    /// The value that a `with` statement gives to this name, which is not in scope yet.
+    Value(&'a str),
     Body,
 }
 
@@ -91,7 +118,8 @@ impl<'a> Condition<'a> {
     }
 
     fn step(&mut self, lexeme: Lexeme, is_wanted: impl Fn(&str) -> bool) {
-        let word = &self.text[lexeme.range.clone()];
+        let text = self.text;
+        let word = &text[lexeme.range.clone()];
         let stage = self.loops.last().filter(|inner| inner.depth == self.depth).map(|inner| inner.stage);
         if matches!(lexeme.kind, Kind::Punct(b',' | b')')) {
             self.discard_rule_prefix();
@@ -103,6 +131,10 @@ impl<'a> Condition<'a> {
             (Kind::Word, "of", Some(Stage::Head)) => self.enter(Stage::Iterable),
             (Kind::Word, "in", Some(Stage::Head)) => self.take_variables(),
             (Kind::Punct(b':'), _, Some(Stage::Iterable)) => self.enter(Stage::Body),
+            (Kind::Punct(b'='), ..) if self.loops.len() < MAX_LOOPS => self.start_with(),
+            (Kind::Word, _, Some(Stage::Name)) => self.enter(Stage::Value(word)),
+            (Kind::Punct(b','), _, Some(Stage::Value(name))) => self.declare(name, Stage::Name),
+            (Kind::Punct(b':'), _, Some(Stage::Value(name))) => self.declare(name, Stage::Body),
             (Kind::Punct(b'('), ..) => self.depth += 1,
             (Kind::Punct(b')'), ..) => {
                 self.depth = self.depth.saturating_sub(1);
@@ -128,7 +160,28 @@ impl<'a> Condition<'a> {
         }
     }
 
-    fn enter(&mut self, stage: Stage) {
+    /// Starts a `with` statement if the current `=` follows `with name`. The keyword alone is not enough, because it is
+    /// an ordinary identifier in libyara.
+    fn start_with(&mut self) {
+        let text = self.text;
+        if let [.., keyword, Lexeme { kind: Kind::Word, range }] = &self.before[..]
+            && &text[keyword.range.clone()] == "with"
+        {
+            let kept = self.uses.partition_point(|span| span.start < keyword.range.start);
+            self.uses.truncate(kept);
+            let stage = Stage::Value(&text[range.clone()]);
+            self.loops.push(Loop { stage, depth: self.depth, variables: Vec::new() });
+        }
+    }
+
+    fn declare(&mut self, name: &'a str, next: Stage<'a>) {
+        if let Some(inner) = self.loops.last_mut() {
+            inner.variables.push(name);
+            inner.stage = next;
+        }
+    }
+
+    fn enter(&mut self, stage: Stage<'a>) {
         if let Some(inner) = self.loops.last_mut() {
             inner.stage = stage;
         }

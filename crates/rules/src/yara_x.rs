@@ -7,7 +7,7 @@
 use std::ops::Range;
 
 use crate::{
-    lexer::{Kind, Lexeme, Lexer},
+    lexer::{Kind, Lexeme, Lexer, TRIPLE_QUOTE},
     mentions,
 };
 
@@ -89,7 +89,7 @@ fn syntax(statement: &str, section: &str, tokens: &[Lexeme]) -> Option<&'static 
     let is_number = |at: usize| text(at).starts_with(|first: char| first.is_ascii_digit());
     let is_word = |at: usize| tokens.get(at).is_some_and(|token| token.kind == Kind::Word);
     Some(match (section, text(0)) {
-        (_, "\"\"") if statement[tokens.first()?.range.end..].starts_with('"') => "a string in triple quotes",
+        (_, quoted) if quoted.starts_with(TRIPLE_QUOTE) => "a string in triple quotes",
         (_, regex) if regex.starts_with('/') && has_special_group(regex) => "`(?` in a regular expression",
         ("meta", _) if is_number(0) && text(1) == "." && is_number(2) => "a floating-point number in metadata",
         ("meta" | "condition", number) if is_number(0) && number.contains('_') => "an underscore in a number",

@@ -4,7 +4,7 @@
 //! [`run_if_child`](crate::run_if_child).
 
 use rules::Program;
-use types::RulesetArtifact;
+use types::{Engine, RulesetArtifact, UnitSource};
 
 use crate::compiler::{self, Error, Limits};
 
@@ -27,8 +27,8 @@ pub fn split(json: &[u8], limits: Limits) -> Result<Result<RulesetArtifact, Stri
 
 /// Runs [`rules::program`] on valid artifacts.
 pub fn program(to: &RulesetArtifact, from: Option<&RulesetArtifact>, limits: Limits) -> Result<Program, Error> {
-    // Only the units of the old version are needed.
-    let from = from.map(|from| &from.units);
+    // Only the engine and units of the old version are needed.
+    let from = from.map(|from| (from.engine, &from.units));
     compiler::call_limited(PROGRAM, &(to, from), limits)
 }
 
@@ -44,8 +44,8 @@ pub(crate) fn serve_split(json: String) -> Result<RulesetArtifact, String> {
     Ok(artifact)
 }
 
-pub(crate) fn serve_program((to, from): (RulesetArtifact, Option<Vec<types::UnitSource>>)) -> Program {
-    rules::program(&to, from.map(|units| RulesetArtifact::new(Vec::new(), units)).as_ref())
+pub(crate) fn serve_program((to, from): (RulesetArtifact, Option<(Engine, Vec<UnitSource>)>)) -> Program {
+    rules::program(&to, from.map(|(engine, units)| RulesetArtifact::new(engine, Vec::new(), units)).as_ref())
 }
 
 fn unparsable(error: &dyn std::error::Error) -> String {

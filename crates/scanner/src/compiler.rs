@@ -1,8 +1,8 @@
-//! Compiles untrusted rules in a sandboxed process, so that an exploit of libyara's compiler cannot reach the rest of
-//! the system.
+//! Compiles untrusted rules in a sandboxed process, so that an exploit of an engine's compiler cannot reach the rest
+//! of the system.
 //!
 //! ```text
-//!  check_each, messages ── anonymous file ──► this program, sandboxed ──► libyara
+//!  check_each, messages ── anonymous file ──► this program, sandboxed ──► libyara or YARA-X
 //!                       ◄── pipe ────────────┘
 //! ```
 //!
@@ -22,6 +22,7 @@ use engine::{Message, Variable};
 use rules::{Definition, LoadedSource, Problem, Severity, Skipped};
 use rustix::fs::{MemfdFlags, memfd_create};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use types::Engine;
 
 use crate::{
     analysis,
@@ -95,8 +96,12 @@ pub fn enter_sandbox(memory_limit_bytes: u64) -> Result<(), sandbox::Error> {
 }
 
 /// Runs [`engine::check_each`] in a sandboxed process.
-pub fn check_each(sources: &[LoadedSource], definitions: &[Definition]) -> Result<Vec<Vec<Problem>>, Error> {
-    call_per_source(CHECK, sources, definitions, |_, problem| vec![problem])
+pub fn check_each(
+    engine: Engine,
+    sources: &[LoadedSource],
+    definitions: &[Definition],
+) -> Result<Vec<Vec<Problem>>, Error> {
+    call_per_source(CHECK, engine, sources, definitions, |_, problem| vec![problem])
 }
 
 /// Unpacks, loads and compiles a bundle in a sandboxed process, with 2 GiB of memory.
@@ -107,14 +112,19 @@ pub fn compile_bundle(bundle: &Bundle, time_limit: Duration) -> Result<Result<St
 }
 
 /// Runs [`engine::skip_invalid`] in a sandboxed process. A source that crashes the compiler is skipped entirely.
-pub fn skip_invalid(sources: &[LoadedSource], definitions: &[Definition]) -> Result<Vec<Skipped>, Error> {
-    call_per_source(SKIP, sources, definitions, Skipped::whole_source)
+pub fn skip_invalid(
+    engine: Engine,
+    sources: &[LoadedSource],
+    definitions: &[Definition],
+) -> Result<Vec<Skipped>, Error> {
+    call_per_source(SKIP, engine, sources, definitions, Skipped::whole_source)
 }
 
 /// Runs `operation` in a compiler process, and returns one result per source. If a source crashes the compiler, calls
 /// `fatal` to build its result.
 fn call_per_source<A: DeserializeOwned>(
     operation: &str,
+    engine: Engine,
     sources: &[LoadedSource],
     definitions: &[Definition],
     fatal: fn(&LoadedSource, Problem) -> A,
@@ -122,15 +132,15 @@ fn call_per_source<A: DeserializeOwned>(
     if sources.is_empty() {
         return Ok(Vec::new());
     }
-    match (call(operation, &(sources, definitions)), sources) {
+    match (call(operation, &(engine, sources, definitions)), sources) {
         (Err(Error::Crashed { status }), [source]) => {
-            let message = format!("this file crashes libyara's compiler ({status})");
+            let message = format!("this file crashes {engine}'s compiler ({status})");
             Ok(vec![fatal(source, Problem::at(source, Severity::Error, message, 0..0))])
         }
         (Err(Error::Crashed { .. }), _) => {
             let (first, second) = sources.split_at(sources.len() / 2);
-            let mut results = call_per_source(operation, first, definitions, fatal)?;
-            results.extend(call_per_source(operation, second, definitions, fatal)?);
+            let mut results = call_per_source(operation, engine, first, definitions, fatal)?;
+            results.extend(call_per_source(operation, engine, second, definitions, fatal)?);
             Ok(results)
         }
         (result, _) => result,
@@ -234,7 +244,8 @@ fn call_within<Q: Serialize, A: DeserializeOwned>(
     // With a file instead of a pipe, there is no need to write the request while reading the response.
     let file = memfd_create("rules", MemfdFlags::CLOEXEC).map_err(|error| Error::Io(error.into()))?;
     let mut file = File::from(file);
-    file.write_all(&rmp_serde::to_vec(request)?).and_then(|()| file.rewind()).map_err(Error::Io)?;
+    // Fields are named in both directions, because an artifact leaves out those that have their default value.
+    file.write_all(&rmp_serde::to_vec_named(request)?).and_then(|()| file.rewind()).map_err(Error::Io)?;
     let mut child = Command::new("/proc/self/exe")
         .arg0("dragnet")
         .args([SUBCOMMAND, operation])
@@ -280,10 +291,10 @@ fn read_response(child: &mut Child, time_limit: Option<Duration>) -> Result<Vec<
 
 /// Runs this process as a compiler and returns its exit code.
 pub(crate) fn serve(operation: &str) -> ExitCode {
-    type Sources = (Vec<LoadedSource>, Vec<Definition>);
+    type Sources = (Engine, Vec<LoadedSource>, Vec<Definition>);
     match operation {
-        CHECK => respond(|(sources, definitions): Sources| engine::check_each(&sources, &definitions)),
-        SKIP => respond(|(sources, definitions): Sources| engine::skip_invalid(&sources, &definitions)),
+        CHECK => respond(|(engine, sources, definitions): Sources| engine::check_each(engine, &sources, &definitions)),
+        SKIP => respond(|(engine, sources, definitions): Sources| engine::skip_invalid(engine, &sources, &definitions)),
         BUNDLE => respond(Bundle::compile),
         MESSAGES => respond(compile_messages),
         STATISTICS => respond(|input: Input| input.compile(engine::statistics)),
@@ -311,7 +322,7 @@ fn respond<Q: DeserializeOwned, A: Serialize>(handler: impl FnOnce(Q) -> A) -> E
         let _ = stdout().write_all(error.to_string().as_bytes());
         return ExitCode::from(EXIT_SETUP_FAILED);
     }
-    let response = read_request().and_then(|request| rmp_serde::to_vec(&handler(request)).ok());
+    let response = read_request().and_then(|request| rmp_serde::to_vec_named(&handler(request)).ok());
     match response.map(|response| stdout().write_all(&response).and_then(|()| stdout().flush())) {
         Some(Ok(())) => ExitCode::SUCCESS,
         Some(Err(_)) | None => ExitCode::FAILURE,

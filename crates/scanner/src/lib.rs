@@ -1,8 +1,8 @@
 //! Sandboxed processes that handle untrusted files and rules: their launcher, wire protocol and main loops.
 //!
 //! ```text
-//!  caller with files to scan ── Driver ──► Process ──fds──────► serve, sandboxed ──► libyara
-//!  caller with rules to check ── compiler ────────────────────► serve, sandboxed ──► libyara
+//!  caller with files to scan ── Driver ──► Process ──fds──────► serve, sandboxed ──► libyara or YARA-X
+//!  caller with rules to check ── compiler ────────────────────► serve, sandboxed ──► libyara or YARA-X
 //!  caller with rules to split ── analysis ────────────────────► serve, sandboxed
 //!  caller with a file to view ── inspector ───────────────────► serve, sandboxed
 //! ```

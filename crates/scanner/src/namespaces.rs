@@ -26,7 +26,7 @@ use crate::sandbox;
 /// Runs this program again with `arguments` in new namespaces, and passes on its exit code or fatal signal.
 ///
 /// Fails if namespaces are unavailable. The caller then scans in the current process.
-pub(crate) fn run(arguments: [&str; 2]) -> io::Result<ExitCode> {
+pub(crate) fn run(arguments: &[&str]) -> io::Result<ExitCode> {
     let flags = UnshareFlags::NEWUSER | UnshareFlags::NEWPID | UnshareFlags::NEWNET | UnshareFlags::NEWIPC;
     #[expect(deprecated, reason = "unsafe only with CLONE_FILES, which is not used here")]
     rustix::thread::unshare(flags)?;

@@ -32,6 +32,8 @@ const SUBCOMMAND: &str = "scanner";
 const ISOLATED_SUBCOMMAND: &str = "scanner-alone";
 /// The flag that sets a scanner's memory limit. It is the second command-line argument, in the form `FLAG=NUMBER`.
 pub(crate) const MEMORY_FLAG: &str = "--memory-limit-bytes";
+/// The flag that lets a scanner run YARA-X as well as libyara. It is the optional third command-line argument.
+const YARA_X_FLAG: &str = "--yara-x";
 /// glibc tunables that keep freed memory in the process. Compiling a small program uses megabytes of memory for about 1
 /// ms. If that memory were returned, the kernel would have to zero it again for every compilation.
 ///
@@ -84,19 +86,22 @@ pub fn run_if_child() -> Option<ExitCode> {
     if first == compiler::SUBCOMMAND {
         return Some(compiler::serve(&second));
     }
-    let (isolated, serve): (_, fn(&Sandbox) -> ExitCode) = match first.to_str()? {
-        SUBCOMMAND | ISOLATED_SUBCOMMAND => (ISOLATED_SUBCOMMAND, scanner::serve),
-        inspector::SUBCOMMAND | inspector::ISOLATED_SUBCOMMAND => (inspector::ISOLATED_SUBCOMMAND, inspector::serve),
+    let yara_x = args.next().is_some_and(|third| third == YARA_X_FLAG);
+    let isolated = match first.to_str()? {
+        SUBCOMMAND | ISOLATED_SUBCOMMAND => ISOLATED_SUBCOMMAND,
+        inspector::SUBCOMMAND | inspector::ISOLATED_SUBCOMMAND => inspector::ISOLATED_SUBCOMMAND,
         _ => return None,
     };
     let memory_limit_bytes = second.strip_prefix(MEMORY_FLAG)?.strip_prefix('=')?.parse().ok()?;
     if first != isolated {
-        match namespaces::run([isolated, &second]) {
+        let arguments: Vec<_> = [isolated, second.as_str()].into_iter().chain(yara_x.then_some(YARA_X_FLAG)).collect();
+        match namespaces::run(&arguments) {
             Ok(code) => return Some(code),
             Err(_) => eprintln!("{}", notices::NO_NAMESPACES),
         }
     }
-    Some(serve(&Sandbox { memory_limit_bytes }))
+    let sandbox = Sandbox { memory_limit_bytes };
+    Some(if isolated == ISOLATED_SUBCOMMAND { scanner::serve(&sandbox, yara_x) } else { inspector::serve(&sandbox) })
 }
 
 /// A running scanner. End it with [`Process::reap`] or [`Process::stop`].
@@ -122,10 +127,10 @@ const MAX_LINE_CHARS: usize = 500;
 const STDERR_DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Process {
-    /// Starts a scanner.
+    /// Starts a scanner, which accepts YARA-X rules only if `yara_x` is set.
     ///
     /// Call this on a thread that outlives the scanner: the kernel kills the scanner when the spawning thread exits.
-    pub(crate) fn start(launcher: &Launcher) -> Result<Self, Error> {
+    pub(crate) fn start(launcher: &Launcher, yara_x: bool) -> Result<Self, Error> {
         let Launcher { executable, name, sandbox, file_timeout, settings, prefilter: _ } = launcher;
         let (parent_end, child_end) =
             socketpair(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None).map_err(Error::Socket)?;
@@ -134,6 +139,7 @@ impl Process {
             .arg0(name)
             .arg(SUBCOMMAND)
             .arg(format!("{MEMORY_FLAG}={}", sandbox.memory_limit_bytes))
+            .args(yara_x.then_some(YARA_X_FLAG))
             // Do not leak storage credentials to the scanner.
             .env_clear()
             .env("GLIBC_TUNABLES", MALLOC_TUNABLES)
@@ -271,7 +277,7 @@ mod tests {
         };
         let (sender, receiver) = channel();
         thread::spawn(move || {
-            let process = Process::start(&launcher).unwrap();
+            let process = Process::start(&launcher, false).unwrap();
             sender.send(process.reap()).unwrap();
         });
         let exit = receiver.recv_timeout(Duration::from_secs(60)).unwrap();

@@ -35,6 +35,8 @@ pub enum Error {
 pub(crate) enum Mode {
     /// Scan received files on one thread.
     Scan,
+    /// Like `Scan`, with a second thread that counts the seconds for YARA-X's timeouts.
+    ScanWithYaraX,
     /// Compile rules on several threads.
     Compile,
 }
@@ -52,8 +54,11 @@ const MAX_OPEN_FILES: u64 = 4 * MAX_FILES_PER_BATCH as u64 + 16;
 
 impl Sandbox {
     /// Sandboxes this process for scanning. The process must be single-threaded.
-    pub fn enter_as_scanner(&self) -> Result<(), Error> {
-        self.enter(Mode::Scan)
+    ///
+    /// With `yara_x`, also starts the timer thread that YARA-X needs, which costs one compilation of about 5 ms. The
+    /// sandboxed process cannot start it later.
+    pub fn enter_as_scanner(&self, yara_x: bool) -> Result<(), Error> {
+        self.enter(if yara_x { Mode::ScanWithYaraX } else { Mode::Scan })
     }
 
     /// Sandboxes this process. Call this before reading any input, while the process is single-threaded.
@@ -73,10 +78,19 @@ impl Sandbox {
             setrlimit(resource, Rlimit { current: Some(limit), maximum: Some(limit) }).map_err(failed(what))?;
         }
         forbid_paths_and_ports()?;
-        if mode == Mode::Compile {
-            seccompiler::apply_filter(&deny_clone3_filter()?)?;
+        let filter = syscall_filter(mode)?;
+        match mode {
+            Mode::Scan => seccompiler::apply_filter(&filter)?,
+            Mode::ScanWithYaraX => {
+                // The thread inherits the Landlock domain, and must exist before the filter forbids `clone`.
+                engine::start_yara_x_timer();
+                seccompiler::apply_filter_all_threads(&filter)?;
+            }
+            Mode::Compile => {
+                seccompiler::apply_filter(&deny_clone3_filter()?)?;
+                seccompiler::apply_filter(&filter)?;
+            }
         }
-        seccompiler::apply_filter(&syscall_filter(mode)?)?;
         Ok(())
     }
 }
@@ -133,13 +147,16 @@ fn syscall_filter(mode: Mode) -> Result<BpfProgram, seccompiler::BackendError> {
     };
     let mut rules: std::collections::BTreeMap<i64, Vec<SeccompRule>> =
         numbers::ALWAYS_ALLOWED.iter().map(|number| (*number, Vec::new())).collect();
-    // libyara has no JIT compiler, so it never needs new executable memory.
+    // Both engines interpret conditions, so they never need new executable memory.
     rules.insert(numbers::MMAP, vec![masked_eq(2, PROT_EXEC, 0)?]);
     rules.insert(numbers::MPROTECT, vec![masked_eq(2, PROT_EXEC, 0)?]);
     // Other commands can make the kernel send signals, or affect other processes that share the descriptor.
     rules.insert(numbers::FCNTL, vec![masked_eq(1, u64::MAX, F_GETFD)?, masked_eq(1, u64::MAX, F_GETFL)?]);
-    if mode == Mode::Compile {
+    // A new thread makes these calls as it starts. YARA-X's timer thread may not have run yet.
+    if mode != Mode::Scan {
         rules.extend(numbers::THREADS.iter().map(|number| (*number, Vec::new())));
+    }
+    if mode == Mode::Compile {
         rules.insert(numbers::CLONE3, Vec::new()); // see `deny_clone3_filter`
         rules.insert(numbers::CLONE, vec![masked_eq(0, CLONE_THREAD, CLONE_THREAD)?]);
     }
@@ -241,14 +258,18 @@ mod tests {
         let clone = |mode, flags| is_allowed(&syscall_filter(mode).unwrap(), numbers::CLONE, [flags, 0, 0, 0, 0, 0]);
         let (thread, process) = (0x003d_0f00, 0x0120_0011);
         assert!(clone(Mode::Compile, thread) && !clone(Mode::Compile, process));
-        assert!(!clone(Mode::Scan, thread) && !clone(Mode::Scan, process));
+        for mode in [Mode::Scan, Mode::ScanWithYaraX] {
+            assert!(!clone(mode, thread) && !clone(mode, process), "{mode:?}");
+        }
         assert!(!is_allowed(&deny_clone3_filter().unwrap(), numbers::CLONE3, [0; 6]));
     }
 
     #[test]
     fn memory_does_not_become_executable() {
-        let filter = syscall_filter(Mode::Scan).unwrap();
-        let protect = |protection| is_allowed(&filter, numbers::MPROTECT, [0, 4096, protection, 0, 0, 0]);
-        assert!(protect(3) && !protect(7));
+        for mode in [Mode::Scan, Mode::ScanWithYaraX, Mode::Compile] {
+            let filter = syscall_filter(mode).unwrap();
+            let protect = |protection| is_allowed(&filter, numbers::MPROTECT, [0, 4096, protection, 0, 0, 0]);
+            assert!(protect(3) && !protect(7), "{mode:?}");
+        }
     }
 }

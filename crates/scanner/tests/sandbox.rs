@@ -20,6 +20,8 @@ use std::{
     },
     path::Path,
     process::{Command, ExitCode, Stdio},
+    sync::Arc,
+    time::Duration,
 };
 
 use rules::{Definition, LoadedSource, Severity};
@@ -27,11 +29,23 @@ use rustix::{
     fs::{AtFlags, CWD, MemfdFlags, StatxFlags, fstat, memfd_create, statat, statx},
     process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, test_kill_process},
 };
-use types::RulesetSource;
+use scanner::{
+    Launcher, Sandbox,
+    driver::{self, Driver, Event, ScanInput},
+    wire::{HashPolicy, LoadPart, ProgramId, ScanOutcome, Settings},
+};
+use types::{Engine, Exception, RulesetSource};
 
 /// Environment variable that passes the directory, port and process ID to the child.
 const TARGETS_VAR: &str = "DRAGNET_TEST_TARGETS";
 const ABSTRACT_SOCKET_PREFIX: &[u8] = b"dragnet-test-sandbox-";
+const PROGRAM: ProgramId = ProgramId(1);
+/// Rules that libyara rejects. `known` matches "abc", and `slow` never finishes on a file of 4 bytes.
+const YARA_X_RULES: &str = r#"
+import "hash"
+rule known { condition: with digest = hash.md5(0, filesize) : (digest == "900150983cd24fb0d6963f7d28e17f72") }
+rule slow { condition: filesize == 4 and for all i in (0..0x7fffffffffff) : (i + filesize > 0) }
+"#;
 
 fn main() -> ExitCode {
     // Every program that starts scanners does this first.
@@ -52,11 +66,77 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     assert_all_denied("scanner");
+    assert_all_denied("yara-x scanner");
     assert_all_denied("compiler");
+    assert_yara_x_scans_and_survives_a_timeout();
     assert_sandboxed_compile_matches_in_process();
     assert_sandboxed_analysis_matches_in_process_within_limits();
     println!("test sandbox_denies_access_and_rules_compile ... ok");
     ExitCode::SUCCESS
+}
+
+fn assert_yara_x_scans_and_survives_a_timeout() {
+    let source = RulesetSource { namespace: "n".to_owned(), text: YARA_X_RULES.to_owned() };
+    let problems = scanner::compiler::check_each(Engine::YaraX, &[LoadedSource::from_source(&source)], &[]).unwrap();
+    assert!(problems[0].iter().all(|problem| problem.severity == Severity::Warning), "{problems:?}");
+    let artifact = rules::split_for(Engine::YaraX, vec![source]);
+    let program = scanner::analysis::program(&artifact, None, scanner::compiler::Limits::for_rules(0)).unwrap();
+
+    let launcher = Launcher {
+        executable: "/proc/self/exe".into(),
+        name: "scanner",
+        sandbox: Sandbox { memory_limit_bytes: 256 << 20 },
+        file_timeout: Duration::from_secs(1),
+        settings: Settings::default(),
+        prefilter: false,
+    };
+    // The driver's timeout is long, so that YARA-X's own timeout ends the slow rule.
+    let mut driver = Driver::new(driver::Limits::for_file_timeout(Duration::from_secs(60)), Duration::from_secs(1));
+    assert!(driver.require(Engine::YaraX) && driver.start(&launcher).unwrap());
+    driver.load(PROGRAM, vec![LoadPart { name: "n".to_owned(), units: Arc::new(program.units) }], false).unwrap();
+    let loaded = next_event(&mut driver);
+    assert!(matches!(&loaded, Event::Loaded { failures, .. } if failures.is_empty()), "{loaded:?}");
+
+    match scan(&mut driver, b"slow") {
+        ScanOutcome::TimedOut => {}
+        ScanOutcome::Scanned { rule_failures, .. }
+            if rule_failures.iter().any(|it| it.rule == "slow" && it.exception == Exception::TimedOut) => {}
+        other => panic!("expected a timeout: {other:?}"),
+    }
+    let outcome = scan(&mut driver, b"abc");
+    let ScanOutcome::Scanned { hits, .. } = &outcome else { panic!("{outcome:?}") };
+    assert_eq!(hits.iter().map(|hit| hit.rule.as_str()).collect::<Vec<_>>(), ["known"], "{outcome:?}");
+    driver.abort();
+}
+
+/// Scans one file. Panics if the scanner exits.
+fn scan(driver: &mut Driver<()>, content: &[u8]) -> ScanOutcome {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(file.path(), content).unwrap();
+    let input = ScanInput {
+        context: (),
+        file: Arc::new(file.reopen().unwrap()),
+        size: content.len() as u64,
+        path: b"/file".to_vec(),
+        hash: HashPolicy::Never,
+        enrichment: None,
+        unpack: None,
+        index_percent: None,
+    };
+    driver.scan(PROGRAM, vec![input], false).unwrap();
+    match next_event(driver) {
+        Event::Scanned { mut files, .. } => files.remove(0).outcome,
+        other => panic!("expected a result: {other:?}"),
+    }
+}
+
+fn next_event(driver: &mut Driver<()>) -> Event<()> {
+    loop {
+        driver.wait();
+        if let Some(event) = driver.next_event() {
+            return event;
+        }
+    }
 }
 
 fn assert_sandboxed_analysis_matches_in_process_within_limits() {
@@ -77,7 +157,7 @@ fn assert_sandboxed_analysis_matches_in_process_within_limits() {
 
     forged.sources[0].text += &" rule c { condition: true }".repeat(300_000);
     let json = serde_json::to_vec(&forged).unwrap();
-    let timed_out = analysis::split(&json, Limits { time: std::time::Duration::ZERO, ..limits });
+    let timed_out = analysis::split(&json, Limits { time: Duration::ZERO, ..limits });
     assert!(matches!(timed_out, Err(Error::TimedOut { .. })));
     let out_of_memory = analysis::split(&json, Limits { memory_bytes: 4 << 20, ..limits });
     assert!(out_of_memory.is_err_and(|error| error.is_crash()));
@@ -92,8 +172,8 @@ fn assert_sandboxed_compile_matches_in_process() {
     };
     let sources: Vec<_> = (0..50).map(source).collect();
     let definitions = ["level=4".parse::<Definition>().unwrap()];
-    let found = scanner::compiler::check_each(&sources, &definitions).unwrap();
-    assert_eq!(found, engine::check_each(&sources, &definitions));
+    let found = scanner::compiler::check_each(Engine::Libyara, &sources, &definitions).unwrap();
+    assert_eq!(found, engine::check_each(Engine::Libyara, &sources, &definitions));
     assert!(
         found[7].iter().any(|problem| problem.message.contains("undefined identifier \"nothing\"")),
         "{:?}",
@@ -133,7 +213,8 @@ fn assert_all_denied(mode: &str) {
 
 fn run_sandboxed(targets: &str, mode: &str) {
     match mode {
-        "scanner" => scanner::Sandbox { memory_limit_bytes: 256 << 20 }.enter_as_scanner().unwrap(),
+        "scanner" => Sandbox { memory_limit_bytes: 256 << 20 }.enter_as_scanner(false).unwrap(),
+        "yara-x scanner" => Sandbox { memory_limit_bytes: 256 << 20 }.enter_as_scanner(true).unwrap(),
         "compiler" => scanner::compiler::enter_sandbox(256 << 20).unwrap(),
         other => panic!("{other}"),
     }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use types::{
-    CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, EventSource, Exception, FileOrdinal, LeaseId,
+    CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, Engine, EventSource, Exception, FileOrdinal, LeaseId,
     RuleFailures, RulesetId, RulesetKey, RulesetVersion, SegmentArchives, SegmentDescriptor, SegmentOrdinal, SessionId,
     Skipped, Tenant, Timestamp,
 };
@@ -24,6 +24,9 @@ pub const RECOVERY_FORMAT: u32 = 12;
 
 /// The log format that introduced the counts of [`BucketReads`].
 pub const BUCKET_READS_FORMAT: u32 = 12;
+
+/// The log format that introduced ruleset versions and feeds whose engine is YARA-X.
+pub const YARA_X_FORMAT: u32 = 12;
 
 /// The log format that introduced key ranges, look-ups, compaction and content indexes.
 pub const SCALE_FORMAT: u32 = 11;
@@ -66,6 +69,9 @@ pub enum Command {
         source_bytes: u64,
         #[serde(default, skip_serializing_if = "Priority::is_default")]
         priority: Priority,
+        /// The engine that runs the rules, which `digest` covers. Added in log format 12.
+        #[serde(default, skip_serializing_if = "Engine::is_default")]
+        engine: Engine,
     },
     SetRulesetState {
         key: RulesetKey,
@@ -189,7 +195,7 @@ pub enum Command {
     /// that uses features of that format.
     EnableScale,
     /// Records that every member supports log format 12. From then on, abandoned segments keep their findings.
-    /// Required before importing a tenant whose receipts count bucket reads.
+    /// Required before importing a tenant that uses YARA-X, or whose receipts count bucket reads.
     EnableRecovery,
     /// Sets the log's time back after a wrong clock has advanced it. Stored times after `to` become `to`, except in the
     /// audit log. Added in log format 12.
@@ -236,6 +242,8 @@ impl Command {
     pub fn format(&self) -> u32 {
         match self {
             Self::EnableRecovery | Self::Rewind { .. } => RECOVERY_FORMAT,
+            Self::PutRuleset { engine: Engine::YaraX, .. } => YARA_X_FORMAT,
+            Self::Feeds(FeedCommand::Put { spec, .. }) if spec.engine == Engine::YaraX => YARA_X_FORMAT,
             Self::SettleAttempt { results, .. } if results.iter().any(|it| it.outcome.has_bucket_reads()) => {
                 BUCKET_READS_FORMAT
             }

@@ -111,7 +111,7 @@ pub enum FeedCommand {
 /// Pushes the rules from a feed revision and records that revision. Works like [`crate::Command::PutRuleset`].
 ///
 /// The ruleset keeps its priority, and a paused ruleset stays paused. A retired ruleset is reactivated only by the
-/// first update from the feed's source.
+/// first update from the feed's source. The new version has the feed's engine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FeedUpdate {
     pub key: RulesetKey,

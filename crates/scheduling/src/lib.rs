@@ -72,7 +72,7 @@ pub use cell::{
 pub use command::{
     ARCHIVES_FORMAT, AttemptResult, BUCKET_READS_FORMAT, Command, Grant, ListingResult, MAX_GRANTS_PER_COMMAND,
     NEWEST_FORMAT, RECOVERY_FORMAT, RescanScope, RulesetResult, SCALE_FORMAT, ScanDone, SegmentGrant, Stamp, Target,
-    Work,
+    Work, YARA_X_FORMAT,
 };
 pub use compaction::{
     Compaction, CompactionCommand, CompactionJob, CompactionResult, MAX_MERGE_SOURCES, MergeInput, MergePlanner,

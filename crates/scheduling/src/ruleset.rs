@@ -3,7 +3,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use types::{CorpusSelection, Digest, FeedRevision, RulesetKey, RulesetVersion, Timestamp};
+use types::{CorpusSelection, Digest, Engine, FeedRevision, RulesetKey, RulesetVersion, Timestamp};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum RulesetState {
@@ -71,6 +71,9 @@ pub struct Version {
     /// The feed's revision, if the version came from a feed. Added in log format 10.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub feed: Option<FeedRevision>,
+    /// The engine that runs the rules. Added in log format 12.
+    #[serde(default, skip_serializing_if = "Engine::is_default")]
+    pub engine: Engine,
 }
 
 /// The sources and settings that a user or a feed pushes to a ruleset.
@@ -81,6 +84,7 @@ pub(crate) struct Push {
     pub(crate) source_bytes: u64,
     pub(crate) state: RulesetState,
     pub(crate) feed: Option<FeedRevision>,
+    pub(crate) engine: Engine,
 }
 
 impl Ruleset {
@@ -112,7 +116,7 @@ impl Ruleset {
 
     /// Applies a push, and returns whether it added a version.
     pub(crate) fn push(&mut self, push: Push, now: Timestamp) -> bool {
-        let Push { digest, units, corpora, source_bytes, state, feed } = push;
+        let Push { digest, units, corpora, source_bytes, state, feed, engine } = push;
         (self.state, self.corpora) = (state, corpora);
         if self.versions.last().is_some_and(|current| current.digest == digest) {
             return false;
@@ -129,6 +133,7 @@ impl Ruleset {
             units_new: count(false),
             units_carried: count(true),
             feed,
+            engine,
         };
         self.versions.push(version);
         self.units = units;

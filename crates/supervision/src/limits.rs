@@ -36,6 +36,19 @@ impl Limits {
         }
     }
 
+    /// Returns the limits for a scanner that also runs YARA-X.
+    ///
+    /// YARA-X's timer ticks once a second, at any phase, so a scan can end up to 2 s after its timeout. Compiling takes
+    /// about 5 times as long as in libyara.
+    #[must_use]
+    pub fn with_yara_x(self) -> Self {
+        Self {
+            progress_timeout: self.progress_timeout.saturating_add(Duration::from_secs(2)),
+            load_timeout: self.load_timeout.saturating_mul(5),
+            ..self
+        }
+    }
+
     /// Returns the backoff after `failures` consecutive failures.
     pub(crate) fn backoff_after(&self, failures: u32) -> Duration {
         match failures {

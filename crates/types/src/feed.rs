@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    CorpusSelection, Name, Sealed,
+    CorpusSelection, Engine, Name, Sealed,
     endpoint::{check_ca_pem, check_url},
 };
 
@@ -53,6 +53,9 @@ pub struct FeedSpec {
     pub skip_invalid: bool,
     /// The external variables that the rules use, each as `NAME=VALUE`.
     pub definitions: Vec<String>,
+    /// The engine that runs the rules. Added in log format 12.
+    #[serde(default, skip_serializing_if = "Engine::is_default")]
+    pub engine: Engine,
 }
 
 /// The origin of a ruleset version that came from a feed.
@@ -135,6 +138,7 @@ impl FeedSpec {
             max_loss_percent: Self::DEFAULT_MAX_LOSS_PERCENT,
             skip_invalid: false,
             definitions: Vec::new(),
+            engine: Engine::default(),
         }
     }
 

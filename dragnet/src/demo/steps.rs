@@ -264,7 +264,7 @@ impl Demo<'_> {
         try_join_all(
             compiled
                 .iter()
-                .map(|(name, artifact)| rules::put(self.cluster, name, artifact, &[], rules::Priority::Sweep)),
+                .map(|(name, artifact)| rules::put(self.cluster, name, artifact, &[], rules::Priority::Sweep, false)),
         )
         .await?;
         let names: Vec<_> = compiled.iter().map(|(name, _)| name.as_str()).collect();
@@ -338,7 +338,7 @@ impl Demo<'_> {
             let name = rules::default_name(&dir)?;
             let artifact = rules::compile(&dir, &rules::Options::default(), false)?;
             let started = Instant::now();
-            let pushed = rules::put(self.cluster, &name, &artifact, &[], rules::Priority::Sweep).await?;
+            let pushed = rules::put(self.cluster, &name, &artifact, &[], rules::Priority::Sweep, false).await?;
             let number = pushed.version.as_ref().map_or(0, |version| version.number);
             let (new, reused) = (pushed.units_new, pushed.units_carried);
             self.print(format!(
@@ -426,7 +426,7 @@ impl Demo<'_> {
         let artifact = rules::compile(&dir, &rules::Options::default(), false)?;
         let started = Instant::now();
         let name: Name = SWEEP.parse().context("invalid ruleset name")?;
-        rules::put(self.cluster, &name, &artifact, &[], rules::Priority::Sweep).await?;
+        rules::put(self.cluster, &name, &artifact, &[], rules::Priority::Sweep, false).await?;
         self.print(format!("{SWEEP}: {} for every file", plural(artifact.units.len() as u64, "rule")))?;
         let kill_at = if is_typical_size(dirs) { KILL_AT_PER_MILLE } else { 0 };
         let far_enough = |hunts: &[v1::Hunt]| all_caught_up(hunts) || Progress::sum(hunts).per_mille() >= kill_at;

@@ -294,7 +294,7 @@ fn print_summary(config: &ClusterConfig, web: Option<&WebAccess>, out: &mut Out)
             summary["web"] = url.origin().ascii_serialization().into();
             summary["login"] = login_link.as_str().into();
         }
-        return out.object(&summary);
+        return out.value(&summary);
     }
     let (address, scanners) = (addresses.join(", "), plural(*scanners as u64, "scanner"));
     if settings.is_site() {

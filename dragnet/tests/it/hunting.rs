@@ -76,7 +76,7 @@ fn findings_name_rule_file_offset_and_bytes() {
 fn forged_units_do_not_affect_other_tenants() {
     let cluster = Cluster::start();
     let rules = cluster.write_dir("words", &[("words.yar", RULES)]);
-    let mut forged = rules::split_loaded(&rules::load(&rules).unwrap(), &[]).0;
+    let mut forged = rules::split_loaded(types::Engine::Libyara, &rules::load(&rules).unwrap(), &[]).0;
     forged.units.truncate(1);
     (forged.units[0].rules, forged.units[0].ranges) = (vec!["nothing".to_owned()], vec![(0, 0)]);
     let request = v1::PutRulesetRequest {

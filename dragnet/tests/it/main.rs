@@ -51,3 +51,4 @@ mod web;
 mod without_cluster;
 mod work_stealing;
 mod yara;
+mod yara_x;

@@ -264,7 +264,8 @@ fn rejects_empty_and_oversized_rulesets() {
     let push_error = |file: &str, text: &str| {
         let path = dir.path().join(file);
         fs::write(&path, text).unwrap();
-        let output = dragnet(&["rules", "push", path.to_str().unwrap()]).output().unwrap();
+        // Without an engine, the command would first wait for the unreachable cluster.
+        let output = dragnet(&["rules", "push", "--engine", "libyara", path.to_str().unwrap()]).output().unwrap();
         assert_eq!(output.status.code(), Some(1));
         stderr(&output)
     };

@@ -31,7 +31,8 @@ pub(super) fn datasets(context: &mut Context<'_>, _request: Request<'_>) -> Flow
     if let Some(flow) = context.require_lane(Lane::ScanPool) {
         return flow;
     }
-    let states = (context.shared.datasets)();
+    let mut states = (context.shared.datasets)();
+    states.sort_all_objects();
     let mut reply = context.reply();
     match states {
         serde_json::Value::Array(states) => {

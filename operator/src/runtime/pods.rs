@@ -325,6 +325,13 @@ pub fn digest(template: &PodTemplateSpec) -> String {
     digest_of(&serde_json::to_string(template).unwrap_or_default())
 }
 
+/// Formats JSON with sorted keys, for use in a digest that must be the same in every release.
+pub fn canonical_json(value: &serde_json::Value) -> String {
+    let mut value = value.clone();
+    value.sort_all_objects();
+    value.to_string()
+}
+
 /// Returns a short digest of `text`.
 pub fn digest_of(text: &str) -> String {
     use sha2::{Digest as _, Sha256};

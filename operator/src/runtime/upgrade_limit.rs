@@ -46,7 +46,7 @@ pub(crate) fn annotations(
     generation: Option<i64>,
 ) -> Annotations {
     let mut annotations = BTreeMap::from([
-        (REQUESTED.to_owned(), pods::digest_of(&requested.to_string())),
+        (REQUESTED.to_owned(), pods::digest_of(&pods::canonical_json(requested))),
         (TEMPLATE.to_owned(), pods::digest(template)),
         (GENERATION.to_owned(), generation.unwrap_or(0).to_string()),
     ]);
@@ -69,7 +69,7 @@ pub(crate) fn add_dependencies(
 ) {
     let generations: Vec<_> =
         generations.iter().map(|(resource, generation)| format!("{resource}:{generation}")).collect();
-    annotations.insert(DEPENDENCY_INPUTS.to_owned(), pods::digest_of(&inputs.to_string()));
+    annotations.insert(DEPENDENCY_INPUTS.to_owned(), pods::digest_of(&pods::canonical_json(inputs)));
     annotations.insert(DEPENDENCY_GENERATIONS.to_owned(), pods::digest_of(&generations.join(" ")));
 }
 
@@ -231,6 +231,15 @@ mod tests {
             waits("c", &annotations_with("1", "r", "1"), &with_dependency("2", "these keys", 1)),
             "an older operator wrote no dependency annotations"
         );
+    }
+
+    #[test]
+    fn inputs_are_hashed_with_sorted_keys() {
+        let inputs = serde_json::json!([{ "b": { "d": 1, "c": 2 }, "a": 3 }]);
+        let mut built = annotations(&PodTemplateSpec::default(), &inputs, None);
+        add_dependencies(&mut built, &inputs, &BTreeMap::new());
+        let expected = pods::digest_of(r#"[{"a":3,"b":{"c":2,"d":1}}]"#);
+        assert_eq!([&built[REQUESTED], &built[DEPENDENCY_INPUTS]], [&expected; 2]);
     }
 
     #[test]

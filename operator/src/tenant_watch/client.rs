@@ -94,6 +94,11 @@ impl Error {
     /// request, which is a permanent error.
     pub(crate) fn transient_reason(&self, target: &Target) -> Option<(&'static str, String)> {
         match self {
+            // Releases without YARA-X reject its artifacts for their format.
+            Self::Rejected { code: Code::InvalidArgument, message } if message.contains("artifact has format 2") => {
+                let message = format!("{target} is too old to run YARA-X; upgrade it, or set spec.engine to libyara");
+                Some((reason::ORCHESTRATOR_NOT_READY, message))
+            }
             _ if self.is_invalid_request() => None,
             Self::Unreachable(_) if target.site().is_some() => {
                 let message = format!(
@@ -257,8 +262,14 @@ impl TenantClient {
             crd::PriorityClass::Urgent => v1::RulesetPriority::Urgent,
         };
         let timeout = self.timeout() + protocol::ruleset_allowance(artifact.len());
-        let request =
-            v1::PutRulesetRequest { key: Some(self.wire_key(name)), artifact, corpora, priority: priority.into() };
+        let request = v1::PutRulesetRequest {
+            key: Some(self.wire_key(name)),
+            artifact,
+            corpora,
+            priority: priority.into(),
+            // The spec always determines the engine.
+            allow_engine_change: true,
+        };
         let put = async |channel: Channel, request: tonic::Request<v1::PutRulesetRequest>| {
             ScanClient::new(channel).put_ruleset(request).await
         };

@@ -50,13 +50,25 @@ impl TenantClient {
     }
 
     pub(crate) async fn feed(&self, name: &str) -> Result<Option<v1::Feed>, Error> {
-        let request = v1::ListFeedsRequest { tenant: self.key().namespace.clone() };
-        let call = async |channel, request| FeedsClient::new(channel).list_feeds(request).await;
-        let listed = self.send(self.timeout(), request, call).await?.feeds;
+        let listed = self.list_feeds().await?.feeds;
         Ok(listed.into_iter().find(|it| it.key.as_ref().is_some_and(|key| key.name == name)))
     }
 
+    async fn list_feeds(&self) -> Result<v1::ListFeedsResponse, Error> {
+        let request = v1::ListFeedsRequest { tenant: self.key().namespace.clone() };
+        let call = async |channel, request| FeedsClient::new(channel).list_feeds(request).await;
+        self.send(self.timeout(), request, call).await
+    }
+
     pub(crate) async fn put_feed(&self, name: &str, request: v1::PutFeedRequest) -> Result<v1::PutFeedResponse, Error> {
+        // Releases without YARA-X ignore the engine, and would run the rules with libyara.
+        let yara_x = types::Engine::YaraX.name();
+        if request.settings.as_ref().is_some_and(|settings| settings.engine == yara_x)
+            && !self.list_feeds().await?.engines.iter().any(|engine| engine == yara_x)
+        {
+            let message = "it is too old to run YARA-X; upgrade it, or set spec.engine to libyara".to_owned();
+            return Err(Error::Rejected { code: Code::FailedPrecondition, message });
+        }
         let request = v1::PutFeedRequest { key: Some(self.wire_key(name)), ..request };
         let call = async |channel, request| FeedsClient::new(channel).put_feed(request).await;
         self.send(self.timeout(), request, call).await

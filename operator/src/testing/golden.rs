@@ -6,7 +6,9 @@ use serde_json::Value;
 
 /// Panics if `actual` differs from `testdata/<name>.json`.
 pub(crate) fn check(name: &str, actual: &Value) {
-    let text = format!("{}\n", serde_json::to_string_pretty(actual).unwrap());
+    let mut actual = actual.clone();
+    actual.sort_all_objects();
+    let text = format!("{actual:#}\n");
     let path = format!("{}/testdata/{name}.json", std::env::var("CARGO_MANIFEST_DIR").unwrap());
     if std::env::var_os("DRAGNET_UPDATE_GOLDEN").is_some() {
         std::fs::write(&path, &text).unwrap();

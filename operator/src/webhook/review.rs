@@ -126,7 +126,7 @@ fn changed_spec(request: AdmissionRequest<DynamicObject>) -> Option<YaraRulesetS
     }
     let spec = object.data.get_mut("spec")?.take();
     let before = request.old_object.as_ref().and_then(|old| old.data.get("spec"));
-    let rules = ["sources", "variables", "skipInvalid"];
+    let rules = ["sources", "variables", "skipInvalid", "engine"];
     if before.is_some_and(|before| rules.iter().all(|field| before.get(field) == spec.get(field))) {
         return None;
     }

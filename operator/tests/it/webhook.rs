@@ -179,6 +179,20 @@ async fn invalid_rules_are_admitted_with_skip_invalid() {
     assert_eq!(response["allowed"], false, "nothing compiles without the variable: {response}");
 }
 
+#[tokio::test]
+async fn rules_are_checked_with_the_engine_of_the_spec() {
+    let webhook = Webhook::start().await;
+    let rules = "rule a { condition: with size = filesize : (size > 3) }";
+    let libyara = ruleset(json!([{ "name": "web.yar", "inline": rules }]));
+    let mut yara_x = libyara.clone();
+    yara_x["spec"]["engine"] = json!("yara-x");
+    let response = webhook.send(&review("CREATE", &yara_x, &Value::Null)).await;
+    assert_eq!(response["allowed"], true, "{response}");
+    assert!(!response["warnings"].to_string().contains("not checked"), "{response}");
+    let response = webhook.send(&review("UPDATE", &libyara, &yara_x)).await;
+    assert!(message(&response).contains("spec.sources[0] (web.yar), line 1"), "{response}");
+}
+
 #[test]
 fn compiler_respects_its_memory_limit() {
     let rule =
@@ -189,7 +203,8 @@ fn compiler_respects_its_memory_limit() {
         compiler.args([CHILD_ARGUMENT, "compile", mebibytes]).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut compiler = compiler.stderr(Stdio::null()).spawn().unwrap();
         let request = json!({
-            "sources": [{ "namespace": "web", "text": rules }], "options": { "variables": [], "skip_invalid": false },
+            "sources": [{ "namespace": "web", "text": rules }],
+            "options": { "variables": [], "skip_invalid": false, "engine": "libyara" },
         });
         let request = request.to_string();
         compiler.stdin.take().unwrap().write_all(request.as_bytes()).unwrap();

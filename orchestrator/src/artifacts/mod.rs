@@ -76,6 +76,7 @@ impl Artifacts {
     /// The stored copy is replaced only if its units do not match its sources. The affected hunts are then rescanned.
     /// Its file extensions are always those of the latest push.
     pub(crate) async fn store(&self, tenant: &Tenant, mut sent: RulesetArtifact) -> Result<RulesetArtifact, Status> {
+        self.log_versions.require_engine(sent.engine).await?;
         if sent.source_bytes() > EARLIER_MAX_BYTES {
             self.log_versions.require_format(RECOVERY_FORMAT).await?;
         }

@@ -14,9 +14,10 @@ use std::{
 
 use futures::future::join_all;
 use protocol::v1::{self, cluster_client::ClusterClient};
-use scheduling::{ARCHIVES_FORMAT, BUCKET_READS_FORMAT, NEWEST_FORMAT, SCALE_FORMAT, State};
+use scheduling::{ARCHIVES_FORMAT, BUCKET_READS_FORMAT, NEWEST_FORMAT, SCALE_FORMAT, State, YARA_X_FORMAT};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tonic::Status;
+use types::Engine;
 
 use super::{Member, Replica};
 
@@ -116,6 +117,22 @@ impl LogVersions {
             None => "is unreachable and may run an older release; restart or remove it first",
         };
         Err(Status::failed_precondition(format!("member {id} at {address} {problem}")))
+    }
+
+    /// Checks that every member can read rulesets and feeds that use `engine`. Fails like [`Self::require_format`].
+    pub(crate) async fn require_engine(&self, engine: Engine) -> Result<(), Status> {
+        let format = match engine {
+            Engine::Libyara => 0,
+            Engine::YaraX => YARA_X_FORMAT,
+        };
+        let Some((supported, Member { id, address, .. })) = self.find_unready(format, STATUS_TIMEOUT).await? else {
+            return Ok(());
+        };
+        let problem = match supported {
+            Some(_) => "runs an older release; upgrade every member first",
+            None => "is unreachable and may run an older release; restart or remove it first",
+        };
+        Err(Status::failed_precondition(format!("cannot use {engine} yet: member {id} at {address} {problem}")))
     }
 
     /// Returns whether a new corpus can open archives, which it cannot while a member runs an older release. Leader

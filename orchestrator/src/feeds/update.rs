@@ -93,6 +93,10 @@ impl<'a> Poll<'a> {
             compiled_feed::Result::Error(reason) => return self.block(revision, BlockKind::Rejected, &reason).await,
         };
         let artifact = self.feeds.artifacts.parse_and_recompute(&self.key.tenant, json.clone()).await?;
+        if artifact.engine != self.feed.spec.engine {
+            let (actual, expected) = (artifact.engine, self.feed.spec.engine);
+            return Err(Status::internal(format!("the worker compiled the rules for {actual}, not {expected}")));
+        }
         if self.accepted != Some(revision.as_str())
             && let Some(reason) = self.reason_to_hold(&artifact, json).boxed().await?
         {
@@ -139,7 +143,7 @@ impl<'a> Poll<'a> {
         }
         let changed = ChangedRules::new(update, &units);
         let Some(corpus) = self.feed.spec.known_good.as_ref().filter(|_| !changed.is_empty()) else { return Ok(None) };
-        let matches = worker::matches(self.feeds, &self.key.tenant, corpus, json.into()).await?;
+        let matches = worker::matches(self.feeds, &self.key.tenant, corpus, (update.engine, json.into())).await?;
         Ok(changed.false_positives(corpus.as_str(), matches))
     }
 

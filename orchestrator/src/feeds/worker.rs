@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use ::feeds::policy::RuleMatches;
 use protocol::v1::{self, compiled_feed, scan_done_report, scan_order};
 use tonic::Status;
-use types::{CorpusId, FeedSpec, Name, Tenant};
+use types::{CorpusId, Engine, FeedSpec, Name, Tenant};
 
 use super::Feeds;
 use crate::{
@@ -40,11 +40,13 @@ pub(super) async fn compile(
     let order = scan_order::Part::CompileFeed(v1::CompileFeedOrder {
         definitions: spec.definitions.clone(),
         skip_invalid: spec.skip_invalid,
+        engine: spec.engine.to_string(),
         time_limit_ms: COMPILE_TIME_LIMIT.as_secs() * 1000,
         ..order
     });
     let failed = |status: Status| Status::failed_precondition(format!("failed to compile: {}", status.message()));
-    match orders::run(dispatcher, tenant, v1::OrderKind::CompileFeed, order, COMPILE_TIMEOUT).await.map_err(failed)? {
+    let kind = orders::kind_for(v1::OrderKind::CompileFeed, spec.engine);
+    match orders::run(dispatcher, tenant, kind, order, COMPILE_TIMEOUT).await.map_err(failed)? {
         (_, scan_done_report::Result::Compiled(v1::CompiledFeed { result: Some(result) })) => Ok(result),
         (worker, _) => Err(orders::unexpected_result(&worker)),
     }
@@ -55,7 +57,7 @@ pub(super) async fn matches(
     feeds: &Feeds,
     tenant: &Tenant,
     corpus: &Name,
-    artifact: Vec<u8>,
+    artifact: (Engine, Vec<u8>),
 ) -> Result<Vec<RuleMatches>, Status> {
     let failed = |reason: &str| {
         Status::failed_precondition(format!("failed to test the rules on the known-good corpus {corpus}: {reason}"))
@@ -77,7 +79,7 @@ async fn test_known_good(
     feeds: &Feeds,
     tenant: &Tenant,
     corpus: &Name,
-    artifact: Vec<u8>,
+    artifact: (Engine, Vec<u8>),
 ) -> Result<v1::SampleResult, Status> {
     const SEED: u32 = 0;
     let (_, state) = feeds.replica.view.clone_state();

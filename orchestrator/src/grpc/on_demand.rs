@@ -13,7 +13,7 @@ use scheduling::{RulesetState, State};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
-use types::{ArchiveLimits, Digest, Name, Tenant};
+use types::{ArchiveLimits, Digest, Engine, Name, RulesetId, Tenant};
 
 use super::{files::file_action, first_message, gate, worker::identify};
 use crate::{
@@ -75,6 +75,7 @@ impl on_demand_server::OnDemand for Service {
         };
         let requests_archives = header.archives.is_some_and(|setting| setting.enabled);
         let order = build_order(&state, &tenant, header, &self.0.storage.store)?;
+        let needs_yara_x = uses_yara_x(&state, &order.targets);
         drop(state); // the scan may take minutes
         let with_archives = order.corpora.iter().filter(|corpus| corpus.archives.is_some());
         let with_archives: Vec<_> =
@@ -85,7 +86,13 @@ impl on_demand_server::OnDemand for Service {
         };
         let digest = |target: &v1::ScanTarget| target.to.as_ref().map_or(Ok(Digest::of(b"")), v1::VersionRef::digest);
         let rules = order.targets.iter().map(digest).collect::<Result<Vec<_>, _>>()?;
-        let (assignment, mut response) = self.0.on_demand.assign(&tenant, &rules).await.map_err(|none| match none {
+        let dispatcher = &self.0.on_demand;
+        let assigned = match needs_yara_x {
+            true => dispatcher.assign_yara_x(&tenant, &rules).await,
+            false => dispatcher.assign(&tenant, &rules).await,
+        };
+        let (assignment, mut response) = assigned.map_err(|none| match none {
+            NoWorker::Missing if needs_yara_x && dispatcher.has_workers(&tenant) => orders::lacks_yara_x(),
             NoWorker::Missing => Status::failed_precondition(
                 "no worker is connected that serves on-demand scans for this tenant; `dragnet status` lists workers",
             ),
@@ -243,6 +250,11 @@ fn build_order(
     let targets = targets(state, tenant, rulesets)?;
     let (storage_url, storage_marker) = (store.url().to_owned(), store.marker().unwrap_or_default().to_owned());
     Ok(v1::ScanFileOrder { storage_url, storage_marker, targets, corpora, file: Some(file), archives })
+}
+
+fn uses_yara_x(state: &State, targets: &[v1::ScanTarget]) -> bool {
+    let mut rulesets = targets.iter().filter_map(|target| state.ruleset(RulesetId(target.ruleset_id)));
+    rulesets.any(|ruleset| ruleset.current().engine == Engine::YaraX)
 }
 
 fn targets(state: &State, tenant: &Tenant, requested: Vec<String>) -> Result<Vec<v1::ScanTarget>, Status> {

@@ -35,12 +35,14 @@ impl rules_server::Rules for Service {
         let (samples, suspended) = selection.sample(&state, seconds, seed);
         drop(state); // the test may take a minute
 
-        let digest = self.0.artifacts.parse_and_recompute(&tenant, Bytes::copy_from_slice(&artifact)).await?.digest();
+        let parsed = self.0.artifacts.parse_and_recompute(&tenant, Bytes::copy_from_slice(&artifact)).await;
+        let (digest, engine) = parsed.map(|parsed| (parsed.digest(), parsed.engine))?;
         let action = caller.audit_action("Rules/Test").about_cluster(selection.describe()).with_digest(digest);
         self.0.audit.record(AuditAction { tenant: Some(tenant.clone()), ..action }).await?;
 
         let (dispatcher, store) = (&self.0.on_demand, &self.0.storage.store);
-        let mut response = rule_test::run(dispatcher, store, &tenant, artifact, samples, seconds, seed).await?;
+        let mut response =
+            rule_test::run(dispatcher, store, &tenant, (engine, artifact), samples, seconds, seed).await?;
         response.samples.extend(suspended);
         response.samples.sort_by(|a, b| a.corpus.cmp(&b.corpus));
         response.workers = self.0.on_demand.worker_count(&tenant);
@@ -48,8 +50,9 @@ impl rules_server::Rules for Service {
     }
 
     async fn save(&self, request: Request<v1::SaveRulesetRequest>) -> Result<Response<v1::PutRulesetResponse>, Status> {
-        let (caller, v1::SaveRulesetRequest { key, artifact, corpora, priority, base_version }) = admit(request)?;
-        let request = v1::PutRulesetRequest { key, artifact, corpora, priority };
+        let (caller, v1::SaveRulesetRequest { key, artifact, corpora, priority, base_version, allow_engine_change }) =
+            admit(request)?;
+        let request = v1::PutRulesetRequest { key, artifact, corpora, priority, allow_engine_change };
         scan::Service(Arc::clone(&self.0)).put(&caller, request, Some(base_version)).await
     }
 }

@@ -13,7 +13,7 @@ use protocol::v1;
 use scheduling::{State, Version};
 use store::{Store, keys};
 use tonic::Status;
-use types::{Digest, RulesetKey, RulesetVersion, StoredCost, UnitCost, UnitCosts};
+use types::{Digest, Engine, RulesetKey, RulesetVersion, StoredCost, UnitCost, UnitCosts};
 
 use super::findings;
 
@@ -57,6 +57,23 @@ pub(super) fn check_base_version(state: &State, key: &RulesetKey, base: u32, dig
             format!("ruleset {name} is now at version {number}, not {base}; merge your changes into that version")
         }
     }))
+}
+
+/// Returns the engine of the ruleset's current version, if the ruleset exists.
+pub(super) fn current_engine(state: &State, key: &RulesetKey) -> Option<Engine> {
+    Some(state.ruleset(state.ruleset_id(key)?)?.current().engine)
+}
+
+/// Checks that a push for `engine` does not return the ruleset to libyara, as a client that predates engines would.
+pub(super) fn check_engine(state: &State, key: &RulesetKey, engine: Engine) -> Result<(), Status> {
+    match current_engine(state, key) {
+        Some(current) if engine.is_default() && current != engine => Err(Status::failed_precondition(format!(
+            "ruleset {} uses {current}, but these rules are for {engine}; choose the engine explicitly, and upgrade \
+             the client if it has no such option",
+            key.name
+        ))),
+        Some(_) | None => Ok(()),
+    }
 }
 
 /// Streams a ruleset version: first its metadata and unit costs, then the stored ruleset artifact in chunks.

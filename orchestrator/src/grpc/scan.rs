@@ -307,13 +307,16 @@ impl Service {
                 "urgent priority requires the admin role, because it delays all other hunts",
             ));
         }
-        let v1::PutRulesetRequest { key, artifact, corpora, priority: _ } = request;
+        let v1::PutRulesetRequest { key, artifact, corpora, priority: _, allow_engine_change } = request;
         let key = RulesetKey::try_from(key.ok_or_else(ConvertError::missing("key"))?)?;
         let corpora = selection(corpora)?;
         self.0.replica.ensure_leader().await?;
         self.0.replica.view.read(|state| gate::check_write(state, &key.tenant))?;
         let sent = self.0.artifacts.parse_and_recompute(&key.tenant, Bytes::from(artifact)).await?;
-        let digest = sent.digest();
+        let (digest, engine) = (sent.digest(), sent.engine);
+        if !allow_engine_change {
+            self.0.replica.view.read(|state| ruleset::check_engine(state, &key, engine))?;
+        }
         // Store the sources before the log references them.
         let artifact = self.0.artifacts.store(&key.tenant, sent).await?;
         let source_bytes = artifact.source_bytes() as u64;
@@ -333,7 +336,7 @@ impl Service {
             None => (None, Some(self.0.artifacts.ruleset_saves.read().await)),
         };
         let tenant = key.tenant.clone();
-        let command = Command::PutRuleset { key, digest, units, corpora, source_bytes, priority };
+        let command = Command::PutRuleset { key, digest, units, corpora, source_bytes, priority, engine };
         let events = self.0.proposer.propose(command, Some(action)).await?;
         let put = events.iter().find_map(|event| match event {
             Event::RulesetPut { ruleset, version, created } => Some((*ruleset, *version, *created)),

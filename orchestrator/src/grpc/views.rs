@@ -216,6 +216,7 @@ pub(crate) fn ruleset(id: RulesetId, ruleset: &Ruleset) -> v1::Ruleset {
         versions: ruleset.versions.iter().map(version).collect(),
         priority: priority.into(),
         left_out: Vec::new(),
+        engine: ruleset.current().engine.to_string(),
     }
 }
 
@@ -227,6 +228,7 @@ pub(crate) fn version(version: &Version) -> v1::RulesetVersion {
         units_new: version.units_new,
         units_carried: version.units_carried,
         feed: version.feed.clone().map(v1::FeedRevision::from),
+        engine: version.engine.to_string(),
     }
 }
 
@@ -263,7 +265,7 @@ fn outdated_listers(state: &State, sessions: &Sessions, corpus: &Corpus) -> Opti
 }
 
 /// Flags the hunts that need newer workers. A hunt is flagged if all of its workers are too old to list the corpus, or
-/// if all are too old to open archives in it.
+/// if all are too old to open archives in it or to run its engine.
 pub(crate) fn flag_outdated_workers(state: &State, sessions: &Sessions, hunts: &mut [v1::Hunt]) {
     let mut by_tenant = BTreeMap::new();
     for hunt in hunts {
@@ -276,6 +278,10 @@ pub(crate) fn flag_outdated_workers(state: &State, sessions: &Sessions, hunts: &
                 || sessions.all_lack(WorkerFeature::Archives, state.sessions().map(|(id, _)| id), &corpus.key.tenant);
             hunt.needs_newer_workers = *by_tenant.entry(&corpus.key.tenant).or_insert_with(are_outdated);
         }
+        hunt.needs_yara_x = hunt.state() == v1::HuntState::Running
+            && state.needs_yara_x(CorpusId(hunt.corpus_id), RulesetId(hunt.ruleset_id))
+            && sessions.all_lack(WorkerFeature::YaraX, state.sessions().map(|(id, _)| id), &corpus.key.tenant);
+        hunt.needs_newer_workers |= hunt.needs_yara_x;
     }
 }
 
@@ -313,6 +319,7 @@ fn hunt(hunt: HuntView) -> v1::Hunt {
         worker_share: None,
         archives: Some(hunt.archives.into()),
         needs_newer_workers: false,
+        needs_yara_x: false,
         index_excluded: hunt.index_excluded,
         bucket_requests: hunt.bucket_reads.requests,
         bucket_bytes: hunt.bucket_reads.bytes,

@@ -44,6 +44,8 @@ pub(crate) enum NoWorker {
 enum Need<'r> {
     /// A scan with the rulesets that have these digests.
     Scan(&'r [Digest]),
+    /// Like `Scan`, but some of the rulesets use YARA-X.
+    YaraXScan(&'r [Digest]),
     Order(v1::OrderKind),
 }
 
@@ -97,6 +99,7 @@ impl Worker {
     fn supports(&self, need: Need<'_>) -> bool {
         match need {
             Need::Scan(_) => true,
+            Need::YaraXScan(_) => self.supports(Need::Order(v1::OrderKind::YaraX)),
             Need::Order(kind) => self.kinds.contains(&kind.into()),
         }
     }
@@ -145,6 +148,15 @@ impl Dispatcher {
         rules: &[Digest],
     ) -> Result<(Assignment<'_>, ResultReceiver), NoWorker> {
         self.acquire(tenant, Need::Scan(rules), ACQUIRE_TIMEOUT).await
+    }
+
+    /// Like [`Self::assign`], but waits for a worker that has YARA-X.
+    pub(crate) async fn assign_yara_x(
+        &self,
+        tenant: &Tenant,
+        rules: &[Digest],
+    ) -> Result<(Assignment<'_>, ResultReceiver), NoWorker> {
+        self.acquire(tenant, Need::YaraXScan(rules), ACQUIRE_TIMEOUT).await
     }
 
     /// Waits for a free worker that serves the tenant and supports this kind of on-demand request.
@@ -207,12 +219,13 @@ impl Dispatcher {
         let is_eligible =
             |worker: &Worker| worker.serves(tenant) && worker.supports(need) && worker.opens_archives == opens_archives;
         let free = inner.workers.iter_mut().filter(|(_, worker)| worker.current.is_none() && is_eligible(worker));
-        let has_rules = |worker: &Worker| matches!(need, Need::Scan(rules) if worker.rules == rules);
+        let has_rules =
+            |worker: &Worker| matches!(need, Need::Scan(rules) | Need::YaraXScan(rules) if worker.rules == rules);
         let rank = |worker: &Worker| (has_rules(worker), worker.tenant.is_some(), worker.rules.is_empty());
         let (stream, worker) = free.max_by_key(|(_, worker)| rank(worker))?;
         let (reply, receiver) = oneshot::channel();
         worker.current = Some(ActiveOrder { order, reply, chunks: None });
-        if let Need::Scan(rules) = need {
+        if let Need::Scan(rules) | Need::YaraXScan(rules) = need {
             worker.rules = rules.to_vec();
         }
         let (stream, worker, orders) = (*stream, worker.name.clone(), worker.orders.clone());
@@ -386,6 +399,16 @@ mod tests {
         let _newer = dispatcher.register(newer, None, orders);
         assert_eq!(assign(v1::OrderKind::ReadFile).as_deref(), Some("newer"));
         assert_eq!(assign(v1::OrderKind::TestRules), None);
+    }
+
+    #[test]
+    fn yara_x_scan_goes_only_to_a_worker_that_has_yara_x() {
+        let (dispatcher, (orders, _inbox)) = (Dispatcher::default(), mpsc::channel(8));
+        let _older = worker(&dispatcher, "older");
+        assert!(dispatcher.try_assign(&Tenant::default(), Need::YaraXScan(&[])).is_none());
+        let newer = v1::ScanReady { kinds: vec![v1::OrderKind::YaraX.into()], ..ready("newer", true) };
+        let _newer = dispatcher.register(newer, None, orders);
+        assert_eq!(dispatcher.try_assign(&Tenant::default(), Need::YaraXScan(&[])).unwrap().0.worker, "newer");
     }
 
     #[test]

@@ -9,7 +9,7 @@ use protocol::{
 use scheduling::State;
 use tokio::time::timeout;
 use tonic::Status;
-use types::Tenant;
+use types::{Engine, Tenant};
 
 use super::{
     job,
@@ -31,6 +31,14 @@ pub(crate) async fn run(
     Ok((assignment.worker.clone(), wait(&assignment.worker, result, time_limit).await?))
 }
 
+/// Returns the kind of order that a worker must support to run an order of `kind` with `engine`.
+pub(crate) fn kind_for(kind: OrderKind, engine: Engine) -> OrderKind {
+    match engine {
+        Engine::Libyara => kind,
+        Engine::YaraX => OrderKind::YaraX,
+    }
+}
+
 /// Reserves a worker that supports this kind of on-demand request.
 pub(crate) async fn assign<'n>(
     dispatcher: &'n Dispatcher,
@@ -38,6 +46,7 @@ pub(crate) async fn assign<'n>(
     kind: OrderKind,
 ) -> Result<(Assignment<'n>, ResultReceiver), Status> {
     dispatcher.assign_order(tenant, kind).await.map_err(|none| match none {
+        NoWorker::Missing if kind == OrderKind::YaraX && dispatcher.has_workers(tenant) => lacks_yara_x(),
         NoWorker::Missing if dispatcher.has_workers(tenant) => Status::failed_precondition(
             "the connected workers run an older release that does not support this request; upgrade the workers",
         ),
@@ -60,6 +69,12 @@ pub(crate) async fn wait(worker: &str, result: ResultReceiver, time_limit: Durat
         Ok(Err(_)) => Err(disconnected(worker)),
         Err(_) => Err(timed_out(worker, time_limit)),
     }
+}
+
+pub(crate) fn lacks_yara_x() -> Status {
+    Status::failed_precondition(
+        "the connected workers run an older release that cannot run YARA-X; upgrade the workers",
+    )
 }
 
 pub(crate) fn disconnected(worker: &str) -> Status {

@@ -45,8 +45,8 @@ impl Planning {
         unpacker: Option<Unpacker>,
         capabilities: v1::Capabilities,
     ) {
-        let v1::Capabilities { incremental, index_format, watches: _ } = capabilities;
-        self.planner.set_capabilities(session, Capabilities { incremental, index_format });
+        let v1::Capabilities { incremental, index_format, yara_x, watches: _ } = capabilities;
+        self.planner.set_capabilities(session, Capabilities { incremental, index_format, yara_x });
         self.planner.dedicate(session, tenant.clone());
         self.planner.set_opens_archives(session, unpacker.is_some());
         self.archive_rescans.attach(session, tenant, unpacker);
@@ -126,6 +126,11 @@ impl Planning {
     /// catching up.
     pub(super) fn is_confirm_only(&self, corpus: CorpusId) -> bool {
         self.rechecks.is_confirm_only(corpus)
+    }
+
+    /// Returns whether a lease's worker lacks the engine that its job needs.
+    pub(super) fn lacks_engine_for(&self, state: &State, lease: LeaseId) -> bool {
+        self.planner.lacks_engine_for(state, lease)
     }
 
     /// Returns whether every member can read the log commands for key ranges, look-ups, compaction and content indexes.

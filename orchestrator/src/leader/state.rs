@@ -176,6 +176,7 @@ impl LeaderState {
             WorkerFeature::IncrementalListing,
             capabilities.incremental,
         );
+        self.metrics.sessions.set_feature(attached.session, WorkerFeature::YaraX, capabilities.yara_x);
         self.events.watches.attach(attached.session, tenant.clone(), capabilities.watches);
         self.planning.attach(attached.session, tenant, hello.unpacker.map(Into::into), capabilities);
         self.sessions.attach(attached, to_worker, Instant::now());
@@ -437,7 +438,8 @@ impl LeaderState {
     /// Sends job assignments (grants) to workers.
     ///
     /// If the state machine rejected a grant, restores the worker's request for a job, because the worker will not ask
-    /// again.
+    /// again. The same applies to a scan whose ruleset has just changed to an engine that the worker lacks. Its lease
+    /// is released.
     fn deliver(&mut self, view: &StateView, grants: &[Grant], events: &[Event]) {
         // There is one event per grant, or a single rejection of all.
         for (position, grant) in grants.iter().enumerate() {
@@ -447,7 +449,12 @@ impl LeaderState {
             };
             let message = view.read(|state| {
                 self.planning.on_grant_applied(state, grant, lease);
-                self.grant_message(state, grant.work.corpus(), lease?)
+                let lease = lease?;
+                if self.planning.lacks_engine_for(state, lease) {
+                    self.queue.push_back((Command::SettleAttempt { lease, results: Vec::new() }, Origin::Driver));
+                    return None;
+                }
+                self.grant_message(state, grant.work.corpus(), lease)
             });
             match message {
                 Some(message) => self.sessions.send(grant.session, leader_message::Message::Grant(message)),

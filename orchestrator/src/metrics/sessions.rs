@@ -31,6 +31,7 @@ pub(crate) enum WorkerFeature {
     Archives,
     /// Listing a corpus that has key ranges or dropped segments.
     IncrementalListing,
+    YaraX,
 }
 
 #[derive(Debug)]
@@ -71,7 +72,7 @@ impl Sessions {
     pub(crate) fn remove(&self, session: SessionId) {
         self.lock().remove(&session);
         self.set_tenant(session, None);
-        for feature in [WorkerFeature::Archives, WorkerFeature::IncrementalListing] {
+        for feature in [WorkerFeature::Archives, WorkerFeature::IncrementalListing, WorkerFeature::YaraX] {
             self.outdated().remove(&(session, feature));
         }
     }

@@ -182,6 +182,7 @@ mod tests {
             corpora: CorpusSelection::All,
             source_bytes: 1,
             priority: scheduling::Priority::default(),
+            engine: types::Engine::Libyara,
         };
         for command in [Command::PutCorpus { key: CorpusKey { tenant, name }, spec }, ruleset] {
             let (bytes, weight) = (codec::encode(&command).unwrap().len(), command.estimated_size());

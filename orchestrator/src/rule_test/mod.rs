@@ -8,7 +8,7 @@ use protocol::v1::{self, scan_done_report, scan_order};
 use scheduling::State;
 use store::Store;
 use tonic::Status;
-use types::{CorpusId, Name, Tenant};
+use types::{CorpusId, Engine, Name, Tenant};
 
 use crate::leader::{job, on_demand::Dispatcher, orders};
 use sample::SampleSize;
@@ -21,12 +21,12 @@ const BYTES_PER_SECOND: u64 = 1 << 30;
 /// scanning its last files.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Scans `samples` with the rules in `artifact` for at most `seconds`.
+/// Scans `samples` with the rules in `artifact`, which need `engine`, for at most `seconds`.
 pub(crate) async fn run(
     dispatcher: &Dispatcher,
     store: &Store,
     tenant: &Tenant,
-    artifact: Vec<u8>,
+    (engine, artifact): (Engine, Vec<u8>),
     samples: Vec<v1::CorpusSample>,
     seconds: u32,
     seed: u32,
@@ -42,7 +42,8 @@ pub(crate) async fn run(
         max_bytes: u64::from(seconds) * BYTES_PER_SECOND,
         seed,
     });
-    let (worker, result) = orders::run(dispatcher, tenant, v1::OrderKind::TestRules, order, timeout).await?;
+    let kind = orders::kind_for(v1::OrderKind::TestRules, engine);
+    let (worker, result) = orders::run(dispatcher, tenant, kind, order, timeout).await?;
     let scan_done_report::Result::Tested(response) = result else {
         return Err(orders::unexpected_result(&worker));
     };

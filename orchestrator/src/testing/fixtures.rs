@@ -64,6 +64,7 @@ pub(crate) fn state_with(tenants: &[(&str, u8)]) -> State {
             corpora: CorpusSelection::All,
             source_bytes: 1,
             priority: Priority::default(),
+            engine: types::Engine::Libyara,
         });
     }
     state

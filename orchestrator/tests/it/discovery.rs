@@ -29,8 +29,12 @@ struct Worker {
 
 impl Worker {
     async fn connect(cluster: &Cluster, name: &str) -> Self {
-        Self::connect_with(cluster, name, Some(v1::Capabilities { incremental: true, watches: true, index_format: 1 }))
-            .await
+        Self::connect_with(
+            cluster,
+            name,
+            Some(v1::Capabilities { incremental: true, watches: true, index_format: 1, yara_x: true }),
+        )
+        .await
     }
 
     async fn connect_with(cluster: &Cluster, name: &str, capabilities: Option<v1::Capabilities>) -> Self {

@@ -5,9 +5,13 @@ use client::{
     ErrorKind::{Conflict, InvalidInput, NotFound, PermissionDenied},
     feeds::{Credentials, FeedSettings, FeedState, PutFeed, PutMode, Secret},
 };
-use types::{FeedSource, Name};
+use protocol::v1::{self, feeds_client::FeedsClient};
+use types::{Engine, FeedSource, Name, Tenant};
 
-use crate::receiver::{Receiver, SECRET, Team, refusal};
+use crate::{
+    cluster::Cluster,
+    receiver::{Receiver, SECRET, Team, refusal},
+};
 
 fn name() -> Name {
     "community".parse().unwrap()
@@ -52,6 +56,24 @@ async fn feed_is_polled_only_with_approval_and_keeps_its_credentials() {
     ];
     assert_eq!(team.changes("Feeds/").await, expected);
     assert_eq!([url.as_str(), SECRET].map(|text| team.is_on_disk(text)), [true, false]);
+}
+
+#[tokio::test]
+async fn request_without_an_engine_keeps_the_engine() {
+    let cluster = Cluster::start(1).await;
+    let client = client::Cluster::new(cluster.addresses(), Tenant::default());
+    // The feed is not approved, and so is never polled.
+    let libyara = PutFeed { request_approval: true, ..put_url(&format!("https://{}/rules.yar", cluster.address(0))) };
+    let settings = FeedSettings { engine: Engine::YaraX, ..libyara.settings.clone() };
+    client.put_feed(&name(), PutFeed { settings, ..libyara.clone() }).await.unwrap();
+
+    let settings = v1::FeedSettings { engine: String::new(), skip_invalid: true, ..libyara.settings.clone().into() };
+    let (key, settings) = (Some(client.key(&name())), Some(settings));
+    let request = v1::PutFeedRequest { key, settings, request_approval: true, ..Default::default() };
+    FeedsClient::new(protocol::client::channel(cluster.address(0)).unwrap()).put_feed(request).await.unwrap();
+    let kept = client.feed(&name()).await.unwrap().settings;
+    assert_eq!((kept.skip_invalid, kept.engine), (true, Engine::YaraX));
+    assert_eq!(client.put_feed(&name(), libyara).await.unwrap().feed.settings.engine, Engine::Libyara);
 }
 
 async fn invalid_requests_are_refused(team: &Team, url: &str) {

@@ -3,10 +3,10 @@
 use std::fs;
 
 use protocol::v1::{self, scan_client::ScanClient};
-use types::{Digest, RulesetArtifact, RulesetSource};
+use types::{Digest, Engine, RulesetArtifact, RulesetSource};
 
 use crate::{
-    cluster::{Cluster, artifact},
+    cluster::{Cluster, artifact, key},
     rescans::{Fixture, TEXT},
 };
 
@@ -70,6 +70,28 @@ async fn concurrent_pushes_of_the_same_sources_get_the_same_units() {
         let (red, blue) = tokio::join!(push("red", &one), push("blue", &both));
         assert_eq!(red, blue);
     }
+}
+
+#[tokio::test]
+async fn engine_is_part_of_the_version_and_is_not_reset_by_an_older_client() {
+    let cluster = Cluster::start(1).await;
+    cluster.put_ruleset("rules", TEXT).await;
+    let client = client::Cluster::new(cluster.addresses(), types::Tenant::default());
+    let request = |engine, allow_engine_change| {
+        let source = RulesetSource { namespace: "rules".to_owned(), text: TEXT.to_owned() };
+        let artifact = serde_json::to_vec(&rules::split_for(engine, vec![source])).unwrap();
+        v1::PutRulesetRequest { key: Some(key("rules")), artifact, allow_engine_change, ..Default::default() }
+    };
+    let pushed = client.put_ruleset(request(Engine::YaraX, false)).await.unwrap();
+    assert_eq!((pushed.created, pushed.units_carried), (true, 0));
+    assert_eq!(client.rulesets().await.unwrap()[0].engine, "yara-x");
+
+    let refused = client.put_ruleset(request(Engine::Libyara, false)).await.unwrap_err();
+    assert_eq!(refused.kind(), client::ErrorKind::Conflict);
+    client.put_ruleset(request(Engine::Libyara, true)).await.unwrap();
+    let versions = client.rulesets().await.unwrap().remove(0).versions;
+    let engines: Vec<_> = versions.into_iter().map(|version| version.engine).collect();
+    assert_eq!(engines, ["libyara", "yara-x", "libyara"]);
 }
 
 /// A client need not compile or split its rules, so the leader can receive any text.

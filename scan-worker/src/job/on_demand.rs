@@ -63,6 +63,8 @@ impl Runner {
 
         let sha256 = scanned.hashes.get(FileOrdinal(0)).map(|sha256| sha256.as_bytes().to_vec()).unwrap_or_default();
         let archive = scanned.archive_reports().into_values().next();
+        // Each finding names its own engine. The response names libyara unless every ruleset uses YARA-X.
+        let engine = prepared.iter().map(|target| target.parts.delta.engine).min().unwrap_or_default();
         let mut findings = Vec::new();
         for (target, merged) in scanned.merge(&corpus, SegmentOrdinal(0), prepared) {
             match merged {
@@ -82,8 +84,8 @@ impl Runner {
             sha256,
             corpus,
             worker: String::new(), // filled in by the leader
-            engine: engine::ENGINE_NAME.to_owned(),
-            engine_version: engine::engine_version().to_owned(),
+            engine: engine.name().to_owned(),
+            engine_version: engine::version_of(engine).to_owned(),
             archives_enabled: archives.is_some(),
             archive: archive.map(Into::into),
         })
@@ -166,5 +168,7 @@ fn finding(finding: findings::Finding) -> v1::FileFinding {
         unit: finding.unit.as_bytes().to_vec(),
         facts: finding.enrichment.into_iter().map(fact).collect(),
         member: finding.member.map(Into::into),
+        engine: finding.engine,
+        engine_version: finding.engine_version,
     }
 }

@@ -61,6 +61,7 @@ impl Ledger {
                 incremental: true,
                 watches: true,
                 index_format: content_index::FORMAT,
+                yara_x: true,
             }),
         })
     }

@@ -21,14 +21,15 @@ static COMPILER: Semaphore = Semaphore::const_new(1);
 
 /// Compiles a feed's rules for the leader. An error means that the environment failed, not the rules.
 pub(super) async fn compile(order: v1::CompileFeedOrder) -> Result<Outcome, String> {
-    let v1::CompileFeedOrder { files, includes, zip, definitions, skip_invalid, time_limit_ms } = order;
+    let v1::CompileFeedOrder { files, includes, zip, definitions, skip_invalid, time_limit_ms, engine } = order;
+    let engine = protocol::engine(&engine).map_err(|error| chain(&error))?;
     let by_path = |files: Vec<v1::FeedFile>| files.into_iter().map(|file| (file.path.into(), file.content)).collect();
     let files = if zip.is_empty() {
         Files::Plain { rules: by_path(files), includes: by_path(includes) }
     } else {
         Files::Zip(zip)
     };
-    let bundle = Bundle { files, definitions, skip_invalid };
+    let bundle = Bundle { files, definitions, skip_invalid, engine };
 
     let permit = COMPILER.acquire().await.map_err(|error| chain(&error))?;
     let started = Instant::now();

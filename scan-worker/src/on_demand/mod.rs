@@ -47,8 +47,13 @@ use crate::{
 };
 
 /// The kinds of on-demand request that this worker supports besides scans.
-const ORDER_KINDS: &[v1::OrderKind] =
-    &[v1::OrderKind::ReadFile, v1::OrderKind::TestRules, v1::OrderKind::CompileFeed, v1::OrderKind::Search];
+const ORDER_KINDS: &[v1::OrderKind] = &[
+    v1::OrderKind::ReadFile,
+    v1::OrderKind::TestRules,
+    v1::OrderKind::CompileFeed,
+    v1::OrderKind::Search,
+    v1::OrderKind::YaraX,
+];
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 /// Retry delay when the leader runs an older release without on-demand scans.

@@ -6,7 +6,7 @@ use std::{
 };
 
 use rules::Units;
-use types::{Digest, RulesetSource};
+use types::{Digest, Engine, RulesetSource};
 
 use super::DraftCosts;
 
@@ -20,6 +20,8 @@ pub struct AnalyzedRules {
     pub name: String,
     pub from: Option<Digest>,
     pub to: Digest,
+    /// The engine of version `to`.
+    pub engine: Engine,
     pub units: SharedUnits,
     pub owners: rules::Owners,
     /// Sorted digests of the rule units that the old and new ruleset versions share. The results of these units are
@@ -41,6 +43,7 @@ impl AnalyzedRules {
             name,
             from,
             to,
+            engine: units.engine(),
             units: SharedUnits::new(units),
             owners,
             reused_units,
@@ -105,7 +108,8 @@ impl SharedUnits {
 }
 
 /// The cache key of a compiled program: each ruleset's `from` and `to` versions and its number of prefilter false
-/// negatives. A new false negative thus changes the key and forces a recompile.
+/// negatives. A new false negative thus changes the key and forces a recompile. A version's digest covers
+/// its engine.
 pub type ProgramKey = Vec<(Option<Digest>, Digest, usize)>;
 
 /// The rules of one or more rulesets, which a scanner compiles together. The rulesets are sorted, so that the same

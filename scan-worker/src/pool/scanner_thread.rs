@@ -129,7 +129,8 @@ impl ScannerThread {
                 }
                 self.charge();
             }
-            if !self.switch_tenant() || !self.scanner.driver.is_running() || !self.send_waiting() {
+            let is_ready = self.switch_tenant() && self.require_engines() && self.scanner.driver.is_running();
+            if !is_ready || !self.send_waiting() {
                 return;
             }
         }
@@ -148,6 +149,13 @@ impl ScannerThread {
         let next = self.idle.take(&tenant).unwrap_or_else(|| Scanner::new(Some(tenant), self.limits));
         self.idle.park(mem::replace(&mut self.scanner, next), self.launcher.sandbox.memory_limit_bytes);
         true
+    }
+
+    /// Makes the scanner accept the engines of the next batch, which may stop it. Returns `false` if the scanner must
+    /// finish its files first.
+    fn require_engines(&mut self) -> bool {
+        let Some(batch) = &self.waiting else { return true };
+        batch.program.parts.iter().all(|part| self.scanner.driver.require(part.engine))
     }
 
     fn has_capacity(&self) -> bool {

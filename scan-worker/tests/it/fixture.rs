@@ -113,10 +113,13 @@ impl Fixture {
     }
 
     pub(crate) async fn ruleset(&self, number: u32, sources: Vec<RulesetSource>) -> v1::VersionRef {
-        let artifact: RulesetArtifact = rules::split(sources);
+        self.store_version(number, &rules::split(sources)).await
+    }
+
+    pub(crate) async fn store_version(&self, number: u32, artifact: &RulesetArtifact) -> v1::VersionRef {
         artifact.validate().unwrap();
         let digest = artifact.digest();
-        self.store.put(&keys::ruleset(&digest), serde_json::to_vec(&artifact).unwrap().into()).await.unwrap();
+        self.store.put(&keys::ruleset(&digest), serde_json::to_vec(artifact).unwrap().into()).await.unwrap();
         v1::VersionRef { number, digest: digest.as_bytes().to_vec() }
     }
 

@@ -3,7 +3,7 @@ use std::{ffi::OsStr, os::unix::ffi::OsStrExt};
 use findings::RuleFailureRecord;
 use protocol::v1::{FileException, ruleset_result::Verdict};
 use store::keys;
-use types::{FileOrdinal, LeaseId};
+use types::{Engine, FileOrdinal, LeaseId, RulesetSource};
 
 use crate::fixture::{Fixture, delta, digest_of, target};
 
@@ -76,6 +76,29 @@ async fn a_segment_is_read_once_for_two_rulesets_with_the_same_rule_names() {
     assert_eq!((results.done(1).matched, results.done(2).matched), (1, 1));
     assert_eq!(fixture.found(1, 1, lease).await, [pair("a", "same")]);
     assert_eq!(fixture.found(2, 1, lease).await, [pair("b", "same")]);
+}
+
+#[tokio::test]
+async fn each_ruleset_of_a_job_runs_on_its_own_engine() {
+    let fixture = Fixture::new(&["--scanners", "1"]).await;
+    fixture.write("libyara", "abcd:]efg");
+    fixture.write("yara-x", "abcd1efg");
+    let segment = fixture.segment(0).await;
+    // Only YARA-X has POSIX classes.
+    let text = "rule same { strings: $a = /abcd[[:digit:]]efg/ condition: $a }";
+    let libyara = fixture.rules(1, text).await;
+    let sources = vec![RulesetSource { namespace: "n".to_owned(), text: text.to_owned() }];
+    let yara_x = fixture.store_version(2, &rules::split_for(Engine::YaraX, sources)).await;
+
+    // The first job starts a scanner without YARA-X. In the second, ruleset 1 changes its engine.
+    let (old, _) = fixture.scan(&segment, vec![target(1, &libyara)]).await;
+    let (new, _) = fixture.scan(&segment, vec![delta(1, &libyara, &yara_x, Some(old)), target(2, &libyara)]).await;
+
+    for (ruleset, version, engine) in [(1, 2, Engine::YaraX), (2, 1, Engine::Libyara)] {
+        assert_eq!(fixture.found(ruleset, version, new).await, [pair(engine.name(), "same")]);
+        let row = fixture.rows(ruleset, version, new).await.remove(0);
+        assert_eq!((row.engine.as_str(), row.engine_version.as_str()), (engine.name(), engine::version_of(engine)));
+    }
 }
 
 #[tokio::test]

@@ -86,6 +86,39 @@ impl From<UserRole> for auth::identity::Role {
     }
 }
 
+/// The YARA implementation that runs a ruleset. A few rules compile in both but match different files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Engine {
+    Libyara,
+    YaraX,
+}
+
+impl Engine {
+    /// Parses the `engine` field of a response from the cluster.
+    pub(crate) fn from_wire(name: &str) -> Result<Self, ApiError> {
+        protocol::engine(name).map(Self::from).map_err(|error| ApiError::internal(&error))
+    }
+}
+
+impl From<types::Engine> for Engine {
+    fn from(engine: types::Engine) -> Self {
+        match engine {
+            types::Engine::Libyara => Self::Libyara,
+            types::Engine::YaraX => Self::YaraX,
+        }
+    }
+}
+
+impl From<Engine> for types::Engine {
+    fn from(engine: Engine) -> Self {
+        match engine {
+            Engine::Libyara => Self::Libyara,
+            Engine::YaraX => Self::YaraX,
+        }
+    }
+}
+
 /// Converts a Protobuf string field to an `Option`. An empty string becomes `None`.
 pub(crate) fn non_empty(text: String) -> Option<String> {
     Some(text).filter(|text| !text.is_empty())

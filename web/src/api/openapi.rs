@@ -70,6 +70,7 @@ fn document() -> Value {
             complete(path, operation);
         }
     }
+    document.sort_all_objects();
     document
 }
 
@@ -123,10 +124,7 @@ mod tests {
     use super::*;
 
     fn text() -> String {
-        let mut document = document();
-        // The order would otherwise depend on whether another crate enables `preserve_order`.
-        document.sort_all_objects();
-        format!("{document:#}\n")
+        format!("{:#}\n", document())
     }
 
     #[test]

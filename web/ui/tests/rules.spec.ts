@@ -96,6 +96,21 @@ test("tests a draft on a sample and a known-good corpus", async ({ page, cluster
   await page.getByRole("button", { name: "Run test" }).click();
   await expect(page.getByRole("group", { name: "False positives" })).toHaveText(/0\s*of 2 known-good/);
   expect(cluster.run("--tenant", tenant, "findings", "--json")).not.toContain("miner");
+
+  // Only YARA-X has `with`.
+  await replaceSource(page, 'rule miner { strings: $a = "stratum+tcp" condition: with n = #a : (n > 0) }\n');
+  await expect(compilerStatus(page)).toContainText("error");
+  await page.getByLabel("Engine").selectOption("YARA-X");
+  await expect(compilerStatus(page)).toContainText("1 rule compiles");
+  await expect(page.getByText("Switching from libyara to YARA-X rescans every file")).toBeVisible();
+  await page.getByRole("button", { name: "Run test" }).click();
+  await expect(page.getByRole("group", { name: "False positives" })).toHaveText(/1\s*of 2 known-good/);
+  await page.getByRole("button", { name: "Deploy" }).click();
+  await page.getByRole("button", { name: "Deploy version 2" }).click();
+  await expect(page.getByText("Version 2 is deployed.")).toBeVisible();
+  await expect(page.getByLabel("Engine")).toHaveValue("yara-x");
+  await page.getByRole("button", { name: "Versions" }).click();
+  await expect(page.getByRole("list", { name: "Versions" })).toContainText(/Version 2\s*YARA-X.*Version 1\s*libyara/);
 });
 
 test("does not overwrite a newer version without consent", async ({ page, cluster, signIn, checkAccessibility }) => {

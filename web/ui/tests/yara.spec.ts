@@ -31,13 +31,24 @@ test("tells hex strings, regular expressions and comments apart", () => {
   ]);
 });
 
+test("highlights the syntax of YARA-X", () => {
+  expect(tokens('a = """b \\"\n// rule""" with c = float32be(0x1_0) : (c < 1_000KB)')).toEqual([
+    'string """b \\"',
+    'string // rule"""',
+    "keyword with",
+    "keyword float32be",
+    "number 0x1_0",
+    "number 1_000KB",
+  ]);
+});
+
 test("recovers from any unfinished text", () => {
-  const pieces = [...'{}="/*\\$!?\n 0a🦀', "/*", "*/", "//", "= {", "rule "];
+  const pieces = [...'{}="/*\\$!?\n 0a🦀', "/*", "*/", "//", '"""', "= {", "rule "];
   let seed = 1;
   const piece = () => pieces[(seed = (seed * 48_271) % 2_147_483_647) % pieces.length];
   for (let round = 0; round < 500; round++) {
     const text = Array.from({ length: 30 }, piece).join("");
-    // The suffix ends an open comment and an open hex string.
-    expect(tokens(`${text}\n*/\n}\ncondition`).at(-1), JSON.stringify(text)).toBe("keyword condition");
+    // The suffix ends an open multiline string, an open comment and an open hex string.
+    expect(tokens(`${text}\n"\n*/\n}\ncondition`).at(-1), JSON.stringify(text)).toBe("keyword condition");
   }
 });

@@ -1,9 +1,10 @@
 //! Generates `docs/reference/crds.md`, which lists every CRD field with its type, default and limits.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use anyhow::{Context, Result};
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use super::crds::Crd;
 
@@ -60,8 +61,7 @@ fn rules(page: &mut String, schema: &Value) -> Result<()> {
 }
 
 fn fields(page: &mut String, schema: &Value, prefix: &str) -> Result<()> {
-    let empty = Map::new();
-    let properties = schema["properties"].as_object().unwrap_or(&empty);
+    let properties: BTreeMap<_, _> = schema["properties"].as_object().into_iter().flatten().collect();
     let required = schema["required"].as_array().map(Vec::as_slice).unwrap_or_default();
     for (name, field) in properties {
         let path = format!("{prefix}{name}");

@@ -25,7 +25,8 @@ pub(super) fn update_readme(readme: &str, values: &str) -> Result<String> {
 }
 
 fn table(values: &str) -> Result<String> {
-    let defaults: Value = yaml_serde::from_str(values).context("values.yaml is not valid YAML")?;
+    let mut defaults: Value = yaml_serde::from_str(values).context("values.yaml is not valid YAML")?;
+    defaults.sort_all_objects();
     let rows = rows(values)?;
     check_documented(&defaults, &mut Vec::new(), &rows)?;
     let mut table = String::from("| value | default | description |\n|---|---|---|\n");

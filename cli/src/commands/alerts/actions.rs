@@ -16,7 +16,7 @@ pub(super) async fn test(name: &Name, ctx: &mut Context) -> Result<()> {
     let TestOutcome { http_status, error, elapsed } = ctx.cluster.test_destination(name).await?;
     let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
     if ctx.out.is_json() {
-        ctx.out.object(&json!({
+        ctx.out.value(&json!({
             "name": name.as_str(), "delivered": error.is_none(), "http_status": http_status, "error": error,
             "elapsed_ms": elapsed_ms
         }))?;
@@ -53,7 +53,7 @@ pub(super) async fn set_paused(name: &Name, paused: bool, ctx: &mut Context) -> 
 
 fn report(destination: &Destination, message: &str, ctx: &mut Context) -> Result<()> {
     if ctx.out.is_json() {
-        return ctx.out.object(&view::to_json(destination));
+        return ctx.out.value(&view::to_json(destination));
     }
     ctx.out.line(message)?;
     view::approval_hint(destination).map_or(Ok(()), |hint| ctx.out.line(hint))
@@ -62,7 +62,7 @@ fn report(destination: &Destination, message: &str, ctx: &mut Context) -> Result
 pub(super) async fn replay(name: &Name, ctx: &mut Context) -> Result<()> {
     let findings = ctx.cluster.replay_destination(name).await?;
     if ctx.out.is_json() {
-        return ctx.out.object(&json!({ "name": name.as_str(), "findings": findings }));
+        return ctx.out.value(&json!({ "name": name.as_str(), "findings": findings }));
     }
     if findings == 0 {
         return ctx.out.line("there are no findings to replay");
@@ -75,7 +75,7 @@ pub(super) async fn remove(name: &Name, ctx: &mut Context) -> Result<()> {
     let receipt = ctx.cluster.destination(name).await?.receipt;
     ctx.cluster.delete_destination(name).await?;
     if ctx.out.is_json() {
-        return ctx.out.object(&json!({ "name": name.as_str(), "removed": true, "receipt": receipt }));
+        return ctx.out.value(&json!({ "name": name.as_str(), "removed": true, "receipt": receipt }));
     }
     ctx.out.line(match receipt.pending {
         0 => format!("removed {name}"),

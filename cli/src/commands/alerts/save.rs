@@ -110,7 +110,7 @@ async fn report(saved: SavedDestination, ctx: &mut Context) -> Result<()> {
         if let Some(secret) = generated_secret {
             object["secret"] = secret.expose().into();
         }
-        return ctx.out.object(&object);
+        return ctx.out.value(&object);
     }
     let Some(secret) = generated_secret else { return ctx.out.line(summary(&saved)) };
     notify(format!("{}\nthe signing secret is shown only once", summary(&saved)));

@@ -15,7 +15,7 @@ use crate::{
 pub(super) async fn list(ctx: &mut Context) -> Result<()> {
     let destinations = ctx.cluster.destinations().await?;
     if ctx.out.is_json() {
-        return destinations.iter().try_for_each(|destination| ctx.out.object(&view::to_json(destination)));
+        return destinations.iter().try_for_each(|destination| ctx.out.value(&view::to_json(destination)));
     }
     if destinations.is_empty() {
         return ctx.out.line(NO_DESTINATIONS);
@@ -44,7 +44,7 @@ pub(super) async fn list(ctx: &mut Context) -> Result<()> {
 pub(super) async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
     let destination = ctx.cluster.destination(name).await?;
     if ctx.out.is_json() {
-        return ctx.out.object(&view::to_json(&destination));
+        return ctx.out.value(&view::to_json(&destination));
     }
     ctx.out.line(view::receipt(&destination, details(&destination)))
 }

@@ -23,7 +23,7 @@ pub(super) async fn snapshot(ctx: &mut Context, node: Option<String>) -> Result<
         });
         match response.await {
             Ok(response) if ctx.out.is_json() => {
-                ctx.out.object(&serde_json::json!({ "address": node, "index": response.index }))?;
+                ctx.out.value(&serde_json::json!({ "address": node, "index": response.index }))?;
             }
             Ok(response) => ctx.out.line(format!("{node} has a snapshot up to entry {}", count(response.index)))?,
             Err(error) => {
@@ -54,7 +54,7 @@ pub(super) async fn create(ctx: &mut Context, url: String, keep: u32, member: Op
     let v1::BackupResponse { backup, removed } = response;
     let backup = backup.unwrap_or_default();
     if ctx.out.is_json() {
-        return ctx.out.object(&serde_json::json!({ "backup": to_json(&backup), "removed": removed }));
+        return ctx.out.value(&serde_json::json!({ "backup": to_json(&backup), "removed": removed }));
     }
     ctx.out.line(format!("{}: {}, up to entry {}", backup.url, bytes(backup.bytes), count(backup.index)))?;
     removed.iter().try_for_each(|url| ctx.out.line(format!("removed {url}")))
@@ -78,7 +78,7 @@ pub(super) async fn list(ctx: &mut Context, url: String, member: Option<String>)
     };
     let backups = response.backups;
     if ctx.out.is_json() {
-        return backups.iter().try_for_each(|backup| ctx.out.object(&to_json(backup)));
+        return backups.iter().try_for_each(|backup| ctx.out.value(&to_json(backup)));
     }
     if backups.is_empty() {
         return ctx.out.line("no backups");

@@ -65,7 +65,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
 fn print_result(address: &str, response: v1::CheckResponse, ctx: &mut Context) -> Result<()> {
     let v1::CheckResponse { first_index, last_index, applied_index, commands, disagreements, examples } = response;
     if ctx.out.is_json() {
-        ctx.out.object(&json!({
+        ctx.out.value(&json!({
             "address": address,
             "first_index": first_index,
             "last_index": last_index,

@@ -63,15 +63,15 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
         for hunt in &hunts {
             let (ruleset, corpus) = (key_name(hunt.ruleset.as_ref()), key_name(hunt.corpus.as_ref()));
             let tenant = hunt.ruleset.as_ref().map(|key| &key.tenant);
-            ctx.out.object(&json!({ "hunt": { "tenant": tenant, "ruleset": ruleset, "corpus": corpus } }))?;
+            ctx.out.value(&json!({ "hunt": { "tenant": tenant, "ruleset": ruleset, "corpus": corpus } }))?;
         }
         for version in &versions {
             let (ruleset, tenant) =
                 (key_name(version.ruleset.as_ref()), version.ruleset.as_ref().map(|key| &key.tenant));
             ctx.out
-                .object(&json!({ "version": { "tenant": tenant, "ruleset": ruleset, "version": version.version } }))?;
+                .value(&json!({ "version": { "tenant": tenant, "ruleset": ruleset, "version": version.version } }))?;
         }
-        return ctx.out.object(&json!({
+        return ctx.out.value(&json!({
             "objects": objects,
             "bytes": size,
             "waiting_objects": waiting_objects,

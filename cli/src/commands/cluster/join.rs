@@ -16,7 +16,7 @@ pub(super) async fn init(ctx: &mut Context, node: &str, name: String) -> Result<
     });
     let response = response.await?;
     if ctx.out.is_json() {
-        return ctx.out.object(&to_json(&response));
+        return ctx.out.value(&to_json(&response));
     }
     ctx.out.line(format!("initialized cluster {}; {node} is node {}", response.cluster_id, response.node_id))
 }
@@ -26,7 +26,7 @@ pub(super) async fn restore(ctx: &mut Context, node: &str, request: v1::RestoreR
     let restored =
         call_node(ctx, node, &operation, BACKUP_TIMEOUT, async |mut client| client.restore(request).await).await?;
     if ctx.out.is_json() {
-        return ctx.out.object(&to_json(&restored));
+        return ctx.out.value(&to_json(&restored));
     }
     let v1::RoleResponse { cluster_id, node_id, restored } = restored;
     if let Some(backup) = restored {
@@ -83,7 +83,7 @@ pub(super) async fn add(ctx: &mut Context, node: &str, learner: bool) -> Result<
     }
     let role = if learner { "learner" } else { "voter" };
     if ctx.out.is_json() {
-        return ctx.out.object(&serde_json::json!({ "node_id": node_id, "address": address, "role": role }));
+        return ctx.out.value(&serde_json::json!({ "node_id": node_id, "address": address, "role": role }));
     }
     ctx.out.line(format!("{address} is node {node_id}, a {role}"))
 }

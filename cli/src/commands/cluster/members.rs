@@ -115,7 +115,7 @@ async fn transfer_to(ctx: &Context, to: u64) -> Result<u64> {
 
 fn print_role(ctx: &mut Context, node_id: u64, role: &str, text: String) -> Result<()> {
     if ctx.out.is_json() {
-        return ctx.out.object(&serde_json::json!({ "node_id": node_id, "role": role }));
+        return ctx.out.value(&serde_json::json!({ "node_id": node_id, "role": role }));
     }
     ctx.out.line(text)
 }

@@ -45,7 +45,7 @@ async fn adopt(ctx: &mut Context) -> Result<()> {
     let response = ctx.cluster.leader().call(REQUEST_TIMEOUT, call).await.context("failed to adopt the storage")?;
     let v1::AdoptStorageResponse { storage_url, adopted } = response.into_inner();
     if ctx.out.is_json() {
-        ctx.out.object(&json!({ "storage_url": storage_url, "adopted": adopted }))
+        ctx.out.value(&json!({ "storage_url": storage_url, "adopted": adopted }))
     } else if adopted {
         ctx.out.line(format!(
             "adopted {storage_url}; push the rulesets again, then check the repair with `dragnet cluster storage`"
@@ -74,7 +74,7 @@ async fn show(ctx: &mut Context) -> Result<()> {
         let tenant = corpus.as_ref().or(ruleset.as_ref()).map(|key| key.tenant.clone()).unwrap_or_default();
         let [corpus, ruleset] = [&corpus, &ruleset].map(|key| key.is_some().then(|| key_name(key.as_ref()).to_owned()));
         if ctx.out.is_json() {
-            ctx.out.object(&json!({
+            ctx.out.value(&json!({
                 "key": key, "kind": kind, "problem": problem, "tenant": tenant,
                 "corpus": corpus, "segment": segment, "ruleset": ruleset, "repair": remedy,
             }))?;

@@ -223,7 +223,7 @@ async fn add(args: Add, ctx: &mut Context) -> Result<()> {
             "adaptive_listing": settings.adaptive_listing, "events": settings.events,
             "index_percent": settings.index_percent, "compaction": settings.compaction
         });
-        return ctx.out.object(&response);
+        return ctx.out.value(&response);
     }
     let enrichment = match datasets.is_empty() {
         true => String::new(),
@@ -370,7 +370,7 @@ async fn remove(name: &Name, ctx: &mut Context) -> Result<()> {
     names::ensure_exists(&ctx.cluster, None, Some(name)).await?;
     let suspended = ctx.cluster.delete_corpus(name).await?.suspended;
     if ctx.out.is_json() {
-        return ctx.out.object(&serde_json::json!({ "name": name, "removed": true, "suspended": suspended }));
+        return ctx.out.value(&serde_json::json!({ "name": name, "removed": true, "suspended": suspended }));
     }
     ctx.out.line(format!("removed corpus {name} and ended its hunts; its files were not deleted"))?;
     super::approval::report_suspended(&suspended, ctx)

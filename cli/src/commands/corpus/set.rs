@@ -75,7 +75,7 @@ pub(super) async fn run(args: Set, ctx: &mut Context) -> Result<()> {
     }
     let settings = Settings::new(after.features.as_ref());
     if ctx.out.is_json() {
-        return ctx.out.object(&serde_json::json!({
+        return ctx.out.value(&serde_json::json!({
             "name": args.name, "max_file_bytes": after.max_file_bytes, "listing_interval_ms": after.listing_interval_ms,
             "datasets": after.datasets, "include": after.include, "exclude": after.exclude,
             "archives": limits_of(&after), "adaptive_listing": settings.adaptive_listing, "events": settings.events,

@@ -35,7 +35,7 @@ pub(super) async fn announce(args: VersionArgs, ctx: &mut Context) -> Result<()>
     let announced = open(&url)?.announce(version).await?;
     if ctx.out.is_json() {
         let changed = announced != AnnounceOutcome::Unchanged;
-        return ctx.out.object(&json!({ "announced": version, "changed": changed }));
+        return ctx.out.value(&json!({ "announced": version, "changed": changed }));
     }
     ctx.out.line(match announced {
         AnnounceOutcome::Unchanged => format!("version {version} is already announced"),
@@ -47,7 +47,7 @@ pub(super) async fn pin(args: VersionArgs, ctx: &mut Context) -> Result<()> {
     let VersionArgs { url, version } = args;
     let bad = open(&url)?.pin(version).await?;
     if ctx.out.is_json() {
-        return ctx.out.object(&json!({ "pinned": version, "bad": bad }));
+        return ctx.out.value(&json!({ "pinned": version, "bad": bad }));
     }
     ctx.out.line(format!("version {version} is pinned and is served regardless of announcements"))?;
     match bad {
@@ -59,7 +59,7 @@ pub(super) async fn pin(args: VersionArgs, ctx: &mut Context) -> Result<()> {
 pub(super) async fn unpin(url: &str, ctx: &mut Context) -> Result<()> {
     let (unpinned, target) = open(url)?.unpin().await?;
     if ctx.out.is_json() {
-        return ctx.out.object(&json!({ "unpinned": unpinned, "target": target }));
+        return ctx.out.value(&json!({ "unpinned": unpinned, "target": target }));
     }
     ctx.out.line(match target {
         Some(target) => format!("version {unpinned} is no longer pinned; {target} is announced and served"),
@@ -71,7 +71,7 @@ pub(super) async fn rollback(args: RollbackArgs, ctx: &mut Context) -> Result<()
     let RollbackArgs { url, reason } = args;
     let Rollback { bad, announced } = open(&url)?.rollback(&reason, now()).await?;
     if ctx.out.is_json() {
-        return ctx.out.object(&json!({ "bad": bad, "reason": reason, "announced": announced }));
+        return ctx.out.value(&json!({ "bad": bad, "reason": reason, "announced": announced }));
     }
     ctx.out.line(format!("version {bad} is marked bad: {reason}"))?;
     ctx.out.line(format!("version {announced} is announced"))

@@ -75,7 +75,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let total: u64 = copied.iter().map(|(_, size)| size).sum();
     if ctx.out.is_json() {
         let files: Vec<_> = copied.iter().map(|(name, size)| json!({ "name": name, "bytes": size })).collect();
-        return ctx.out.object(&json!({ "url": url, "files": files, "bytes": total }));
+        return ctx.out.value(&json!({ "url": url, "files": files, "bytes": total }));
     }
     ctx.out.line(format!("{} ({}) copied to {}", plural(copied.len() as u64, "file"), bytes(total), args.to.display()))
 }

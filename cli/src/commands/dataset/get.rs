@@ -52,7 +52,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     };
     if ctx.out.is_json() {
         let text = std::str::from_utf8(&value).ok();
-        return ctx.out.object(&json!({
+        return ctx.out.value(&json!({
             "key": key, "version": version, "slot": slot, "shard": entry.index, "bytes": value.len(),
             "value": text, "value_hex": text.is_none().then(|| escape_bytes(&value, MAX_PRINTED_BYTES)),
         }));

@@ -33,7 +33,7 @@ pub(super) async fn run(url: &str, ctx: &mut Context) -> Result<()> {
         let manifest = repository.manifest(&version).await;
         let state = state(&announcement, version);
         if ctx.out.is_json() {
-            ctx.out.object(&to_json(version, &manifest, &announcement, &state))?;
+            ctx.out.value(&to_json(version, &manifest, &announcement, &state))?;
             continue;
         }
         match manifest {

@@ -68,7 +68,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         if ctx.out.is_json() {
             let object =
                 json!({ "version": version, "removed": removed, "why": why, "objects": objects, "bytes": size });
-            ctx.out.object(&object)?;
+            ctx.out.value(&object)?;
         } else {
             table.row([version.to_string(), count(*objects), bytes(*size), label.to_owned()]);
         }
@@ -82,7 +82,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         let (why, label) = describe(Some(RemovalReason::Unfinished));
         if ctx.out.is_json() {
             let object = json!({ "folder": dir, "removed": !dry_run, "why": why, "objects": files, "bytes": size });
-            ctx.out.object(&object)?;
+            ctx.out.value(&object)?;
         } else {
             table.row([dir.clone(), count(*files), bytes(*size), label.to_owned()]);
         }

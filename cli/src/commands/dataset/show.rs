@@ -77,7 +77,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
                 Err(error) => json!({ "address": address, "error": format!("{error:#}") }),
             };
         }
-        ctx.out.object(&object)?;
+        ctx.out.value(&object)?;
     } else {
         ctx.out.line(format!("location     {}", args.url))?;
         stored.show(ctx)?;

@@ -50,7 +50,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         .with_context(|| format!("version {version} at {} is damaged", args.url))?;
     }
     if ctx.out.is_json() {
-        return ctx.out.object(&json!({
+        return ctx.out.value(&json!({
             "version": version, "ok": true, "keys": manifest.keys, "file_bytes": manifest.file_bytes(),
             "content_digest": manifest.content_digest,
         }));

@@ -10,13 +10,14 @@ use client::{
     names,
 };
 use rules::Definition;
-use types::{FeedSource, Name};
+use types::{Engine, FeedSource, Name};
 
 use super::{approve_command, poll, show};
 use crate::{
     commands::{
         Context,
         alerts::secrets::{read_ca, read_source},
+        rules::{current_engine, describe_engine_change},
     },
     parse,
     render::one_line,
@@ -30,7 +31,8 @@ use crate::{
 Each change at the source becomes a version of the ruleset. An update that does not compile, or that loses most of its \
 rules, leaves the last good version running. Nothing is fetched until an admin adds or approves the feed.
 
-Running the command again replaces all settings. It keeps the credentials unless the URL changes.
+Running the command again replaces all settings. It keeps the credentials unless the URL changes, and the engine \
+unless you pass --engine.
 
 Examples:
   dragnet feeds add public --git https://github.com/Neo23x0/signature-base.git --path yara --skip-invalid
@@ -58,6 +60,9 @@ pub struct Args {
     /// Hunt only in this corpus. May be repeated [default: all current and future corpora]
     #[arg(long = "corpus", value_name = "NAME")]
     corpora: Vec<Name>,
+    /// The YARA implementation that runs the rules [default: that of the existing feed or ruleset, or libyara]
+    #[arg(long, value_parser = parse::engine())]
+    engine: Option<Engine>,
     /// Define an external variable, like `yara -d`. May be repeated
     #[arg(long = "define", value_name = "NAME=VALUE", value_parser = parse_definition)]
     definitions: Vec<String>,
@@ -122,6 +127,7 @@ impl Args {
             max_loss_percent: self.max_loss,
             skip_invalid: self.skip_invalid,
             definitions: self.definitions.clone(),
+            engine: self.engine.unwrap_or_default(),
         })
     }
 
@@ -141,6 +147,10 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     if before.is_none() && settings.corpora.is_empty() {
         settings.corpora = corpora_of(&ctx.cluster, name).await?;
     }
+    let engine_before = current_engine(&ctx.cluster, name).await?;
+    if let (None, Some(kept)) = (args.engine, before.as_ref().map(|feed| feed.settings.engine).or(engine_before)) {
+        settings.engine = kept;
+    }
     let put = PutFeed { credentials, request_approval: args.request_approval, ..PutFeed::new(settings) };
     let SavedFeed { feed, created, changed } = ctx.cluster.put_feed(name, put).await?;
     if feed.settings.source.url().starts_with("http://") {
@@ -158,6 +168,9 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     if let Some(removed) = before.map(|before| removed_settings(&before, &feed)).filter(|it| !it.is_empty()) {
         notify(format!("note: `feeds add` replaces all settings; the feed no longer has {}", removed.join(", ")));
     }
+    if let Some(change) = describe_engine_change(engine_before, feed.settings.engine) {
+        notify(format!("note: with the feed's next update, {change}"));
+    }
     if !ctx.out.is_json() {
         let source = one_line(&feed.source);
         ctx.out.line(match (created, changed) {
@@ -170,7 +183,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     if feed.approval.is_some() && !args.no_wait {
         return poll::run(name, None, ctx).await.context("the feed was saved, but the ruleset was not updated");
     }
-    if ctx.out.is_json() { ctx.out.object(&show::to_json(&feed)) } else { Ok(()) }
+    if ctx.out.is_json() { ctx.out.value(&show::to_json(&feed)) } else { Ok(()) }
 }
 
 /// Returns the corpora that an existing ruleset is limited to. A new feed keeps this list, so that the ruleset does not

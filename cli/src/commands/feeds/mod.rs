@@ -93,7 +93,7 @@ fn parse_revision(text: &str) -> Result<String, &'static str> {
 async fn approve(name: &Name, source: &str, ctx: &mut Context) -> Result<()> {
     let feed = ctx.cluster.approve_feed(name, source).await?;
     if ctx.out.is_json() {
-        return ctx.out.object(&show::to_json(&feed));
+        return ctx.out.value(&show::to_json(&feed));
     }
     ctx.out.line(format!("approved {} for ruleset {name}", one_line(&feed.source)))
 }
@@ -105,7 +105,7 @@ fn approve_command(name: &Name, source: &str) -> String {
 async fn remove(name: &Name, ctx: &mut Context) -> Result<()> {
     let removed = ctx.cluster.delete_feed(name).await?;
     if ctx.out.is_json() {
-        return ctx.out.object(&json!({ "ruleset": name, "removed": removed }));
+        return ctx.out.value(&json!({ "ruleset": name, "removed": removed }));
     }
     ctx.out.line(match removed {
         true => format!("removed the feed of {name}; to end the ruleset's hunts too: dragnet rules retire {name}"),

@@ -20,7 +20,7 @@ pub(super) async fn run(name: &Name, accept: Option<&str>, ctx: &mut Context) ->
     if ctx.out.is_json() {
         let mut object = show::to_json(&feed);
         object["outcome"] = json!(outcome);
-        ctx.out.object(&object)?;
+        ctx.out.value(&object)?;
     }
     if let Some(reason) = describe_blocked(&feed) {
         bail!(reason);

@@ -14,14 +14,14 @@ use crate::{
 pub(super) async fn list(ctx: &mut Context) -> Result<()> {
     let feeds = ctx.cluster.feeds().await?;
     if ctx.out.is_json() {
-        return feeds.iter().try_for_each(|feed| ctx.out.object(&to_json(feed)));
+        return feeds.iter().try_for_each(|feed| ctx.out.value(&to_json(feed)));
     }
     if feeds.is_empty() {
         return ctx.out.line("no feeds yet; add one: dragnet feeds add NAME --git URL");
     }
     let (left, right) = (Align::Left, Align::Right);
     let columns = [("ruleset", left), ("state", left), ("version", right), ("revision", left), ("polled", left)];
-    let mut table = Table::new(&[&columns[..], &[("source", left)]].concat());
+    let mut table = Table::new(&[&columns[..], &[("engine", left), ("source", left)]].concat());
     for feed in &feeds {
         let applied = feed.applied.as_ref();
         table.row([
@@ -30,6 +30,7 @@ pub(super) async fn list(ctx: &mut Context) -> Result<()> {
             applied.map_or_else(|| "-".to_owned(), |applied| applied.version.to_string()),
             applied.map_or_else(|| "-".to_owned(), |applied| short_revision(&applied.revision)),
             feed.status.last_polled_at.map_or_else(|| "-".to_owned(), |at| utc(at.0)),
+            feed.settings.engine.to_string(),
             one_line(&feed.source),
         ]);
     }
@@ -43,7 +44,7 @@ pub(super) async fn list(ctx: &mut Context) -> Result<()> {
 pub(super) async fn one(name: &Name, ctx: &mut Context) -> Result<()> {
     let feed = ctx.cluster.feed(name).await?;
     if ctx.out.is_json() {
-        return ctx.out.object(&to_json(&feed));
+        return ctx.out.value(&to_json(&feed));
     }
     for (label, value) in status_rows(&feed).into_iter().chain(settings_rows(&feed)) {
         value.map_or(Ok(()), |value| ctx.out.line(format!("{label:<12} {}", one_line(&value))))?;
@@ -69,11 +70,21 @@ fn status_rows(feed: &Feed) -> [(&'static str, Option<String>); 7] {
     ]
 }
 
-fn settings_rows(feed: &Feed) -> [(&'static str, Option<String>); 8] {
-    let FeedSettings { source: _, ca_pem, interval, corpora, known_good, max_loss_percent, skip_invalid, definitions } =
-        &feed.settings;
+fn settings_rows(feed: &Feed) -> [(&'static str, Option<String>); 9] {
+    let FeedSettings {
+        source: _,
+        ca_pem,
+        interval,
+        corpora,
+        known_good,
+        max_loss_percent,
+        skip_invalid,
+        definitions,
+        engine,
+    } = &feed.settings;
     let corpora: Vec<_> = corpora.iter().map(Name::as_str).collect();
     [
+        ("engine", Some(engine.to_string())),
         ("interval", interval.map(elapsed)),
         ("hunts in", Some(if corpora.is_empty() { "all corpora".to_owned() } else { corpora.join(", ") })),
         ("max loss", max_loss_percent.map(|percent| format!("{percent}% of the rules"))),
@@ -119,5 +130,6 @@ pub(super) fn to_json(feed: &Feed) -> Value {
         "definitions": settings.definitions,
         "has_credentials": has_credentials,
         "has_ca": settings.ca_pem.is_some(),
+        "engine": settings.engine,
     })
 }

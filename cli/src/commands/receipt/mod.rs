@@ -79,7 +79,7 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
 async fn only_destinations(ctx: &mut Context) -> Result<()> {
     let destinations = ctx.cluster.destinations().await?;
     if ctx.out.is_json() {
-        return destinations.iter().try_for_each(|destination| ctx.out.object(&view::to_json(destination)));
+        return destinations.iter().try_for_each(|destination| ctx.out.value(&view::to_json(destination)));
     }
     let receipts: Vec<_> = destinations.iter().map(|destination| view::receipt(destination, Vec::new())).collect();
     ctx.out.line(if receipts.is_empty() { view::NO_DESTINATIONS.to_owned() } else { receipts.join("\n\n") })

@@ -5,6 +5,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 use authoring::{CompileErrors, Compiled, Error, Mode};
 use rules::{Analyzer, Definition, Problem, RuleLoader, SymlinkPolicy};
+use types::Engine;
 
 use crate::{
     dirs::rule_cache,
@@ -14,6 +15,9 @@ use crate::{
 
 #[derive(Debug, Default, PartialEq, clap::Args)]
 pub struct Options {
+    /// The YARA implementation that runs the rules [default: libyara; a push keeps the ruleset's engine]
+    #[arg(long, value_parser = crate::parse::engine())]
+    pub engine: Option<Engine>,
     /// Define an external variable, like `yara -d`. May be repeated
     #[arg(long = "define", value_name = "NAME=VALUE")]
     definitions: Vec<Definition>,
@@ -31,26 +35,29 @@ pub struct Options {
 impl Options {
     /// Returns the options as shell words, each preceded by a space.
     pub fn to_shell_args(&self) -> String {
-        let Self { definitions, skip_invalid, follow_links, no_cache } = self;
+        let Self { engine, definitions, skip_invalid, follow_links, no_cache } = self;
         let defined = |it: &Definition| shell_quote(&it.to_string()).unwrap_or_else(|| format!("{}=VALUE", it.name()));
         let switches =
             [(skip_invalid, " --skip-invalid"), (follow_links, " --follow-links"), (no_cache, " --no-cache")];
         let switches = switches.into_iter().filter(|(is_on, _)| **is_on).map(|(_, switch)| switch.to_owned());
-        definitions.iter().map(|it| format!(" --define {}", defined(it))).chain(switches).collect()
+        let definitions = definitions.iter().map(|it| format!(" --define {}", defined(it)));
+        engine.iter().map(|engine| format!(" --engine {engine}")).chain(definitions).chain(switches).collect()
     }
 }
 
 /// Loads and compiles rules, and splits them into units. Prints errors and warnings to standard error. If `json` is
 /// set, each is printed as a JSON object.
 pub(super) fn compile(path: &Path, options: &Options, json: bool) -> Result<Compiled> {
-    let Options { definitions, skip_invalid, follow_links, no_cache } = options;
+    let Options { engine, definitions, skip_invalid, follow_links, no_cache } = options;
+    let engine = engine.unwrap_or_default();
     let links = if *follow_links { SymlinkPolicy::Follow } else { SymlinkPolicy::Report };
     engine::check_definitions(definitions).map_err(|error| UsageError(format!("--define: {error}")))?;
     engine::keep_freed_memory();
     let mut loader = RuleLoader::open(path, links)?;
     let cache = rule_cache(*no_cache);
     let mode = if *skip_invalid { Mode::SkipInvalid } else { Mode::Strict };
-    let compiled = authoring::compile(&Analyzer::with_cache(&cache), &mut loader, definitions, mode);
+    let analyzer = Analyzer::with_cache(&cache).with_engine(engine);
+    let compiled = authoring::compile(&analyzer, &mut loader, definitions, mode, engine);
     cache.save();
     print_problems(&loader.skipped_files().collect::<Vec<_>>(), json)?;
     match compiled {

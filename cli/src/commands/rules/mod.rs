@@ -19,14 +19,14 @@ use clap::{Subcommand, ValueEnum};
 use client::{Cluster, names};
 use protocol::v1;
 use serde::Serialize;
-use types::{Digest, FeedRevision, Name, RulesetArtifact, SkippedSource};
+use types::{Digest, Engine, FeedRevision, Name, RulesetArtifact, SkippedSource};
 
 pub use self::compile::Options;
 use super::{Context, feeds::short_revision};
 use crate::{
     examples,
     render::{Align, Out, Table, bytes, count, one_line, plural, shell_quote, utc},
-    report::{UsageError, notify},
+    report::{AlreadyReported, UsageError, notify},
 };
 
 #[derive(Debug, Subcommand)]
@@ -86,7 +86,7 @@ pub enum Command {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Creates a new version of the ruleset. Only new and changed rules run over files that the previous version scanned; \
-the findings of unchanged rules are reused.
+the findings of unchanged rules are reused. Changing the engine rescans all files with all rules.
 
 Examples:
   dragnet rules push my-rules/                          name the ruleset after the directory
@@ -94,6 +94,7 @@ Examples:
   dragnet rules push build/out --name webshells
   dragnet rules push outbreak.yar --priority urgent     scan before the tenant's other rulesets
   dragnet rules push feed/ --selective-first            start with the rules that the content index speeds up
+  dragnet rules push livehunt/ --engine yara-x          run the rules with YARA-X
   dragnet rules push downloaded/ --skip-invalid         skip and list rules that do not compile")]
 pub struct Push {
     /// A .yar or .yara file, or a directory of them
@@ -149,6 +150,8 @@ struct Row<'a> {
     /// The corpora in which the ruleset hunts. An empty list means all of the tenant's corpora.
     corpora: &'a [String],
     priority: &'static str,
+    /// The engine of the latest version.
+    engine: Engine,
     versions: Vec<VersionRow>,
 }
 
@@ -169,6 +172,7 @@ struct VersionRow {
     units_new: u32,
     units_carried: u32,
     source_bytes: u64,
+    engine: Engine,
     /// The source and revision, if a feed added the version.
     #[serde(skip_serializing_if = "Option::is_none")]
     feed: Option<FeedRevision>,
@@ -199,7 +203,7 @@ fn check(path: &Path, options: &Options, ctx: &mut Context) -> Result<()> {
     weak::warn(&program.units, path, &explain_command, ctx.out.is_json())?;
     warn_unused(&unused);
     if ctx.out.is_json() {
-        return ctx.out.object(&serde_json::json!({
+        return ctx.out.value(&serde_json::json!({
             "ok": true,
             "digest": artifact.digest(),
             "rules": rules,
@@ -208,6 +212,7 @@ fn check(path: &Path, options: &Options, ctx: &mut Context) -> Result<()> {
             "source_bytes": artifact.source_bytes(),
             "left_out": skipped,
             "unused_definitions": unused,
+            "engine": artifact.engine,
         }));
     }
     for line in describe_skipped(&skipped) {
@@ -235,7 +240,7 @@ fn write_examples(dir: &Path, out: &mut Out) -> Result<()> {
     }
     examples::write_rules(dir)?;
     if out.is_json() {
-        return out.object(&serde_json::json!({ "folder": dir.to_string_lossy() }));
+        return out.value(&serde_json::json!({ "folder": dir.to_string_lossy() }));
     }
     out.line(format!(
         "wrote the examples to {}, one directory per ruleset; its README.md describes them",
@@ -281,22 +286,43 @@ fn describe_skipped(skipped: &[SkippedSource]) -> Vec<String> {
 }
 
 async fn push(args: Push, ctx: &mut Context) -> Result<()> {
-    let Push { path, options, name, corpora, priority, selective_first, selective_timeout } = args;
+    let Push { path, mut options, name, corpora, priority, selective_first, selective_timeout } = args;
     let name = match name {
         Some(name) => name,
         None => default_name(&path)?,
     };
-    let Compiled { artifact, program, skipped, unused, .. } = compile::compile(&path, &options, ctx.out.is_json())?;
+    let allow_engine_change = options.engine.is_some();
+    let lookup = match options.engine {
+        Some(engine) => Ok(Some(engine)),
+        None => current_engine(&ctx.cluster, &name).await,
+    };
+    options.engine = lookup.as_ref().ok().copied().flatten();
+    let Compiled { artifact, program, skipped, unused, .. } = compile::compile(&path, &options, ctx.out.is_json())
+        .inspect_err(|error| {
+            if lookup.is_err() && error.is::<AlreadyReported>() && !ctx.out.is_json() {
+                notify("note: failed to get the ruleset's engine from the cluster, so libyara checked the rules");
+            }
+        })?;
+    // Checked only now, so that errors in the rules are reported even if the cluster is unreachable.
+    lookup?;
     warn_unused(&unused);
     let rulesets = ctx.cluster.rulesets().await?;
     let before = rulesets.iter().find(|ruleset| names::has_name(ruleset.key.as_ref(), name.as_str()));
+    let engine_before = before.map(|before| protocol::engine(&before.engine)).transpose()?;
     let pushed = if selective_first {
         let (cluster, units) = (&ctx.cluster, &program.units);
-        let push =
-            selective::TwoStepPush { cluster, name: &name, artifact: &artifact, units, corpora: &corpora, priority };
+        let push = selective::TwoStepPush {
+            cluster,
+            name: &name,
+            artifact: &artifact,
+            units,
+            corpora: &corpora,
+            priority,
+            allow_engine_change,
+        };
         Box::pin(push.run(before.is_some(), selective_timeout)).await?
     } else {
-        put(&ctx.cluster, &name, &artifact, &corpora, priority).await?
+        put(&ctx.cluster, &name, &artifact, &corpora, priority, allow_engine_change).await?
     };
     weak::warn(&program.units, &path, &format!("dragnet rules explain {name}"), ctx.out.is_json())?;
     let missing = missing_corpora(&ctx.cluster, &corpora).await?;
@@ -306,7 +332,7 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
     let version = pushed.version.clone().unwrap_or_default();
     let digest = version.digest().context("the leader sent an invalid response")?;
     if ctx.out.is_json() {
-        return ctx.out.object(&serde_json::json!({
+        return ctx.out.value(&serde_json::json!({
             "name": name,
             "id": pushed.id,
             "version": version.number,
@@ -318,6 +344,8 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
             "state_before": before.map(|before| state_name(before.state())),
             "left_out": skipped,
             "unused_definitions": unused,
+            "engine": artifact.engine,
+            "engine_before": engine_before,
         }));
     }
     let version_ref = format!("version {} ({})", version.number, digest.short());
@@ -325,6 +353,9 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
     corpora.sort();
     corpora.dedup();
     for line in describe_changes(&name, &version_ref, before, &pushed, &corpora, priority) {
+        ctx.out.line(line)?;
+    }
+    if let Some(line) = describe_engine_change(engine_before, artifact.engine) {
         ctx.out.line(line)?;
     }
     for line in describe_skipped(&skipped) {
@@ -335,6 +366,19 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
         ctx.out.line(format!("hunting; to watch: dragnet hunt watch {name}"))?;
     }
     Ok(())
+}
+
+/// Returns the engine of a ruleset's latest version, or `None` if there is no such ruleset.
+pub(super) async fn current_engine(cluster: &Cluster, name: &Name) -> Result<Option<Engine>> {
+    let rulesets = cluster.rulesets().await?;
+    let ruleset = rulesets.iter().find(|ruleset| names::has_name(ruleset.key.as_ref(), name.as_str()));
+    Ok(ruleset.map(|ruleset| protocol::engine(&ruleset.engine)).transpose()?)
+}
+
+/// Describes a change of a ruleset's engine. Returns `None` if the ruleset is new or keeps its engine.
+pub(super) fn describe_engine_change(before: Option<Engine>, engine: Engine) -> Option<String> {
+    let before = before.filter(|before| *before != engine)?;
+    Some(format!("the engine changes from {before} to {engine}, which rescans all files with all rules"))
 }
 
 /// Describes what a push changed: sources, corpora, priority and state.
@@ -380,19 +424,22 @@ fn format_corpora(corpora: &[String]) -> String {
     if corpora.is_empty() { "all corpora".to_owned() } else { corpora.join(", ") }
 }
 
-/// Pushes a compiled ruleset to the cluster.
+/// Pushes a compiled ruleset to the cluster. Unless `allow_engine_change` is set, the leader refuses to replace a
+/// YARA-X version with a libyara one.
 pub async fn put(
     cluster: &Cluster,
     name: &Name,
     artifact: &RulesetArtifact,
     corpora: &[Name],
     priority: Priority,
+    allow_engine_change: bool,
 ) -> Result<v1::PutRulesetResponse> {
     let request = v1::PutRulesetRequest {
         key: Some(cluster.key(name)),
         artifact: authoring::push::encode(artifact),
         corpora: corpora.iter().map(ToString::to_string).collect(),
         priority: v1::RulesetPriority::from(priority).into(),
+        allow_engine_change,
     };
     Ok(cluster.put_ruleset(request).await?)
 }
@@ -427,9 +474,8 @@ async fn list(ctx: &mut Context) -> Result<()> {
     }
     let (left, right) = (Align::Left, Align::Right);
     let columns = [("name", left), ("version", right), ("digest", left), ("units", right), ("sources", right)];
-    let mut table = Table::new(
-        &[&columns[..], &[("state", left), ("priority", left), ("pushed", left), ("hunts in", left)]].concat(),
-    );
+    let more = [("state", left), ("priority", left), ("pushed", left), ("engine", left), ("hunts in", left)];
+    let mut table = Table::new(&[columns, more].concat());
     for ruleset in &rulesets {
         let row = row(ruleset)?;
         let Some(current) = row.versions.last() else { continue };
@@ -442,6 +488,7 @@ async fn list(ctx: &mut Context) -> Result<()> {
             row.state.to_owned(),
             row.priority.to_owned(),
             utc(current.pushed_at_ms),
+            row.engine.to_string(),
             format_corpora(row.corpora),
         ]);
     }
@@ -473,6 +520,7 @@ fn version_table(versions: &[VersionRow]) -> Table {
         ("reused", right),
         ("sources", right),
         ("digest", Align::Left),
+        ("engine", Align::Left),
     ];
     if versions.iter().any(|version| version.feed.is_some()) {
         columns.extend([("revision", Align::Left), ("feed", Align::Left)]);
@@ -486,6 +534,7 @@ fn version_table(versions: &[VersionRow]) -> Table {
             count(version.units_carried.into()),
             bytes(version.source_bytes),
             version.digest.to_string(),
+            version.engine.to_string(),
             version.feed.as_ref().map_or_else(|| "-".to_owned(), |feed| short_revision(&feed.revision)),
             version.feed.as_ref().map_or_else(|| "-".to_owned(), |feed| one_line(&feed.source)),
         ];
@@ -498,7 +547,7 @@ async fn set_state(name: &Name, state: v1::RulesetState, ctx: &mut Context) -> R
     ctx.cluster.set_ruleset_state(name, state).await?;
     let state = state_name(state);
     if ctx.out.is_json() {
-        return ctx.out.object(&serde_json::json!({ "name": name, "state": state }));
+        return ctx.out.value(&serde_json::json!({ "name": name, "state": state }));
     }
     ctx.out.line(format!("{name} is now {state}"))
 }
@@ -513,6 +562,7 @@ fn row(ruleset: &v1::Ruleset) -> Result<Row<'_>> {
         state: state_name(ruleset.state()),
         corpora: &ruleset.corpora,
         priority: priority_name(ruleset.priority()),
+        engine: protocol::engine(&ruleset.engine)?,
         versions: versions?,
     })
 }
@@ -526,6 +576,7 @@ fn version_row(version: &v1::RulesetVersion) -> Result<VersionRow> {
         units_new: version.units_new,
         units_carried: version.units_carried,
         source_bytes: version.source_bytes,
+        engine: protocol::engine(&version.engine)?,
         feed: version.feed.clone().map(|v1::FeedRevision { source, revision }| FeedRevision { source, revision }),
     })
 }

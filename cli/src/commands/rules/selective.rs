@@ -31,17 +31,18 @@ pub(super) struct TwoStepPush<'a> {
     pub(super) units: &'a Units,
     pub(super) corpora: &'a [Name],
     pub(super) priority: Priority,
+    pub(super) allow_engine_change: bool,
 }
 
 impl TwoStepPush<'_> {
     /// Pushes the ruleset without its slow new rules, waits up to `time_limit` for the hunts to catch up, and then
     /// pushes all rules.
     pub(super) async fn run(&self, exists: bool, time_limit: Duration) -> Result<v1::PutRulesetResponse> {
-        let Self { cluster, name, artifact, corpora, priority, .. } = *self;
+        let Self { cluster, name, artifact, corpora, priority, allow_engine_change, .. } = *self;
         let Some(first) = self.first_version(exists).await? else {
-            return put(cluster, name, artifact, corpora, priority).await;
+            return put(cluster, name, artifact, corpora, priority, allow_engine_change).await;
         };
-        let pushed = put(cluster, name, &first.artifact, corpora, priority).await?;
+        let pushed = put(cluster, name, &first.artifact, corpora, priority, allow_engine_change).await?;
         let version = pushed.version.unwrap_or_default().number;
         let deferred: Vec<_> = first.deferred.iter().map(String::as_str).collect();
         let (count, names) = (plural(deferred.len() as u64, "rule"), weak::list(&deferred));
@@ -58,6 +59,7 @@ impl TwoStepPush<'_> {
             corpora: corpora.iter().map(ToString::to_string).collect(),
             priority: v1::RulesetPriority::from(priority).into(),
             base_version: version,
+            allow_engine_change,
         };
         cluster.save_ruleset(request).await.context("the deferred rules were not pushed")
     }

@@ -21,7 +21,7 @@ use anyhow::{Context as _, Result};
 use findings::{Finding, Match};
 use local_scan::{FileReport, Outcome, Queue, ScanFailure, ScanPlan};
 use scanner::wire::{HashPolicy, Hit, PatternMatch, RuleFailure, Settings, metadata_as_json};
-use types::{ArchiveReport, Digest, Name, Skipped};
+use types::{ArchiveReport, Digest, Engine, Name, Skipped};
 
 use self::{
     archives::ArchiveArgs,
@@ -38,7 +38,7 @@ use super::{
 use crate::{
     examples,
     render::{Out, export::Format, shell_quote},
-    report::notify,
+    report::{UsageError, notify},
     signals::Interrupt,
 };
 
@@ -65,6 +65,7 @@ Examples:
   dragnet scan ~/Downloads
   dragnet scan --rules my-rules/ /usr/bin
   dragnet scan --rules my-rules/ s3://samples/incoming
+  dragnet scan --rules livehunt/ --engine yara-x /srv
   dragnet scan --rules php.yar --matches /var/www upload.zip
   dragnet scan --rules downloaded/ --skip-invalid --define environment=production /srv
   dragnet scan --rules my-rules/ /usr/bin --json | jq -r '.path // empty'
@@ -89,7 +90,7 @@ pub struct Args {
     #[command(flatten)]
     fail_on: FailOn,
     /// Scan on a cluster worker, with the cluster's active rulesets
-    #[arg(long, conflicts_with_all = ["rules", "definitions", "skip_invalid", "follow_links", "no_cache", "threads", "timeout"])]
+    #[arg(long, conflicts_with_all = ["rules", "engine", "definitions", "skip_invalid", "follow_links", "no_cache", "threads", "timeout"])]
     pub(crate) on_cluster: bool,
     /// Use only this ruleset of the cluster. May be repeated
     #[arg(long = "ruleset", value_name = "NAME", requires = "on_cluster")]
@@ -123,7 +124,11 @@ pub async fn run(mut args: Args, ctx: &mut Context) -> Result<()> {
 
 fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
     let Args { rules, options, targets, selection, threads, timeout, no_prefilter, .. } = args;
-    let rules = rules.as_deref();
+    let (rules, engine) = (rules.as_deref(), options.engine.unwrap_or_default());
+    if rules.is_none() && engine != Engine::Libyara {
+        let text = format!("the example rules need libyara; to scan with {engine}, pass --rules PATH");
+        return Err(UsageError(text).into());
+    }
     let (mut listed, mut urls) = (Vec::new(), Vec::new());
     for target in targets {
         if let Some(url) = ObjectUrl::parse(target) {
@@ -211,7 +216,7 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
                 };
                 let unit = |hit: &Hit| program.owners.get(&hit.namespace, &hit.rule);
                 let rows = hits.into_iter().filter_map(|hit| Some((unit(&hit)?, hit)));
-                let rows: Vec<_> = rows.map(|(unit, hit)| finding(&name, &file, unit, hit)).collect();
+                let rows: Vec<_> = rows.map(|(unit, hit)| finding(&name, engine, &file, unit, hit)).collect();
                 match archive.as_ref().and_then(ArchiveReport::exception) {
                     Some(exception) if rows.is_empty() => reporter.receipt.count(exception.into()),
                     exception => {
@@ -247,7 +252,7 @@ struct ScannedFile<'a> {
     sha256: Digest,
 }
 
-fn finding(ruleset: &str, file: &ScannedFile<'_>, unit: Digest, hit: Hit) -> Finding {
+fn finding(ruleset: &str, engine: Engine, file: &ScannedFile<'_>, unit: Digest, hit: Hit) -> Finding {
     let Hit { part: _, namespace, rule, tags, metadata, matches, truncated, member } = hit;
     let found =
         |PatternMatch { pattern, offset, length, data, xor_key }| Match { pattern, offset, length, data, xor_key };
@@ -269,8 +274,8 @@ fn finding(ruleset: &str, file: &ScannedFile<'_>, unit: Digest, hit: Hit) -> Fin
         tags,
         metadata: metadata_as_json(&metadata),
         unit,
-        engine: engine::ENGINE_NAME.to_owned(),
-        engine_version: engine::engine_version().to_owned(),
+        engine: engine.name().to_owned(),
+        engine_version: engine::version_of(engine).to_owned(),
         matches: matches.into_iter().map(found).collect(),
         matches_truncated: truncated,
         found_in: 0,

@@ -209,7 +209,7 @@ impl<'a> Reporter<'a> {
             return self.finish_export(export);
         }
         if self.out.is_json() {
-            return self.out.object(&serde_json::json!({ "receipt": self.receipt }));
+            return self.out.value(&serde_json::json!({ "receipt": self.receipt }));
         }
         let so_far = if interrupted { ", before it was interrupted" } else { "" };
         if findings > 0 {

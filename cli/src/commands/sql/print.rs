@@ -72,7 +72,7 @@ pub(super) fn tables(tables: &[v1::Table], out: &mut Out) -> Result<()> {
     if out.is_json() {
         return tables.iter().try_for_each(|v1::Table { name, about, columns }| {
             let columns: Vec<_> = columns.iter().map(|column| &column.name).collect();
-            out.object(&serde_json::json!({ "table": name, "about": about, "columns": columns }))
+            out.value(&serde_json::json!({ "table": name, "about": about, "columns": columns }))
         });
     }
     for v1::Table { name, about, columns } in tables {
@@ -92,7 +92,7 @@ pub(super) fn schema(tables: &[v1::Table], name: Option<&str>, out: &mut Out) ->
     for table in selected {
         let sql = create_table(table);
         if out.is_json() {
-            out.object(&serde_json::json!({ "table": table.name, "sql": sql }))?;
+            out.value(&serde_json::json!({ "table": table.name, "sql": sql }))?;
         } else {
             out.line(sql)?;
         }

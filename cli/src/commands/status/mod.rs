@@ -136,8 +136,8 @@ pub(super) async fn run(ctx: &mut Context) -> Result<()> {
         if !destinations.is_empty() {
             cluster["destinations"] = destinations.iter().map(alerts::view::to_json).collect();
         }
-        ctx.out.object(&cluster)?;
-        rows.iter().try_for_each(|row| ctx.out.object(&serde_json::json!({ "member": row })))?;
+        ctx.out.value(&cluster)?;
+        rows.iter().try_for_each(|row| ctx.out.value(&serde_json::json!({ "member": row })))?;
     } else {
         show(&summary, &destinations, &rows, &mut ctx.out)?;
     }

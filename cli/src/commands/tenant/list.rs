@@ -14,10 +14,10 @@ pub(super) async fn run(ctx: &mut Context) -> Result<()> {
     let v1::ListTenantsResponse { cells, tenants } = fetch_tenants(ctx, String::new()).await?;
     if ctx.out.is_json() {
         for v1::SiteCell { name, kind, error } in &cells {
-            ctx.out.object(&json!({ "cell": { "name": name, "kind": kind, "error": row::non_empty(error) } }))?;
+            ctx.out.value(&json!({ "cell": { "name": name, "kind": kind, "error": row::non_empty(error) } }))?;
         }
         return tenants.iter().try_for_each(|placed| {
-            ctx.out.object(&json!({ "tenant": {
+            ctx.out.value(&json!({ "tenant": {
                 "name": placed.tenant, "cell": placed.cell, "epoch": placed.epoch,
                 "pinned_to": row::non_empty(&placed.pinned_to), "files": placed.files, "lost": placed.lost,
                 "move": placed.r#move.as_ref().map(row::json),

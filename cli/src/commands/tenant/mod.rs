@@ -112,7 +112,7 @@ async fn pin(tenant: &Tenant, cell: Option<&Name>, ctx: &mut Context) -> Result<
     let response = call(ctx, request, async |mut client, request| client.pin_tenant(request).await).await;
     response.with_context(|| format!("failed to change the pin of tenant {tenant}"))?;
     if ctx.out.is_json() {
-        return ctx.out.object(&json!({ "tenant": tenant, "pinned_to": cell }));
+        return ctx.out.value(&json!({ "tenant": tenant, "pinned_to": cell }));
     }
     let Some(cell) = cell else { return ctx.out.line(format!("tenant {tenant} is not pinned")) };
     ctx.out.line(format!("tenant {tenant} is pinned to cell {cell}"))?;
@@ -127,7 +127,7 @@ async fn reset(tenant: &Tenant, ctx: &mut Context) -> Result<()> {
     let response = call(ctx, request, async |mut client, request| client.reset_tenant(request).await).await;
     let cell = response.with_context(|| format!("failed to reset tenant {tenant}"))?.cell;
     if ctx.out.is_json() {
-        return ctx.out.object(&json!({ "tenant": tenant, "cell": cell }));
+        return ctx.out.value(&json!({ "tenant": tenant, "cell": cell }));
     }
     ctx.out.line(format!("tenant {tenant} is now empty on cell {cell}; add its corpora and rules again"))
 }

@@ -147,7 +147,7 @@ fn is_finished_or_held(state: &v1::TenantMove) -> bool {
 fn print_outcome(state: &v1::TenantMove, wants_abort: bool, out: &mut Out) -> Result<()> {
     let v1::TenantMove { tenant, from, to, error, .. } = state;
     if out.is_json() {
-        out.object(&row::json(state))?;
+        out.value(&row::json(state))?;
     }
     let summary = match state.stage() {
         MoveStage::Completed if wants_abort => {
@@ -204,7 +204,7 @@ impl MoveProgress {
         } else if is_repeated {
             return Ok(());
         } else if out.is_json() {
-            out.object(&row::json(state))?;
+            out.value(&row::json(state))?;
         } else {
             out.line(format!("{label}: {}", row::text(state)))?;
         }

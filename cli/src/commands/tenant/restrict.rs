@@ -23,7 +23,7 @@ pub(super) async fn run(tenant: &Tenant, prefixes: Option<&[PathBuf]>, ctx: &mut
     });
     response.await.with_context(|| format!("failed to set the allowed prefixes of tenant {tenant}"))?;
     if ctx.out.is_json() {
-        return ctx.out.object(&json!({ "tenant": tenant, "allowed_prefixes": urls }));
+        return ctx.out.value(&json!({ "tenant": tenant, "allowed_prefixes": urls }));
     }
     match urls {
         Some(urls) => ctx.out.line(format!("tenant {tenant} may have corpora only in {}", urls.join(", "))),

@@ -125,7 +125,15 @@ impl Cluster {
     pub(crate) fn push(&self, source: &str) {
         let (digest, corpora, priority) = (Digest::of(source.as_bytes()), CorpusSelection::All, Priority::default());
         let (key, units) = (ruleset_key(), vec![digest]);
-        self.member.apply(Command::PutRuleset { key, digest, units, corpora, source_bytes: 1, priority });
+        self.member.apply(Command::PutRuleset {
+            key,
+            digest,
+            units,
+            corpora,
+            source_bytes: 1,
+            priority,
+            engine: types::Engine::Libyara,
+        });
     }
 
     /// Appends segments, whose files are named by their ordinals.

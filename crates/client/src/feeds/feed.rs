@@ -4,7 +4,7 @@ use std::{fmt, time::Duration};
 
 use protocol::{ConvertError, v1};
 use serde::Serialize;
-use types::{FeedSource, Name, RulesetKey, Tenant, Timestamp};
+use types::{Engine, FeedSource, Name, RulesetKey, Tenant, Timestamp};
 
 use crate::outbound::Approval;
 
@@ -28,6 +28,8 @@ pub struct FeedSettings {
     pub skip_invalid: bool,
     /// External variables, each as `NAME=VALUE`.
     pub definitions: Vec<String>,
+    /// The engine that runs the rules.
+    pub engine: Engine,
 }
 
 /// A feed as the leader reports it.
@@ -106,6 +108,7 @@ impl FeedSettings {
             max_loss_percent: None,
             skip_invalid: false,
             definitions: Vec::new(),
+            engine: Engine::default(),
         }
     }
 }
@@ -136,6 +139,7 @@ impl From<FeedSettings> for v1::FeedSettings {
             max_loss_percent: settings.max_loss_percent,
             skip_invalid: settings.skip_invalid,
             definitions: settings.definitions,
+            engine: settings.engine.to_string(),
         }
     }
 }
@@ -153,6 +157,7 @@ impl TryFrom<v1::FeedSettings> for FeedSettings {
             max_loss_percent: wire.max_loss_percent,
             skip_invalid: wire.skip_invalid,
             definitions: wire.definitions,
+            engine: protocol::engine(&wire.engine)?,
         })
     }
 }

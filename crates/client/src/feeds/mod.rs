@@ -9,7 +9,7 @@ use protocol::{
     v1::{self, feeds_client::FeedsClient},
 };
 use serde::Serialize;
-use types::Name;
+use types::{Engine, Name};
 
 pub use feed::{AppliedRevision, BlockedRevision, Feed, FeedSettings, FeedState, FeedStatus};
 pub use protocol::v1::Secret;
@@ -77,7 +77,14 @@ impl PutFeed {
 
 impl Cluster {
     /// Creates a ruleset's feed, or replaces the feed's settings. The ruleset need not exist yet.
+    ///
+    /// Fails with [`Error::Unsupported`] if the leader's release would ignore the feed's engine.
     pub async fn put_feed(&self, ruleset: &Name, put: PutFeed) -> Result<SavedFeed> {
+        let engine = put.settings.engine;
+        let unsupported = || Error::Unsupported { operation: format!("use {engine} for the feed of {ruleset}") };
+        if !Box::pin(self.has_feed_engine(engine)).await? {
+            return Err(unsupported());
+        }
         let request = v1::PutFeedRequest {
             key: Some(self.key(ruleset)),
             settings: Some(put.settings.into()),
@@ -94,7 +101,24 @@ impl Cluster {
         let call = async |channel: Channel, request| FeedsClient::new(channel).put_feed(request).await;
         let v1::PutFeedResponse { feed, created, changed } =
             Box::pin(self.call_new_service(&format!("save the feed of {ruleset}"), request, call)).await?;
-        Ok(SavedFeed { feed: required(feed)?, created, changed })
+        let feed = required(feed)?;
+        // The leader may have changed since the check.
+        if feed.settings.engine != engine {
+            return Err(unsupported());
+        }
+        Ok(SavedFeed { feed, created, changed })
+    }
+
+    async fn has_feed_engine(&self, engine: Engine) -> Result<bool> {
+        Ok(engine.is_default() || self.list_feeds().await?.engines.iter().any(|name| name == engine.name()))
+    }
+
+    async fn list_feeds(&self) -> Result<v1::ListFeedsResponse> {
+        let request = v1::ListFeedsRequest { tenant: self.tenant().to_string() };
+        let call = async |channel: Channel, request| {
+            FeedsClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).list_feeds(request).await
+        };
+        self.call_new_service("list feeds", request, call).await
     }
 
     /// Deletes a feed. Its ruleset keeps running. Returns `false` if the feed did not exist.
@@ -106,11 +130,7 @@ impl Cluster {
 
     /// Lists the tenant's feeds, sorted by ruleset. Returns an empty list if the cluster's release predates feeds.
     pub async fn feeds(&self) -> Result<Vec<Feed>> {
-        let request = v1::ListFeedsRequest { tenant: self.tenant().to_string() };
-        let call = async |channel: Channel, request| {
-            FeedsClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).list_feeds(request).await
-        };
-        match self.call_new_service("list feeds", request, call).await {
+        match self.list_feeds().await {
             Err(error) if error.kind() == ErrorKind::Unsupported => Ok(Vec::new()),
             response => response?.feeds.into_iter().map(|wire| Ok(wire.try_into()?)).collect(),
         }

@@ -106,11 +106,11 @@ impl Build {
             }
             let parent = repository.announcement().await?.target();
             let record = json!({
-                "builder": self.builder,
                 "at_ms": self.now,
+                "build": id.as_str(),
+                "builder": self.builder,
                 "content_digest": digest,
                 "input": input,
-                "build": id.as_str(),
             });
             let sequence = repository.reserve_sequence(&record.to_string()).await?;
             let plan = FinishPlan { sequence, parent, now: self.now, builder: self.builder.clone() };

@@ -41,8 +41,8 @@ pub(super) async fn publish(
     let WrittenShards { shards, rows, source_bytes_read, .. } = written;
     let content_digest: ContentDigest = shards.iter().map(|shard| shard.content_digest).sum();
     let record = json!({
-        "builder": build.builder,
         "at_ms": build.now,
+        "builder": build.builder,
         "content_digest": content_digest,
         "input": build.input_digest(),
     });

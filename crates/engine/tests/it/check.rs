@@ -1,5 +1,6 @@
-use engine::check;
+use engine::{check, check_each};
 use rules::{LoadedSource, Problem, Severity, render};
+use types::Engine;
 
 use crate::source;
 
@@ -231,4 +232,82 @@ fn sources_in_one_namespace_are_checked_together() {
     let rule = "rule same { condition: true }";
     assert!(check(&loaded(&[("n", rule), ("n", rule)])).is_err());
     assert!(check(&loaded(&[("n", rule), ("m", rule)])).is_ok());
+}
+
+fn yara_x_problems(text: &str) -> Vec<Problem> {
+    check_each(Engine::YaraX, &loaded(&[("n", text)]), &[]).remove(0)
+}
+
+fn places(problems: &[Problem]) -> Vec<(usize, usize, usize, String)> {
+    problems.iter().map(|it| at(it.line, it.column, it.length, &it.message)).collect()
+}
+
+#[test]
+fn yara_x_accepts_its_own_syntax_with_variables_and_definitions() {
+    let uses = "import \"lnk\" rule r { condition: with n = file_size : ( n > limit ) or lnk.is_lnk or md5 == \"\" }";
+    let shadows = "rule md5 { condition: filesize > 1_000 } rule r { condition: md5 } // no newline";
+    let found = check_each(Engine::YaraX, &loaded(&[("a", uses), ("b", shadows)]), &["limit=3".parse().unwrap()]);
+    assert!(found.iter().all(Vec::is_empty), "{found:#?}");
+}
+
+#[test]
+fn yara_x_rejects_rules_that_fail_with_the_values_of_their_variables() {
+    let text = "import \"math\" rule valid { condition: strict and math.to_number(strict == 1) == filesize }\n\
+                rule argument { condition: math.to_number(strict) == filesize }\n\
+                rule range { condition: for any i in (5..limit) : (i == filesize) }";
+    let definitions = ["strict=true".parse().unwrap(), "limit=3".parse().unwrap()];
+    let found = check_each(Engine::YaraX, &loaded(&[("n", text)]), &definitions).remove(0);
+    let errors = found.iter().filter(|problem| problem.severity == Severity::Error);
+    assert_eq!(errors.map(|error| error.line).collect::<Vec<_>>(), [2, 3], "{found:#?}");
+}
+
+#[test]
+fn yara_x_reports_each_error_once_with_its_span() {
+    let found = yara_x_problems(
+        "rule a { condition: /* \u{e9} */ nope }\nrule b { condition: a }\nrule c { condition: pe.is_pe }\n\
+         rule d { strings: $a = /ab(c/ condition: $a }",
+    );
+    let expected = [
+        at(1, 29, 4, "undefined identifier \"nope\""),
+        at(3, 21, 2, "undefined identifier \"pe\""),
+        at(4, 27, 1, "invalid regular expression: unclosed group"),
+    ];
+    assert_eq!(places(&found), expected);
+    assert!(found[1].hint.as_ref().unwrap().contains("import \"pe\""));
+}
+
+#[test]
+fn yara_x_reports_warnings_with_their_codes() {
+    let found = yara_x_problems(
+        "rule a { strings: $a = { 00 00 } condition: $a }\n\
+         rule b { strings: $a = \"abcd\" $b = { 45 46 47 48 } condition:\nall of them at 0 }",
+    );
+    let expected = [
+        at(1, 24, 9, "slow pattern [slow_pattern]"),
+        at(3, 1, 3, "potentially unsatisfiable expression [unsatisfiable_expr]"),
+    ];
+    assert_eq!(places(&found), expected);
+    assert!(found.iter().all(|problem| problem.severity == Severity::Warning));
+    assert!(found[1].hint.as_ref().unwrap().starts_with("`at 0`: "), "{found:#?}");
+}
+
+#[test]
+fn yara_x_rejects_incomplete_sources_and_conflicts_in_a_namespace() {
+    let whole = "rule whole { condition: filesize > 0 }";
+    for end in ["private", "rule x {", "/* open"] {
+        let found = yara_x_problems(&format!("{whole} {end}"));
+        assert!(found[0].message.starts_with("syntax error") && found[0].line == 1, "{end}: {found:#?}");
+    }
+    let found = check_each(Engine::YaraX, &loaded(&[("n", whole), ("n", whole)]), &[]).concat();
+    assert!(found[0].message.contains("duplicate rule"), "{found:#?}");
+}
+
+#[test]
+fn yara_x_rejects_deep_nesting_without_a_stack_overflow() {
+    for (open, close, depth) in [("(", ")", 20_000), ("not ", "", 2000), ("-", "", 2000), ("1 | ", "", 2000)] {
+        let text = format!("rule r {{ condition: {}filesize{} }}", open.repeat(depth), close.repeat(depth));
+        let found = yara_x_problems(&text);
+        let is_rejected = found.iter().any(|it| it.severity == Severity::Error && it.message.contains("nest"));
+        assert!(is_rejected, "{open}: {found:#?}");
+    }
 }

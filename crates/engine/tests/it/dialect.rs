@@ -1,9 +1,14 @@
-//! Tests the errors for rules that are written for YARA-X.
+//! Tests the errors and warnings about differences between libyara and YARA-X.
 
-use engine::check;
+use engine::{check, check_each, describe_warnings, messages, skip_invalid};
 use rules::{LoadedSource, Problem, Severity};
+use types::Engine;
 
 use crate::source;
+
+fn problems(engine: Engine, text: &str) -> Vec<Problem> {
+    check_each(engine, &[LoadedSource::from_source(&source("n", text))], &[]).remove(0)
+}
 
 fn errors(text: &str) -> Vec<Problem> {
     let problems = check(&[LoadedSource::from_source(&source("n", text))]).unwrap_err();
@@ -32,8 +37,53 @@ fn a_feature_of_yara_x_gets_one_error_that_names_it() {
     ] {
         let found = errors(&format!("import \"{module}\"\nrule r {{\n{body}\n}}\nrule good {{ condition: true }}"));
         let messages: Vec<_> = found.iter().map(|problem| problem.message.as_str()).collect();
-        assert_eq!(messages, [format!("{what} is only available in YARA-X; Dragnet's engine is libyara")], "{body}");
+        let expected = format!("{what} is only available in YARA-X; this ruleset's engine is libyara");
+        assert_eq!(messages, [expected], "{body}");
+        assert!(found[0].hint.as_ref().unwrap().contains("--engine yara-x (engine: yara-x in a YaraRuleset)"));
     }
+}
+
+#[test]
+fn an_omitted_module_gets_one_error_with_the_reason() {
+    for (engine, module, reason) in [
+        (Engine::Libyara, "vt", "VirusTotal"),
+        (Engine::YaraX, "vt", "VirusTotal"),
+        (Engine::YaraX, "magic", "libmagic"),
+        (Engine::YaraX, "vba", "experimental"),
+    ] {
+        let found = problems(engine, &format!("import \"{module}\"\nrule r {{ condition: {module}.field }}"));
+        let [problem] = &found[..] else { panic!("expected one problem, got {found:#?}") };
+        assert!(problem.severity == Severity::Error && problem.message.contains(reason), "{problem:?}");
+        let hint = problem.hint.as_ref().unwrap();
+        assert!(hint.contains("--skip-invalid") && !hint.contains("--engine yara-x"), "{hint}");
+    }
+}
+
+#[test]
+fn yara_x_suggests_libyara_only_for_rules_that_it_accepts() {
+    let hint = |condition: &str| {
+        problems(Engine::YaraX, &format!("rule r {{ condition: {condition} }}")).remove(0).hint.unwrap()
+    };
+    let entry_point = hint("entrypoint == 0");
+    assert!(entry_point.contains("pe.entry_point") && entry_point.contains("--engine libyara"), "{entry_point}");
+    assert!(!hint("nope").contains("libyara"));
+}
+
+#[test]
+fn ambiguous_patterns_get_a_warning_on_every_path() {
+    let text = "rule r { strings: $a = /abcd[[:digit:]]efg/ condition: $a }";
+    let expected = rules::ambiguous_patterns(text).remove(0).message;
+    let has_warning =
+        |found: &[Problem]| found.iter().any(|it| it.severity == Severity::Warning && it.message == expected);
+    let loaded = [text.to_owned(), format!("{text}\nrule bad {{ condition: nope }}")]
+        .map(|text| LoadedSource::from_source(&source("n", &text)));
+    for engine in Engine::ALL {
+        assert!(has_warning(&problems(engine, text)), "{engine}");
+        assert!(skip_invalid(engine, &loaded, &[]).iter().all(|skipped| has_warning(&skipped.warnings)), "{engine}");
+    }
+    assert!(has_warning(&describe_warnings(&loaded[0], &[], rules::ambiguous_patterns(text))));
+    // `dragnet yara` prints only libyara's own messages.
+    assert!(messages(text, &[], false).unwrap().iter().all(|message| message.text != expected));
 }
 
 #[test]

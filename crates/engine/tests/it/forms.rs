@@ -8,7 +8,7 @@ use testkit::Rng;
 
 use crate::{TIMEOUT, index::IndexCheck, loaded, source};
 
-const PLAIN: &str = r#"
+pub(crate) const PLAIN: &str = r#"
 import "pe"
 private rule hidden { strings: $a = "alphabet" condition: $a }
 rule names_hidden { strings: $b = "betatest" condition: hidden and $b }
@@ -61,7 +61,7 @@ rule always { condition: true }
 rule never { condition: false }
 "#;
 
-const WITH_GLOBALS: &str = r#"
+pub(crate) const WITH_GLOBALS: &str = r#"
 rule before { strings: $a = "alphabet" condition: $a }
 global rule small { condition: filesize < 100 }
 global private rule has_word { strings: $a = "betatest" $b = "omega" nocase condition: any of them }
@@ -94,7 +94,7 @@ const WORDS: [&[u8]; 19] = [
     b"`mqi`cdu",
 ];
 
-fn file(rng: &mut Rng) -> Vec<u8> {
+pub(crate) fn file(rng: &mut Rng) -> Vec<u8> {
     let mut bytes: Vec<u8> = (0..rng.index(14)).flat_map(|_| WORDS[rng.index(WORDS.len())]).copied().collect();
     if rng.index(9) == 0 {
         bytes.extend(vec![0; rng.index(9000)]);

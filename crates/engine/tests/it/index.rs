@@ -1,4 +1,4 @@
-//! Checks that a content index never excludes a file that libyara matches. The prefilter's tests supply the rules and
+//! Checks that a content index never excludes a file that an engine matches. The prefilter's tests supply the rules and
 //! files.
 
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Integration tests that run rules through libyara: matching, validation and incremental rescans.
+//! Integration tests that run rules through the engines: matching, validation and incremental rescans.
 
 #![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
@@ -21,6 +21,8 @@ mod scan;
 mod size_classes;
 mod skip;
 mod variables;
+mod yara_x;
+mod yara_x_cases;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 

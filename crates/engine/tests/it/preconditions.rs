@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fmt::Write as _, io::Write as _, os::unix::fs::
 use engine::{FileVars, Hit, PrefilterMode};
 use rules::{program, split};
 use testkit::Rng;
-use types::{RulesetArtifact, RulesetSource};
+use types::{Engine, RulesetArtifact, RulesetSource};
 
 use crate::{TIMEOUT, index::IndexCheck, loaded, source};
 
@@ -319,7 +319,7 @@ fn condition(rng: &mut Rng, patterns: usize, earlier: usize, depth: usize) -> St
 }
 
 /// Generates a rule source and bytes that its patterns match.
-fn rules_of(rng: &mut Rng) -> (String, Vec<Vec<u8>>) {
+pub(crate) fn rules_of(rng: &mut Rng) -> (String, Vec<Vec<u8>>) {
     let mut written = "import \"pe\"\n".to_owned();
     let mut samples = Vec::new();
     for rule in 0..1 + rng.index(4) {
@@ -342,7 +342,7 @@ fn rules_of(rng: &mut Rng) -> (String, Vec<Vec<u8>>) {
 }
 
 /// Generates a file from intact, truncated or corrupted samples with filler between them.
-fn file(rng: &mut Rng, samples: &[Vec<u8>]) -> Vec<u8> {
+pub(crate) fn file(rng: &mut Rng, samples: &[Vec<u8>]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for _ in 0..rng.index(6) {
         let sample = &samples[rng.index(samples.len())];
@@ -563,7 +563,8 @@ fn slow_rule_does_not_affect_other_rules() {
 #[test]
 fn match_does_not_hide_a_failure_in_the_same_unit() {
     let text = "rule always { condition: true } rule count { strings: $a = \"a\" condition: #a > 2000000 }";
-    let program = loaded(&rules::Units::from_whole_sources(vec![source("n", text)]), PrefilterMode::Off);
+    let program =
+        loaded(&rules::Units::from_whole_sources(Engine::Libyara, vec![source("n", text)]), PrefilterMode::Off);
     let mut scanner = program.scanner();
     let found = scanner.scan_mem(&[b'a'; 1_000_100], &FileVars::new(b"file", 1_000_100), TIMEOUT).unwrap();
     assert_eq!(found.iter().map(|hit| &hit.rule[..]).collect::<Vec<_>>(), ["always"]);

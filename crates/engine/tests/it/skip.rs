@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use engine::{check, skip_invalid};
 use rules::{LoadedSource, MAX_SET_MEMBERS};
 use testkit::Rng;
-use types::SkippedSource;
+use types::{Engine, SkippedSource};
 
 use crate::{matching_rules, source};
 
 /// Returns the remaining text, which is checked to compile, and its records of skipped statements.
 fn skip(text: &str) -> (String, Vec<SkippedSource>) {
     let loaded = [LoadedSource::from_source(&source("n", text))];
-    let rest = loaded[0].without(&skip_invalid(&loaded, &[])[0].dropped, str::to_owned);
+    let rest = loaded[0].without(&skip_invalid(Engine::Libyara, &loaded, &[])[0].dropped, str::to_owned);
     assert!(check(std::slice::from_ref(&rest)).is_ok(), "{}", rest.text);
     let rest = rest.into_source();
     (rest.text.clone(), SkippedSource::from_sources(&[rest]))
@@ -105,6 +105,24 @@ fn failed_import_drops_the_rules_that_use_it() {
     let (_, skipped) = skip(text);
     assert_eq!(skipped.iter().filter(|part| part.rule.is_none() && !part.whole_file).count(), 3);
     assert!(skipped.iter().any(|part| part.rule.as_deref() == Some("link") && part.message.contains("YARA-X")));
+}
+
+#[test]
+fn yara_x_drops_invalid_rules_and_their_dependants() {
+    let text = "import \"vt\"
+rule first { condition: with size = filesize : ( size > 1 ) }
+rule open { condition: first
+rule user { condition: not open }
+rule old { condition: entrypoint == 0 }
+rule hunt { condition: vt.metadata.new_file }
+rule last { condition: first and filename == \"a\" }";
+    let loaded = [LoadedSource::from_source(&source("n", text))];
+    let dropped = skip_invalid(Engine::YaraX, &loaded, &[]).remove(0).dropped;
+    assert_eq!(rules::rule_names(&loaded[0].without(&dropped, str::to_owned).text), ["first", "last"]);
+    let places: Vec<_> = dropped.iter().map(|it| (it.rule.as_deref().unwrap_or_default(), it.problem.line)).collect();
+    assert_eq!(places, [("", 1), ("open", 3), ("user", 4), ("old", 5), ("hunt", 6)]);
+    assert_eq!((dropped[3].problem.column, dropped[3].problem.length), (23, 10));
+    assert!(dropped[4].problem.message.contains("VirusTotal"), "{dropped:#?}");
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::io::Write as _;
 
 use engine::{FileVars, Part, PrefilterMode, check, check_definitions, check_each, compile, summarize};
 use rules::{DefinedValue, Definition, LoadedSource};
+use types::Engine;
 
 use crate::{TIMEOUT, compiled, loaded, matching_rules, source};
 
@@ -12,7 +13,7 @@ fn definition(text: &str) -> Definition {
 }
 
 fn problems(text: &str, definitions: &[Definition]) -> Vec<String> {
-    let found = summarize(check_each(&[LoadedSource::from_source(&source("n", text))], definitions));
+    let found = summarize(check_each(Engine::Libyara, &[LoadedSource::from_source(&source("n", text))], definitions));
     found.unwrap_or_else(|problems| problems).into_iter().map(|problem| problem.message).collect()
 }
 
@@ -85,7 +86,7 @@ fn matches_in_yara(text: &str, definitions: &[Definition], bytes: &[u8]) -> Opti
 
 fn matches_with_constants(text: &str, definitions: &[Definition], bytes: &[u8]) -> Option<bool> {
     let mut sources = vec![source("n", text)];
-    if summarize(check_each(&[LoadedSource::from_source(&sources[0])], definitions)).is_err() {
+    if summarize(check_each(Engine::Libyara, &[LoadedSource::from_source(&sources[0])], definitions)).is_err() {
         return None;
     }
     rules::substitute_variables(&mut sources, definitions);

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use types::{Digest, Member};
 
 use super::uri;
-use crate::text::object;
+use crate::text::{object, sorted_json};
 
 /// Maximum number of artifacts. At about 300 bytes each, they take 30 MB.
 const MAX_ARTIFACTS: usize = 100_000;
@@ -45,7 +45,7 @@ impl Artifacts {
             ("length", content.map(|(size, _)| size).into()),
             ("hashes", content.map(|(_, sha256)| json!({"sha-256": sha256})).into()),
         ]);
-        let text = artifact.to_string();
+        let text = sorted_json(artifact);
         let key = Digest::of(text.as_bytes());
         if !self.indexes.contains_key(&key) && self.entries.len() < MAX_ARTIFACTS {
             self.indexes.insert(key, self.entries.len());

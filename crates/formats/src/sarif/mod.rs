@@ -16,7 +16,7 @@ use self::artifacts::Artifacts;
 use crate::{
     TriageState, data,
     event::{Event, rule_id},
-    text::{non_empty, non_empty_array, object, plural, printable},
+    text::{non_empty, non_empty_array, object, plural, printable, sorted_json},
 };
 
 const SCHEMA: &str = "https://docs.oasis-open.org/sarif/sarif/v2.1.0/errata01/os/schemas/sarif-schema-2.1.0.json";
@@ -78,7 +78,7 @@ impl Log {
             ("properties", data::except(event, &MAPPED).into()),
         ]);
         let separator = if std::mem::replace(&mut self.has_results, true) { "," } else { "" };
-        format!("{separator}\n{result}")
+        format!("{separator}\n{}", sorted_json(result))
     }
 
     /// Returns the primary location of a result, and the related locations of its matches.
@@ -121,7 +121,7 @@ impl Log {
             ("message", message(problem.message)),
             ("locations", locations.into()),
         ]);
-        self.notifications.push(notification.to_string());
+        self.notifications.push(sorted_json(notification));
         self.notification_kinds.insert(problem.kind.to_owned());
     }
 
@@ -138,7 +138,7 @@ impl Log {
             ("notifications", self.notification_kinds.iter().map(|kind| json!({"id": kind})).collect()),
         ]);
         let (artifacts, notifications) = (self.artifacts.into_json(), self.notifications.join(",\n"));
-        let properties = object([("receipt", receipt.into())]);
+        let (driver, properties) = (sorted_json(driver), sorted_json(object([("receipt", receipt.into())])));
         format!(
             "\n],\n\"tool\":{{\"driver\":{driver}}},\n\"artifacts\":{artifacts},\n\"invocations\":[{{\
              \"executionSuccessful\":{is_successful},\"toolExecutionNotifications\":[{notifications}]}}],\n\

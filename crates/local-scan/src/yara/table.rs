@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use rules::{Analyzer, RuleOutline, Units, YaraCliSources, outline, public_rule_names, rename_patterns};
-use types::RulesetSource;
+use types::{Engine, RulesetSource};
 
 use super::variables::Variables;
 
@@ -81,7 +81,11 @@ pub fn prepare(
 /// Converts `sources` into units for scanning. If `prefilter` is set, the sources are split by rule. Otherwise each
 /// source becomes one unit.
 pub fn program(analyzer: &Analyzer<'_>, sources: Vec<RulesetSource>, prefilter: bool) -> Arc<Units> {
-    Arc::new(if prefilter { analyzer.units(&analyzer.split(sources)) } else { Units::from_whole_sources(sources) })
+    Arc::new(if prefilter {
+        analyzer.units(&analyzer.split(sources))
+    } else {
+        Units::from_whole_sources(Engine::Libyara, sources)
+    })
 }
 
 /// Returns a rule's patterns by name.

@@ -14,9 +14,9 @@
 //! - `all` requires every member, and a percentage requires that share of them.
 //! - A computed quantifier implies nothing: undefined means `all`, 0 means `none`, and a negative one always holds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use types::FileTypeConstraint;
+use types::{Engine, FileTypeConstraint};
 use yara_x_parser::cst::SyntaxKind;
 
 use super::{
@@ -26,6 +26,7 @@ use super::{
     regex,
     tree::{Literal, Precondition, TextVariable},
     value::{self, Comparison, Operator, Test, Value},
+    yara_x,
 };
 use crate::{
     file_type::{self, propagates_undefined, split_at, strip_parentheses},
@@ -69,7 +70,7 @@ fn analyze_operand(operand: &[Word<'_>], scope: Scope<'_>) -> Precondition {
     match operand {
         [not, negated @ ..] if not.kind == SyntaxKind::NOT_KW => {
             let inner = strip_parentheses(negated).unwrap_or(negated);
-            value::test(inner).map_or(Precondition::Always, |test| Precondition::Test(Box::new(test.negated())))
+            scope.test(inner).map_or(Precondition::Always, |test| Precondition::Test(Box::new(test.negated())))
         }
         [one] if one.kind == SyntaxKind::FALSE_KW => Precondition::Never,
         [name] if name.kind == SyntaxKind::IDENT => {
@@ -80,7 +81,7 @@ fn analyze_operand(operand: &[Word<'_>], scope: Scope<'_>) -> Precondition {
             }
         }
         _ => {
-            if let Some(test) = value::test(operand) {
+            if let Some(test) = scope.test(operand) {
                 return Precondition::Test(Box::new(test));
             }
             let constraint = match file_type::analyze_condition(operand, scope.constraints) {
@@ -101,14 +102,14 @@ fn analyze_term(operand: &[Word<'_>], scope: Scope<'_>) -> Option<Precondition> 
             if pattern.kind == SyntaxKind::PATTERN_IDENT
                 && matches!(place.kind, SyntaxKind::AT_KW | SyntaxKind::IN_KW) =>
         {
-            let at = if place.kind == SyntaxKind::AT_KW { value::value(at) } else { None };
+            let at = if place.kind == SyntaxKind::AT_KW { scope.offset(at) } else { None };
             Some(scope.pattern(pattern.text, at.as_ref()))
         }
         [first, quantified @ ..] if first.kind == SyntaxKind::FOR_KW => analyze_loop(quantified, scope),
         _ => analyze_count(operand, scope)
             .or_else(|| analyze_count_sums(operand, scope))
-            .or_else(|| modules::analyze_operand(operand, scope.analysis))
-            .or_else(|| if scope.has_variables { None } else { analyze_text(operand, scope.analysis) })
+            .or_else(|| if scope.is_yara_x() { None } else { modules::analyze_operand(operand, scope.analysis) })
+            .or_else(|| if scope.has_variables { None } else { analyze_text(operand, scope) })
             .or_else(|| analyze_set(operand, scope))
             .or_else(|| analyze_match_position(operand, scope)),
     }
@@ -167,6 +168,9 @@ fn analyze_count_sums(operand: &[Word<'_>], scope: Scope<'_>) -> Option<Precondi
     };
     let (left, right) = (counts(left), counts(right));
     let any = Precondition::one_of(left.iter().map(|name| scope.pattern(name, None)));
+    if scope.is_yara_x() {
+        return Some(any);
+    }
     Some(Precondition::all([any, scope.count_comparison(&left, &right).unwrap_or_default()]))
 }
 
@@ -203,8 +207,12 @@ fn analyze_match_position(operand: &[Word<'_>], scope: Scope<'_>) -> Option<Prec
 }
 
 /// Handles `filename == "x"`, `filepath contains "y"` and `filename matches /z/`.
-fn analyze_text(operand: &[Word<'_>], analysis: &Analysis<'_>) -> Option<Precondition> {
+fn analyze_text(operand: &[Word<'_>], scope: Scope<'_>) -> Option<Precondition> {
     let [name, operator, wanted] = operand else { return None };
+    if scope.is_yara_x() && yara_x::ignores_case(operator, wanted) {
+        return None;
+    }
+    let (analysis, engine) = (scope.analysis, scope.constraints.engine);
     let text = match name.text {
         "filename" => TextVariable::FileName,
         "filepath" => TextVariable::FilePath,
@@ -213,7 +221,7 @@ fn analyze_text(operand: &[Word<'_>], analysis: &Analysis<'_>) -> Option<Precond
         _ => return None,
     };
     if wanted.kind == SyntaxKind::REGEXP {
-        let precondition = Precondition::all(regex::analyze(wanted.text, false, false, analysis)?);
+        let precondition = Precondition::all(regex::analyze(wanted.text, false, false, engine, analysis)?);
         return (operator.text == "matches").then(|| Precondition::Text(text, Box::new(precondition)));
     }
     if wanted.kind != SyntaxKind::STRING_LIT {
@@ -291,7 +299,7 @@ fn analyze_set(operand: &[Word<'_>], scope: Scope<'_>) -> Option<Precondition> {
     let (members, rest) = set(rest)?;
     let (at, is_supported) = match rest.first() {
         None => (None, true),
-        Some(place) if place.kind == SyntaxKind::AT_KW => (value::value(&rest[1..]), true),
+        Some(place) if place.kind == SyntaxKind::AT_KW => (scope.offset(&rest[1..]), true),
         Some(place) => (None, place.kind == SyntaxKind::IN_KW),
     };
     if of.kind != SyntaxKind::OF_KW || !is_supported {
@@ -300,9 +308,11 @@ fn analyze_set(operand: &[Word<'_>], scope: Scope<'_>) -> Option<Precondition> {
     match scope.patterns_of(members) {
         Some(patterns) => {
             let preconditions = patterns.iter().map(|pattern| scope.pattern_at(pattern, at.as_ref()));
-            Some(quantified(quantifier, preconditions.collect()))
+            Some(quantified(quantifier, preconditions.collect(), scope))
         }
-        None if rest.is_empty() && !scope.has_variables => Some(quantified(quantifier, scope.rules_of(members)?)),
+        None if rest.is_empty() && !scope.has_variables => {
+            Some(quantified(quantifier, scope.rules_of(members)?, scope))
+        }
         None => None,
     }
 }
@@ -330,7 +340,7 @@ fn analyze_loop(words: &[Word<'_>], scope: Scope<'_>) -> Option<Precondition> {
     let analyze_body = |pattern: &&Pattern<'_>| analyze_condition(body, Scope { loop_pattern: Some(pattern), ..scope });
     // libyara sums the body's values, so a single large value can satisfy the quantifier.
     let quantifier = if is_boolean(body) { quantifier } else { Quantifier::AtLeast(1) };
-    Some(quantified(quantifier, patterns.iter().map(analyze_body).collect()))
+    Some(quantified(quantifier, patterns.iter().map(analyze_body).collect(), scope))
 }
 
 /// Returns whether a condition evaluates to exactly 1 when true, unlike a numeric term such as `@a`. This matters in
@@ -377,10 +387,13 @@ fn set<'o, 'a>(words: &'o [Word<'a>]) -> Option<(&'o [Word<'a>], &'o [Word<'a>])
     Some((strip_parentheses(&words[..=end])?, &words[end + 1..]))
 }
 
-fn quantified(quantifier: Quantifier, members: Vec<Precondition>) -> Precondition {
+fn quantified(quantifier: Quantifier, members: Vec<Precondition>, scope: Scope<'_>) -> Precondition {
     match quantifier {
         Quantifier::All => Precondition::all(members),
         Quantifier::AtLeast(count) => Precondition::at_least(count, members),
+        Quantifier::Percent(percent) if scope.is_yara_x() => {
+            Precondition::at_least(members.len().saturating_mul(percent as usize).div_ceil(100), members)
+        }
         Quantifier::Percent(percent) => {
             // Use the same arithmetic as libyara, including its rounding.
             #[expect(clippy::cast_precision_loss, reason = "pattern counts are exact in an f64")]
@@ -392,6 +405,20 @@ fn quantified(quantifier: Quantifier, members: Vec<Precondition>) -> Preconditio
 }
 
 impl<'s> Scope<'s> {
+    fn is_yara_x(&self) -> bool {
+        self.constraints.engine == Engine::YaraX
+    }
+
+    /// Parses a comparison that the prefilter evaluates as the engine does.
+    fn test(&self, words: &[Word<'_>]) -> Option<Test> {
+        value::test(words).filter(|test| !self.is_yara_x() || yara_x::has_same_result(test))
+    }
+
+    /// Parses an offset that the prefilter evaluates as the engine does.
+    fn offset(&self, words: &[Word<'_>]) -> Option<Value> {
+        value::value(words).filter(|value| !self.is_yara_x() || yara_x::has_same_bits(value))
+    }
+
     /// Returns the precondition of the pattern `name`. `at` is the offset at which the pattern must match, if known.
     fn pattern(&self, name: &str, at: Option<&Value>) -> Precondition {
         if name == "$" {
@@ -472,6 +499,11 @@ impl<'s> Scope<'s> {
                 }
                 self.analysis.spend_nodes(all.len() - before)?;
             }
+        }
+        if self.is_yara_x() {
+            // YARA-X counts a pattern once, even if the set names it twice.
+            let mut seen = BTreeSet::new();
+            all.retain(|pattern| seen.insert(std::ptr::from_ref(*pattern)));
         }
         (!all.is_empty()).then_some(all)
     }

@@ -1,7 +1,7 @@
 //! Derives the preconditions of rules in parallel, reusing cached results where possible.
 
 use serde::{Deserialize, Serialize};
-use types::FileTypeConstraint;
+use types::{Engine, FileTypeConstraint};
 
 use super::{
     Analysis, Literal, Precondition, StepBudget,
@@ -58,7 +58,7 @@ impl<'a> Request<'a> {
         if let Some(cached) = memo.get(KIND, key).and_then(Derived::validated) {
             return if analysis.spend(cached.steps).is_some() { cached } else { Derived::default() };
         }
-        let mut precondition = self.analyze(position, earlier, &analysis).unwrap_or_default();
+        let mut precondition = self.analyze(position, earlier, memo.engine, &analysis).unwrap_or_default();
         let steps = analysis.steps_spent();
         let literals = analysis.into_literals(&mut precondition);
         let derived = Derived { precondition, literals, steps };
@@ -70,15 +70,22 @@ impl<'a> Request<'a> {
         derived
     }
 
-    fn analyze(&self, position: usize, earlier: &[Derived], analysis: &Analysis<'_>) -> Option<Precondition> {
+    fn analyze(
+        &self,
+        position: usize,
+        earlier: &[Derived],
+        engine: Engine,
+        analysis: &Analysis<'_>,
+    ) -> Option<Precondition> {
         let Self { text, index, .. } = self;
         let indexed = &index.rules[position];
         let rule = syntax::parse(&text[index.statements[indexed.statement].clone()])?.into_rule()?;
-        let patterns = Pattern::read(rule.patterns(), analysis)?;
+        let patterns = Pattern::read(rule.patterns(), engine, analysis)?;
         // A rule may reference itself, directly or through a wildcard. Such a reference is always false.
         let is_earlier = |other: &usize| *other < position;
         let of_rule = |other: usize| earlier.get(other).map_or(Precondition::Always, |it| analysis.import(it));
         let constraints = file_type::Scope {
+            engine,
             imported: &|module| index.import_before(module, indexed).is_some(),
             rule: &|_| FileTypeConstraint::Any,
             rules: &|_| vec![FileTypeConstraint::Any],

@@ -11,6 +11,8 @@
 //! constraint is derived after the step budget is spent, either. Without that budget, analysing a long loop over
 //! thousands of patterns could take hours.
 //!
+//! The `yara_x` module describes how YARA-X differs.
+//!
 //! Preconditions are always derived from the sources by the program that uses them, never accepted from a client.
 
 mod budget;
@@ -25,6 +27,7 @@ mod pattern;
 mod regex;
 mod tree;
 mod value;
+mod yara_x;
 
 use crate::index::SourceIndex;
 
@@ -38,6 +41,7 @@ pub use display::PreconditionDisplay;
 pub use literal::Literal;
 pub use outline::Requirement;
 pub(crate) use outline::outline;
+pub(crate) use pattern::unescaped;
 pub use tree::{Piece, Precondition, TextVariable};
 pub use value::{Comparison, Operator, Test, Value};
 
@@ -77,8 +81,11 @@ pub(crate) fn any_of<'n>(preconditions: impl Iterator<Item = &'n Precondition>, 
     Precondition::one_of(preconditions.map(|precondition| analysis.copy(precondition)))
 }
 
-/// Parses an integer literal such as `0x5a4d`, `0o17` or `100KB`.
+/// Parses an integer literal such as `0x5a4d`, `0o17`, `100KB` or, in YARA-X, `1_000`.
 fn number(text: &str) -> Option<i64> {
+    if text.contains('_') {
+        return number(&text.replace('_', ""));
+    }
     let digits = |text: &str, radix| i64::from_str_radix(text, radix).ok();
     if let Some(text) = text.strip_prefix("0x") {
         digits(text, 16)

@@ -8,6 +8,7 @@
 //! - `hex_lexer.l`, `hex_grammar.y`: the syntax of hex patterns.
 //! - `base64.c`: a string is searched for in each of its 3 possible alignments.
 
+use types::Engine;
 use yara_x_parser::cst::SyntaxKind;
 
 use super::{
@@ -52,7 +53,7 @@ const MAX_DEPTH: usize = 20;
 
 impl<'a> Pattern<'a> {
     /// Analyses a rule's patterns, given the tokens after `strings:`. Returns `None` if the syntax is not recognised.
-    pub(super) fn read(mut words: &[Word<'a>], analysis: &Analysis<'_>) -> Option<Vec<Self>> {
+    pub(super) fn read(mut words: &[Word<'a>], engine: Engine, analysis: &Analysis<'_>) -> Option<Vec<Self>> {
         let mut patterns = Vec::new();
         while let [name, equal, first, rest @ ..] = words {
             if name.kind != SyntaxKind::PATTERN_IDENT || equal.kind != SyntaxKind::EQUAL {
@@ -68,7 +69,7 @@ impl<'a> Pattern<'a> {
             let (modifiers, rest) = rest.split_at(modifiers);
             analysis.spend_nodes(1)?;
             let PatternInfo { precondition, prefixes, exact_matches } =
-                analyze_pattern(first, body, modifiers, analysis).unwrap_or_default();
+                analyze_pattern(first, body, modifiers, engine, analysis).unwrap_or_default();
             patterns.push(Self { name: name.text, precondition, prefixes, exact_matches });
             words = rest;
         }
@@ -81,9 +82,14 @@ fn analyze_pattern(
     first: &Word<'_>,
     body: &[Word<'_>],
     modifiers: &[Word<'_>],
+    engine: Engine,
     analysis: &Analysis<'_>,
 ) -> Option<PatternInfo> {
     let modifiers = Modifiers::read(modifiers)?;
+    // YARA-X ignores `=` anywhere in wide Base64 text, so the encoded string need not occur in one piece.
+    if engine == Engine::YaraX && modifiers.base64.as_ref().is_some_and(|base64| base64.wide) {
+        return None;
+    }
     analysis.spend(first.text.len() + body.len())?;
     match first.kind {
         SyntaxKind::STRING_LIT => analyze_text(&unescaped(strip_quotes(first.text))?, &modifiers, analysis),
@@ -92,7 +98,8 @@ fn analyze_pattern(
                 return None;
             }
             let widths = [(modifiers.ascii, false), (modifiers.wide, true)].into_iter().filter(|(wanted, _)| *wanted);
-            let preconditions = widths.map(|(_, wide)| regex::analyze(first.text, modifiers.nocase, wide, analysis));
+            let preconditions =
+                widths.map(|(_, wide)| regex::analyze(first.text, modifiers.nocase, wide, engine, analysis));
             let mut preconditions: Vec<_> =
                 preconditions.map(|parts| parts.map(Vec::into_iter)).collect::<Option<_>>()?;
             let parts = preconditions.first()?.len();
@@ -485,7 +492,7 @@ pub(super) fn hex_byte([high, low]: [u8; 2]) -> Option<u8> {
 }
 
 /// Resolves a string's escapes. Returns `None` for an escape that libyara does not support.
-pub(super) fn unescaped(text: &str) -> Option<Vec<u8>> {
+pub(crate) fn unescaped(text: &str) -> Option<Vec<u8>> {
     let mut bytes = text.bytes();
     let mut value = Vec::with_capacity(text.len());
     while let Some(byte) = bytes.next() {

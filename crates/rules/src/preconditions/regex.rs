@@ -3,8 +3,13 @@
 //! This is a small parser for libyara's own syntax, which differs from that of other engines. It is based on
 //! `re_lexer.l` and `re_grammar.y` in libyara 4.5.5, and on `re.c` for wide matching, where a zero byte follows every
 //! character.
+//!
+//! For YARA-X, only the syntax that has the same meaning there is recognised. Its `re/parser.rs` uses the crate
+//! `regex-syntax`, and turns invalid escapes and repetitions into literal text.
 
 use std::mem;
+
+use types::Engine;
 
 use super::{
     budget::{Analysis, MIN_KNOWN_BYTES},
@@ -24,7 +29,7 @@ const MAX_ALTERNATIVES: usize = 24;
 const MAX_REPEAT: usize = 32_767;
 
 /// Gap length above which libyara splits a regular expression at the gap. libyara then matches the two parts separately
-/// and checks the distance between them.
+/// and checks the distance between them. YARA-X has the same threshold.
 const SPLIT_THRESHOLD: usize = 200;
 
 /// Derives one precondition for each part of `/expression/flags`, or `None` if the expression is not recognised.
@@ -36,9 +41,14 @@ pub(super) fn analyze(
     source_text: &str,
     nocase: bool,
     wide: bool,
+    engine: Engine,
     analysis: &Analysis<'_>,
 ) -> Option<Vec<Precondition>> {
     let (expression, flags) = source_text.strip_prefix('/')?.rsplit_once('/')?;
+    // YARA-X reads characters instead of bytes.
+    if engine == Engine::YaraX && !expression.is_ascii() {
+        return None;
+    }
     let mut nocase = nocase;
     for flag in flags.chars() {
         match flag {
@@ -47,7 +57,8 @@ pub(super) fn analyze(
             _ => return None,
         }
     }
-    let mut reader = Reader { rest: expression.as_bytes(), nocase, wide, depth: 0, parts: Vec::new(), analysis };
+    let mut reader =
+        Reader { rest: expression.as_bytes(), nocase, wide, engine, depth: 0, parts: Vec::new(), analysis };
     let (last, _) = reader.alternatives()?;
     reader.parts.push(last);
     reader.rest.is_empty().then_some(reader.parts)
@@ -57,6 +68,7 @@ struct Reader<'r> {
     rest: &'r [u8],
     nocase: bool,
     wide: bool,
+    engine: Engine,
     depth: usize,
     /// The preconditions of the expression's completed parts. A part ends at a long gap, where libyara splits the
     /// expression.
@@ -232,6 +244,13 @@ impl Reader<'_> {
             let is_dot = self.rest.first() == Some(&b'.');
             let atom = self.atom()?;
             let Repetition { low, high, splits } = self.repetition()?;
+            if self.engine == Engine::YaraX && matches!(atom, Atom::Byte(_, 0)) && high > SPLIT_THRESHOLD {
+                // YARA-X may split the expression here. It then counts the gap in bytes even in wide text, and drops
+                // a gap at the end. All parts have the same width.
+                sequence.end_run();
+                chain.skip(0, usize::MAX);
+                continue;
+            }
             if is_dot && splits && self.depth == 0 {
                 // The next part may match in a different width.
                 sequence.end_run();
@@ -367,6 +386,11 @@ impl Reader<'_> {
         let mut has_others = self.skip(b'^');
         let mut is_first = true;
         loop {
+            // In YARA-X, these start a nested class or a set operation.
+            let is_special = matches!(self.rest, [b'[', ..] | [b'&', b'&', ..] | [b'-', b'-', ..] | [b'~', b'~', ..]);
+            if self.engine == Engine::YaraX && is_special {
+                return None;
+            }
             let start = match self.next()? {
                 b']' if !is_first => break,
                 b'\\' => match self.next()? {
@@ -392,6 +416,7 @@ impl Reader<'_> {
             let Some(start) = start else { continue };
             let end = match self.rest {
                 [b'-', b']', ..] => start,
+                [b'-', b'-', ..] if self.engine == Engine::YaraX => return None,
                 [b'-', _, ..] => {
                     self.next();
                     match self.next()? {
@@ -431,6 +456,10 @@ impl Reader<'_> {
                 let end = self.rest.iter().position(|byte| *byte == b'}')?;
                 let inside = std::str::from_utf8(&self.rest[1..end]).ok()?;
                 self.rest = &self.rest[end..];
+                // YARA-X reads some of these as literal text.
+                if self.engine == Engine::YaraX && (inside == "," || inside.contains(' ')) {
+                    return None;
+                }
                 let number = |text: &str, missing| match text {
                     "" => Some(missing),
                     text if text.bytes().all(|digit| digit.is_ascii_digit()) => {
@@ -448,6 +477,10 @@ impl Reader<'_> {
             }
             _ => return Some(Repetition { low: 1, high: 1, splits: false }),
         };
+        // YARA-X reads `{3,2}` as literal text.
+        if self.engine == Engine::YaraX && low > high {
+            return None;
+        }
         self.next();
         let is_lazy = self.skip(b'?');
         Some(Repetition { low, high, splits: is_range && is_lazy && high > SPLIT_THRESHOLD })

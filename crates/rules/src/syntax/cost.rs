@@ -1,7 +1,8 @@
-//! Detects text that `yara-x-parser` would take exponential time to parse.
+//! Detects text that `yara-x-parser` may take exponential time to parse.
 //!
-//! The parser backtracks, and reads the arguments of a call about four times. Parsing a dozen nested calls takes many
-//! seconds, even if their closing parentheses are missing.
+//! The parser backtracks, and up to version 1.23 reads the arguments of a call about four times. Parsing a dozen nested
+//! calls then takes many seconds, even if their closing parentheses are missing. The limits must not change with the
+//! parser, because they decide which sources are split, and so affect stored unit digests.
 
 use crate::lexer::{Kind, Lexeme, Lexer};
 

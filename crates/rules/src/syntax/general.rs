@@ -5,6 +5,7 @@
 
 use std::ops::Range;
 
+use serde::{Deserialize, Serialize};
 use yara_x_parser::{
     Parser,
     cst::{CSTStream, Event, SyntaxKind},
@@ -19,7 +20,7 @@ use super::{
 use crate::lexer::unsafe_syntax;
 
 /// A syntax error and its byte range.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SyntaxProblem {
     pub message: String,
     pub span: Range<usize>,

@@ -10,6 +10,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use rules::{Definition, LoadError, LoadedSource, Problem, RuleLoader, Severity};
 use serde::{Deserialize, Serialize};
+use types::Engine;
 
 /// Maximum number of compile errors listed in a failure message.
 const LISTED_ERRORS: usize = 3;
@@ -27,6 +28,7 @@ pub struct Bundle {
     /// Whether to skip files that cannot be loaded and rules that do not compile. Rules that depend on them are skipped
     /// too.
     pub skip_invalid: bool,
+    pub engine: Engine,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -50,8 +52,8 @@ impl Bundle {
         }
         let mut loader = RuleLoader::from_memory(rules).with_includes(includes);
         let check = if self.skip_invalid { check_skipping_invalid } else { check_all };
-        let sources = check(&mut loader, &definitions)?;
-        let (artifact, _unused) = rules::split_loaded(&sources, &definitions);
+        let sources = check(self.engine, &mut loader, &definitions)?;
+        let (artifact, _unused) = rules::split_loaded(self.engine, &sources, &definitions);
         artifact.validate().map_err(|error| error.to_string())?;
         serde_json::to_string(&artifact).map_err(|error| error.to_string())
     }
@@ -64,17 +66,21 @@ fn parse_definitions(texts: &[String]) -> Result<Vec<Definition>, String> {
     Ok(definitions)
 }
 
-fn check_all(loader: &mut RuleLoader, definitions: &[Definition]) -> Result<Vec<LoadedSource>, String> {
+fn check_all(engine: Engine, loader: &mut RuleLoader, definitions: &[Definition]) -> Result<Vec<LoadedSource>, String> {
     let sources = loader.sources().map_err(describe_load_error)?;
-    let problems = engine::check_each(&sources, definitions).into_iter().flatten();
+    let problems = engine::check_each(engine, &sources, definitions).into_iter().flatten();
     let errors: Vec<_> = problems.filter(|problem| problem.severity == Severity::Error).collect();
     if errors.is_empty() { Ok(sources) } else { Err(describe_errors(&errors)) }
 }
 
-fn check_skipping_invalid(loader: &mut RuleLoader, definitions: &[Definition]) -> Result<Vec<LoadedSource>, String> {
+fn check_skipping_invalid(
+    engine: Engine,
+    loader: &mut RuleLoader,
+    definitions: &[Definition],
+) -> Result<Vec<LoadedSource>, String> {
     let (loaded, mut errors) = loader.valid_sources().map_err(describe_load_error)?;
     let mut sources = Vec::new();
-    for (source, skipped) in loaded.iter().zip(engine::skip_invalid(&loaded, definitions)) {
+    for (source, skipped) in loaded.iter().zip(engine::skip_invalid(engine, &loaded, definitions)) {
         sources.push(source.without(&skipped.dropped, |file| loader.relative(file)));
         errors.extend(skipped.dropped.into_iter().map(|dropped| dropped.problem));
     }

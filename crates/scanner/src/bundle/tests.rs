@@ -28,7 +28,8 @@ fn zip(files: &[(&str, &str)], options: &[&str]) -> Vec<u8> {
 
 fn compile(files: Files, definitions: &[&str], skip_invalid: bool) -> Result<RulesetArtifact, String> {
     let definitions = definitions.iter().map(ToString::to_string).collect();
-    Bundle { files, definitions, skip_invalid }.compile().map(|json| serde_json::from_str(&json).unwrap())
+    let bundle = Bundle { files, definitions, skip_invalid, engine: Engine::Libyara };
+    bundle.compile().map(|json| serde_json::from_str(&json).unwrap())
 }
 
 fn rule_names(artifact: &RulesetArtifact) -> Vec<String> {

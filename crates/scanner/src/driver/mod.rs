@@ -19,6 +19,7 @@ use rustix::fs::{Advice, fadvise};
 use supervision::{Action, Event as LifecycleEvent, Lifecycle, retry_decisions};
 use tokio::time::Instant;
 use tracing::{debug, warn};
+use types::Engine;
 
 use crate::{
     Launcher, Passwords, ProcessError,
@@ -56,7 +57,10 @@ pub struct Driver<T> {
     poll_interval: Duration,
     /// The instant from which all times passed to `lifecycle` are measured.
     created_at: Instant,
+    limits: Limits,
     lifecycle: Lifecycle,
+    /// Whether scanners are started with YARA-X; see [`Driver::require`].
+    yara_x: bool,
     running: Option<Running>,
     /// Files without a result, in the order sent.
     in_flight: VecDeque<InFlight<T>>,
@@ -94,7 +98,9 @@ impl<T> Driver<T> {
         Self {
             poll_interval,
             created_at: Instant::now(),
+            limits,
             lifecycle: Lifecycle::new(limits),
+            yara_x: false,
             running: None,
             in_flight: VecDeque::new(),
             loading: None,
@@ -138,6 +144,26 @@ impl<T> Driver<T> {
         self.in_flight.iter().find(|file| file.sequence == last_started).map(|file| &file.context)
     }
 
+    /// Makes this driver's scanners accept rules for `engine`. Call this before [`Driver::load`].
+    ///
+    /// Every scanner runs libyara. YARA-X slows a scanner's start and cannot be enabled afterwards, so the first call
+    /// for it stops any running scanner, and the caller must start another. If that scanner is busy, the call does
+    /// nothing and returns `false`.
+    pub fn require(&mut self, engine: Engine) -> bool {
+        if engine == Engine::Libyara || self.yara_x {
+            return true;
+        }
+        if !self.is_idle() {
+            return false;
+        }
+        if let Some(running) = self.running.take() {
+            running.process.stop(Duration::ZERO);
+        }
+        self.lifecycle = Lifecycle::new(self.limits.with_yara_x());
+        self.yara_x = true;
+        true
+    }
+
     /// Starts a new scanner process, with no rules loaded. Must not be called while a scanner is running.
     ///
     /// During the restart backoff, no process is started. The call then sleeps for at most the poll interval and
@@ -147,7 +173,8 @@ impl<T> Driver<T> {
             std::thread::sleep(self.poll_timeout());
             return Ok(false);
         }
-        let process = Process::start(launcher).inspect_err(|_| drop(self.record(LifecycleEvent::StartFailed)))?;
+        let process =
+            Process::start(launcher, self.yara_x).inspect_err(|_| drop(self.record(LifecycleEvent::StartFailed)))?;
         debug!(scanner = process.id(), "scanner started");
         self.running =
             Some(Running { process, last_sent: 0, last_started: 0, is_broken: false, passwords: Arc::default() });

@@ -159,7 +159,7 @@ pub(crate) fn serve(sandbox: &Sandbox) -> ExitCode {
 
 fn respond(sandbox: &Sandbox, file: &File, socket: &mut UnixStream) -> Result<Outcome, Box<dyn std::error::Error>> {
     sandbox::die_with_parent()?;
-    sandbox.enter_as_scanner()?;
+    sandbox.enter_as_scanner(false)?;
     let mut encoded = Vec::new();
     socket.read_to_end(&mut encoded)?;
     let request: Request = rmp_serde::from_slice(&encoded)?;

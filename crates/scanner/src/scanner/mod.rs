@@ -4,7 +4,7 @@
 //!
 //! ```text
 //!  socket (fd 0) ──► run ──► Programs (compiled, by id)
-//!                     └────► read or map a file ──► libyara ──► results
+//!                     └────► read or map a file ──► libyara or YARA-X ──► results
 //! ```
 
 mod file;
@@ -17,6 +17,7 @@ use std::{collections::BTreeMap, fs::File, mem, os::fd::OwnedFd, process::ExitCo
 
 use engine::{ModuleData, PrefilterMode, Program, ProgramPart, ProgramScanner, Reporting};
 use tokio::time::Instant;
+use types::Engine;
 
 use self::{file::FileScan, tracer::Tracer, users::UserNames};
 use crate::{
@@ -45,8 +46,8 @@ enum Error {
 }
 
 /// Runs this process as a scanner and returns its exit code. Errors go to standard error, which the supervisor reads.
-pub(crate) fn serve(sandbox: &Sandbox) -> ExitCode {
-    match run(sandbox) {
+pub(crate) fn serve(sandbox: &Sandbox, yara_x: bool) -> ExitCode {
+    match run(sandbox, yara_x) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             let mut cause = Some(&error as &dyn std::error::Error);
@@ -60,12 +61,12 @@ pub(crate) fn serve(sandbox: &Sandbox) -> ExitCode {
 }
 
 /// Serves one supervisor until it closes the socket.
-fn run(sandbox: &Sandbox) -> Result<(), Error> {
+fn run(sandbox: &Sandbox, yara_x: bool) -> Result<(), Error> {
     let socket = rustix::io::fcntl_dupfd_cloexec(std::io::stdin(), 3).map_err(Error::NoSocket)?;
     rustix::net::sockopt::socket_type(&socket).map_err(Error::NoSocket)?;
     let users = UserNames::read();
     sandbox::die_with_parent()?;
-    sandbox.enter_as_scanner()?;
+    sandbox.enter_as_scanner(yara_x)?;
     let mut socket = BlockingConnection::new(socket);
     let Some(request) = socket.receive()? else { return Ok(()) };
     let Request::Hello { file_timeout_ms, settings } = request else {
@@ -108,6 +109,9 @@ fn run(sandbox: &Sandbox) -> Result<(), Error> {
         next = match request {
             Request::Hello { .. } => return Err(Error::Protocol { what: "a second Hello" }),
             Request::Load { program, parts, prefilter } => {
+                if !yara_x && parts.iter().any(|part| part.units.engine() == Engine::YaraX) {
+                    return Err(Error::Protocol { what: "YARA-X rules to a scanner that was started without YARA-X" });
+                }
                 let prefilter_mode = if prefilter { PrefilterMode::default() } else { PrefilterMode::Off };
                 load(&mut context, &mut programs, program, parts, prefilter_mode)?;
                 context.socket.receive()?

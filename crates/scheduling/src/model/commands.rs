@@ -46,8 +46,9 @@ impl Model {
             }
             Command::PutCorpus { key, spec } => self.put_corpus(key, spec),
             Command::DeleteCorpus { key } => Ok(self.delete_corpus(&key)),
-            Command::PutRuleset { key, digest, units, corpora, source_bytes, priority: _ } => {
-                let push = Push { digest, units, corpora, source_bytes, state: RulesetState::Active, feed: None };
+            Command::PutRuleset { key, digest, units, corpora, source_bytes, priority: _, engine } => {
+                let push =
+                    Push { digest, units, corpora, source_bytes, state: RulesetState::Active, feed: None, engine };
                 self.put_ruleset(key, push)
             }
             Command::Approvals(command) => self.apply_approval(command),
@@ -178,7 +179,7 @@ impl Model {
     }
 
     pub(super) fn put_ruleset(&mut self, key: RulesetKey, push: Push) -> Result<Vec<Event>> {
-        let Push { digest, units, corpora, source_bytes, state, feed } = push;
+        let Push { digest, units, corpora, source_bytes, state, feed, engine } = push;
         let mut sorted = units.clone();
         sorted.sort();
         sorted.dedup();
@@ -195,8 +196,16 @@ impl Model {
             let carried = count(units.iter().filter(|unit| last.is_some_and(|row| row.units.contains(unit))));
             let number = RulesetVersion(last.map_or(0, |row| row.version.number.0) + 1);
             let units_new = count(units.iter()) - carried;
-            let version =
-                Version { number, digest, put_at: self.now, source_bytes, units_new, units_carried: carried, feed };
+            let version = Version {
+                number,
+                digest,
+                put_at: self.now,
+                source_bytes,
+                units_new,
+                units_carried: carried,
+                feed,
+                engine,
+            };
             self.versions.insert((id, number), VersionRow { version, units });
             self.attempts.retain(|(_, ruleset, _), _| *ruleset != id);
         }

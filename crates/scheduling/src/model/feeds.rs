@@ -87,7 +87,15 @@ impl Model {
             Some(RulesetState::Active | RulesetState::Retired) | None => RulesetState::Active,
         };
         let feed = Some(FeedRevision { source: row.spec.source.to_string(), revision: revision.clone() });
-        let push = Push { digest, units, corpora: row.spec.corpora.clone(), source_bytes, state, feed };
+        let push = Push {
+            digest,
+            units,
+            corpora: row.spec.corpora.clone(),
+            source_bytes,
+            state,
+            feed,
+            engine: row.spec.engine,
+        };
         *events = self.put_ruleset(key, push)?;
         let [Event::RulesetPut { version, .. }] = events[..] else { unreachable!("a push has one event") };
         let applied = AppliedRevision { revision, generation, version, rules, at: self.now };

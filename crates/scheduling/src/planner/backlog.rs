@@ -3,10 +3,10 @@
 //! Finding them requires checking every segment against every ruleset, so the result is cached between planning passes.
 //! Granting or completing a job does not invalidate the cache.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, collections::BTreeSet};
 
 use roaring::RoaringBitmap;
-use types::{CorpusId, RulesetId, RulesetVersion, SegmentOrdinal, Timestamp};
+use types::{CorpusId, Engine, RulesetId, RulesetVersion, SegmentOrdinal, Timestamp};
 
 use super::{Reservations, Selectivity};
 use crate::{Corpus, Priority, State, Target, Work, WorkClass};
@@ -23,6 +23,10 @@ const CLASSES: usize = WorkClass::ALL.len();
 #[derive(Clone, Debug)]
 pub(super) struct BacklogCache {
     pub(super) corpora: Vec<CorpusBacklog>,
+    /// The hunts that are left out, because no worker can run them.
+    pub(super) blocked: BTreeSet<(CorpusId, RulesetId)>,
+    /// Whether any ruleset has a YARA-X version.
+    pub(super) has_yara_x: bool,
     /// The time at which the cache was computed.
     since: Timestamp,
     /// When the earliest backoff ends.
@@ -30,12 +34,21 @@ pub(super) struct BacklogCache {
 }
 
 impl BacklogCache {
-    pub(super) fn new(state: &State, now: Timestamp, selectivity: &Selectivity) -> Self {
-        let mut corpora: Vec<_> =
-            state.corpora().map(|(id, corpus)| CorpusBacklog::deferring(state, now, id, corpus, selectivity)).collect();
+    pub(super) fn new(
+        state: &State,
+        now: Timestamp,
+        selectivity: &Selectivity,
+        blocked: BTreeSet<(CorpusId, RulesetId)>,
+    ) -> Self {
+        let mut corpora: Vec<_> = state
+            .corpora()
+            .map(|(id, corpus)| CorpusBacklog::deferring(state, now, id, corpus, selectivity, &blocked))
+            .collect();
         let until = corpora.iter().map(|pending| pending.until).min().unwrap_or(Timestamp(u64::MAX));
         corpora.retain(|pending| !pending.rulesets.is_empty());
-        Self { corpora, since: now, until }
+        let mut versions = state.rulesets().flat_map(|(_, ruleset)| &ruleset.versions);
+        let has_yara_x = versions.any(|version| version.engine == Engine::YaraX);
+        Self { corpora, blocked, has_yara_x, since: now, until }
     }
 
     /// Returns whether the cache is valid at `now`, that is, no backoff has ended since it was computed.
@@ -65,12 +78,19 @@ pub(crate) struct CorpusBacklog {
 impl CorpusBacklog {
     /// Computes a corpus's pending work, excluding segments that are leased or in backoff at `now`.
     pub(crate) fn new(state: &State, now: Timestamp, id: CorpusId, corpus: &Corpus) -> Self {
-        Self::deferring(state, now, id, corpus, &Selectivity::default())
+        Self::deferring(state, now, id, corpus, &Selectivity::default(), &BTreeSet::new())
     }
 
     /// Like [`Self::new`], but defers the sweeps of weak rulesets. A ruleset is weak if the content index lets it skip
-    /// only a few files.
-    fn deferring(state: &State, now: Timestamp, id: CorpusId, corpus: &Corpus, selectivity: &Selectivity) -> Self {
+    /// only a few files. Leaves out the hunts in `blocked`.
+    fn deferring(
+        state: &State,
+        now: Timestamp,
+        id: CorpusId,
+        corpus: &Corpus,
+        selectivity: &Selectivity,
+        blocked: &BTreeSet<(CorpusId, RulesetId)>,
+    ) -> Self {
         let mut pending = Self {
             corpus: id,
             rulesets: Vec::new(),
@@ -90,6 +110,9 @@ impl CorpusBacklog {
             let version = ruleset.current().number;
             if coverage.has_no_pending(version, corpus) {
                 continue; // most hunts are caught up, and a count shows that without building a bitmap
+            }
+            if blocked.contains(&(id, ruleset_id)) {
+                continue;
             }
             let mut segments = coverage.pending(version, corpus);
             segments -= &corpus.leased;

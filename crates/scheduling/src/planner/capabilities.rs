@@ -14,6 +14,8 @@ pub struct Capabilities {
     pub incremental: bool,
     /// The content index format that the worker writes, or 0 for none.
     pub index_format: u32,
+    /// Whether the worker can read and run ruleset versions whose engine is YARA-X.
+    pub yara_x: bool,
 }
 
 #[derive(Clone, Debug, Default)]

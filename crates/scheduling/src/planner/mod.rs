@@ -14,6 +14,7 @@ mod listings;
 mod reachability;
 mod reservations;
 mod selectivity;
+mod yara_x;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,6 +31,7 @@ use listings::Listings;
 use reachability::Reachability;
 pub use reservations::Reservations;
 use selectivity::Selectivity;
+use yara_x::YaraXScans;
 
 use crate::{Command, Corpus, Event, Grant, Share, State, Work, WorkClass};
 
@@ -138,7 +140,7 @@ impl Planner {
     /// arguments and on earlier calls to the planner.
     ///
     /// Runs in O(corpora + grants × (corpora + rulesets)), plus O(corpora × rulesets) bitmap operations if the cached
-    /// pending work was invalidated.
+    /// pending work was invalidated, or if YARA-X is in use and a free worker lacks it.
     pub fn plan(
         &mut self,
         state: &State,
@@ -151,11 +153,7 @@ impl Planner {
         if sessions.is_empty() && by_owner.is_empty() {
             return Vec::new();
         }
-        let mut pending = self
-            .backlog
-            .take()
-            .filter(|pending| pending.is_valid_at(now))
-            .unwrap_or_else(|| BacklogCache::new(state, now, &self.selectivity));
+        let (mut pending, yara_x_only) = self.take_backlog(state, now, free);
         let mut tenant_work = by_tenant(state, reservations, now, &mut pending);
         let waiting = tenant_work.iter().filter(|work| work.is_waiting()).map(|work| work.tenant);
         let jobs = state.jobs() + reservations.len() + sessions.len() as u64;
@@ -171,7 +169,10 @@ impl Planner {
             let can_serve = |session| {
                 dedicated.get(&session).is_none_or(|tenant| *tenant == corpus.key.tenant)
                     && (corpus.spec.archives.is_none() || !lack_archives.contains(&session))
-                    && work.is_none_or(|work| fleet.can_run(session, corpus, work))
+                    && match work {
+                        Some(work) => fleet.can_run(session, corpus, work),
+                        None => !yara_x_only.contains(&id) || fleet.of(session).yara_x,
+                    }
             };
             !can_serve(session) || reachability.avoids(state, now, free, can_serve, session, id)
         };
@@ -205,6 +206,24 @@ impl Planner {
         (self.reachability, self.dedicated, self.lack_archives, self.fleet) =
             (reachability, dedicated, lack_archives, fleet);
         grants
+    }
+
+    /// Returns the pending work, from the cache if possible, and the corpora that only workers with YARA-X may scan.
+    fn take_backlog(
+        &mut self,
+        state: &State,
+        now: Timestamp,
+        free: &[FreeSlots],
+    ) -> (BacklogCache, BTreeSet<CorpusId>) {
+        let cached = self.backlog.take().filter(|pending| pending.is_valid_at(now));
+        let pending = cached.unwrap_or_else(|| BacklogCache::new(state, now, &self.selectivity, BTreeSet::new()));
+        let is_affected = pending.has_yara_x && free.iter().any(|free| !self.fleet.of(free.session).yara_x);
+        let YaraXScans { restricted, blocked } =
+            if is_affected { self.yara_x_scans(state) } else { YaraXScans::default() };
+        if blocked == pending.blocked {
+            return (pending, restricted);
+        }
+        (BacklogCache::new(state, now, &self.selectivity, blocked), restricted)
     }
 
     /// Sets the newest log format that every member supports.

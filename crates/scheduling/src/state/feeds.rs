@@ -120,6 +120,7 @@ impl State {
             source_bytes,
             state: state.unwrap_or(RulesetState::Active),
             feed: Some(FeedRevision { source: feed.spec.source.to_string(), revision: revision.clone() }),
+            engine: feed.spec.engine,
         };
         let id = self.put_ruleset(&key, push, events)?;
         let (version, at) = (self.ruleset(id).ok_or(Rejection::UnknownRuleset)?.current().number, self.now);

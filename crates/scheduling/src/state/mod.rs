@@ -136,8 +136,9 @@ impl State {
                 self.delete_corpus(&key, &mut events);
                 Ok(())
             }
-            Command::PutRuleset { key, digest, units, corpora, source_bytes, priority } => {
-                let push = Push { digest, units, corpora, source_bytes, state: RulesetState::Active, feed: None };
+            Command::PutRuleset { key, digest, units, corpora, source_bytes, priority, engine } => {
+                let push =
+                    Push { digest, units, corpora, source_bytes, state: RulesetState::Active, feed: None, engine };
                 self.put_ruleset(&key, push, &mut events).map(|id| self.set_priority(id, priority))
             }
             Command::Approvals(command) => self.apply_approval(command, &mut events),

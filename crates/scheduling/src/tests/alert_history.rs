@@ -158,5 +158,6 @@ fn feed_spec(rng: &mut Rng) -> Box<FeedSpec> {
         max_loss_percent: rng.below_u32(101),
         skip_invalid: rng.one_in(2),
         definitions: vec!["a=1".to_owned(); rng.index(2)],
+        engine: types::Engine::Libyara,
     })
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use types::{
     AlertFormat, ArchiveLimits, ArchiveProblem, CorpusId, CorpusKey, CorpusSelection, CorpusSpec, DestinationKey,
-    DestinationSpec, Digest, Exception, FileOrdinal, LeaseId, ListedArchive, Name, OutcomeCounts, RulesetId,
+    DestinationSpec, Digest, Engine, Exception, FileOrdinal, LeaseId, ListedArchive, Name, OutcomeCounts, RulesetId,
     RulesetKey, RulesetVersion, Sealed, SegmentDescriptor, SegmentOrdinal, SessionId, Skipped, Tenant, Timestamp,
     UnpackSettings, Unpacker,
 };
@@ -362,7 +362,16 @@ pub(super) fn push(key: &str, units: &[&str], corpora: CorpusSelection) -> Comma
         corpora,
         source_bytes: 100,
         priority: Priority::default(),
+        engine: Engine::Libyara,
     }
+}
+
+pub(super) fn push_yara_x(key: &str) -> Command {
+    let mut command = push(key, &["for YARA-X"], CorpusSelection::All);
+    if let Command::PutRuleset { engine, .. } = &mut command {
+        *engine = Engine::YaraX;
+    }
+    command
 }
 
 pub(super) fn scan(corpus: CorpusId, segment: u32, targets: &[Target]) -> Work {

@@ -135,7 +135,8 @@ impl Leader {
             if let Event::SessionOpened { session } = event
                 && !session.index.is_multiple_of(5)
             {
-                self.planner.set_capabilities(*session, Capabilities { incremental: true, index_format: 1 });
+                self.planner
+                    .set_capabilities(*session, Capabilities { incremental: true, index_format: 1, yara_x: true });
             }
         }
     }
@@ -280,7 +281,15 @@ pub(super) fn push(rng: &mut Rng) -> Command {
     };
     let digest = Digest::of(&mask.to_le_bytes());
     let priority = rng.pick(&[Priority::Sweep, Priority::Sweep, Priority::Urgent, Priority::Background]);
-    Command::PutRuleset { key: ruleset_key(key), digest, units, corpora, source_bytes: u64::from(mask), priority }
+    Command::PutRuleset {
+        key: ruleset_key(key),
+        digest,
+        units,
+        corpora,
+        source_bytes: u64::from(mask),
+        priority,
+        engine: types::Engine::Libyara,
+    }
 }
 
 fn rescan(state: &State, rng: &mut Rng) -> Command {

@@ -12,11 +12,11 @@ mod staging;
 use std::{collections::BTreeMap, sync::Arc};
 
 use serde::{Deserialize, Serialize};
-use types::{Digest, Name, Tenant, Timestamp};
+use types::{Digest, Engine, Name, Tenant, Timestamp};
 
 use crate::{
     ALERTS_FORMAT, Alerts, Approval, BUCKET_READS_FORMAT, CELLS_FORMAT, Clearance, Corpus, Coverage, HuntView, Ruleset,
-    SCALE_FORMAT, Share, State, TRIAGE_FORMAT, Triage, feed::Feeds, token::Tokens,
+    SCALE_FORMAT, Share, State, TRIAGE_FORMAT, Triage, YARA_X_FORMAT, feed::Feeds, token::Tokens,
 };
 pub use chunks::{Chunk, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, StateManifest};
 pub use objects::{ScanAttempt, TenantObject};
@@ -148,7 +148,9 @@ impl Contents {
     pub(crate) fn required_format(&self) -> u32 {
         let mut versions = self.rulesets.iter().flat_map(|ruleset| &ruleset.versions);
         let mut hunts = self.corpora.iter().flat_map(|corpus| corpus.hunts.values());
-        if hunts.any(|hunt| hunt.coverage.has_bucket_reads()) {
+        if self.uses_yara_x() {
+            YARA_X_FORMAT
+        } else if hunts.any(|hunt| hunt.coverage.has_bucket_reads()) {
             BUCKET_READS_FORMAT
         } else if self.corpora.iter().any(TenantCorpus::needs_scale_format) {
             SCALE_FORMAT
@@ -159,6 +161,12 @@ impl Contents {
         } else {
             CELLS_FORMAT
         }
+    }
+
+    fn uses_yara_x(&self) -> bool {
+        let versions = self.rulesets.iter().flat_map(|ruleset| &ruleset.versions).map(|version| version.engine);
+        let feeds = self.feeds.iter().flat_map(|feeds| feeds.values()).map(|feed| feed.spec.engine);
+        versions.chain(feeds).any(|engine| engine == Engine::YaraX)
     }
 
     fn encode(&self) -> Vec<u8> {

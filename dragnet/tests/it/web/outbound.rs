@@ -128,7 +128,8 @@ fn add_feed(Users { viewer, analyst, .. }: &Users, origin: &str) {
         assert!(!message.contains(SECRET), "{change}: {message}");
     }
 
-    let reply = analyst.put(FEED, &with(&settings, &json!({"username": "ada", "password": SECRET})));
+    let reply =
+        analyst.put(FEED, &with(&settings, &json!({"username": "ada", "password": SECRET, "engine": "yara-x"})));
     assert_eq!(reply.status, 201, "{}", reply.text());
     analyst.put(FEED, &with(&settings, &json!({"path": "other", "create_only": true}))).error(409);
     assert_eq!(analyst.put(FEED, &settings).status, 200);
@@ -137,6 +138,7 @@ fn add_feed(Users { viewer, analyst, .. }: &Users, origin: &str) {
     let feed = &listed.ok()["items"][0];
     assert_eq!(*feed, with(&with(feed, &settings), &json!({"has_credentials": true, "approval": null})));
     assert_eq!(feed["source"], format!("{origin}/rules.git#stable:yara"));
+    assert_eq!(feed["engine"], "yara-x", "omitting the engine keeps it");
     assert!(!listed.text().contains(SECRET), "{}", listed.text());
     assert_eq!(analyst.put(FEED, &with(&settings, &json!({"clear_credentials": true}))).ok()["has_credentials"], false);
 }

@@ -107,6 +107,23 @@ fn editing_keeps_the_variables_and_shared_includes_of_a_push() {
 }
 
 #[test]
+fn ruleset_keeps_its_engine_until_another_is_named() {
+    let web = Web::start();
+    let (admin, path) = (web.admin(), format!("{T}/rulesets/words"));
+    let only_yara_x = sources("rule a { condition: with size = filesize : (size > 3) }");
+    assert_eq!(check(&admin, &only_yara_x)["ok"], false);
+    admin.put(&path, &json!({ "sources": only_yara_x, "base_version": 0, "engine": "clamav" })).error(400);
+    admin.put(&path, &json!({ "sources": only_yara_x, "base_version": 0, "engine": "yara-x" })).ok();
+
+    let both = sources(&rule("word"));
+    assert_eq!(admin.put(&path, &json!({ "sources": both, "base_version": 1 })).ok()["ruleset"]["engine"], "yara-x");
+    let saved = admin.put(&path, &json!({ "sources": both, "base_version": 2, "engine": "libyara" })).ok();
+    let engines = [0, 1, 2].map(|index| saved["ruleset"]["versions"][index]["engine"].as_str().unwrap());
+    assert_eq!(engines, ["libyara", "yara-x", "yara-x"]);
+    assert_eq!(admin.get(&format!("{path}/versions/1")).ok()["engine"], "yara-x");
+}
+
+#[test]
 fn files_keep_their_extensions() {
     let web = Web::start();
     let dir = web.cluster.write_dir("words", &[("a.yara", &rule("a")), ("b.yar", &rule("b")), ("c.YAR", &rule("c"))]);

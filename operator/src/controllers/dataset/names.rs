@@ -4,6 +4,8 @@ use crd::{BatchDataset, BuildStatus, DatasetSource};
 use kube::ResourceExt as _;
 use types::Digest;
 
+use crate::runtime::pods::canonical_json;
+
 /// Port for Redis clients.
 pub(crate) const REDIS_PORT: i32 = 6379;
 /// Port for metrics, health checks and the admin API.
@@ -77,7 +79,7 @@ pub(crate) fn node_id(pod: &str) -> String {
 pub(crate) fn build_input(dataset: &BatchDataset, source: &DatasetSource) -> String {
     let described =
         serde_json::json!({ "source": source, "shards": dataset.spec.shards, "dataset": dataset.name_any() });
-    Digest::of(described.to_string().as_bytes()).to_string()[..10].to_owned()
+    Digest::of(canonical_json(&described).as_bytes()).to_string()[..10].to_owned()
 }
 
 /// Returns the ID of a build. Falls back to the digest of the build's input, which older operators used instead of an

@@ -247,10 +247,11 @@ pub(crate) fn requested(orchestrator: &Orchestrator) -> String {
     let inputs =
         serde_json::json!([spec.image, spec.storage, spec.resources, spec.snapshots, spec.session_ttl, spec.pods]);
     // Omit unset fields, so that the digest matches the one that older operators computed and no pods are replaced.
-    let backup = spec.backup.as_ref().map(|backup| serde_json::json!([backup.url, backup.credentials]).to_string());
+    let backup =
+        spec.backup.as_ref().map(|backup| pods::canonical_json(&serde_json::json!([backup.url, backup.credentials])));
     let forget_after = spec.forget_after.as_ref().map(|after| serde_json::json!({ "forgetAfter": after }).to_string());
     let optional = [backup.as_deref(), forget_after.as_deref(), web_url(orchestrator)].map(Option::unwrap_or_default);
-    pods::digest_of(&format!("{inputs}{}", optional.concat()))
+    pods::digest_of(&format!("{}{}", pods::canonical_json(&inputs), optional.concat()))
 }
 
 /// Returns the StatefulSet. New PVCs are labelled with `recovery`, if set.

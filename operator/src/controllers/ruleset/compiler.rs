@@ -26,7 +26,7 @@ use tokio::{
     sync::{Semaphore, SemaphorePermit},
     time::timeout,
 };
-use types::{Digest, RulesetArtifact, RulesetSource};
+use types::{Digest, Engine, RulesetArtifact, RulesetSource};
 
 use super::{
     compile_queue::{CompileQueue, NamespaceGuard},
@@ -274,7 +274,7 @@ pub fn child(task: Task, memory_mib: Option<u64>) -> ExitCode {
     let Ok(definitions) = options.definitions() else { return ExitCode::FAILURE };
     let (code, output) = match task {
         Task::Compile => {
-            let report = compile(sources, &definitions, options.skip_invalid);
+            let report = compile(options.engine, sources, &definitions, options.skip_invalid);
             // Detect out-of-memory errors. libyara reports them as errors in the rules, but a retry with more memory
             // may succeed.
             let is_out_of_memory = |problem: &Problem| problem.message.to_lowercase().contains("enough memory");
@@ -283,7 +283,7 @@ pub fn child(task: Task, memory_mib: Option<u64>) -> ExitCode {
             }
             (0, serde_json::to_vec(&report).expect("strings and numbers always serialize to JSON"))
         }
-        Task::Split => split(sources, &definitions),
+        Task::Split => split(options.engine, sources, &definitions),
     };
     match stdout().write_all(&output) {
         Ok(()) => ExitCode::from(code),
@@ -291,18 +291,23 @@ pub fn child(task: Task, memory_mib: Option<u64>) -> ExitCode {
     }
 }
 
-fn split(mut sources: Vec<RulesetSource>, definitions: &[Definition]) -> (u8, Vec<u8>) {
+fn split(engine: Engine, mut sources: Vec<RulesetSource>, definitions: &[Definition]) -> (u8, Vec<u8>) {
     rules::substitute_variables(&mut sources, definitions);
-    let artifact = rules::split(sources);
+    let artifact = rules::split_for(engine, sources);
     match artifact.validate() {
         Ok(()) => (0, serde_json::to_vec(&artifact).expect("strings and numbers always serialize to JSON")),
         Err(error) => (EXIT_REJECTED, error.to_string().into_bytes()),
     }
 }
 
-fn compile(mut sources: Vec<RulesetSource>, definitions: &[Definition], skip_invalid: bool) -> CompileReport {
+fn compile(
+    engine: Engine,
+    mut sources: Vec<RulesetSource>,
+    definitions: &[Definition],
+    skip_invalid: bool,
+) -> CompileReport {
     let loaded: Vec<_> = sources.iter().map(LoadedSource::from_source).collect();
-    let skipped = if skip_invalid { engine::skip_invalid(&loaded, definitions) } else { Vec::new() };
+    let skipped = if skip_invalid { engine::skip_invalid(engine, &loaded, definitions) } else { Vec::new() };
     let mut dropped = BTreeMap::new();
     let found = if loaded.iter().zip(&skipped).any(|(source, skipped)| skipped.keeps_any_rule(source)) {
         let (parts, warnings): (Vec<_>, Vec<_>) = skipped.into_iter().map(|it| (it.dropped, it.warnings)).unzip();
@@ -310,7 +315,7 @@ fn compile(mut sources: Vec<RulesetSource>, definitions: &[Definition], skip_inv
         dropped.extend(namespaces.zip(parts).filter(|(_, parts)| !parts.is_empty()));
         warnings
     } else {
-        engine::check_each(&loaded, definitions)
+        engine::check_each(engine, &loaded, definitions)
     };
     drop(loaded);
     match engine::summarize(found) {
@@ -318,7 +323,7 @@ fn compile(mut sources: Vec<RulesetSource>, definitions: &[Definition], skip_inv
             remove_dropped(&mut sources, &dropped);
             let unused =
                 rules::substitute_variables(&mut sources, definitions).into_iter().map(str::to_owned).collect();
-            let artifact = RulesetArtifact::new(sources, Vec::new());
+            let artifact = RulesetArtifact::new(engine, sources, Vec::new());
             let skipped_problems = dropped.values().flatten().map(with_rule_name).collect();
             CompileReport {
                 warnings,
@@ -362,7 +367,7 @@ mod tests {
     }
 
     fn compile_plain(sources: &[RulesetSource], skip_invalid: bool) -> CompileReport {
-        compile(sources.to_vec(), &[], skip_invalid)
+        compile(Engine::Libyara, sources.to_vec(), &[], skip_invalid)
     }
 
     #[test]
@@ -408,11 +413,24 @@ mod tests {
     }
 
     #[test]
+    fn changing_the_engine_changes_the_digest_of_the_pushed_rules() {
+        let sources = vec![source("rule a { condition: filesize > 3 }")];
+        let digests = Engine::ALL.map(|engine| {
+            let pushed: RulesetArtifact = serde_json::from_slice(&split(engine, sources.clone(), &[]).1).unwrap();
+            let report = compile(engine, sources.clone(), &[], false);
+            assert_eq!((pushed.engine, Some(pushed.digest())), (engine, report.digest));
+            pushed.digest()
+        });
+        assert_ne!(digests[0], digests[1]);
+    }
+
+    #[test]
     fn variables_of_the_spec_are_part_of_the_rules() {
         let definition = |text: &str| text.parse::<Definition>().unwrap();
         let rules = vec![source("rule a { condition: level > 3 }")];
-        assert_eq!(compile(rules.clone(), &[], false).problems.len(), 1);
-        let compile_with = |level| compile(rules.clone(), &[definition(level), definition("other=x")], false);
+        assert_eq!(compile(Engine::Libyara, rules.clone(), &[], false).problems.len(), 1);
+        let compile_with =
+            |level| compile(Engine::Libyara, rules.clone(), &[definition(level), definition("other=x")], false);
         assert_eq!(
             (compile_with("level=4").problems.len(), compile_with("level=4").unused),
             (0, vec!["other".to_owned()])

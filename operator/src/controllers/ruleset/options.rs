@@ -1,9 +1,9 @@
-//! Compile options of a YaraRuleset: external variables and `skipInvalid`.
+//! Compile options of a YaraRuleset: the engine, external variables and `skipInvalid`.
 
 use crd::{YaraRulesetSpec, reason};
 use rules::Definition;
 use serde::{Deserialize, Serialize};
-use types::{Digest, RulesetSource};
+use types::{Digest, Engine, RulesetSource};
 
 use super::sources::Rejection;
 
@@ -12,12 +12,13 @@ pub(crate) struct CompileOptions {
     /// The name and value of each external variable.
     variables: Vec<(String, String)>,
     pub(crate) skip_invalid: bool,
+    pub(crate) engine: Engine,
 }
 
 impl CompileOptions {
     pub(crate) fn from_spec(spec: &YaraRulesetSpec) -> Result<Self, Rejection> {
         let variables = spec.variables.iter().map(|it| (it.name.clone(), it.value.clone())).collect();
-        let options = Self { variables, skip_invalid: spec.skip_invalid };
+        let options = Self { variables, skip_invalid: spec.skip_invalid, engine: spec.engine.into() };
         let checked = options.definitions().and_then(|definitions| {
             engine::check_definitions(&definitions).map_err(|error| format!("spec.variables: {error}"))
         });
@@ -38,7 +39,8 @@ impl CompileOptions {
         let texts = sources.iter().flat_map(|source| [source.namespace.as_bytes(), source.text.as_bytes()]);
         let variables = self.variables.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]);
         let counted = [sources.len(), usize::from(self.skip_invalid)].map(usize::to_le_bytes);
-        Digest::of_parts(counted.iter().map(|number| &number[..]).chain(texts).chain(variables))
+        let engine = [self.engine.name().as_bytes()];
+        Digest::of_parts(counted.iter().map(|number| &number[..]).chain(engine).chain(texts).chain(variables))
     }
 }
 
@@ -49,6 +51,13 @@ mod tests {
     fn rejection(variables: serde_json::Value) -> String {
         let spec = serde_json::json!({ "sources": [], "variables": variables });
         CompileOptions::from_spec(&serde_json::from_value(spec).unwrap()).unwrap_err().message
+    }
+
+    #[test]
+    fn engine_defaults_to_libyara_and_is_part_of_the_cache_key() {
+        let key = |spec| CompileOptions::from_spec(&serde_json::from_value(spec).unwrap()).unwrap().cache_key(&[]);
+        assert_eq!(key(serde_json::json!({})), key(serde_json::json!({ "engine": "libyara" })));
+        assert_ne!(key(serde_json::json!({})), key(serde_json::json!({ "engine": "yara-x" })));
     }
 
     #[test]

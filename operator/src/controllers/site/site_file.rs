@@ -33,6 +33,7 @@ pub(super) fn render(site: &Site) -> Result<String, Unresolved> {
     if let Some(after) = &spec.isolate_after {
         document["isolate_after"] = after.to_string().into();
     }
+    document.sort_all_objects();
     let text = format!("{document:#}\n");
     // Validate the file before publishing it. Running pods would ignore an invalid file, but new pods would fail to
     // start.

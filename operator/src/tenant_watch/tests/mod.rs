@@ -390,6 +390,16 @@ async fn declared_corpora_are_per_orchestrator() {
 }
 
 #[test]
+fn yara_x_ruleset_waits_for_an_upgrade() {
+    // The error of the releases before YARA-X.
+    let message = "the ruleset's artifact has format 2, but this program reads only format 1".to_owned();
+    let rejected = super::Error::Rejected { code: Code::InvalidArgument, message };
+    let (reason, message) = rejected.transient_reason(&tenant_key().target).unwrap();
+    assert_eq!(reason, "OrchestratorNotReady");
+    assert!(message.contains("too old to run YARA-X"), "{message}");
+}
+
+#[test]
 fn only_invalid_requests_are_permanent_errors() {
     let rejected = |code| super::Error::Rejected { code, message: "not so".to_owned() };
     for code in [Code::InvalidArgument, Code::AlreadyExists, Code::OutOfRange] {

@@ -9,11 +9,12 @@ use admission::Caller;
 use protocol::v1::{self, feeds_server};
 use scheduling::{AuditAction, Command, Feed, FeedCommand, Rejection};
 use tonic::{Request, Response, Status};
-use types::RulesetKey;
+use types::{Engine, RulesetKey};
 
 use super::{
     gate,
     outbound::{approves, lock_for_put, parse_key, parse_mode, sees_details, with_keyring, writable_state},
+    ruleset::current_engine,
 };
 use crate::{auth::admit, node::Node, proposer::rejection_status};
 
@@ -22,13 +23,21 @@ pub(crate) struct Service(pub(crate) Arc<Node>);
 #[tonic::async_trait]
 impl feeds_server::Feeds for Service {
     async fn put_feed(&self, request: Request<v1::PutFeedRequest>) -> Result<Response<v1::PutFeedResponse>, Status> {
-        let (caller, request) = admit(request)?;
+        let (caller, mut request) = admit(request)?;
         let (key, mode): (RulesetKey, _) = (parse_key(request.key.clone())?, parse_mode(request.mode)?);
         let approve = approves(&caller, request.request_approval);
+        if let Some(settings) = &request.settings {
+            self.0.log_versions.require_engine(protocol::engine(&settings.engine)?).await?;
+        }
         let (_lock, state) = lock_for_put(&self.0, &key.tenant).await?;
         let stored = state.feed(&key);
         if mode == v1::PutMode::Update && stored.is_none() {
             return Err(unknown());
+        }
+        // Clients of older releases send no engine, and must not change it.
+        if let Some(settings) = request.settings.as_mut().filter(|settings| settings.engine.is_empty()) {
+            let kept = stored.map(|stored| stored.spec.engine).or_else(|| current_engine(&state, &key));
+            settings.engine = kept.unwrap_or_default().to_string();
         }
         let (tenant, old) = (key.tenant.clone(), stored.map(|stored| stored.spec.clone()));
         let spec = with_keyring(&self.0, move |keyring| put::plan(keyring, &tenant, old.as_ref(), request)).await?;
@@ -69,7 +78,8 @@ impl feeds_server::Feeds for Service {
         let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
         let listed = state.feeds().filter(|(key, _)| gate::is_listed(&state, &tenant, &key.tenant));
         let feeds = listed.map(|(key, feed)| view::feed(&key, feed, self.0.feeds.status(&key), sees_details(&caller)));
-        Ok(Response::new(v1::ListFeedsResponse { feeds: feeds.collect() }))
+        let engines = Engine::ALL.map(|engine| engine.to_string()).into();
+        Ok(Response::new(v1::ListFeedsResponse { feeds: feeds.collect(), engines }))
     }
 
     async fn approve_feed(

@@ -89,7 +89,7 @@ pub(super) const TABLES: &[Table] = &[
     Table {
         name: "rulesets",
         about: "rulesets, with their state and current version",
-        columns: &["ruleset_id#", "tenant", "ruleset", "state", "priority", "version#", "rules#", "corpora"],
+        columns: &["ruleset_id#", "tenant", "ruleset", "state", "priority", "version#", "rules#", "corpora", "engine"],
         rows: rulesets,
     },
     Table {
@@ -106,6 +106,7 @@ pub(super) const TABLES: &[Table] = &[
             "source_bytes#",
             "units_new#",
             "units_carried#",
+            "engine",
         ],
         rows: versions,
     },
@@ -223,6 +224,11 @@ fn text(text: impl ToString) -> v1::Cell {
     v1::Cell { value: Some(Value::Text(text.to_string())) }
 }
 
+fn sorted(mut json: serde_json::Value) -> serde_json::Value {
+    json.sort_all_objects();
+    json
+}
+
 fn or_null<T>(value: Option<T>, cell: impl FnOnce(T) -> v1::Cell) -> v1::Cell {
     value.map_or_else(v1::Cell::default, cell)
 }
@@ -326,6 +332,7 @@ fn rulesets(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
             integer(ruleset.current().number.0),
             integer(ruleset.units().len() as u64),
             or_null(corpora, |names| text(json!(names))),
+            text(ruleset.current().engine),
         ])?;
     }
     ControlFlow::Continue(())
@@ -347,6 +354,7 @@ fn versions(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
                 integer(version.source_bytes),
                 integer(version.units_new),
                 integer(version.units_carried),
+                text(version.engine),
             ])?;
         }
     }
@@ -390,7 +398,7 @@ fn hunts(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
             integer(hunt.archives.members),
             integer(hunt.archives.expanded_bytes),
             integer(hunt.archives.incomplete),
-            text(json!(hunt.archives.problems)),
+            text(sorted(json!(hunt.archives.problems))),
             integer(hunt.index_excluded),
             integer(hunt.bucket_reads.requests),
             integer(hunt.bucket_reads.bytes),

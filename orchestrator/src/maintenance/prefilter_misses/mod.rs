@@ -302,6 +302,7 @@ mod tests {
             corpora: types::CorpusSelection::All,
             source_bytes: 1,
             priority: scheduling::Priority::default(),
+            engine: types::Engine::Libyara,
         };
         commit(&mut state, push);
         assert_eq!(poll_at(&store, &mut state, &misses(unit(), 0), 30).await, [hunts[0]]);

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use scheduling::{
     ApprovalCommand, Command, CompactionCommand, Priority, RescanScope, Ruleset, SetTriage, Share, State, TokenCommand,
 };
-use types::{ArchiveLimits, CorpusId, CorpusSelection, CorpusSpec, Digest, RulesetId, RulesetVersion};
+use types::{ArchiveLimits, CorpusId, CorpusSelection, CorpusSpec, Digest, Engine, RulesetId, RulesetVersion};
 
 use super::outbound::{describe_alert, describe_feed};
 
@@ -32,8 +32,8 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         }
         Command::Approvals(ApprovalCommand::Approve { url, .. }) => format!("approved {url}"),
         Command::Approvals(ApprovalCommand::Revoke { url, .. }) => format!("revoked the approval of {url}"),
-        Command::PutRuleset { key, digest, corpora, priority, .. } => {
-            describe_push(ruleset(key), *digest, corpora, *priority)
+        Command::PutRuleset { key, digest, corpora, priority, engine, .. } => {
+            describe_push(ruleset(key), *digest, corpora, *priority, *engine)
         }
         Command::SetRulesetState { key, state } => match ruleset(key) {
             Some(before) if before.state != *state => format!("state {} -> {state}", before.state),
@@ -107,26 +107,34 @@ fn describe_triage(command: &SetTriage) -> String {
     format!("state {}{}; findings {}", command.state, note.unwrap_or_default(), findings.join(", "))
 }
 
-fn describe_push(before: Option<&Ruleset>, digest: Digest, corpora: &CorpusSelection, priority: Priority) -> String {
-    let settings = |version: u32, state: &dyn Display, corpora: &CorpusSelection, priority: Priority| {
-        let corpora = match corpora {
-            CorpusSelection::All => "all".to_owned(),
-            CorpusSelection::Named(names) => list(names),
+fn describe_push(
+    before: Option<&Ruleset>,
+    digest: Digest,
+    corpora: &CorpusSelection,
+    priority: Priority,
+    engine: Engine,
+) -> String {
+    let settings =
+        |version: u32, state: &dyn Display, corpora: &CorpusSelection, priority: Priority, engine: Engine| {
+            let corpora = match corpora {
+                CorpusSelection::All => "all".to_owned(),
+                CorpusSelection::Named(names) => list(names),
+            };
+            let priority = format!("{priority:?}").to_lowercase();
+            vec![
+                ("version", version.to_string()),
+                ("state", state.to_string()),
+                ("priority", priority),
+                ("corpora", corpora),
+                ("engine", engine.to_string()),
+            ]
         };
-        let priority = format!("{priority:?}").to_lowercase();
-        vec![
-            ("version", version.to_string()),
-            ("state", state.to_string()),
-            ("priority", priority),
-            ("corpora", corpora),
-        ]
-    };
-    let Some(before) = before else { return created(settings(1, &"active", corpora, priority)) };
+    let Some(before) = before else { return created(settings(1, &"active", corpora, priority, engine)) };
     let current = before.current();
     let version = current.number.0.saturating_add(u32::from(current.digest != digest));
     differences(
-        settings(current.number.0, &before.state, &before.corpora, before.priority),
-        settings(version, &"active", corpora, priority),
+        settings(current.number.0, &before.state, &before.corpora, before.priority, current.engine),
+        settings(version, &"active", corpora, priority, engine),
     )
 }
 
@@ -156,7 +164,8 @@ fn share_settings(share: Share) -> Vec<Setting> {
 }
 
 pub(super) fn created(settings: Vec<Setting>) -> String {
-    let settings = settings.into_iter().filter(|(_, value)| value != "[]" && value != "off");
+    let default_engine: Setting = ("engine", Engine::default().to_string());
+    let settings = settings.into_iter().filter(|it| it.1 != "[]" && it.1 != "off" && *it != default_engine);
     settings.fold("created".to_owned(), |text, (name, value)| format!("{text}; {name} {value}"))
 }
 
@@ -232,9 +241,16 @@ mod tests {
         let set = |to| describe(&state, &Command::SetRulesetState { key: key.clone(), state: to });
         assert_eq!(set(RulesetState::Paused), "state active -> paused");
         assert_eq!(set(RulesetState::Active), "no change: already active");
-        let pushed = |digest, priority| describe_push(Some(ruleset), digest, &CorpusSelection::All, priority);
+        let pushed =
+            |digest, priority| describe_push(Some(ruleset), digest, &CorpusSelection::All, priority, Engine::Libyara);
         assert_eq!(pushed(Digest::of(b"new"), Priority::Sweep), "version 1 -> 2");
         assert_eq!(pushed(ruleset.current().digest, Priority::Urgent), "priority sweep -> urgent");
+        let with =
+            |before, engine| describe_push(before, Digest::of(b"new"), &CorpusSelection::All, Priority::Sweep, engine);
+        let new = "created; version 1; state active; priority sweep; corpora all";
+        assert_eq!(with(None, Engine::Libyara), new);
+        assert_eq!(with(None, Engine::YaraX), format!("{new}; engine yara-x"));
+        assert_eq!(with(Some(ruleset), Engine::YaraX), "version 1 -> 2; engine libyara -> yara-x");
     }
 
     #[test]

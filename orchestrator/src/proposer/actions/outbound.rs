@@ -39,7 +39,14 @@ pub(super) fn describe_feed(state: &State, command: &FeedCommand) -> String {
             let blocked = old.and_then(|old| old.blocked.as_ref());
             let was_held = blocked.is_some_and(|it| it.kind == BlockKind::Held && it.revision == update.revision);
             let verb = if was_held { "accepted" } else { "applied" };
-            format!("{verb} revision {}; rules {}", update.revision, update.rules)
+            let after = old.map(|old| old.spec.engine).unwrap_or_default();
+            let ruleset = state.ruleset_id(&update.key).and_then(|id| state.ruleset(id));
+            let engine = match ruleset.map(|ruleset| ruleset.current().engine) {
+                Some(before) if before != after => format!("; engine {before} -> {after}"),
+                _ if after.is_default() => String::new(),
+                _ => format!("; engine {after}"),
+            };
+            format!("{verb} revision {}; rules {}{engine}", update.revision, update.rules)
         }
         (FeedCommand::Block { revision, kind: BlockKind::Held, .. }, _) => format!("held revision {revision}"),
         (FeedCommand::Block { revision, kind: BlockKind::Rejected, .. }, _) => format!("rejected revision {revision}"),
@@ -100,6 +107,7 @@ fn feed_settings(spec: &FeedSpec) -> Vec<Setting> {
         ("known_good", or_off(spec.known_good.as_ref())),
         ("max_loss_percent", spec.max_loss_percent.to_string()),
         ("skip_invalid", switch(spec.skip_invalid)),
+        ("engine", spec.engine.to_string()),
         ("corpora", corpora),
         ("definitions", list(&spec.definitions)),
     ]

@@ -89,7 +89,15 @@ pub(super) async fn run(shared: Arc<Shared>, mut rng: Rng, end: Instant) {
 fn push(version: u64) -> Command {
     let digest = Digest::of(&version.to_le_bytes());
     let (corpora, priority) = (CorpusSelection::All, Priority::Sweep);
-    Command::PutRuleset { key: ruleset_key(), digest, units: vec![digest], corpora, source_bytes: 1, priority }
+    Command::PutRuleset {
+        key: ruleset_key(),
+        digest,
+        units: vec![digest],
+        corpora,
+        source_bytes: 1,
+        priority,
+        engine: types::Engine::Libyara,
+    }
 }
 
 /// Returns the commands that keep the simulated hunt running. They create the hunt, resume it if paused, and retry

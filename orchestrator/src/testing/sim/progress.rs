@@ -60,7 +60,20 @@ async fn create_work(cluster: Arc<Cluster>, member: u64) {
         let (key, corpora) = (RulesetKey { tenant: tenant.clone(), name: name("r".to_owned()) }, CorpusSelection::All);
         let (units, priority) = (vec![digest], Priority::Sweep);
         drop(
-            handle.propose(Command::PutRuleset { key, digest, units, corpora, source_bytes: 1, priority }, None).await,
+            handle
+                .propose(
+                    Command::PutRuleset {
+                        key,
+                        digest,
+                        units,
+                        corpora,
+                        source_bytes: 1,
+                        priority,
+                        engine: types::Engine::Libyara,
+                    },
+                    None,
+                )
+                .await,
         );
         Runtime::sleep(Duration::from_secs(1)).await;
     }

@@ -32,7 +32,7 @@ impl Workload for Shared {
 
     fn capabilities(&self, worker: u64) -> v1::Capabilities {
         let is_new = self.bucket.is_some() && worker != OLD_WORKER;
-        v1::Capabilities { incremental: is_new, watches: false, index_format: is_new.into() }
+        v1::Capabilities { incremental: is_new, watches: false, index_format: is_new.into(), yara_x: is_new }
     }
 }
 

@@ -254,6 +254,7 @@ impl World {
                     corpora: CorpusSelection::All,
                     source_bytes: 1,
                     priority: priority[usize::try_from(self.rng.below(4)).unwrap()],
+                    engine: types::Engine::Libyara,
                 }
             }
             _ => Command::DeleteCorpus { key: CorpusKey { tenant, name } },

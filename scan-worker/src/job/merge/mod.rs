@@ -10,7 +10,7 @@ use findings::{Finding, Match, RuleFailureRecord};
 use protocol::v1;
 use scanner::wire::{Hit, PatternMatch, RuleFailure, metadata_as_json};
 use types::{
-    ArchiveReport, Digest, Exception, FileOrdinal, RuleFailures, SegmentArchives, SegmentOrdinal, Timestamp,
+    ArchiveReport, Digest, Engine, Exception, FileOrdinal, RuleFailures, SegmentArchives, SegmentOrdinal, Timestamp,
     UnpackSettings,
 };
 
@@ -87,6 +87,7 @@ pub fn merge(
     let mut failures = Vec::new();
     let mut incomplete = BTreeMap::new();
     let mut scanned_bytes = 0;
+    let engine = parts.delta.engine;
     for FileResult { file, pass_targets, outcome } in results {
         let Some((part, pass_target)) =
             pass_targets.iter().enumerate().find(|(_, pass_target)| pass_target.target == index)
@@ -105,7 +106,7 @@ pub fn merge(
                 let Some(sha256) = sha256.filter(|_| target.from.is_none()) else { continue };
                 let hits = hits.extract_if(.., |hit| hit.part == part);
                 let hits = hits.filter_map(|hit| with_owning_unit(parts.part(pass_target), hit));
-                rows.extend(hits.map(|hit| row(segment, target, *file, sha256, hit)));
+                rows.extend(hits.map(|hit| row(segment, target, engine, *file, sha256, hit)));
             }
             FileOutcome::Scanned { bytes, sha256, hits, rule_failures, archive } => {
                 scanned_bytes += *bytes;
@@ -125,7 +126,7 @@ pub fn merge(
                 }
                 match sha256.or(segment.hashes.get(*file)) {
                     Some(sha256) => {
-                        rows.extend(target_hits.into_iter().map(|hit| row(segment, target, *file, sha256, hit)))
+                        rows.extend(target_hits.into_iter().map(|hit| row(segment, target, engine, *file, sha256, hit)))
                     }
                     // Only a misbehaving scanner reports hits without a hash.
                     None if !target_hits.is_empty() => {
@@ -217,6 +218,7 @@ fn with_owning_unit(part: &AnalyzedRules, hit: Hit) -> Option<(Hit, Digest)> {
 fn row(
     segment: &SegmentContext<'_>,
     target: &Target,
+    engine: Engine,
     file: FileOrdinal,
     sha256: Digest,
     (hit, unit): (Hit, Digest),
@@ -244,8 +246,8 @@ fn row(
         tags,
         metadata: metadata_as_json(&metadata),
         unit,
-        engine: engine::ENGINE_NAME.to_owned(),
-        engine_version: engine::engine_version().to_owned(),
+        engine: engine.name().to_owned(),
+        engine_version: engine::version_of(engine).to_owned(),
         matches: matches.into_iter().map(pattern_match).collect(),
         matches_truncated: truncated,
         found_in: target.to.number.0,

@@ -21,6 +21,7 @@ impl TryFrom<PutFeed> for feeds::PutFeed {
             max_loss_percent: request.max_loss_percent,
             skip_invalid: request.skip_invalid,
             definitions: request.definitions,
+            engine: request.engine.map(Into::into).unwrap_or_default(),
         };
         Ok(Self {
             settings,
@@ -75,6 +76,7 @@ impl From<feeds::Feed> for Feed {
             corpora: settings.corpora.iter().map(Name::to_string).collect(),
             known_good: settings.known_good.as_ref().map(Name::to_string),
             max_loss_percent: settings.max_loss_percent.unwrap_or_default(),
+            engine: settings.engine.into(),
             skip_invalid: settings.skip_invalid,
             definitions: settings.definitions,
             approval: feed.approval.map(Into::into),

@@ -5,12 +5,13 @@ mod types;
 
 use ::types::Name;
 use axum::http::StatusCode;
+use client::{Cluster, names};
 use serde::Deserialize;
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 use self::types::{AcceptRevision, ApproveFeed, Feed, FeedPoll, PutFeed};
-use crate::{ApiError, AppState, Json, Page, Path, Scope};
+use crate::{ApiError, AppState, Json, Page, Path, Scope, api::common::Engine};
 
 pub(super) fn routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::new()
@@ -66,10 +67,23 @@ async fn get(scope: Scope, Path(path): Path<FeedPath>) -> Result<Json<Feed>, Api
 async fn put(
     scope: Scope,
     Path(path): Path<FeedPath>,
-    Json(request): Json<PutFeed>,
+    Json(mut request): Json<PutFeed>,
 ) -> Result<(StatusCode, Json<Feed>), ApiError> {
+    if request.engine.is_none() {
+        request.engine = Box::pin(current_engine(scope.cluster(), &path.ruleset)).await?;
+    }
     let saved = Box::pin(scope.cluster().put_feed(&path.ruleset, request.try_into()?)).await?;
     Ok((if saved.created { StatusCode::CREATED } else { StatusCode::OK }, Json(saved.feed.into())))
+}
+
+/// Returns the engine of the ruleset's feed, or else of the ruleset, if either exists.
+async fn current_engine(cluster: &Cluster, name: &Name) -> Result<Option<Engine>, ApiError> {
+    if let Some(feed) = cluster.feeds().await?.into_iter().find(|feed| feed.ruleset == *name) {
+        return Ok(Some(feed.settings.engine.into()));
+    }
+    let mut rulesets = cluster.rulesets().await?.into_iter();
+    let ruleset = rulesets.find(|ruleset| names::has_name(ruleset.key.as_ref(), name.as_str()));
+    ruleset.map(|ruleset| Engine::from_wire(&ruleset.engine)).transpose()
 }
 
 /// Remove a feed

@@ -4,7 +4,10 @@ use serde::{Deserialize, Serialize};
 use types::Name;
 use utoipa::ToSchema;
 
-use crate::{Time, api::common::Approval};
+use crate::{
+    Time,
+    api::common::{Approval, Engine},
+};
 
 /// The type of a feed's source: a git repository, or the URL of a rule file or a ZIP archive.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
@@ -35,6 +38,7 @@ pub(super) struct Feed {
     #[schema(required)]
     pub(super) known_good: Option<String>,
     pub(super) max_loss_percent: u32,
+    pub(super) engine: Engine,
     pub(super) skip_invalid: bool,
     pub(super) definitions: Vec<String>,
     /// The admin's approval of the feed. Null until the feed is approved.
@@ -98,7 +102,7 @@ pub(super) enum FeedState {
     Failing,
 }
 
-/// The settings of a feed. Omitted settings get their defaults, except for the credentials.
+/// The settings of a feed. Omitted settings get their defaults, except for the credentials and the engine.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct PutFeed {
@@ -134,6 +138,9 @@ pub(super) struct PutFeed {
     /// Default: 50.
     #[schema(maximum = 100)]
     pub(super) max_loss_percent: Option<u32>,
+    /// If omitted, an existing feed keeps its engine. A new feed gets the engine of its ruleset, or `libyara` if the
+    /// ruleset does not exist. Changing it rescans every file.
+    pub(super) engine: Option<Engine>,
     /// Skip the rules that do not compile, instead of rejecting the update.
     #[serde(default)]
     pub(super) skip_invalid: bool,

@@ -10,7 +10,7 @@ use rules::{Problem, Severity};
 use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
 
 use super::types::RuleSource;
-use crate::ApiError;
+use crate::{ApiError, api::common::Engine};
 
 /// Maximum time that a request waits for the rule compiler to become free.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,6 +33,7 @@ impl Compiler {
         &self,
         sources: Vec<RuleSource>,
         purpose: Purpose,
+        engine: Option<Engine>,
     ) -> Result<Result<Accepted, CompileErrors>, ApiError> {
         let first_path = sources.first().map(|source| source.path.clone()).unwrap_or_default();
         let files = sources.into_iter().map(|RuleSource { path, text }| (path, text));
@@ -45,7 +46,7 @@ impl Compiler {
         };
         let compile = move || {
             let _permit = permit; // the thread continues even if the client disconnects
-            submission::submit(files, purpose)
+            submission::submit(files, purpose, engine.map(Into::into))
         };
         let compiled = spawn_blocking(compile).await?.map_err(|error| ApiError::internal(&error))?;
         Ok(compiled.map_err(|rejected| {
@@ -58,8 +59,13 @@ impl Compiler {
     }
 
     /// Like [`Compiler::check`], but an error in the rules fails the request.
-    pub(super) async fn compile(&self, sources: Vec<RuleSource>, purpose: Purpose) -> Result<Accepted, ApiError> {
-        self.check(sources, purpose).await?.map_err(|errors| invalid_rules(&errors))
+    pub(super) async fn compile(
+        &self,
+        sources: Vec<RuleSource>,
+        purpose: Purpose,
+        engine: Option<Engine>,
+    ) -> Result<Accepted, ApiError> {
+        self.check(sources, purpose, engine).await?.map_err(|errors| invalid_rules(&errors))
     }
 }
 

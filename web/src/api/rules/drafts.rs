@@ -23,7 +23,8 @@ const MAX_TEST_SECONDS: u32 = 20;
     responses((status = 200, description = "The problems, if any", body = RuleCheck)))]
 pub(super) async fn check(scope: Scope, Json(request): Json<CheckRules>) -> Result<Json<RuleCheck>, ApiError> {
     scope.require("Rules/Save")?;
-    Ok(Json(match scope.state().features.rule_compiler.check(request.sources, Purpose::Check).await? {
+    let CheckRules { sources, engine } = request;
+    Ok(Json(match scope.state().features.rule_compiler.check(sources, Purpose::Check, engine).await? {
         Ok(Accepted { rule_count, warnings, weak_rules, .. }) => {
             let slow = weak_rules.into_iter().map(problem);
             let slow = slow.map(|problem| RuleProblem { kind: RuleProblemKind::SlowRule, ..problem });
@@ -55,13 +56,13 @@ fn problem(problem: Problem) -> RuleProblem {
     ))]
 pub(super) async fn test(scope: Scope, Json(request): Json<TestRules>) -> Result<Json<RuleTest>, ApiError> {
     scope.require("Rules/Test")?;
-    let TestRules { sources, corpora, known_good, time_limit_seconds, seed } = request;
+    let TestRules { sources, engine, corpora, known_good, time_limit_seconds, seed } = request;
     if time_limit_seconds.is_some_and(|seconds| !(1..=MAX_TEST_SECONDS).contains(&seconds)) {
         return Err(ApiError::invalid(format!("time_limit_seconds must be between 1 and {MAX_TEST_SECONDS}")));
     }
     let known_good = known_good.map(Name::new).transpose()?.map(|name| name.to_string()).unwrap_or_default();
     let compiler = &scope.state().features.rule_compiler;
-    let Accepted { artifact, units, .. } = compiler.compile(sources, Purpose::Test).await?;
+    let Accepted { artifact, units, .. } = compiler.compile(sources, Purpose::Test, engine).await?;
     let artifact = artifact.into_bytes();
     let (tenant, time_limit_seconds) = (scope.tenant().to_string(), time_limit_seconds.unwrap_or_default());
     let request = v1::TestRulesRequest { tenant, artifact, corpora, known_good, time_limit_seconds, seed };

@@ -12,7 +12,7 @@ use super::types::{
     FeedRevision, RuleSource, Ruleset, RulesetPriority, RulesetSources, RulesetState, RulesetVersion, SaveRuleset,
     SavedRuleset, SkippedRule, UpdateRuleset,
 };
-use crate::{ApiError, Json, Page, Path, Scope, Time};
+use crate::{ApiError, Json, Page, Path, Scope, Time, api::common::Engine};
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
@@ -38,7 +38,7 @@ pub(super) struct VersionPath {
 #[utoipa::path(get, path = "/tenants/{tenant}/rulesets", operation_id = "list_rulesets", tag = "rules",
     responses((status = 200, description = "The rulesets", body = Page<Ruleset>)))]
 pub(super) async fn list(scope: Scope) -> Result<Json<Page<Ruleset>>, ApiError> {
-    let mut rulesets: Vec<_> = scope.cluster().rulesets().await?.into_iter().map(view).collect();
+    let mut rulesets = scope.cluster().rulesets().await?.into_iter().map(view).collect::<Result<Vec<_>, _>>()?;
     rulesets.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(Json(Page::all(rulesets)))
 }
@@ -73,7 +73,8 @@ pub(super) async fn get_version(scope: Scope, Path(path): Path<VersionPath>) -> 
     let source = |types::RulesetSource { namespace, text }| RuleSource { path: artifact.path_of(&namespace), text };
     let mut sources: Vec<_> = sources.into_iter().map(source).collect();
     sources.sort_by(|a, b| a.path.cmp(&b.path));
-    Ok(Json(RulesetSources { name: name.to_string(), version, digest, sources, skipped: skipped.collect() }))
+    let engine = artifact.engine.into();
+    Ok(Json(RulesetSources { name: name.to_string(), version, digest, engine, sources, skipped: skipped.collect() }))
 }
 
 /// Save a ruleset
@@ -92,11 +93,13 @@ pub(super) async fn save(
     Json(request): Json<SaveRuleset>,
 ) -> Result<Json<SavedRuleset>, ApiError> {
     scope.require("Rules/Save")?;
-    let SaveRuleset { sources, base_version, corpora, priority } = request;
+    let SaveRuleset { sources, base_version, corpora, priority, engine } = request;
     let cluster = scope.cluster();
     let before = find(cluster, &name).await?;
     let priority = priority.or(before.as_ref().map(|before| before.priority)).unwrap_or(RulesetPriority::Sweep);
     let corpora = corpora.or_else(|| Some(before.as_ref()?.corpora.clone())).unwrap_or_default();
+    let allow_engine_change = engine.is_some();
+    let engine = engine.or(before.as_ref().map(|before| before.engine));
     let names = corpora.iter().map(Name::new).collect::<Result<Vec<_>, _>>()?;
     let base = match before.filter(|before| before.version == base_version) {
         // Ignore a failure to read the base version. If its stored sources are lost, saving again is the way to repair
@@ -104,10 +107,11 @@ pub(super) async fn save(
         Some(_) => read_version(cluster, &name, base_version).await.ok().map(|(_, artifact)| artifact),
         None => None,
     };
-    let compiled = scope.state().features.rule_compiler.compile(sources, Purpose::Save { base }).await?;
+    let compiled = scope.state().features.rule_compiler.compile(sources, Purpose::Save { base }, engine).await?;
     let (key, artifact, priority) =
         (Some(cluster.key(&name)), compiled.artifact.into_bytes(), wire_priority(priority).into());
-    let saved = cluster.save_ruleset(v1::SaveRulesetRequest { key, artifact, corpora, priority, base_version }).await?;
+    let request = v1::SaveRulesetRequest { key, artifact, corpora, priority, base_version, allow_engine_change };
+    let saved = cluster.save_ruleset(request).await?;
     let missing_corpora = push::missing_corpora(cluster, &names).await?.into_iter().map(Name::to_string).collect();
     Ok(Json(SavedRuleset { ruleset: fetch(cluster, &name).await?, created: saved.created, missing_corpora }))
 }
@@ -136,7 +140,7 @@ pub(super) async fn update(
 
 async fn find(cluster: &Cluster, name: &Name) -> Result<Option<Ruleset>, ApiError> {
     let mut rulesets = cluster.rulesets().await?.into_iter();
-    Ok(rulesets.find(|ruleset| names::has_name(ruleset.key.as_ref(), name.as_str())).map(view))
+    rulesets.find(|ruleset| names::has_name(ruleset.key.as_ref(), name.as_str())).map(view).transpose()
 }
 
 async fn fetch(cluster: &Cluster, name: &Name) -> Result<Ruleset, ApiError> {
@@ -159,7 +163,7 @@ fn wire_priority(priority: RulesetPriority) -> v1::RulesetPriority {
     }
 }
 
-fn view(ruleset: v1::Ruleset) -> Ruleset {
+fn view(ruleset: v1::Ruleset) -> Result<Ruleset, ApiError> {
     let state = match ruleset.state() {
         v1::RulesetState::Unspecified | v1::RulesetState::Active => RulesetState::Active,
         v1::RulesetState::Paused => RulesetState::Paused,
@@ -170,27 +174,29 @@ fn view(ruleset: v1::Ruleset) -> Ruleset {
         v1::RulesetPriority::Urgent => RulesetPriority::Urgent,
         v1::RulesetPriority::Background => RulesetPriority::Background,
     };
-    let versions: Vec<_> = ruleset.versions.into_iter().rev().map(version_view).collect();
-    Ruleset {
+    let versions = ruleset.versions.into_iter().rev().map(version_view).collect::<Result<Vec<_>, _>>()?;
+    Ok(Ruleset {
         name: ruleset.key.unwrap_or_default().name,
         state,
         priority,
+        engine: Engine::from_wire(&ruleset.engine)?,
         corpora: ruleset.corpora,
         version: versions.first().map_or(0, |current| current.version),
         versions,
-    }
+    })
 }
 
-fn version_view(version: v1::RulesetVersion) -> RulesetVersion {
-    let v1::RulesetVersion { version, put_at_ms, source_bytes, units_new, units_carried, feed } = version;
+fn version_view(version: v1::RulesetVersion) -> Result<RulesetVersion, ApiError> {
+    let v1::RulesetVersion { version, put_at_ms, source_bytes, units_new, units_carried, feed, engine } = version;
     let v1::VersionRef { number, digest } = version.unwrap_or_default();
-    RulesetVersion {
+    Ok(RulesetVersion {
         version: number,
         digest: hex::encode(digest),
+        engine: Engine::from_wire(&engine)?,
         created_at: Time::from_ms(put_at_ms),
         source_bytes,
         units_new,
         units_reused: units_carried,
         feed: feed.map(|v1::FeedRevision { source, revision }| FeedRevision { source, revision }),
-    }
+    })
 }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::Time;
+use crate::{Time, api::common::Engine};
 
 /// A YARA source file.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -39,6 +39,8 @@ pub(super) struct Ruleset {
     pub(super) name: String,
     pub(super) state: RulesetState,
     pub(super) priority: RulesetPriority,
+    /// The engine of the current version.
+    pub(super) engine: Engine,
     /// The corpora in which the ruleset hunts. Empty means all of the tenant's corpora.
     pub(super) corpora: Vec<String>,
     /// The number of the current version.
@@ -52,6 +54,7 @@ pub(super) struct RulesetVersion {
     pub(super) version: u32,
     /// SHA-256 of the sources.
     pub(super) digest: String,
+    pub(super) engine: Engine,
     pub(super) created_at: Time,
     pub(super) source_bytes: u64,
     /// The number of units that the previous version did not have. A unit is usually one rule.
@@ -78,6 +81,7 @@ pub(super) struct RulesetSources {
     pub(super) version: u32,
     /// SHA-256 of the sources.
     pub(super) digest: String,
+    pub(super) engine: Engine,
     /// The source files, sorted by path.
     pub(super) sources: Vec<RuleSource>,
     /// The rules and files that `dragnet rules push --skip-invalid` left out.
@@ -107,6 +111,9 @@ pub(super) struct SaveRuleset {
     pub(super) corpora: Option<Vec<String>>,
     /// The scheduling priority. If omitted, an existing ruleset keeps its priority, and a new ruleset gets `sweep`.
     pub(super) priority: Option<RulesetPriority>,
+    /// If omitted, an existing ruleset keeps its engine, and a new ruleset gets `libyara`. Changing it rescans every
+    /// file.
+    pub(super) engine: Option<Engine>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -130,6 +137,8 @@ pub(super) struct UpdateRuleset {
 pub(super) struct CheckRules {
     #[schema(min_items = 1, max_items = 2000)]
     pub(super) sources: Vec<RuleSource>,
+    /// Default: `libyara`.
+    pub(super) engine: Option<Engine>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -173,6 +182,8 @@ pub(super) enum RuleProblemKind {
 pub(super) struct TestRules {
     #[schema(min_items = 1, max_items = 2000)]
     pub(super) sources: Vec<RuleSource>,
+    /// Default: `libyara`.
+    pub(super) engine: Option<Engine>,
     /// The corpora to sample. Empty means all of the tenant's corpora except `known_good`.
     #[serde(default)]
     pub(super) corpora: Vec<String>,

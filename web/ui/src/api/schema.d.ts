@@ -1133,6 +1133,7 @@ export interface components {
             revision: string;
         };
         CheckRules: {
+            engine?: components["schemas"]["Engine"] | null;
             sources: components["schemas"]["RuleSource"][];
         };
         /**
@@ -1365,6 +1366,11 @@ export interface components {
             http_status: number | null;
         };
         /**
+         * @description The YARA implementation that runs a ruleset. A few rules compile in both but match different files.
+         * @enum {string}
+         */
+        Engine: "libyara" | "yara-x";
+        /**
          * @description The category of an error. Each has one HTTP status.
          * @enum {string}
          */
@@ -1412,6 +1418,7 @@ export interface components {
             /** @description The corpora to hunt in. Empty means all of the tenant's corpora. */
             corpora: string[];
             definitions: string[];
+            engine: components["schemas"]["Engine"];
             has_credentials: boolean;
             /** Format: int64 */
             interval_ms: number;
@@ -2231,6 +2238,7 @@ export interface components {
                 /** @description The corpora to hunt in. Empty means all of the tenant's corpora. */
                 corpora: string[];
                 definitions: string[];
+                engine: components["schemas"]["Engine"];
                 has_credentials: boolean;
                 /** Format: int64 */
                 interval_ms: number;
@@ -2351,6 +2359,8 @@ export interface components {
             items: {
                 /** @description The corpora in which the ruleset hunts. Empty means all of the tenant's corpora. */
                 corpora: string[];
+                /** @description The engine of the current version. */
+                engine: components["schemas"]["Engine"];
                 name: string;
                 priority: components["schemas"]["RulesetPriority"];
                 state: components["schemas"]["RulesetState"];
@@ -2474,7 +2484,7 @@ export interface components {
             /** @description The address of the web UI, for links in alerts. Default: the orchestrator's `--web-url`. */
             web_url?: string | null;
         };
-        /** @description The settings of a feed. Omitted settings get their defaults, except for the credentials. */
+        /** @description The settings of a feed. Omitted settings get their defaults, except for the credentials and the engine. */
         PutFeed: {
             /** @description PEM certificates of the CAs that may sign the server's certificate, at most 64 KiB. */
             ca_pem?: string | null;
@@ -2486,6 +2496,7 @@ export interface components {
             create_only?: boolean;
             /** @description External variables, each as `NAME=VALUE`. */
             definitions?: string[];
+            engine?: components["schemas"]["Engine"] | null;
             /**
              * Format: int64
              * @description The time between polls. Default: 900,000 (15 minutes).
@@ -2768,6 +2779,8 @@ export interface components {
         Ruleset: {
             /** @description The corpora in which the ruleset hunts. Empty means all of the tenant's corpora. */
             corpora: string[];
+            /** @description The engine of the current version. */
+            engine: components["schemas"]["Engine"];
             name: string;
             priority: components["schemas"]["RulesetPriority"];
             state: components["schemas"]["RulesetState"];
@@ -2788,6 +2801,7 @@ export interface components {
         RulesetSources: {
             /** @description SHA-256 of the sources. */
             digest: string;
+            engine: components["schemas"]["Engine"];
             name: string;
             /** @description The rules and files that `dragnet rules push --skip-invalid` left out. */
             skipped: components["schemas"]["SkippedRule"][];
@@ -2802,6 +2816,7 @@ export interface components {
             created_at: components["schemas"]["Time"];
             /** @description SHA-256 of the sources. */
             digest: string;
+            engine: components["schemas"]["Engine"];
             feed: components["schemas"]["FeedRevision"] | null;
             /** Format: int64 */
             source_bytes: number;
@@ -2827,6 +2842,7 @@ export interface components {
             base_version: number;
             /** @description The corpora to hunt in; empty means all. If omitted, an existing ruleset keeps its corpora. */
             corpora?: string[] | null;
+            engine?: components["schemas"]["Engine"] | null;
             priority?: components["schemas"]["RulesetPriority"] | null;
             /** @description All files of the new version. */
             sources: components["schemas"]["RuleSource"][];
@@ -3076,6 +3092,7 @@ export interface components {
         TestRules: {
             /** @description The corpora to sample. Empty means all of the tenant's corpora except `known_good`. */
             corpora?: string[];
+            engine?: components["schemas"]["Engine"] | null;
             /** @description A corpus of harmless files. Every match in it is a false positive. */
             known_good?: string | null;
             /**

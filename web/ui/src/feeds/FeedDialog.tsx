@@ -7,6 +7,7 @@ import { type Form, SECRET_INPUT, useForm } from "../lib/form";
 import { NAME_INPUT } from "../lib/names";
 import { useGo } from "../lib/url";
 import { corporaQuery } from "../overview/queries";
+import { DEFAULT_ENGINE, type Engine, ENGINE_HINT, EngineSelect, EngineSwitchNotice } from "../rules/engine";
 import { rulesetsQuery } from "../rules/queries";
 import { useTenant } from "../session/tenant";
 import { Button, Checkbox, Dialog, ErrorNotice, Field, FieldGroup, Notice, toast } from "../ui";
@@ -23,7 +24,9 @@ export function FeedDialog({ feed, onClose }: { feed?: Feed; onClose: () => void
   const go = useGo();
   const form = useForm(() => initialValues(feed));
   const { ruleset } = form.values;
-  const replacesRules = useQuery(rulesetsQuery(tenant)).data?.some(({ name }) => name === ruleset) && !feed;
+  const existing = useQuery(rulesetsQuery(tenant)).data?.find(({ name }) => name === ruleset);
+  const replacesRules = existing && !feed;
+  const engine = form.values.engine ?? existing?.engine ?? DEFAULT_ENGINE;
   const save = useFeedAction(ruleset, async (params) => {
     await unwrap(api.PUT("/tenants/{tenant}/feeds/{ruleset}", { params, body: putRequest(form.values, feed) }));
     // The feed's page opens next, and must find it in the list.
@@ -53,8 +56,9 @@ export function FeedDialog({ feed, onClose }: { feed?: Feed; onClose: () => void
   const submit = () => save.isPending || save.mutate(undefined, { onSuccess: finish });
   return (
     <Dialog title={feed ? `Edit ${ruleset}` : "New feed"} wide onClose={onClose} onSubmit={submit} footer={footer}>
-      <SourceFields form={form} feed={feed} />
+      <SourceFields form={form} feed={feed} engine={engine} />
       {replacesRules && <Notice tone="warning">This ruleset exists. The feed will replace its rules.</Notice>}
+      <EngineSwitchNotice from={existing?.engine} to={engine} />
       <UpdateFields form={form} />
       <AccessFields form={form} feed={feed} />
       <ErrorNotice error={save.error} />
@@ -62,7 +66,7 @@ export function FeedDialog({ feed, onClose }: { feed?: Feed; onClose: () => void
   );
 }
 
-function SourceFields({ form, feed }: FieldsProps) {
+function SourceFields({ form, feed, engine }: FieldsProps & { engine: Engine }) {
   const isGit = form.values.kind === "git";
   const intervals = [...new Set([...INTERVALS.keys(), ...(feed ? [feed.interval_ms] : [])])].sort((a, b) => a - b);
   const exampleUrl = isGit ? "https://git.example/security/rules.git" : "https://rules.example/latest.zip";
@@ -104,6 +108,9 @@ function SourceFields({ form, feed }: FieldsProps) {
         </Field>
         <Field label="Corpora">
           <input spellCheck={false} placeholder="All, or names separated by commas" {...form.text("corpora")} />
+        </Field>
+        <Field label="Engine" hint={ENGINE_HINT}>
+          <EngineSelect value={engine} onChange={(engine) => form.set({ engine })} />
         </Field>
       </div>
     </>

@@ -6,6 +6,7 @@ import { useState } from "react";
 
 import { api, unwrap } from "../api/client";
 import { useGo } from "../lib/url";
+import { ENGINES } from "../rules/engine";
 import { useTenant } from "../session/tenant";
 import {
   Approval,
@@ -140,6 +141,7 @@ function SettingsCard({ feed }: { feed: Feed }) {
           isGit && ["Path", <Text value={feed.path ?? "The whole repository"} />],
           ["Credentials", feed.has_credentials ? "Stored" : "None"],
           feed.ca_pem !== null && ["CA certificates", "Custom"],
+          ["Engine", ENGINES[feed.engine]],
           ["Corpora", feed.corpora.join(", ") || "All"],
           ["Known-good corpus", feed.known_good ?? "None"],
           ["Maximum loss", `${feed.max_loss_percent}% of the rules`],

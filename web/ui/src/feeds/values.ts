@@ -31,6 +31,8 @@ export function initialValues(feed: Feed | undefined) {
     url: feed?.url ?? "",
     reference: feed?.reference ?? "",
     path: feed?.path ?? "",
+    // Until the user chooses, a new feed gets the engine of its ruleset.
+    engine: feed?.engine,
     interval: String(feed?.interval_ms ?? DEFAULT_INTERVAL_MS),
     corpora: feed?.corpora.join(", ") ?? "",
     knownGood: feed?.known_good ?? "",
@@ -54,6 +56,7 @@ export function putRequest(values: Values, feed: Feed | undefined): Schemas["Put
     corpora: words(values.corpora),
     known_good: optional(values.knownGood),
     max_loss_percent: optionalNumber(values.maxLoss),
+    engine: values.engine,
     skip_invalid: values.skipInvalid,
     // Trimming text that the user did not edit would change a variable, or withdraw the approval.
     definitions: values.definitions === unchanged.definitions ? feed?.definitions : lines(values.definitions),

@@ -9,6 +9,7 @@ import { useTenant } from "../session/tenant";
 import { Button, Dialog, ErrorNotice, Field, Notice } from "../ui";
 import { Changes } from "./Changes";
 import type { Check } from "./check";
+import { EngineSwitchNotice } from "./engine";
 import { type Ruleset, rulesetQuery, sourcesQuery } from "./queries";
 import { PRIORITIES } from "./StateBadge";
 import type { Workspace } from "./workspace";
@@ -28,7 +29,7 @@ interface DeployDialogProps {
 }
 
 export function DeployDialog({ ruleset, workspace, check, onDeployed, onClose }: DeployDialogProps) {
-  const { name, deployed, sources, changes, outdated } = workspace;
+  const { name, deployed, sources, engine, changed, outdated } = workspace;
   const { tenant, role } = useTenant();
   const client = useQueryClient();
   // Settings that the user leaves alone are not sent, so that they keep another user's change.
@@ -43,6 +44,7 @@ export function DeployDialog({ ruleset, workspace, check, onDeployed, onClose }:
     mutationFn: async () => {
       const body = {
         sources,
+        engine,
         base_version: deployed.version,
         corpora: chosenCorpora === "all" ? [] : chosenCorpora,
         priority: chosenPriority,
@@ -73,7 +75,7 @@ export function DeployDialog({ ruleset, workspace, check, onDeployed, onClose }:
     <>
       <Button onClick={close}>Cancel</Button>
       <Button type="submit" variant="primary" busy={deploy.isPending} disabled={blocked}>
-        {changes.length > 0 ? `Deploy version ${deployed.version + 1}` : "Deploy"}
+        {changed ? `Deploy version ${deployed.version + 1}` : "Deploy"}
       </Button>
     </>
   );
@@ -96,6 +98,7 @@ export function DeployDialog({ ruleset, workspace, check, onDeployed, onClose }:
       {ruleset && ruleset.state !== "active" && (
         <Notice>Deploying makes this {ruleset.state} ruleset active again.</Notice>
       )}
+      <EngineSwitchNotice from={ruleset && deployed.engine} to={engine} />
       <ErrorNotice error={conflict && outdated ? null : deploy.error} />
       <div className="rules-settings">
         <CorpusChoice value={corpora} onChange={setCorpora} />

@@ -13,6 +13,7 @@ import { useTenant } from "../session/tenant";
 import { Button, Dialog, ErrorNotice, Field, Query, Segmented, Text } from "../ui";
 import { useDrafts } from "./drafts";
 import { useFileDrop } from "./drop";
+import { DEFAULT_ENGINE, ENGINE_HINT, EngineSelect } from "./engine";
 import { examplesQuery, rulesetsQuery } from "./queries";
 import { readSources, type Source, template, withoutExtension } from "./sources";
 
@@ -31,6 +32,7 @@ export function NewRulesetDialog({ from = "template", onClose }: { from?: Origin
   const rulesets = useQuery(rulesetsQuery(tenant));
   const [origin, setOrigin] = useState(from);
   const [typedName, setTypedName] = useState<string>();
+  const [engine, setEngine] = useState(DEFAULT_ENGINE);
   const [example, setExample] = useState<{ name: string; sources: Source[] }>();
   const [error, setError] = useState<string>();
   const files = useMutation({ mutationFn: readSources, onMutate: () => setOrigin("files") });
@@ -45,7 +47,7 @@ export function NewRulesetDialog({ from = "template", onClose }: { from?: Origin
     if ([...(rulesets.data ?? []), ...drafts].some((ruleset) => ruleset.name === name)) {
       return setError(`A ruleset or draft named ${name} already exists. Choose another name.`);
     }
-    store({ name, baseVersion: 0, changes: sources });
+    store({ name, baseVersion: 0, changes: sources, engine: engine === DEFAULT_ENGINE ? undefined : engine });
     go(`/rules/${name}`);
   }
 
@@ -60,9 +62,14 @@ export function NewRulesetDialog({ from = "template", onClose }: { from?: Origin
   return (
     <Dialog title="New ruleset" wide onClose={onClose} onSubmit={create} footer={footer}>
       <div className="stack" {...drop} onInput={() => setError(undefined)}>
-        <Field label="Name" hint="Lowercase letters, digits, hyphens and dots.">
-          <input {...NAME_INPUT} value={name} onChange={(event) => setTypedName(event.target.value)} />
-        </Field>
+        <div className="fields">
+          <Field label="Name" hint="Lowercase letters, digits, hyphens and dots.">
+            <input {...NAME_INPUT} value={name} onChange={(event) => setTypedName(event.target.value)} />
+          </Field>
+          <Field label="Engine" hint={ENGINE_HINT}>
+            <EngineSelect value={engine} onChange={setEngine} />
+          </Field>
+        </div>
         <div className="row">
           <span className="rules-label spacer">Start from</span>
           <Segmented label="Start from" value={origin} options={ORIGINS} onChange={setOrigin} />

@@ -45,7 +45,7 @@ export function RulesetMenu({ ruleset, workspace }: { ruleset: Ruleset | undefin
     state === "active" && { label: "Pause", icon: Pause, onSelect: () => setState.mutate("paused") },
     state === "paused" && { label: "Resume", icon: Play, onSelect: () => setState.mutate("active") },
     state && state !== "retired" && { label: "Retire", icon: Archive, onSelect: () => setConfirming("retire") },
-    workspace.changes.length > 0 && { label: "Discard draft", icon: Undo2, onSelect: () => setConfirming("discard") },
+    workspace.changed && { label: "Discard draft", icon: Undo2, onSelect: () => setConfirming("discard") },
   ].flatMap((item) => item || []);
 
   return (

@@ -10,6 +10,7 @@ import { useUrlParams } from "../lib/url";
 import { corporaQuery } from "../overview/queries";
 import { useTenant } from "../session/tenant";
 import { Button, LinkButton, Notice, Text } from "../ui";
+import { EngineSwitchNotice } from "./engine";
 import type { Ruleset } from "./queries";
 import type { Workspace } from "./workspace";
 
@@ -22,9 +23,8 @@ interface RulesetNoticesProps {
 
 export function RulesetNotices({ ruleset, workspace, saved }: RulesetNoticesProps) {
   const [, update] = useUrlParams();
-  const { name, deployed, changes, outdated } = workspace;
-  const fresh =
-    saved && changes.length === 0 && ruleset?.state === "active" && saved.ruleset.version === ruleset.version;
+  const { name, deployed, engine, changed, outdated } = workspace;
+  const fresh = saved && !changed && ruleset?.state === "active" && saved.ruleset.version === ruleset.version;
   const hasCorpora = useQuery(corporaQuery(useTenant().tenant)).data?.length !== 0;
   const next = (
     <LinkButton size="small" to={hasCorpora ? `/hunts?ruleset=${name}` : "/"}>
@@ -52,6 +52,7 @@ export function RulesetNotices({ ruleset, workspace, saved }: RulesetNoticesProp
           files that you edited.
         </Notice>
       )}
+      <EngineSwitchNotice from={ruleset && deployed.engine} to={engine} />
       <FeedNotice ruleset={name} />
       {deployed.skipped.length > 0 && <Skipped skipped={deployed.skipped} />}
     </div>

@@ -84,11 +84,11 @@ function Summary({ ruleset }: { ruleset: Ruleset }) {
 function Workbench({ ruleset, deployed }: { ruleset: Ruleset | undefined; deployed: Schemas["RulesetSources"] }) {
   const [params, update] = useUrlParams();
   const workspace = useWorkspace(deployed);
-  const check = useCheck(workspace.sources);
+  const check = useCheck(workspace);
   const [deploying, setDeploying] = useState(false);
   const [saved, setSaved] = useState<Schemas["SavedRuleset"]>();
   const showVersions = ruleset !== undefined && params.get("tab") === "versions";
-  const changed = workspace.changes.length > 0;
+  const { changed } = workspace;
   useHotkeys({ "mod+s": () => setDeploying(true) });
 
   const meta = (
@@ -121,7 +121,7 @@ function Workbench({ ruleset, deployed }: { ruleset: Ruleset | undefined; deploy
       {/* Hiding the editor keeps its undo history and the test's result. */}
       <div className="rules-workbench" hidden={showVersions}>
         <EditorPane workspace={workspace} check={check} />
-        <TestPanel sources={workspace.sources} huntCorpora={ruleset?.corpora ?? []} />
+        <TestPanel sources={workspace.sources} engine={workspace.engine} huntCorpora={ruleset?.corpora ?? []} />
       </div>
       {deploying && (
         <DeployDialog

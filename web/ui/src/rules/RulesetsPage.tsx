@@ -12,6 +12,7 @@ import { useUrlParams } from "../lib/url";
 import { useTenant } from "../session/tenant";
 import { Badge, Button, EmptyState, Link, Page, Query, SearchInput, Segmented, Text, Time } from "../ui";
 import { useDrafts } from "./drafts";
+import { ENGINES } from "./engine";
 import { NewRulesetDialog } from "./NewRulesetDialog";
 import { type Ruleset, rulesetsQuery } from "./queries";
 import { PRIORITIES, StateBadge } from "./StateBadge";
@@ -119,6 +120,7 @@ function RulesetTable({
             <th>Name</th>
             <th>State</th>
             <th className="fill">Corpora</th>
+            <th>Engine</th>
             <th>Priority</th>
             <th className="num">Findings</th>
             <th className="num">Version</th>
@@ -129,12 +131,12 @@ function RulesetTable({
           {undeployed.map((name) => (
             <tr key={name}>
               {nameCell(name)}
-              <td className="muted" colSpan={6}>
+              <td className="muted" colSpan={7}>
                 Not deployed
               </td>
             </tr>
           ))}
-          {rulesets.map(({ name, state, corpora, priority, version, versions }) => (
+          {rulesets.map(({ name, state, corpora, engine, priority, version, versions }) => (
             <tr key={name}>
               {nameCell(name)}
               <td>
@@ -143,6 +145,7 @@ function RulesetTable({
               <td className="fill muted">
                 <Text value={corpora.join(", ") || "All corpora"} truncate />
               </td>
+              <td className="muted">{ENGINES[engine]}</td>
               <td className="muted">{PRIORITIES[priority]}</td>
               <td className={findings.get(name) ? "num" : "num muted"}>
                 {findings.has(name) ? formatCount(findings.get(name) ?? 0) : "–"}

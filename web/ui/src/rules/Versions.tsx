@@ -12,8 +12,8 @@ import { useUrlParams } from "../lib/url";
 import { useTenant } from "../session/tenant";
 import { Badge, Button, ConfirmDialog, Query, Text, Time, toast } from "../ui";
 import { Changes } from "./Changes";
+import { ENGINES } from "./engine";
 import { type Ruleset, sourcesQuery } from "./queries";
-import type { Source } from "./sources";
 import type { Workspace } from "./workspace";
 
 interface VersionListProps {
@@ -25,11 +25,12 @@ interface VersionListProps {
 export function VersionList({ versions, selected, onSelect }: VersionListProps) {
   return (
     <ol className="rules-versions" aria-label="Versions">
-      {versions.map(({ version, created_at, source_bytes, units_new, units_reused, feed }, index) => {
+      {versions.map(({ version, engine, created_at, source_bytes, units_new, units_reused, feed }, index) => {
         const content = (
           <>
             <span className="row">
               <span className="rules-label">Version {version}</span>
+              <span className="muted small">{ENGINES[engine]}</span>
               {index === 0 && <Badge tone="success">Current</Badge>}
               <span className="spacer" />
               <span className="muted small">
@@ -74,8 +75,8 @@ export function Versions({ ruleset, workspace }: { ruleset: Ruleset; workspace: 
   const before = useQuery(sourcesQuery(tenant, ruleset.name, against));
   const after = useQuery(sourcesQuery(tenant, ruleset.name, version));
 
-  function restore(sources: Source[]) {
-    workspace.setSources(sources);
+  function restore(stored: Schemas["RulesetSources"]) {
+    workspace.replace(stored);
     update({ tab: null, version: null, against: null });
     toast(`Version ${version} is now your draft. Deploy it to make it current.`);
   }
@@ -105,10 +106,7 @@ export function Versions({ ruleset, workspace }: { ruleset: Ruleset; workspace: 
           )}
           <span className="spacer" />
           {version !== ruleset.version && after.data && (
-            <Button
-              icon={History}
-              onClick={() => (workspace.changes.length > 0 ? setConfirming(true) : restore(after.data.sources))}
-            >
+            <Button icon={History} onClick={() => (workspace.changed ? setConfirming(true) : restore(after.data))}>
               Restore as draft
             </Button>
           )}
@@ -121,7 +119,7 @@ export function Versions({ ruleset, workspace }: { ruleset: Ruleset; workspace: 
         <ConfirmDialog
           title="Replace your draft?"
           action="Replace draft"
-          onConfirm={() => restore(after.data.sources)}
+          onConfirm={() => restore(after.data)}
           onClose={() => setConfirming(false)}
         >
           Version {version} will replace the changes that you have not deployed.

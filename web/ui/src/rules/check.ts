@@ -4,6 +4,7 @@ import { useEffect, useState } from "react";
 
 import { api, ApiError, type Schemas, unwrap } from "../api/client";
 import { useTenant } from "../session/tenant";
+import type { Engine } from "./engine";
 import type { Source } from "./sources";
 
 const DEBOUNCE_MS = 350;
@@ -14,16 +15,21 @@ const RETRY_MS = 3000;
 export interface Check {
   /** The latest result, which may be for earlier sources. */
   result?: Schemas["RuleCheck"];
-  /** True if `result` is for the present sources. */
+  /** True if `result` is for the present sources and engine. */
   current: boolean;
   /** The reason why the present sources could not be checked. */
   error?: Error;
 }
 
-export function useCheck(sources: Source[]): Check {
+interface Input {
+  sources: Source[];
+  engine: Engine;
+}
+
+export function useCheck({ sources, engine }: Input): Check {
   const { tenant } = useTenant();
-  const [checked, setChecked] = useState<{ sources: Source[]; result: Schemas["RuleCheck"] }>();
-  const [failed, setFailed] = useState<{ sources: Source[]; error: Error }>();
+  const [checked, setChecked] = useState<Input & { result: Schemas["RuleCheck"] }>();
+  const [failed, setFailed] = useState<Input & { error: Error }>();
 
   useEffect(() => {
     const abort = new AbortController();
@@ -31,11 +37,11 @@ export function useCheck(sources: Source[]): Check {
     let timer = setTimeout(check, DEBOUNCE_MS + mebibytes * DEBOUNCE_MS_PER_MIB);
     async function check() {
       try {
-        const request = { params: { path: { tenant } }, body: { sources }, signal: abort.signal };
-        setChecked({ sources, result: await unwrap(api.POST("/tenants/{tenant}/rules/check", request)) });
+        const request = { params: { path: { tenant } }, body: { sources, engine }, signal: abort.signal };
+        setChecked({ sources, engine, result: await unwrap(api.POST("/tenants/{tenant}/rules/check", request)) });
       } catch (error) {
         if (abort.signal.aborted || !(error instanceof Error)) return;
-        setFailed({ sources, error });
+        setFailed({ sources, engine, error });
         if (!rejected(error)) timer = setTimeout(check, RETRY_MS);
       }
     }
@@ -43,13 +49,14 @@ export function useCheck(sources: Source[]): Check {
       clearTimeout(timer);
       abort.abort();
     };
-  }, [tenant, sources]);
+  }, [tenant, sources, engine]);
 
-  const current = checked?.sources === sources;
+  const isPresent = (input: Input | undefined) => input?.sources === sources && input.engine === engine;
+  const current = isPresent(checked);
   return {
     result: checked?.result,
     current,
-    error: !current && failed?.sources === sources ? failed.error : undefined,
+    error: !current && isPresent(failed) ? failed?.error : undefined,
   };
 }
 

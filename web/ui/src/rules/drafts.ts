@@ -1,6 +1,7 @@
 // Keeps the changes that have not been deployed.
 
 import { useDraft } from "../lib/draft";
+import type { Engine } from "./engine";
 import type { Change } from "./sources";
 
 /** A draft holds only the changed files, so it stays small and leaves other users' changes to other files intact. */
@@ -9,6 +10,8 @@ export interface Draft {
   /** The version that was current when editing began, or 0 for a new ruleset. */
   baseVersion: number;
   changes: Change[];
+  /** The engine, if it differs from that of the deployed version. */
+  engine?: Engine;
 }
 
 /** Returns the tenant's drafts and a function that stores one. A draft without changes is discarded. */
@@ -16,7 +19,7 @@ export function useDrafts() {
   const [drafts = [], setDrafts] = useDraft<Draft[]>("rulesets");
   function store(draft: Draft) {
     const others = drafts.filter(({ name }) => name !== draft.name);
-    setDrafts(draft.changes.length > 0 ? [...others, draft] : others);
+    setDrafts(draft.changes.length > 0 || draft.engine ? [...others, draft] : others);
   }
   return [drafts, store] as const;
 }

@@ -3,6 +3,7 @@
 import { queryOptions } from "@tanstack/react-query";
 
 import { api, ApiError, type Schemas, unwrap } from "../api/client";
+import { DEFAULT_ENGINE } from "./engine";
 
 export type Ruleset = Schemas["Ruleset"];
 
@@ -35,7 +36,7 @@ export function sourcesQuery(tenant: string, name: string, version: number) {
     queryKey: [tenant, "ruleset-sources", name, version],
     queryFn: async (): Promise<Schemas["RulesetSources"]> =>
       version === 0
-        ? { name, version, digest: "", sources: [], skipped: [] }
+        ? { name, version, digest: "", engine: DEFAULT_ENGINE, sources: [], skipped: [] }
         : unwrap(
             api.GET("/tenants/{tenant}/rulesets/{name}/versions/{version}", {
               params: { path: { tenant, name, version } },

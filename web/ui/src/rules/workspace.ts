@@ -4,6 +4,7 @@ import { useEffect, useMemo } from "react";
 
 import type { Schemas } from "../api/client";
 import { useDrafts } from "./drafts";
+import type { Engine } from "./engine";
 import { applyChanges, changesBetween, type Source } from "./sources";
 
 export type Workspace = ReturnType<typeof useWorkspace>;
@@ -14,8 +15,9 @@ export function useWorkspace(deployed: Schemas["RulesetSources"]) {
   const draft = drafts.find((draft) => draft.name === name);
   const sources = useMemo(() => applyChanges(deployed.sources, draft?.changes ?? []), [deployed, draft]);
   const changes = useMemo(() => changesBetween(deployed.sources, sources), [deployed, sources]);
-  const changed = changes.length > 0;
-  const baseVersion = draft && changed ? draft.baseVersion : version;
+  const engine = draft?.engine ?? deployed.engine;
+  const changed = changes.length > 0 || engine !== deployed.engine;
+  const baseVersion = draft && changes.length > 0 ? draft.baseVersion : version;
 
   // A draft belongs to its tab, so the browser asks before closing it.
   useEffect(() => {
@@ -25,16 +27,30 @@ export function useWorkspace(deployed: Schemas["RulesetSources"]) {
     return () => removeEventListener("beforeunload", warn);
   }, [changed]);
 
+  function replace(next: { sources: Source[]; engine: Engine }) {
+    store({
+      name,
+      baseVersion,
+      changes: changesBetween(deployed.sources, next.sources),
+      engine: next.engine === deployed.engine ? undefined : next.engine,
+    });
+  }
+
   return {
     name,
     deployed,
     /** The files as the user sees them. */
     sources,
     changes,
+    engine,
+    /** True if the files or the engine differ from the deployed version. */
+    changed,
     baseVersion,
     /** True if a version was deployed after the user began to edit. */
     outdated: baseVersion !== version,
-    setSources: (next: Source[]) => store({ name, baseVersion, changes: changesBetween(deployed.sources, next) }),
+    replace,
+    setSources: (sources: Source[]) => replace({ sources, engine }),
+    setEngine: (engine: Engine) => replace({ sources, engine }),
     discard: () => store({ name, baseVersion, changes: [] }),
   };
 }

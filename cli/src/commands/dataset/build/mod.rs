@@ -73,7 +73,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     if let Some(path) = &args.report {
         fs::write(path, result.to_string()).with_context(|| format!("failed to write {}", path.display()))?;
     }
-    if ctx.out.is_json() { ctx.out.object(&result) } else { output.print(duration, ctx) }
+    if ctx.out.is_json() { ctx.out.value(&result) } else { output.print(duration, ctx) }
 }
 
 async fn prune(repository: &Repository, keep: &RetentionPolicy) -> Result<()> {

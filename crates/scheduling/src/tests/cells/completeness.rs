@@ -4,14 +4,14 @@
 //! histories never change some field, at any depth. A new field is therefore either tested or reported as untested.
 
 use testkit::Rng;
-use types::{ArchiveLimits, Skipped};
+use types::{ArchiveLimits, Engine, Skipped};
 
 use super::{
     debug_tree::{FieldValues, canonical, items},
     harness::{join, name, random_kind, random_restriction},
 };
 use crate::{
-    ApprovalCommand, AttemptResult, Author, CellCommand, Command, ListingResult, State,
+    ApprovalCommand, AttemptResult, Author, CellCommand, Command, FeedCommand, ListingResult, State,
     tests::{harness::Scenario, history::Leader},
 };
 
@@ -130,6 +130,8 @@ fn vary(command: &mut Command, rng: &mut Rng) {
             *skipped = Skipped { symlinks: large, unreadable: large, ..*skipped };
             (mounts[0].key, mounts[0].created_ns) = (text.into_bytes(), Some(number.into()));
         }
+        Command::PutRuleset { engine, .. } if number == 1 => *engine = Engine::YaraX,
+        Command::Feeds(FeedCommand::Put { spec, .. }) if number <= 2 => spec.engine = Engine::YaraX,
         Command::SettleAttempt { results, .. } => {
             for result in results {
                 let AttemptResult::Done(done) = &mut result.outcome else { continue };

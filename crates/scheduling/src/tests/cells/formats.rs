@@ -1,11 +1,11 @@
 //! Tests moving a tenant to a cell whose members may not all support the newer log formats.
 
-use types::Tenant;
+use types::{Engine, Tenant};
 
 use super::harness::{advance, join, stage};
 use crate::{
     AttemptResult, BucketReads, Command, ImportError, MoveStep, Rejection, ScanDone, SetTriage, TriageState,
-    tests::harness::{Scenario, destination_spec, found, put_destination},
+    tests::harness::{Scenario, destination_spec, found, push_yara_x, put_destination},
 };
 
 fn source() -> Scenario {
@@ -84,4 +84,18 @@ fn bucket_reads_move_once_every_member_reads_them() {
 
     source.hand_over(&mut target, &tenant, 2);
     assert_eq!(target.hunt(corpus, rules, 1).bucket_reads, total);
+}
+
+#[test]
+fn yara_x_rulesets_move_once_every_member_reads_them() {
+    let (mut source, mut target, tenant) = (source(), Scenario::cell("west"), Tenant::default());
+    source.accept(push_yara_x("rules"));
+    source.freeze_for(&mut target, &tenant, 2);
+
+    let (manifest, chunks) = source.state.export_move(&tenant, 2, 1).unwrap();
+    target.accept(stage(&tenant, 2, manifest, chunks));
+    assert_eq!(target.state.format_to_enable(&tenant), Some(Command::EnableRecovery));
+
+    source.hand_over(&mut target, &tenant, 2);
+    assert_eq!(target.state.rulesets().next().unwrap().1.current().engine, Engine::YaraX);
 }

@@ -65,7 +65,7 @@ fn lost_or_outdated_index_is_built_again() {
     let (mut scenario, corpus) = indexed_corpus(1);
     scenario.scan_next(&reporting(IndexReport::Written { format: 1 }));
     let session = scenario.session("b");
-    scenario.planner.set_capabilities(session, Capabilities { incremental: true, index_format: 2 });
+    scenario.planner.set_capabilities(session, Capabilities { incremental: true, index_format: 2, yara_x: true });
     assert_eq!(scenario.planned("a", 1), []);
     let job = scenario.grant_to("b").unwrap();
     end(&mut scenario, &job, IndexResult::Done { format: 2 });

@@ -91,8 +91,15 @@ fn rejects_malformed_names_and_sources() {
     units.sort();
     for units in [vec![], vec![units[1], units[0]], vec![units[0], units[0]]] {
         let (key, digest, corpora) = (ruleset_key("rules"), Digest::of(b""), CorpusSelection::All);
-        let put =
-            Command::PutRuleset { key, digest, units, corpora, source_bytes: u64::MAX, priority: Default::default() };
+        let put = Command::PutRuleset {
+            key,
+            digest,
+            units,
+            corpora,
+            source_bytes: u64::MAX,
+            priority: Default::default(),
+            engine: types::Engine::Libyara,
+        };
         assert!(matches!(scenario.rejection(put), Rejection::Malformed { .. }));
     }
     assert_eq!(scenario.state.rulesets().count(), 0);

@@ -6,6 +6,7 @@ mod attempts;
 mod audited_messages;
 mod compact;
 mod destinations;
+mod engines;
 mod expiry;
 mod fair_share;
 mod feeds;

@@ -44,10 +44,11 @@ fn sweep_gets_one_in_eight_grants() {
 /// Pushes a ruleset with `priority` that selects only `corpus`.
 fn push_with(scenario: &mut Scenario, key: &str, corpus: &str, priority: Priority) {
     let corpora = CorpusSelection::Named([Name::new(corpus).unwrap()].into());
-    let Command::PutRuleset { key, digest, units, corpora, source_bytes, .. } = push(key, &["a"], corpora) else {
+    let Command::PutRuleset { key, digest, units, corpora, source_bytes, engine, .. } = push(key, &["a"], corpora)
+    else {
         panic!("expected PutRuleset");
     };
-    scenario.commit(Command::PutRuleset { key, digest, units, corpora, source_bytes, priority });
+    scenario.commit(Command::PutRuleset { key, digest, units, corpora, source_bytes, priority, engine });
 }
 
 #[test]

@@ -52,6 +52,17 @@ fn backups_can_have_separate_credentials() {
 }
 
 #[test]
+fn settings_are_hashed_with_sorted_keys() {
+    let credentials = serde_json::json!({ "endpoint": "https://s3", "credentialsSecret": { "name": "k" } });
+    let backup = serde_json::json!({ "backup": { "url": "s3://bucket/y", "credentials": credentials } });
+    let hashed = concat!(
+        r#"[null,{"caSecret":{"name":"authority"},"url":"s3://bucket/x"},{},{"interval":"10m","logMib":64},null,{}]"#,
+        r#"["s3://bucket/y",{"credentialsSecret":{"name":"k"},"endpoint":"https://s3"}]"#,
+    );
+    assert_eq!(objects::requested(&orchestrator(backup)), crate::runtime::pods::digest_of(hashed));
+}
+
+#[test]
 fn retention_is_set_only_if_the_spec_has_it() {
     let render = |spec: serde_json::Value| {
         let orchestrator = Orchestrator::new("x", serde_json::from_value(spec).unwrap());

@@ -4,6 +4,7 @@
 use crd::{Feed, GitSource, YaraRulesetSpec, reason};
 use protocol::v1::{self, feed_settings::Source};
 use reqwest::Url;
+use types::Engine;
 
 use crate::controllers::outbound::{Problem, UserSecret};
 
@@ -32,6 +33,7 @@ pub(super) fn request(
         max_loss_percent: Some(feed.max_loss_percent.unsigned_abs()),
         skip_invalid: spec.skip_invalid,
         definitions: spec.variables.iter().map(|it| format!("{}={}", it.name, it.value)).collect(),
+        engine: Engine::from(spec.engine).to_string(),
     };
     Ok(v1::PutFeedRequest {
         settings: Some(settings),

@@ -20,6 +20,7 @@ fn request_with(secret: Option<&[(&str, &[u8])]>, is_allowed: bool) -> Result<v1
     let spec = json!({
         "feed": { "git": { "url": URL, "ref": "v2", "path": "yara" }, "knownGood": "clean", "caBundle": "PEM" },
         "corpora": ["incoming"], "skipInvalid": true, "variables": [{ "name": "owner", "value": "a=b" }],
+        "engine": "yara-x",
     });
     let spec: YaraRulesetSpec = serde_json::from_value(spec).unwrap();
     let secret = secret.map(|entries| UserSecret::with("spec.feed.credentialsSecret", entries));
@@ -38,6 +39,7 @@ fn request_has_the_spec_and_approves_only_an_allowed_feed() {
         max_loss_percent: Some(50),
         skip_invalid: true,
         definitions: vec!["owner=a=b".to_owned()],
+        engine: "yara-x".to_owned(),
     };
     let expected = v1::PutFeedRequest { settings: Some(settings), clear_credentials: true, ..Default::default() };
     assert_eq!(request_with(None, true).unwrap(), expected);

@@ -389,6 +389,11 @@ fn completeness_condition(
                     let corpus = corpus_of(hunt);
                     no(reason::LISTING, format!("corpus {corpus} is not completely listed yet"))
                 }
+                _ if running.iter().any(|it| it.hunt.needs_yara_x) => {
+                    let message =
+                        "files are pending, but all workers are too old to run YARA-X; upgrade the ScanWorkers";
+                    no(reason::SCANNING, message.to_owned())
+                }
                 _ if running.iter().any(|it| it.hunt.needs_newer_workers) => {
                     let message =
                         "files are pending, but all workers are too old to open archives; upgrade the ScanWorkers";

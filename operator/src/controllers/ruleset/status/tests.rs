@@ -388,3 +388,10 @@ fn pending_hunt_reports_workers_that_cannot_open_archives() {
     waiting.hunt.needs_newer_workers = true;
     assert!(Scenario::hunting(vec![waiting]).message(Complete).contains("upgrade the ScanWorkers"));
 }
+
+#[test]
+fn pending_hunt_reports_workers_that_cannot_run_yara_x() {
+    let mut waiting = hunt("a", 2, 10, 5);
+    (waiting.hunt.needs_newer_workers, waiting.hunt.needs_yara_x) = (true, true);
+    assert!(Scenario::hunting(vec![waiting]).message(Complete).contains("too old to run YARA-X"));
+}

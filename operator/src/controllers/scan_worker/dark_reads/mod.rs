@@ -60,7 +60,8 @@ fn config_map_of(worker: &ScanWorker, name: String, pairs: &[(&str, &str)]) -> C
     let is_listed = |entry: &&DarkRead| pairs.contains(&(entry.dataset.as_str(), entry.candidate.as_str()));
     let percentages =
         |entry: &DarkRead| (entry.dataset.clone(), json!({ "compare": entry.compare, "live": entry.live }));
-    let file = Value::Object(worker.spec.dark_reads.iter().filter(is_listed).map(percentages).collect());
+    let mut file = Value::Object(worker.spec.dark_reads.iter().filter(is_listed).map(percentages).collect());
+    file.sort_all_objects();
     ConfigMap {
         metadata: apply::meta(worker, name, labels::labels(Component::ScanWorker, &worker.name_any())),
         data: Some([(FILE.to_owned(), format!("{file:#}\n"))].into()),

@@ -67,7 +67,15 @@ impl Router {
     async fn push(&mut self, key: RulesetKey) {
         let digest = Digest::of(&self.rng.next_u64().to_le_bytes());
         let (units, corpora, priority) = (vec![digest], CorpusSelection::All, Priority::Sweep);
-        let command = Command::PutRuleset { key: key.clone(), digest, units, corpora, source_bytes: 1, priority };
+        let command = Command::PutRuleset {
+            key: key.clone(),
+            digest,
+            units,
+            corpora,
+            source_bytes: 1,
+            priority,
+            engine: types::Engine::Libyara,
+        };
         for event in self.write(&key.tenant, command).await.unwrap_or_default() {
             if let Event::RulesetPut { version, .. } = event {
                 let mut acknowledged = lock(&self.acknowledged);

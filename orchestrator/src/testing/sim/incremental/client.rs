@@ -100,7 +100,15 @@ fn ruleset_key() -> RulesetKey {
 fn push(version: u64) -> Command {
     let digest = Digest::of(&version.to_le_bytes());
     let (corpora, priority) = (CorpusSelection::All, Priority::Sweep);
-    Command::PutRuleset { key: ruleset_key(), digest, units: vec![digest], corpora, source_bytes: 1, priority }
+    Command::PutRuleset {
+        key: ruleset_key(),
+        digest,
+        units: vec![digest],
+        corpora,
+        source_bytes: 1,
+        priority,
+        engine: types::Engine::Libyara,
+    }
 }
 
 fn put_corpus() -> Command {

@@ -11,6 +11,7 @@ import { useUrlParams } from "../../lib/url";
 import { corporaQuery } from "../../overview/queries";
 import { useTenant } from "../../session/tenant";
 import { Button, EmptyState, ErrorNotice, Field, LinkButton, Loading, Notice, Query } from "../../ui";
+import type { Engine } from "../engine";
 import { changesBetween, type Source } from "../sources";
 import { TestResult } from "./TestResult";
 
@@ -20,8 +21,14 @@ const KNOWN_GOOD = /(^|[-.])(good|goodware|benign|clean)($|[-.])/;
 /** Stands for no corpus in the URL. It is not a valid name. */
 const NONE = "-";
 
-/** `huntCorpora` are the corpora of the deployed ruleset. Empty means all. */
-export function TestPanel({ sources, huntCorpora }: { sources: Source[]; huntCorpora: string[] }) {
+interface TestPanelProps {
+  sources: Source[];
+  engine: Engine;
+  /** The corpora of the deployed ruleset. Empty means all. */
+  huntCorpora: string[];
+}
+
+export function TestPanel({ sources, engine, huntCorpora }: TestPanelProps) {
   const { tenant } = useTenant();
   const [params, update] = useUrlParams();
   const corpora = useQuery(corporaQuery(tenant));
@@ -32,14 +39,14 @@ export function TestPanel({ sources, huntCorpora }: { sources: Source[]; huntCor
   const sample = candidates.find((name) => name === params.get("sample"));
 
   const test = useMutation({
-    mutationFn: (run: { sources: Source[]; seed: number }) => {
+    mutationFn: (run: { sources: Source[]; engine: Engine; seed: number }) => {
       const sampled = sample ? [sample] : huntCorpora.filter((name) => candidates.includes(name));
       const body = { ...run, corpora: sampled, known_good: knownGood };
       return unwrap(api.POST("/tenants/{tenant}/rules/test", { params: { path: { tenant } }, body }));
     },
   });
   const seed = test.variables?.seed ?? 0;
-  const run = (seed: number) => test.isPending || names.length === 0 || test.mutate({ sources, seed });
+  const run = (seed: number) => test.isPending || names.length === 0 || test.mutate({ sources, engine, seed });
   useHotkeys({ "mod+Enter": () => run(seed) });
 
   const options = (list: string[]) => list.map((name) => <option key={name}>{name}</option>);
@@ -74,6 +81,7 @@ export function TestPanel({ sources, huntCorpora }: { sources: Source[]; huntCor
       {test.data && changesBetween(test.variables.sources, sources).length > 0 && (
         <Notice>The rules have changed since this test.</Notice>
       )}
+      {test.data && test.variables.engine !== engine && <Notice>The engine has changed since this test.</Notice>}
       {test.data && <TestResult result={test.data} onResample={() => run(seed + 1)} />}
     </>
   );

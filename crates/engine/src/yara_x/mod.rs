@@ -1,0 +1,15 @@
+//! Compiles rules and scans bytes with YARA-X.
+//!
+//! YARA-X runs behind the same prefilter as libyara, but its scans cannot be guided: it searches the file itself, and
+//! evaluates every rule of a program.
+
+pub(crate) mod check;
+mod compile;
+mod confirm;
+mod owned_scanner;
+mod results;
+mod scan;
+
+pub(crate) use compile::{compile, new_compiler};
+pub(crate) use scan::Compiled;
+pub use scan::start_yara_x_timer;

@@ -1,0 +1,91 @@
+//! The engine of ruleset versions and feeds, and the workers that may run YARA-X.
+
+use types::{CorpusSelection, Digest, Engine, FeedSource, FeedSpec};
+
+use crate::{
+    Capabilities, Command, FeedCommand, FeedUpdate, YARA_X_FORMAT,
+    tests::harness::{Scenario, push, push_yara_x, ruleset_key, scan, target},
+};
+
+fn upgrade(scenario: &mut Scenario, worker: &str) {
+    let session = scenario.session(worker);
+    scenario.planner.set_capabilities(session, Capabilities { yara_x: true, ..Capabilities::default() });
+}
+
+fn mentions_engine(value: &impl serde::Serialize) -> bool {
+    rmp_serde::to_vec_named(value).unwrap().windows(6).any(|bytes| bytes == b"engine")
+}
+
+#[test]
+fn only_yara_x_changes_the_log_and_the_snapshot() {
+    let (mut scenario, ..) = Scenario::with_segments(1);
+    let libyara = push("rules", &["a"], CorpusSelection::All);
+    assert_eq!((libyara.format(), mentions_engine(&libyara), mentions_engine(&scenario.state)), (0, false, false));
+    scenario.accept(push_yara_x("rules"));
+    assert_eq!((scenario.state.format(), mentions_engine(&scenario.state)), (YARA_X_FORMAT, true));
+}
+
+#[test]
+fn feed_update_has_the_engine_of_its_feed() {
+    let (mut scenario, key) = (Scenario::new(), ruleset_key("rules"));
+    let libyara = FeedSpec::new(FeedSource::Url { url: "https://a.test/r".to_owned() });
+    assert!(!mentions_engine(&libyara));
+    let spec = Box::new(FeedSpec { engine: Engine::YaraX, ..libyara });
+    scenario.accept(Command::Feeds(FeedCommand::Put { key: key.clone(), spec, by: "ada".to_owned(), approve: true }));
+    assert_eq!(scenario.state.format(), YARA_X_FORMAT);
+    let (generation, digest) = (scenario.state.feed(&key).unwrap().generation, Digest::of(b"a"));
+    let (revision, units) = ("c1".to_owned(), vec![digest]);
+    let update = FeedUpdate { key, generation, revision, digest, units, source_bytes: 1, rules: 1 };
+    scenario.accept(Command::Feeds(FeedCommand::Update(update)));
+    assert_eq!(scenario.state.rulesets().next().unwrap().1.current().engine, Engine::YaraX);
+}
+
+#[test]
+fn older_workers_run_only_the_libyara_rulesets() {
+    let (mut scenario, corpus, libyara) = Scenario::with_segments(1);
+    scenario.accept(push_yara_x("new"));
+    let yara_x = scenario.state.ruleset_id(&ruleset_key("new")).unwrap();
+    let job = scenario.grant_to("older").unwrap();
+    assert_eq!(job.targets(), [target(libyara, None, 1)]);
+    scenario.finish(&job);
+    assert_eq!(scenario.grant_to("older"), None);
+    assert!(scenario.state.needs_yara_x(corpus, yara_x) && !scenario.state.needs_yara_x(corpus, libyara));
+
+    upgrade(&mut scenario, "newer");
+    assert_eq!(scenario.grant_to("older"), None);
+    assert_eq!(scenario.grant_to("newer").unwrap().targets(), [target(yara_x, None, 1)]);
+}
+
+#[test]
+fn scans_from_and_to_a_yara_x_version_need_a_newer_worker() {
+    let (mut scenario, _, rules) = Scenario::with_segments(1);
+    scenario.finish_all();
+    upgrade(&mut scenario, "newer");
+    for (command, from) in [(push_yara_x("rules"), 1), (push("rules", &["a"], CorpusSelection::All), 2)] {
+        scenario.accept(command);
+        assert_eq!(scenario.grant_to("older"), None);
+        let job = scenario.grant_to("newer").unwrap();
+        assert_eq!(job.targets(), [target(rules, Some(from), from + 1)]);
+        assert!(!scenario.planner.lacks_engine_for(&scenario.state, job.lease));
+        scenario.finish(&job);
+    }
+    scenario.push("rules", &["b"]);
+    assert_eq!(scenario.grant_to("older").unwrap().targets(), [target(rules, Some(3), 4)]);
+}
+
+#[test]
+fn yara_x_version_without_results_can_be_replaced_without_newer_workers() {
+    let (mut scenario, _, rules) = Scenario::with_segments(1);
+    scenario.accept(push_yara_x("rules"));
+    assert_eq!(scenario.grant_to("older"), None);
+    scenario.push("rules", &["a"]);
+    assert_eq!(scenario.grant_to("older").unwrap().targets(), [target(rules, None, 3)]);
+}
+
+#[test]
+fn yara_x_lease_of_an_older_worker_is_detected() {
+    let (mut scenario, corpus, rules) = Scenario::with_segments(1);
+    scenario.accept(push_yara_x("rules"));
+    let job = scenario.grant("older", scan(corpus, 0, &[target(rules, None, 2)]));
+    assert!(scenario.planner.lacks_engine_for(&scenario.state, job.lease));
+}

@@ -26,7 +26,7 @@ help: ## show this list
 # The `dragnet` binary contains every program that the demo starts. `make test` reuses its whole build.
 demo: ## build Dragnet and run a guided hunt on this machine
 	@tools/setup.sh build
-	@echo "building Dragnet; the first build takes about 13 minutes on 2 cores"
+	@echo "building Dragnet; the first build takes about 15 minutes on 2 cores"
 	@cargo build --locked --package dragnet
 	@"$(CARGO_TARGET_DIR)/debug/dragnet" up --demo
 

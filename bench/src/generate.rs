@@ -123,7 +123,7 @@ mod tests {
 
     #[test]
     fn copies_examples_and_counts_their_rules() {
-        let examples = Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("../examples/rules/miners");
+        let examples = testkit::package_path("../examples/rules/miners");
         let copy = tempfile::tempdir().unwrap();
         let rules = copy_rules(&examples, copy.path()).unwrap();
         let text = fs::read_to_string(copy.path().join("programs.yar")).unwrap()

@@ -49,7 +49,7 @@ mod tests {
 
     #[test]
     fn embedded_examples_match_the_repository() {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples");
+        let root = testkit::package_path("../examples");
         let mut on_disk = BTreeMap::new();
         list(&root, &root, &mut on_disk);
         on_disk.retain(|path, _| !NOT_EMBEDDED.iter().any(|dir| path.starts_with(dir)));

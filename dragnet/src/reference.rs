@@ -1,6 +1,6 @@
 //! Generates `docs/reference/cli.md` from the command tree, and checks that the committed file is up to date.
 
-use std::{fs, path::Path};
+use std::fs;
 
 use clap::{Arg, ArgAction, Command, Id};
 
@@ -130,7 +130,7 @@ fn cell(text: &str) -> String {
 
 #[test]
 fn reference_page_is_up_to_date() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(PAGE);
+    let path = testkit::package_path(PAGE);
     let page = render();
     if std::env::var_os("DRAGNET_UPDATE_GOLDEN").is_some_and(|value| value == "1") {
         fs::write(&path, &page).unwrap();

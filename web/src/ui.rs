@@ -116,13 +116,13 @@ fn compress(bytes: &[u8]) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use std::{collections::BTreeSet, fs, path::Path};
+    use std::{collections::BTreeSet, fs};
 
     use super::*;
 
     #[test]
     fn every_file_of_the_bundle_is_embedded() {
-        let dist = Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("ui/dist");
+        let dist = testkit::package_path("ui/dist");
         let entries = [dist.clone(), dist.join("assets")].into_iter().flat_map(|dir| fs::read_dir(dir).unwrap());
         let files = entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_file());
         let built: BTreeSet<_> =

@@ -100,7 +100,8 @@ mod tests {
 
     #[test]
     fn includes_never_reach_the_file_system() {
-        let existing = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/rules/packers/native.yar");
+        let existing = testkit::package_path("../../examples/rules/packers/native.yar");
+        let existing = existing.to_str().unwrap();
         for name in [existing, &format!("../..{existing}"), "Cargo.toml", "missing.yar", "."] {
             let error = sources(&[("a.yar", &format!("include \"{name}\""))]).unwrap_err();
             assert!(matches!(error, LoadError::IncludeNotSubmitted { .. }), "{name}: {error}");

@@ -260,7 +260,7 @@ impl Process {
 
 #[cfg(test)]
 mod tests {
-    use std::{path::Path, sync::mpsc::channel, thread};
+    use std::{sync::mpsc::channel, thread};
 
     use super::*;
 
@@ -268,7 +268,7 @@ mod tests {
     #[test]
     fn reaps_scanner_whose_child_is_still_running() {
         let launcher = Launcher {
-            executable: Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/leaves-a-child.sh"),
+            executable: testkit::package_path("testdata/leaves-a-child.sh"),
             name: "scanner",
             sandbox: Sandbox { memory_limit_bytes: u64::MAX },
             file_timeout: Duration::from_secs(1),

@@ -24,10 +24,7 @@ impl Checkout {
     /// # Errors
     /// If that directory is not in a checkout.
     pub fn find() -> Result<Self> {
-        let start = match env::var_os("CARGO_MANIFEST_DIR") {
-            Some(package) => PathBuf::from(package),
-            None => env::current_dir().context("failed to find the working directory")?,
-        };
+        let start = testkit::package_path("");
         let repository = start.ancestors().find(|dir| dir.join(ROOT_MARKER).is_file());
         let repository = repository.with_context(|| format!("{} is not in a Dragnet checkout", start.display()))?;
         let cache = match env::var_os("XDG_CACHE_HOME").filter(|cache| !cache.is_empty()) {

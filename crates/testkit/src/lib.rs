@@ -1,9 +1,10 @@
-//! Support code for tests and benchmarks: waits, child processes, ports, HTTP requests, a proxy and skipped tests.
+//! Support code for tests and benchmarks: waits, child processes, paths, ports, HTTP, a proxy and skipped tests.
 //!
 //! Only the feature `tokio` adds an async runtime, so the pure crates can use it too.
 
 pub mod http;
 pub mod metrics;
+mod paths;
 mod ports;
 mod process;
 mod rng;
@@ -11,6 +12,7 @@ mod skip;
 mod tinyproxy;
 mod wait;
 
+pub use paths::package_path;
 pub use ports::{free_address, free_port, free_ports};
 pub use process::{Process, workspace_program};
 pub use rng::Rng;

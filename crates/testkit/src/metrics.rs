@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;
 use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 const PAGE: &str = "docs/reference/metrics.md";
 const TABLE_HEADER: &str = "| metric | type | labels | description |\n|---|---|---|---|\n";
@@ -57,8 +57,8 @@ pub fn documented(program: &str) -> BTreeMap<String, BTreeSet<String>> {
 }
 
 fn page_path() -> PathBuf {
-    let package = env::var_os("CARGO_MANIFEST_DIR").expect("tests run under cargo");
-    let mut candidates = Path::new(&package).ancestors().map(|dir| dir.join(PAGE));
+    let package = crate::package_path("");
+    let mut candidates = package.ancestors().map(|dir| dir.join(PAGE));
     candidates.find(|path| path.is_file()).expect("the package is in a checkout with a metrics reference")
 }
 

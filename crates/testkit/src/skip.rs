@@ -44,7 +44,7 @@ pub fn can_mount_or_skip() -> bool {
 
 /// Returns `target` in the checkout that contains the package under test.
 fn target_dir() -> io::Result<PathBuf> {
-    let start = env::var_os("CARGO_MANIFEST_DIR").map_or_else(env::current_dir, |package| Ok(package.into()))?;
+    let start = crate::package_path("");
     let root = start.ancestors().find(|dir| dir.join("Cargo.lock").is_file());
     root.map(|root| root.join("target")).ok_or_else(|| io::Error::other("the test does not run in a checkout"))
 }

@@ -206,7 +206,7 @@ fn interrupted_scan_prints_a_partial_receipt() {
 ///
 /// `testdata/yr/README.md` describes how the output was recorded.
 fn recorded_by_yara_x(dir: &Path) -> (PathBuf, Vec<Value>) {
-    let recording = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/yr");
+    let recording = testkit::package_path("testdata/yr");
     fs::create_dir(dir.join("files")).unwrap();
     for file in fs::read_dir(recording.join("files")).unwrap().map(Result::unwrap) {
         let name = file.file_name().into_string().unwrap();

@@ -51,9 +51,7 @@ fn write_commands_are_refused() {
 
 #[test]
 fn docs_list_every_served_command() {
-    let dir = std::env::var_os("CARGO_MANIFEST_DIR").expect("Cargo sets CARGO_MANIFEST_DIR");
-    let docs =
-        std::fs::read_to_string(std::path::Path::new(&dir).join("../docs/reference/redis-compatibility.md")).unwrap();
+    let docs = std::fs::read_to_string(testkit::package_path("../docs/reference/redis-compatibility.md")).unwrap();
     let (_, table) = docs.split_once("\n| for | commands |\n").unwrap();
     let (table, _) = table.split_once("\n\n").unwrap();
     let mut documented: Vec<String> =

@@ -10,11 +10,9 @@ use std::process::Command;
 
 use crate::process::{program, run};
 
-/// Returns the directory of the client scripts. It is resolved at run time, because a binary in a shared target
-/// directory may have been built in another checkout.
+/// Returns the directory of the client scripts.
 pub(crate) fn scripts() -> PathBuf {
-    PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").expect("Cargo sets CARGO_MANIFEST_DIR"))
-        .join("tests/conformance/clients")
+    testkit::package_path("tests/conformance/clients")
 }
 
 /// Returns a Python interpreter with redis-py, or `None` if Python is not installed.

@@ -9,12 +9,12 @@ pub(crate) fn check(name: &str, actual: &Value) {
     let mut actual = actual.clone();
     actual.sort_all_objects();
     let text = format!("{actual:#}\n");
-    let path = format!("{}/testdata/{name}.json", std::env::var("CARGO_MANIFEST_DIR").unwrap());
+    let path = testkit::package_path(format!("testdata/{name}.json"));
     if std::env::var_os("DRAGNET_UPDATE_GOLDEN").is_some() {
         std::fs::write(&path, &text).unwrap();
     }
     assert!(
         text == std::fs::read_to_string(&path).unwrap_or_default(),
-        "{path} differs; the actual output is:\n{text}"
+        "testdata/{name}.json differs; the actual output is:\n{text}"
     );
 }

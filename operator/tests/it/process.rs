@@ -152,7 +152,7 @@ pub(crate) fn install_crds(kubectl: &Kubectl) {
 }
 
 pub(crate) fn crd_files() -> Vec<PathBuf> {
-    let dir = Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("../crds");
+    let dir = testkit::package_path("../crds");
     let mut files: Vec<PathBuf> = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
     files

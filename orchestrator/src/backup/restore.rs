@@ -229,7 +229,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let snapshots = identity::snapshot_dir(dir.path());
         fs::create_dir(&snapshots).unwrap();
-        let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/61ba717").join(NAME);
+        let fixture = testkit::package_path("testdata/61ba717").join(NAME);
         fs::copy(fixture, snapshots.join(NAME)).unwrap();
         fs::write(snapshots.join("9.snapshot"), "from an interrupted restore").unwrap();
         let url = format!("file://{}", snapshots.display());

@@ -77,7 +77,7 @@ fn file_with_extension(release: &Path, extension: &str) -> std::path::PathBuf {
 }
 
 fn releases() -> Vec<std::path::PathBuf> {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata");
+    let dir = testkit::package_path("testdata");
     let releases = fs::read_dir(dir).unwrap().map(|release| release.unwrap().path()).filter(|path| path.is_dir());
     let releases: Vec<_> = releases.collect();
     assert!(!releases.is_empty());

@@ -6,7 +6,7 @@ use types::{Digest, FileOrdinal};
 
 #[tokio::test]
 async fn objects_of_de44bc2_are_readable() {
-    let dir = std::fs::canonicalize(concat!(env!("CARGO_MANIFEST_DIR"), "/../orchestrator/testdata/de44bc2/objects"));
+    let dir = std::fs::canonicalize(testkit::package_path("../orchestrator/testdata/de44bc2/objects"));
     let store = Store::open(&format!("file://{}", dir.unwrap().display())).unwrap();
     let read = async |kind: &str| {
         let key = store.list(kind).await.unwrap().remove(0).key;

@@ -122,7 +122,7 @@ fn restrict_name(mut parameter: Value) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use std::{collections::BTreeSet, env, fs, path::Path};
+    use std::{collections::BTreeSet, env, fs};
 
     use super::*;
 
@@ -132,7 +132,7 @@ mod tests {
 
     #[test]
     fn committed_document_is_current() {
-        let path = Path::new(&env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("openapi.json");
+        let path = testkit::package_path("openapi.json");
         if env::var_os("DRAGNET_UPDATE_GOLDEN").is_some() {
             fs::write(&path, text()).unwrap();
         }

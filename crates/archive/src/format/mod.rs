@@ -105,7 +105,7 @@ mod tests {
 
     use super::*;
 
-    const GUIDE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/archives.md");
+    const GUIDE: &str = "../../docs/guides/archives.md";
     const START: &str = "<!-- Generated from crates/archive/src/format/table.rs. -->\n";
     const END: &str = "<!-- End of the generated lists. -->\n";
     const LINE_BYTES: usize = 120;
@@ -127,13 +127,13 @@ mod tests {
 
     #[test]
     fn guide_lists_every_format() {
-        let guide = fs::read_to_string(GUIDE).unwrap();
+        let guide = fs::read_to_string(testkit::package_path(GUIDE)).unwrap();
         let (before, rest) = guide.split_once(START).unwrap();
         let (listed, after) = rest.split_once(END).unwrap();
         let (opened, reported) = (paragraph("**Opened:**", true), paragraph("**Reported as `unsupported`:**", false));
         let expected = format!("\n{opened}\n\n{reported}\n\n");
         if env::var_os("DRAGNET_UPDATE_GOLDEN").is_some() {
-            fs::write(GUIDE, [before, START, &expected, END, after].concat()).unwrap();
+            fs::write(testkit::package_path(GUIDE), [before, START, &expected, END, after].concat()).unwrap();
         } else {
             assert_eq!(listed, expected, "run this test with DRAGNET_UPDATE_GOLDEN=1 to update the guide");
         }

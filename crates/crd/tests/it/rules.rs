@@ -872,11 +872,8 @@ fn dry_run(kubectl: &Kubectl, objects: &str) -> String {
 #[test]
 fn generated_crds_are_up_to_date() {
     for crd in crd::crds() {
-        // Read the variable at run time rather than with `env!`. If checkouts share a target directory, this binary may
-        // have been compiled in another checkout.
-        let here = std::env::var("CARGO_MANIFEST_DIR").unwrap();
-        let path = format!("{here}/../../crds/{}_{}.yaml", crd.spec.group, crd.spec.names.plural);
-        let stored = std::fs::read_to_string(&path).unwrap_or_default();
+        let path = format!("crds/{}_{}.yaml", crd.spec.group, crd.spec.names.plural);
+        let stored = std::fs::read_to_string(testkit::package_path("../..").join(&path)).unwrap_or_default();
         assert!(stored == crd::yaml(&crd).unwrap(), "{path} is out of date; run `cargo xtask fix`");
     }
 }

@@ -220,7 +220,7 @@ async fn detects_duplicate_keys_within_their_shard() {
 #[tokio::test]
 async fn finishes_a_build_that_an_earlier_release_started() {
     let fixture = Fixture::new();
-    copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/d835f32"), &fixture.dir.path().join("facts"));
+    copy(&testkit::package_path("testdata/d835f32"), &fixture.dir.path().join("facts"));
     let build = Build { shards: 2, ..build_config(&fixture.write("rows.csv", "key,value\na,1\nb,2\nc,3\n")) };
     let id: BuildId = "second".parse().unwrap();
     build_parts(&fixture, &build, &id, 1..2).await;

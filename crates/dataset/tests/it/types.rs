@@ -18,7 +18,7 @@ use parquet::{
 
 use crate::fixture::{Fixture, build_config, records, run};
 
-const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/dataset-sources.md");
+const DOCS: &str = "../../docs/reference/dataset-sources.md";
 
 /// One leaf of the column `column`: its values in the only row, with any definition and repetition levels.
 enum Leaf {
@@ -155,7 +155,7 @@ async fn built(path: &Path, key: &str, value: Value) -> Result<(String, String),
 
 /// Returns the cells of each table row, without backticks.
 fn table() -> Vec<[String; 4]> {
-    let docs = std::fs::read_to_string(DOCS).unwrap();
+    let docs = std::fs::read_to_string(testkit::package_path(DOCS)).unwrap();
     let rows = docs.lines().skip_while(|line| !line.starts_with("| type in Parquet")).skip(2);
     let cells = rows.take_while(|line| line.starts_with('|')).map(|line| {
         let cells: Vec<String> =

@@ -91,7 +91,7 @@ fn assert_same(sources: Vec<RulesetSource>, samples: &[Vec<u8>]) -> (usize, usiz
 
 #[test]
 fn prefilter_preserves_results_for_example_rules() {
-    let dir = Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("../../examples/rules");
+    let dir = testkit::package_path("../../examples/rules");
     let loaded = rules::load(&dir).unwrap();
     let sources: Vec<_> =
         loaded.into_iter().map(|source| RulesetSource { namespace: source.namespace, text: source.text }).collect();

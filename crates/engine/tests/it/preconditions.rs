@@ -393,13 +393,13 @@ fn seeds() -> u64 {
 }
 
 fn examples() -> Vec<RulesetSource> {
-    let dir = Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("../../examples/rules");
+    let dir = testkit::package_path("../../examples/rules");
     rules::load(&dir).unwrap().into_iter().map(rules::LoadedSource::into_source).collect()
 }
 
 /// Returns the example samples, the example rule sources (which contain their own patterns) and some local files.
 fn real_files() -> Vec<Vec<u8>> {
-    let samples = Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("../../examples/samples");
+    let samples = testkit::package_path("../../examples/samples");
     let mut files: Vec<_> = examples().into_iter().map(|source| source.text.into_bytes()).collect();
     for begin in [&b"\x7fELF\x02\x01\x01"[..], b"MZ", b"#!/bin/sh\n", b"<?php\n"] {
         let texts = examples().into_iter().map(|source| source.text.into_bytes());

@@ -26,7 +26,7 @@ fn assert_valid(validator: &str, mut documents: Vec<Value>, pointer: &str) {
     let home_cache = || env::home_dir().unwrap().join(".cache");
     let cache = env::var_os("XDG_CACHE_HOME").map_or_else(home_cache, PathBuf::from);
     let mut command = Command::new(cache.join("dragnet/tools/validators/bin/python"));
-    command.args([concat!(env!("CARGO_MANIFEST_DIR"), "/tests/validators/validate.py"), validator]);
+    command.arg(testkit::package_path("tests/validators/validate.py")).arg(validator);
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("run tools/setup.sh");
     child.stdin.take().unwrap().write_all(json!(documents).to_string().as_bytes()).unwrap();
     let mut errors: Vec<Vec<String>> = serde_json::from_slice(&child.wait_with_output().unwrap().stdout).unwrap();

@@ -354,8 +354,6 @@ impl<T> Driver<T> {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use super::*;
     use crate::{Sandbox, wire::Settings};
 
@@ -380,7 +378,7 @@ mod tests {
     #[test]
     fn scanner_that_never_replies_returns_its_files_and_counts_as_a_crash_loop() {
         let launcher = Launcher {
-            executable: Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/leaves-a-child.sh"),
+            executable: testkit::package_path("testdata/leaves-a-child.sh"),
             name: "scanner",
             sandbox: Sandbox { memory_limit_bytes: u64::MAX },
             file_timeout: Duration::ZERO,

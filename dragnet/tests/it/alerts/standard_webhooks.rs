@@ -35,7 +35,7 @@ fn reference_library_verifies_signatures_also_during_a_rotation() {
 
     let cache = env::var_os("XDG_CACHE_HOME").map_or_else(|| env::home_dir().unwrap().join(".cache"), PathBuf::from);
     let mut validator = Command::new(cache.join("dragnet/tools/validators/bin/python"));
-    validator.args([concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/formats/tests/validators/validate.py"), "webhook"]);
+    validator.arg(testkit::package_path("../crates/formats/tests/validators/validate.py")).arg("webhook");
     validator.stdin(File::open(fixture.cluster.dir.path().join("requests.json")).unwrap());
     let output = validator.output().expect("run tools/setup.sh");
     assert!(output.status.success(), "{}", stderr(&output));

@@ -50,7 +50,7 @@ impl Server {
     /// Runs a step of `client.py`, and returns its output.
     fn client(&self, step: &str) -> String {
         let mut command = Command::new(tool("moto/bin/python"));
-        command.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/moto/client.py"));
+        command.arg(testkit::package_path("tests/moto/client.py"));
         let output = command.args([&format!("http://{}", self.address), KEY_ID, SECRET, step]).output();
         let output = output.expect("run tools/setup.sh");
         assert!(output.status.success(), "{}", stderr(&output));

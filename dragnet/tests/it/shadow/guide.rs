@@ -39,7 +39,7 @@ fn shell(script: &str, dir: &Path) -> Command {
 
 #[test]
 fn migration_guide_works() {
-    let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(PAGE)).unwrap();
+    let page = fs::read_to_string(testkit::package_path(PAGE)).unwrap();
     let mut section = page.split_once(SECTION).unwrap().1.split("\n## ").next().unwrap().to_owned();
     for port in PORTS {
         // Match the preceding character too, so that these digits are not found inside a port number that was

@@ -12,7 +12,7 @@ const URL: &str = "http://127.0.0.1:7680";
 #[test]
 fn examples_print_what_the_guide_shows() {
     let web = Web::start();
-    let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(PAGE)).unwrap();
+    let page = fs::read_to_string(testkit::package_path(PAGE)).unwrap();
     assert!(page.contains(URL));
     let page = page.replace(URL, web.url.trim_end_matches('/'));
     let (mut script, mut expected) = (String::new(), String::new());

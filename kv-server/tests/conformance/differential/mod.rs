@@ -16,7 +16,6 @@ mod intended;
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;
 use std::fs;
-use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use exchange::{Difference, exchange};
@@ -145,8 +144,7 @@ fn assert_limit(limit: &intended::Limit, redis: u16, ours: u16) {
 
 #[test]
 fn docs_list_every_limit() {
-    let dir = env::var_os("CARGO_MANIFEST_DIR").expect("Cargo sets CARGO_MANIFEST_DIR");
-    let docs = fs::read_to_string(Path::new(&dir).join("../docs/reference/redis-compatibility.md")).unwrap();
+    let docs = fs::read_to_string(testkit::package_path("../docs/reference/redis-compatibility.md")).unwrap();
     for limit in intended::LIMITS.iter().chain([&intended::KEYS_LIMIT]) {
         assert!(docs.contains(&format!("\n| {} |", limit.name)), "{}", limit.name);
     }

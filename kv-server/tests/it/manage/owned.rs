@@ -1,6 +1,6 @@
 //! Tests which versions a server serves when it has an owner.
 
-use std::{fs, path::Path};
+use std::fs;
 
 use dataset::VersionId;
 use kv_admin::{ErrorCode, State};
@@ -151,7 +151,7 @@ fn state_of_a_release_opens_with_and_without_an_owner() {
     fixture.remove_storage();
     let restore_state = || {
         for file in ["serving.json", "announced.json"] {
-            let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/d835f32").join(file);
+            let stored = testkit::package_path("testdata/d835f32").join(file);
             fs::copy(stored, fixture.data_dir().join("facts").join(file)).unwrap();
         }
     };

@@ -5,8 +5,7 @@ use rocksdb::{
     Options, ReadOptions,
 };
 
-/// RocksDB table format version. This is the newest format that all RocksDB releases of the last 5 years can read. Its
-/// filters use XXH3.
+/// RocksDB table format version. RocksDB 8.6 and newer can read it. Its filters use XXH3.
 const FORMAT_VERSION: i32 = 6;
 
 /// The layout of a shard's files. [`Layout::default`] is tuned for point reads of records of about 200 bytes.

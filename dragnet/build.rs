@@ -11,7 +11,9 @@ const ARC4RANDOM: &str = "src/arc4random.c";
 
 fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed={ARC4RANDOM}");
-    if env::var("PROFILE").as_deref() == Ok("debug") {
+    let profile = env::var("PROFILE").expect("Cargo sets PROFILE");
+    println!("cargo::rustc-env=DRAGNET_BUILD_PROFILE={profile}"); // the demo qualifies the speeds of a debug build
+    if profile == "debug" {
         println!("cargo::rustc-link-arg=-no-pie"); // see tools/link.rs
     }
     let Some(archive) = find_archive() else {

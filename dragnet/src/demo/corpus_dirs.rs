@@ -1,9 +1,10 @@
-//! Selects the directories that the demo scans. If the user names none, picks program and library directories on this
-//! machine until there is enough data.
+//! Selects, measures and names the directories that the demo scans.
 
 use std::{
     collections::BTreeSet,
     fs,
+    iter::Sum,
+    ops::Add,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
@@ -11,21 +12,14 @@ use std::{
 use anyhow::Result;
 use cli::report::UsageError;
 
-/// Target total size of the selected directories. Selection stops once they reach this size and hold at least
-/// `TARGET_FILES` files.
-const TARGET_BYTES: u64 = 3 << 29;
-const TARGET_FILES: u64 = 5_000;
-/// Maximum total size, so that the demo does not take too long.
-const MAX_BYTES: u64 = 3 << 30;
-/// Minimum size for a subdirectory to become a corpus of its own.
-const MIN_CORPUS_BYTES: u64 = 32 << 20;
+use super::sample;
 
 /// The source of the directories to scan.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum DirSelection {
-    /// Select directories automatically.
-    Automatic,
-    /// Use only the directories given by the user.
+    /// Scan a sample of this machine's programs and libraries.
+    Sample,
+    /// Scan the directories given by the user, completely and in place.
     Explicit(Vec<PathBuf>),
 }
 
@@ -47,77 +41,69 @@ impl DirSelection {
             }
             named.push(path);
         }
-        Ok(if named.is_empty() { Self::Automatic } else { Self::Explicit(named) })
+        Ok(if named.is_empty() { Self::Sample } else { Self::Explicit(named) })
     }
 
-    /// Returns the directories with their sizes. Blocks while it walks them.
-    pub(super) fn resolve(&self) -> Vec<CorpusDir> {
+    /// Returns the directories with their sizes. A sample is copied to `sample_dir`. Blocks.
+    pub(super) fn resolve(&self, sample_dir: &Path) -> Result<Vec<CorpusDir>> {
         match self {
-            Self::Automatic => choose(),
-            Self::Explicit(dirs) => dirs.iter().map(|dir| measure(dir)).collect(),
+            Self::Sample => sample::copy(&sample::SOURCES, sample_dir, sample::LIMIT),
+            Self::Explicit(dirs) => Ok(dirs.iter().map(|dir| CorpusDir::whole(dir)).collect()),
         }
     }
 }
 
-/// A directory with its file count and size.
+/// A directory that becomes a corpus.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct CorpusDir {
+    /// The directory that the files come from.
+    pub(super) source: PathBuf,
+    /// The size of `source`.
+    pub(super) total: Amount,
+    /// The directory to scan: `source` itself, or a sample of it.
     pub(super) path: PathBuf,
+    /// The size of `path`.
+    pub(super) scanned: Amount,
+    /// The original locations of the scanned files: `source` itself, or each file of the sample.
+    pub(super) originals: Vec<PathBuf>,
+}
+
+impl CorpusDir {
+    fn whole(dir: &Path) -> Self {
+        let total = Amount::of(&files_below(dir));
+        Self { source: dir.into(), total, path: dir.into(), scanned: total, originals: vec![dir.into()] }
+    }
+}
+
+/// A number of files and their total size.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Amount {
     pub(super) files: u64,
     pub(super) bytes: u64,
 }
 
-/// Measures this machine's usual program directories and selects among them.
-fn choose() -> Vec<CorpusDir> {
-    let mut selector = Selector::default();
-    for path in ["/usr/bin", "/usr/sbin", "/usr/libexec"] {
-        selector.try_add(measure(Path::new(path)));
+impl Amount {
+    pub(super) fn of(files: &[(PathBuf, u64)]) -> Self {
+        files.iter().map(|&(_, bytes)| Self { files: 1, bytes }).sum()
     }
-    let libraries = ["/usr/lib/x86_64-linux-gnu", "/usr/lib/aarch64-linux-gnu", "/usr/lib64"];
-    for path in libraries.into_iter().chain(["/usr/share"]) {
-        if !selector.has_enough() {
-            selector.try_add(measure(Path::new(path)));
-        }
+
+    /// Returns whether this is at least `other`, in both files and bytes.
+    pub(super) fn contains(self, other: Self) -> bool {
+        self.files >= other.files && self.bytes >= other.bytes
     }
-    // Other locations vary between machines, so take the largest that still fit.
-    let mut parts: Vec<CorpusDir> = ["/usr/lib", "/opt", "/usr/local", "/usr"]
-        .iter()
-        .flat_map(|parent| subdirs(Path::new(parent)))
-        .map(|path| measure(&path))
-        .collect();
-    parts.retain(|candidate| candidate.bytes >= MIN_CORPUS_BYTES);
-    parts.sort_by(|a, b| b.bytes.cmp(&a.bytes).then_with(|| a.path.cmp(&b.path)));
-    for candidate in parts {
-        if selector.has_enough() {
-            break;
-        }
-        selector.try_add(candidate);
-    }
-    selector.selected
 }
 
-#[derive(Debug, Default)]
-struct Selector {
-    selected: Vec<CorpusDir>,
+impl Add for Amount {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self { files: self.files + other.files, bytes: self.bytes.saturating_add(other.bytes) }
+    }
 }
 
-impl Selector {
-    fn has_enough(&self) -> bool {
-        self.bytes() >= TARGET_BYTES
-            && self.selected.iter().map(|candidate| candidate.files).sum::<u64>() >= TARGET_FILES
-    }
-
-    fn bytes(&self) -> u64 {
-        self.selected.iter().map(|candidate| candidate.bytes).sum()
-    }
-
-    /// Adds a directory to the selection. Skips it if it is empty, overlaps a selected directory, or would exceed the
-    /// total size limit.
-    fn try_add(&mut self, candidate: CorpusDir) {
-        let overlaps = |other: &CorpusDir| overlap(&other.path, &candidate.path);
-        if candidate.files > 0 && self.bytes() + candidate.bytes <= MAX_BYTES && !self.selected.iter().any(overlaps) {
-            self.selected.push(candidate);
-        }
+impl Sum for Amount {
+    fn sum<I: Iterator<Item = Self>>(amounts: I) -> Self {
+        amounts.fold(Self::default(), Add::add)
     }
 }
 
@@ -130,7 +116,7 @@ fn overlap(one: &Path, other: &Path) -> bool {
 pub(super) fn names(dirs: &[CorpusDir], taken: &[&str]) -> Vec<String> {
     let mut names: Vec<String> = Vec::new();
     for candidate in dirs {
-        let name = name(&candidate.path);
+        let name = name(&candidate.source);
         let numbered = (2..).map(|number| {
             let number = format!("-{number}");
             let prefix_len = name.len().min(types::Name::MAX_LEN - number.len());
@@ -155,21 +141,18 @@ fn name(path: &Path) -> String {
     if name.is_empty() { "place".to_owned() } else { name.to_owned() }
 }
 
-fn subdirs(parent: &Path) -> Vec<PathBuf> {
-    entries(parent).filter(|(_, metadata)| metadata.is_dir()).map(|(path, _)| path).collect()
-}
-
 /// Returns the readable entries of a directory, without following links.
 fn entries(dir: &Path) -> impl Iterator<Item = (PathBuf, fs::Metadata)> {
     let paths = corpus::atime::read_dir(dir).into_iter().flatten().flatten().map(|name| dir.join(name));
     paths.filter_map(|path| fs::symlink_metadata(&path).ok().map(|metadata| (path, metadata)))
 }
 
-/// Counts the files and bytes below a directory. Skips other file systems, symbolic links and unreadable entries.
-fn measure(path: &Path) -> CorpusDir {
-    let mut candidate = CorpusDir { path: path.to_owned(), files: 0, bytes: 0 };
+/// Returns the path and size of each file below a directory. Skips other file systems, symbolic links and unreadable
+/// directories.
+pub(super) fn files_below(path: &Path) -> Vec<(PathBuf, u64)> {
+    let mut files = Vec::new();
     // Do not follow links: `/bin` is a link to `/usr/bin` on most systems, and `/usr/lib64` is a link on some.
-    let Ok(metadata) = fs::symlink_metadata(path) else { return candidate };
+    let Ok(metadata) = fs::symlink_metadata(path) else { return files };
     let device = metadata.dev();
     let mut seen = BTreeSet::new();
     let mut dirs = if metadata.is_dir() { vec![path.to_owned()] } else { Vec::new() };
@@ -178,41 +161,27 @@ fn measure(path: &Path) -> CorpusDir {
             if metadata.is_dir() && metadata.dev() == device && seen.insert(metadata.ino()) {
                 dirs.push(path);
             } else if metadata.is_file() {
-                candidate.files += 1;
-                candidate.bytes += metadata.len();
+                files.push((path, metadata.len()));
             }
         }
     }
-    candidate
+    files
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn corpus_dir(path: &str, files: u64, bytes: u64) -> CorpusDir {
-        CorpusDir { path: path.into(), files, bytes }
-    }
-
-    #[test]
-    fn skips_oversized_overlapping_and_empty_directories() {
-        let mut selector = Selector::default();
-        selector.try_add(corpus_dir("/usr/bin", 1_000, 1 << 30));
-        selector.try_add(corpus_dir("/usr/bin/sub", 10, 10));
-        selector.try_add(corpus_dir("/usr", 10_000, 1 << 30));
-        selector.try_add(corpus_dir("/usr/lib", 90_000, 4 << 30));
-        selector.try_add(corpus_dir("/empty", 0, 0));
-        assert!(!selector.has_enough());
-        selector.try_add(corpus_dir("/usr/share", 9_000, 1 << 30));
-        assert!(selector.has_enough());
-        assert_eq!(selector.selected.len(), 2);
+    fn corpus_dir(source: &str) -> CorpusDir {
+        let (total, scanned) = (Amount::default(), Amount::default());
+        CorpusDir { source: source.into(), total, path: "/copy".into(), scanned, originals: Vec::new() }
     }
 
     #[test]
     fn corpus_names_are_valid_and_distinct() {
         let long = format!("/srv/{}/sub", "x".repeat(80));
         let paths = ["/usr/bin", "/usr/lib/x86_64-linux-gnu", "/USR/bin", "/incoming", "/", &long, &format!("{long}-")];
-        let dirs: Vec<_> = paths.iter().map(|path| corpus_dir(path, 1, 1)).collect();
+        let dirs: Vec<_> = paths.iter().map(|path| corpus_dir(path)).collect();
         let names = names(&dirs, &["incoming"]);
         assert_eq!(names[..5], ["usr-bin", "usr-lib-x86-64-linux-gnu", "usr-bin-2", "incoming-2", "place"]);
         assert!(names[5].ends_with("x-sub"), "{names:?}");
@@ -227,7 +196,7 @@ mod tests {
         let (one, two, file) = (dir.path().join("one"), dir.path().join("two"), dir.path().join("file"));
         [&one, &two].into_iter().for_each(|path| fs::create_dir(path).unwrap());
         fs::write(&file, "x").unwrap();
-        assert_eq!(DirSelection::new(&[]).unwrap(), DirSelection::Automatic);
+        assert_eq!(DirSelection::new(&[]).unwrap(), DirSelection::Sample);
         let DirSelection::Explicit(named) = DirSelection::new(&[one.clone(), two.clone()]).unwrap() else {
             panic!("expected explicit directories")
         };

@@ -42,8 +42,8 @@ pub(super) async fn kill_leader(local: &LocalCluster, out: &mut Out) -> Result<F
     Ok(Failover { killed, election, killed_at })
 }
 
-/// Waits until the killed member is ready again and has caught up with the log.
-pub(super) async fn wait_for_rejoin(local: &LocalCluster, failover: &Failover, out: &mut Out) -> Result<()> {
+/// Waits until the killed member is ready again and has caught up with the log. Returns a description of its state.
+pub(super) async fn wait_for_rejoin(local: &LocalCluster, failover: &Failover) -> Result<String> {
     let name = orchestrator_name(failover.killed);
     let address = local.config().settings.addresses().swap_remove(usize::from(failover.killed) - 1);
     let started = Instant::now();
@@ -57,19 +57,19 @@ pub(super) async fn wait_for_rejoin(local: &LocalCluster, failover: &Failover, o
             } else {
                 "almost caught up"
             };
-            out.line(format!(
-                "  {name} rejoined as node {}, {} after it was killed; log index {}, {state}",
+            let description = format!(
+                "{name} rejoined as node {}, {} after it was killed; log index {}, {state}",
                 own.node_id,
                 elapsed(failover.killed_at.elapsed()),
                 own.applied_index
-            ))?;
+            );
             // A member omits its digest if it computed one very recently.
             let have_digests = !own.state_digest.is_empty() && !leader.state_digest.is_empty();
             let is_same_index = own.applied_index == leader.applied_index;
             if have_digests && is_same_index && own.state_digest != leader.state_digest {
                 bail!("the state of {name} differs from the leader's at log index {}", own.applied_index);
             }
-            return Ok(());
+            return Ok(description);
         }
         sleep(Duration::from_millis(100)).await;
     }

@@ -44,6 +44,8 @@ pub(super) const ENCRYPTED_ZIP_FILE: &str = "sample.zip";
 /// The file name of a sample program that belongs to no package. The demo's rule for unpackaged programs must match
 /// this file.
 pub(super) const UNPACKAGED_FILE: &str = "unpackaged-program";
+/// The file name of another such program, which arrives after the dataset was replaced.
+pub(super) const LATE_UNPACKAGED_FILE: &str = "unpackaged-program-2";
 /// An x86-64 ELF header without segments or sections, so it cannot be executed. See elf(5).
 const UNPACKAGED: [u8; 64] = {
     let mut header = [0; 64];
@@ -131,6 +133,13 @@ pub(super) fn write_samples(incoming: &Path, samples: &[PathBuf]) -> Result<()> 
         fs::write(&file, content).with_context(|| format!("failed to write {}", file.display()))?;
     }
     Ok(())
+}
+
+/// Adds a second program that belongs to no package.
+pub(super) fn add_unpackaged(incoming: &Path) -> Result<()> {
+    let file = incoming.join(LATE_UNPACKAGED_FILE);
+    let content = [UNPACKAGED.as_slice(), b"2"].concat();
+    fs::write(&file, content).with_context(|| format!("failed to write {}", file.display()))
 }
 
 /// Adds new files to simulate arrivals. Returns their number.

@@ -1,8 +1,8 @@
-//! `dragnet up --demo`: a scripted tour that runs a local cluster on real files, and ends with the web UI.
+//! `dragnet up --demo`: a scripted tour that runs a local cluster with its web UI on real files.
 //!
 //! ```text
-//! dataset of packages ──► start ──► corpora ──► rules ──► scan ──► findings, receipts ──► next version ──► new files
-//!       ──► alerts ──► full sweep; meanwhile the leader is killed and the dataset replaced ──► summary ──► web UI
+//! sample ──► dataset of packages ──► start ──► corpora ──► rules ──► scan ──► findings, receipts ──► next version
+//!   ──► new files ──► alerts ──► full sweep; meanwhile the leader is killed and the dataset replaced ──► summary
 //! ```
 //!
 //! Nothing is simulated: the demo runs the same processes as `up` and reads its numbers from the cluster. It verifies
@@ -17,6 +17,8 @@ mod package_dataset;
 mod packages;
 mod progress;
 mod results;
+mod sample;
+mod scope;
 mod steps;
 mod sweep;
 
@@ -28,7 +30,7 @@ use std::{
     },
 };
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Result, anyhow, bail};
 use cli::{
     render::Out,
     report::{UsageError, print_notice},
@@ -45,7 +47,7 @@ use self::{
     steps::{Demo, Summary},
 };
 use crate::up::{
-    self, DEFAULT_PORT, StatusCallback,
+    self, StatusCallback,
     cluster::{ClusterConfig, LocalCluster},
     kv::KvConfig,
     layout::{Layout, Settings},
@@ -105,20 +107,15 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
     };
     let layout = Layout::create(&root)?;
     let lock = layout.lock()?;
+    // Include the ports of the key-value servers, although their dataset is not built yet.
+    let offsets = if packages::has_dpkg() { up::kv::port_offsets(package_dataset::SHARDS) } else { Vec::new() };
+    let port = up::choose_base(port, 3, &offsets).await?;
     if is_default_dir {
         layout.clear(&lock)?;
     }
     let examples = match given {
         Some(examples) => examples,
         None => Examples::bundled(layout.root().join("examples"))?,
-    };
-    let port = match port {
-        Some(port) => port,
-        None => {
-            // Include the ports of the key-value servers, although their dataset is not built yet.
-            let offsets = up::kv::port_offsets(package_dataset::SHARDS);
-            up::free_base(DEFAULT_PORT, 3, &offsets).context("failed to find free ports; choose them with --port")?
-        }
     };
     let settings = Settings::merge(None, Some(port), Some(3))?.with_group(group, no_group);
     up::prepare(&layout, &settings, &KvConfig::default()).await?;
@@ -155,7 +152,7 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
     let run = async {
         let web_url = web.start(local.config()).await;
         local.set_web_url(web_url);
-        Box::pin(demo.run(&mut local)).await
+        Box::pin(demo.run(&mut local, &web)).await
     };
     let result = tokio::select! {
         result = run => result,

@@ -5,14 +5,17 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fmt,
     fs::{self, File},
     io::{self, BufWriter, Read as _, Write as _},
+    ops::Bound,
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
-    sync::atomic::{AtomicUsize, Ordering},
+    sync::atomic::{AtomicU64, AtomicUsize, Ordering},
 };
 
 use anyhow::{Context as _, Result, anyhow};
+use cli::render::{bytes, count};
 use md5::{Digest as _, Md5};
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
@@ -47,6 +50,26 @@ pub(super) struct Packages {
     pub(super) skipped: u64,
 }
 
+/// The progress of [`Packages::read`], which another thread can display.
+#[derive(Debug, Default)]
+pub(super) struct HashProgress {
+    /// Number of files to hash, or 0 while the dpkg database is being read.
+    files: AtomicU64,
+    files_done: AtomicU64,
+    bytes_done: AtomicU64,
+}
+
+impl fmt::Display for HashProgress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [files, done, size] =
+            [&self.files, &self.files_done, &self.bytes_done].map(|counter| counter.load(Ordering::Relaxed));
+        match files {
+            0 => f.write_str("reading the dpkg database"),
+            _ => write!(f, "hashed {}/{} files  {}", count(done), count(files), bytes(size)),
+        }
+    }
+}
+
 /// A file in the dpkg database.
 #[derive(Debug, PartialEq, Eq)]
 struct PackagedFile {
@@ -68,23 +91,25 @@ pub(super) fn has_dpkg() -> bool {
 }
 
 impl Packages {
-    /// Hashes the packaged files below the given directories. Blocks, and uses all cores.
-    pub(super) fn read(dirs: &[PathBuf]) -> Result<Self> {
-        Self::read_from(Path::new(DPKG), Path::new("/"), dirs)
+    /// Hashes the packaged files at or below `paths`, which must not overlap. Blocks, and uses all cores.
+    pub(super) fn read(paths: &BTreeSet<PathBuf>, progress: &HashProgress) -> Result<Self> {
+        Self::read_from(Path::new(DPKG), Path::new("/"), paths, progress)
     }
 
-    fn read_from(dpkg: &Path, root: &Path, dirs: &[PathBuf]) -> Result<Self> {
+    fn read_from(dpkg: &Path, root: &Path, paths: &BTreeSet<PathBuf>, progress: &HashProgress) -> Result<Self> {
         let status = dpkg.join("status");
         let status = fs::read_to_string(&status).with_context(|| format!("failed to read {}", status.display()))?;
         let packages = installed_packages(&status);
         let mut recorded = Vec::new();
         for (number, package) in packages.iter().enumerate() {
-            recorded.extend(package_files(dpkg, root, number, package, dirs)?);
+            recorded.extend(package_files(dpkg, root, number, package, paths)?);
         }
+        progress.files.store(recorded.len() as u64, Ordering::Relaxed);
         let next = AtomicUsize::new(0);
         let threads = std::thread::available_parallelism().map_or(1, usize::from);
         let read = std::thread::scope(|scope| {
-            let threads: Vec<_> = (0..threads).map(|_| scope.spawn(|| hash_files(&recorded, &next))).collect();
+            let threads: Vec<_> =
+                (0..threads).map(|_| scope.spawn(|| hash_files(&recorded, &next, progress))).collect();
             threads
                 .into_iter()
                 .map(|thread| thread.join().map_err(|_| anyhow!("a hashing thread panicked")))
@@ -149,7 +174,7 @@ fn package_files(
     root: &Path,
     number: usize,
     package: &Package,
-    dirs: &[PathBuf],
+    paths: &BTreeSet<PathBuf>,
 ) -> Result<Vec<PackagedFile>> {
     let Package { name, arch, .. } = package;
     let info = dpkg.join("info");
@@ -159,7 +184,7 @@ fn package_files(
         match fs::read_to_string(&path) {
             Ok(text) => {
                 let files = text.lines().filter_map(|line| parse_md5sums_line(line, root, number));
-                return Ok(files.filter(|file| is_below(&file.path, root, dirs)).collect());
+                return Ok(files.filter(|file| is_below(&file.path, root, paths)).collect());
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error).with_context(|| format!("failed to read {}", path.display())),
@@ -178,29 +203,36 @@ fn parse_md5sums_line(line: &str, root: &Path, package: usize) -> Option<Package
     (digits.len() == 32).then(|| PackagedFile { path: root.join(path), md5, package })
 }
 
-/// Returns whether `path` is under one of `dirs`. To support a merged `/usr`, a path such as `/bin/ls` also counts as
-/// `/usr/bin/ls`.
-fn is_below(path: &Path, root: &Path, dirs: &[PathBuf]) -> bool {
+/// Returns whether `path` is at or below one of `paths`, which must not overlap. To support a merged `/usr`, a path
+/// such as `/bin/ls` also counts as `/usr/bin/ls`.
+fn is_below(path: &Path, root: &Path, paths: &BTreeSet<PathBuf>) -> bool {
     let Ok(relative) = path.strip_prefix(root) else { return false };
     let first = relative.iter().next().and_then(|name| name.to_str());
     let merged = matches!(first, Some("bin" | "sbin" | "lib" | "lib32" | "lib64" | "libx32"))
         .then(|| root.join("usr").join(relative));
-    dirs.iter().any(|dir| path.starts_with(dir) || merged.as_ref().is_some_and(|path| path.starts_with(dir)))
+    // Paths sort by component, so only the nearest predecessor can be an ancestor.
+    let is_covered = |path: &Path| {
+        let nearest = paths.range::<Path, _>((Bound::Unbounded, Bound::Included(path))).next_back();
+        nearest.is_some_and(|nearest| path.starts_with(nearest))
+    };
+    is_covered(path) || merged.as_deref().is_some_and(is_covered)
 }
 
 /// Hashes files from the shared list until none is left. Returns the index, SHA-256 and size of each unmodified file.
-fn hash_files(recorded: &[PackagedFile], next: &AtomicUsize) -> Vec<(usize, [u8; 32], u64)> {
+fn hash_files(recorded: &[PackagedFile], next: &AtomicUsize, progress: &HashProgress) -> Vec<(usize, [u8; 32], u64)> {
     let mut found = Vec::new();
     let mut buffer = vec![0; READ_BYTES];
     loop {
         let number = next.fetch_add(1, Ordering::Relaxed);
         let Some(file) = recorded.get(number) else { return found };
         // An unreadable file cannot be verified, so it is treated as modified.
-        if let Ok((md5, sha256, bytes)) = digests(&file.path, &mut buffer)
-            && md5 == file.md5
-        {
-            found.push((number, sha256, bytes));
+        if let Ok((md5, sha256, bytes)) = digests(&file.path, &mut buffer) {
+            progress.bytes_done.fetch_add(bytes, Ordering::Relaxed);
+            if md5 == file.md5 {
+                found.push((number, sha256, bytes));
+            }
         }
+        progress.files_done.fetch_add(1, Ordering::Relaxed);
     }
 }
 
@@ -266,7 +298,10 @@ mod tests {
     fn only_unmodified_files_get_rows() {
         let machine = machine();
         let root = machine.path();
-        let packages = Packages::read_from(&root.join("dpkg"), root, &[root.join("usr")]).unwrap();
+        let progress = HashProgress::default();
+        assert_eq!(progress.to_string(), "reading the dpkg database");
+        let packages = Packages::read_from(&root.join("dpkg"), root, &[root.join("usr")].into(), &progress).unwrap();
+        assert_eq!(progress.to_string(), "hashed 4/4 files  35 B");
         assert_eq!((packages.packages, packages.files, packages.skipped, packages.unique_contents()), (1, 2, 2, 1));
         let sha256 = hex(&Sha256::digest("as installed"));
         let row = packages.rows.values().next().unwrap();
@@ -286,10 +321,20 @@ mod tests {
 
     #[test]
     fn merged_usr_paths_are_recognized() {
-        let dirs = [PathBuf::from("/usr/bin")];
+        let dirs = BTreeSet::from([PathBuf::from("/usr/bin")]);
         assert!(is_below(Path::new("/bin/ls"), Path::new("/"), &dirs));
         assert!(is_below(Path::new("/usr/bin/ls"), Path::new("/"), &dirs));
         assert!(!is_below(Path::new("/usr/lib/x"), Path::new("/"), &dirs));
+    }
+
+    #[test]
+    fn files_and_directories_select_only_themselves_and_their_contents() {
+        let paths = BTreeSet::from(["/usr/bin/ls", "/usr/lib", "/usr/lib-old"].map(PathBuf::from));
+        for (path, expected) in
+            [("/bin/ls", true), ("/usr/bin/lsblk", false), ("/usr/bin/cp", false), ("/usr/lib/z/z", true)]
+        {
+            assert_eq!(is_below(Path::new(path), Path::new("/"), &paths), expected, "{path}");
+        }
     }
 
     #[test]

@@ -1,8 +1,9 @@
 //! The steps of the demo, in order.
 
 use std::{
+    collections::BTreeSet,
     path::{Path, PathBuf},
-    sync::mpsc::Receiver,
+    sync::{Arc, mpsc::Receiver},
     time::Duration,
 };
 
@@ -24,17 +25,17 @@ use types::{Name, RulesetArtifact};
 
 use super::{
     alerts::Webhook,
-    corpus_dirs::{self, CorpusDir, DirSelection},
+    corpus_dirs::{self, Amount, CorpusDir, DirSelection},
     failover::{self, Failover},
-    inputs::{self, EICAR_FILE, ENCRYPTED_ZIP_FILE, Examples, UNPACKAGED_FILE},
+    inputs::{self, EICAR_FILE, ENCRYPTED_ZIP_FILE, Examples, LATE_UNPACKAGED_FILE, UNPACKAGED_FILE},
     memory::MemoryTracker,
     package_dataset::{self, Dataset, Lookups},
-    packages::{self, Packages},
-    progress::follow,
+    packages::{self, HashProgress, Packages},
+    progress::{during, during_blocking, follow},
     results::{self, FindingsSummary},
-    sweep,
+    scope, sweep,
 };
-use crate::up::{cluster::LocalCluster, kv::KvConfig, layout::Layout};
+use crate::up::{cluster::LocalCluster, kv::KvConfig, layout::Layout, web::LocalWeb};
 
 const STEPS: usize = 9;
 const INCOMING: &str = "incoming";
@@ -44,10 +45,9 @@ const SWEEP: &str = "demo-sweep";
 /// The kill comes early so that the leader still has work to assign. The worker may receive its last job well before
 /// the sweep ends.
 const KILL_AT_PER_MILLE: u64 = 250;
-/// Minimum number of bytes to scan on a typical machine. With less data the sweep could finish before the leader is
-/// killed, so the demo kills it as soon as the sweep starts.
-const TYPICAL_BYTES: u64 = 1 << 30;
-const TYPICAL_FILES: u64 = 5_000;
+/// Minimum amount of data for [`KILL_AT_PER_MILLE`]. A smaller sweep could finish before its progress is seen, so the
+/// demo kills the leader as soon as it starts.
+const LONG_SWEEP: Amount = Amount { files: 5_000, bytes: 1 << 30 };
 
 /// The state that the steps share.
 pub(super) struct Demo<'a> {
@@ -64,6 +64,8 @@ pub(super) struct Demo<'a> {
 /// The figures for the final summary.
 #[derive(Debug)]
 pub(super) struct Summary {
+    /// The share of this machine's files, if only a sample was scanned.
+    sample: Option<String>,
     files: u64,
     bytes: u64,
     rulesets: usize,
@@ -79,12 +81,10 @@ pub(super) struct Summary {
 }
 
 impl Demo<'_> {
-    pub(super) async fn run(&mut self, local: &mut LocalCluster) -> Result<Summary> {
-        let dir_selection = self.dir_selection.clone();
-        let dirs = tokio::task::spawn_blocking(move || dir_selection.resolve()).await;
-        let dirs = dirs.context("failed to measure the directories")?;
+    pub(super) async fn run(&mut self, local: &mut LocalCluster, web: &LocalWeb) -> Result<Summary> {
+        let dirs = self.select_files(&local.config().layout).await?;
         let dataset = self.build_dataset(local, &dirs).await?;
-        self.start(local, dataset.as_ref().map(|(_, version)| *version)).await?;
+        self.start(local, web, dataset.as_ref().map(|(_, version)| *version)).await?;
         let dataset = dataset.map(|(dataset, _)| dataset);
         let (memory, local) = (self.memory, &*local);
         tokio::select! {
@@ -114,6 +114,7 @@ impl Demo<'_> {
         let kinds = self.memory.by_program().into_iter();
         let memory = kinds.map(|(kind, (peak, processes))| format!("{kind} {} (x{processes})", bytes(peak)));
         Ok(Summary {
+            sample: self.is_sample().then(|| scope::share(dirs)),
             files: corpora.iter().map(|corpus| corpus.files).sum(),
             bytes: corpora.iter().map(|corpus| corpus.bytes).sum(),
             rulesets: rulesets + 1,
@@ -139,21 +140,39 @@ impl Demo<'_> {
         self.out.flush()
     }
 
+    fn is_sample(&self) -> bool {
+        self.dir_selection == DirSelection::Sample
+    }
+
+    async fn select_files(&mut self, layout: &Layout) -> Result<Vec<CorpusDir>> {
+        let (selection, sample_dir) = (self.dir_selection.clone(), layout.root().join("sample"));
+        let status = if self.is_sample() { "copying a sample of this machine's files" } else { "counting the files" };
+        let dirs = during_blocking(self.out, &status, move || selection.resolve(&sample_dir)).await?;
+        if self.is_sample() {
+            self.out
+                .line("This is not a full scan. The demo copies a sample of this machine's programs and libraries:")?;
+            self.print(scope::share(&dirs))?;
+            self.out.line(format!("To scan all of them in place, run `{}`.", scope::SCAN_EVERYTHING))?;
+        }
+        Ok(dirs)
+    }
+
     /// Builds the dataset and configures the cluster to serve it. Returns `None` if there is no package data.
     async fn build_dataset(
         &mut self,
         local: &mut LocalCluster,
         dirs: &[CorpusDir],
     ) -> Result<Option<(Dataset, VersionId)>> {
-        self.heading(1, "Dataset: map this machine's files to their packages")?;
+        self.heading(1, "Dataset: map the files to their packages")?;
         if !packages::has_dpkg() {
             self.skip_dataset("this machine has no dpkg database to build the dataset from")?;
             return Ok(None);
         }
         let started = Instant::now();
-        let paths: Vec<_> = dirs.iter().map(|dir| dir.path.clone()).collect();
-        let read = tokio::task::spawn_blocking(move || Packages::read(&paths)).await;
-        let packages = read.context("failed to read the packages of this machine")??;
+        let paths: BTreeSet<_> = dirs.iter().flat_map(|dir| &dir.originals).cloned().collect();
+        let progress = Arc::new(HashProgress::default());
+        let shared = Arc::clone(&progress);
+        let packages = during_blocking(self.out, &progress, move || Packages::read(&paths, &shared)).await?;
         let (files, size, skipped) = (packages.files, packages.bytes, packages.skipped);
         self.print(format!(
             "{} of {} are unmodified ({}); {} more are modified, missing or links",
@@ -168,7 +187,7 @@ impl Demo<'_> {
         }
         let (read, started) = (started.elapsed(), Instant::now());
         let dataset = Dataset::new(&local.config().layout, packages)?;
-        let version = dataset.build(false, true).await?;
+        let version = during(self.out, &"building the dataset", Box::pin(dataset.build(false, true))).await?;
         self.print(format!(
             "dataset {} {version}: {} in {} shards; {} to hash the files, {} to build it",
             package_dataset::NAME,
@@ -191,20 +210,24 @@ impl Demo<'_> {
         self.print("  and no dataset switch during the sweep")
     }
 
-    async fn start(&mut self, local: &mut LocalCluster, version: Option<VersionId>) -> Result<()> {
+    async fn start(&mut self, local: &mut LocalCluster, web: &LocalWeb, version: Option<VersionId>) -> Result<()> {
         let servers = match local.config().kv.servers() {
             0 => String::new(),
             servers => format!(", {}", plural(servers.into(), "key-value server")),
         };
         self.heading(2, &format!("Cluster: start 3 orchestrators, 1 worker{servers}"))?;
         let started = Instant::now();
-        local.start().await?;
+        during(self.out, &"starting the processes", Box::pin(local.start())).await?;
         let config = local.config();
         let addresses = config.settings.addresses().join(", ");
         let (scanners, root) = (plural(config.scanners as u64, "scanner"), config.layout.root().display().to_string());
         self.print(format!("ready after {}: {addresses}; a worker with {scanners}", elapsed(started.elapsed())))?;
+        self.print(format!("data is stored in {root}"))?;
+        if let Some(access) = web.access(&config.layout) {
+            self.print(format!("watch the demo in the web UI: {}", access.login_link))?;
+        }
         if let Some(version) = version {
-            let duration = package_dataset::wait_until_served(&local.config().kv, version).await?;
+            let duration = self.wait_until_served(local, version).await?;
             let slowest = duration.into_iter().max().unwrap_or_default();
             self.print(format!(
                 "both key-value servers serve {} {version}, {} later",
@@ -212,26 +235,31 @@ impl Demo<'_> {
                 elapsed(slowest)
             ))?;
         }
-        self.print(format!("data is stored in {root}"))
+        Ok(())
+    }
+
+    async fn wait_until_served(&mut self, local: &LocalCluster, version: VersionId) -> Result<Vec<Duration>> {
+        let served = package_dataset::wait_until_served(&local.config().kv, version);
+        during(self.out, &"the key-value servers are loading the dataset", Box::pin(served)).await
     }
 
     async fn add_corpora(&mut self, incoming: &Path, dirs: &[CorpusDir], has_dataset: bool) -> Result<()> {
-        self.heading(3, "Corpora: this machine's programs and libraries, and a directory for incoming files")?;
+        let files = if self.is_sample() { "a sample of this machine's files" } else { "your directories" };
+        self.heading(3, &format!("Corpora: {files}, and a directory for incoming files"))?;
         inputs::write_samples(incoming, &self.examples.samples()?)?;
-        let (mut files, mut size) = (0, 0);
         for (dir, name) in dirs.iter().zip(corpus_dirs::names(dirs, &[INCOMING])) {
             self.add_corpus(&name, &dir.path, 30_000, has_dataset).await?;
-            self.print(format!("{:<28} {:>8} files  {:>9}", dir.path.display(), count(dir.files), bytes(dir.bytes)))?;
-            (files, size) = (files + dir.files, size + dir.bytes);
+            let Amount { files, bytes: size } = dir.scanned;
+            let amount = match self.dir_selection {
+                DirSelection::Sample => format!("copies of {}", scope::share(std::slice::from_ref(dir))),
+                DirSelection::Explicit(_) => format!("{}, {}", plural(files, "file"), bytes(size)),
+            };
+            self.print(format!("{:<28} {amount}", dir.source.display()))?;
         }
         self.add_corpus(INCOMING, incoming, 1_000, has_dataset).await?;
-        self.print(format!("{:<28} {:>8}", incoming.display(), "samples, the EICAR test file, and an encrypted ZIP"))?;
-        self.print(format!("in total {}, {}", plural(files, "file"), bytes(size)))?;
+        self.print(format!("{:<28} samples, the EICAR test file, and an encrypted ZIP", incoming.display()))?;
         if has_dataset {
             self.print(format!("every corpus looks up its files in the dataset {}", package_dataset::NAME))?;
-        }
-        if self.dir_selection == DirSelection::Automatic && !is_typical_size(dirs) {
-            self.print("this machine has few programs installed, so the demo is smaller than usual")?;
         }
         Ok(())
     }
@@ -253,20 +281,16 @@ impl Demo<'_> {
 
     async fn push_rules(&mut self) -> Result<usize> {
         self.heading(4, "Rules: push the example rulesets")?;
-        let mut compiled: Vec<(Name, RulesetArtifact)> = Vec::new();
-        for dir in self.examples.rulesets()? {
-            compiled.push((rules::default_name(&dir)?, rules::compile(&dir, &rules::Options::default(), false)?));
-        }
+        let compiled = self.compile(self.examples.rulesets()?).await?;
         if compiled.is_empty() {
             bail!("there are no example rulesets");
         }
         // Push concurrently, so that the worker reads each file once for all rulesets.
-        try_join_all(
-            compiled
-                .iter()
-                .map(|(name, artifact)| rules::put(self.cluster, name, artifact, &[], rules::Priority::Sweep, false)),
-        )
-        .await?;
+        let cluster = self.cluster;
+        let pushes = compiled
+            .iter()
+            .map(|(name, artifact)| rules::put(cluster, name, artifact, &[], rules::Priority::Sweep, false));
+        during(self.out, &"pushing the rules", Box::pin(try_join_all(pushes))).await?;
         let names: Vec<_> = compiled.iter().map(|(name, _)| name.as_str()).collect();
         let count: usize = compiled.iter().map(|(_, artifact)| artifact.units.len()).sum();
         self.print(format!(
@@ -276,6 +300,14 @@ impl Demo<'_> {
             names.join(", ")
         ))?;
         Ok(names.len())
+    }
+
+    /// Compiles the ruleset in each directory.
+    async fn compile(&mut self, dirs: Vec<PathBuf>) -> Result<Vec<(Name, RulesetArtifact)>> {
+        let compile = |dir: &PathBuf| {
+            anyhow::Ok((rules::default_name(dir)?, rules::compile(dir, &rules::Options::default(), false)?))
+        };
+        during_blocking(self.out, &"compiling the rules", move || dirs.iter().map(compile).collect()).await
     }
 
     async fn first_scan(&mut self) -> Result<(Vec<v1::Hunt>, Duration)> {
@@ -295,12 +327,15 @@ impl Demo<'_> {
             plural(result_count, "result"),
             count(u64::try_from(u128::from(result_count) * 1000 / duration.as_millis().max(1)).unwrap_or(u64::MAX)),
         ))?;
+        if let Some(caveat) = scope::speed_caveat() {
+            self.print(caveat)?;
+        }
         Ok((hunts, duration))
     }
 
     async fn show_results(&mut self, hunts: &[v1::Hunt], has_dataset: bool) -> Result<FindingsSummary> {
         self.heading(6, "Results: findings, and receipts that account for every file")?;
-        let found = FindingsSummary::read(self.cluster, &Filter::default()).await?;
+        let found = self.read_findings(&Filter::default()).await?;
         found.print(self.out)?;
         if !found.incoming.contains_key(EICAR_FILE) {
             bail!("no rule matched the EICAR test file in {INCOMING}");
@@ -309,7 +344,7 @@ impl Demo<'_> {
             let (in_dataset, unavailable) = (found.in_dataset, found.unavailable);
             self.print(format!("of these, {} are in unmodified files of a package", count(in_dataset)))?;
             // Directories chosen by the user may have no findings.
-            if (in_dataset == 0 && self.dir_selection == DirSelection::Automatic) || unavailable > 0 {
+            if (in_dataset == 0 && self.is_sample()) || unavailable > 0 {
                 bail!("{in_dataset} findings have package data, and the lookup failed for {unavailable} findings");
             }
         }
@@ -329,14 +364,16 @@ impl Demo<'_> {
         Ok(found)
     }
 
+    async fn read_findings(&mut self, filter: &Filter) -> Result<FindingsSummary> {
+        during(self.out, &"reading the findings", Box::pin(FindingsSummary::read(self.cluster, filter))).await
+    }
+
     /// Pushes updated versions of the example rulesets, which triggers incremental rescans. Returns a description of
     /// the last update and the time that its rescan took.
     async fn next_versions(&mut self, first: &[v1::Hunt]) -> Result<Option<(String, Duration)>> {
         self.heading(7, "Incremental rescan: only new rules run when a ruleset changes")?;
         let mut last = None;
-        for dir in self.examples.next_versions()? {
-            let name = rules::default_name(&dir)?;
-            let artifact = rules::compile(&dir, &rules::Options::default(), false)?;
+        for (name, artifact) in self.compile(self.examples.next_versions()?).await? {
             let started = Instant::now();
             let pushed = rules::put(self.cluster, &name, &artifact, &[], rules::Priority::Sweep, false).await?;
             let number = pushed.version.as_ref().map_or(0, |version| version.number);
@@ -346,7 +383,7 @@ impl Demo<'_> {
                 plural(new.into(), "new unit")
             ))?;
             if !pushed.created {
-                bail!("{} has the same sources as the previous version", dir.display());
+                bail!("the next version of {name} has the same sources as the previous one");
             }
             let hunts = self
                 .follow(
@@ -412,7 +449,10 @@ impl Demo<'_> {
         let also = if dataset.is_some() { " and replace the dataset" } else { "" };
         self.heading(9, &format!("Failover: kill the leader{also} during a full sweep with new rules"))?;
         let next = match dataset {
-            Some(dataset) => Some((dataset, dataset.build(true, false).await?)),
+            Some(dataset) => {
+                let version = during(self.out, &"building the dataset", Box::pin(dataset.build(true, false))).await?;
+                Some((dataset, version))
+            }
             None => None,
         };
         if let Some((_, version)) = next {
@@ -424,11 +464,16 @@ impl Demo<'_> {
         let dir = local.config().layout.root().join(SWEEP);
         sweep::write(&dir, dataset.is_some())?;
         let artifact = rules::compile(&dir, &rules::Options::default(), false)?;
+        let before = match next {
+            Some(_) => Some(package_dataset::lookups(&local.config().kv).await?),
+            None => None,
+        };
         let started = Instant::now();
         let name: Name = SWEEP.parse().context("invalid ruleset name")?;
         rules::put(self.cluster, &name, &artifact, &[], rules::Priority::Sweep, false).await?;
         self.print(format!("{SWEEP}: {} for every file", plural(artifact.units.len() as u64, "rule")))?;
-        let kill_at = if is_typical_size(dirs) { KILL_AT_PER_MILLE } else { 0 };
+        let size: Amount = dirs.iter().map(|dir| dir.scanned).sum();
+        let kill_at = if size.contains(LONG_SWEEP) { KILL_AT_PER_MILLE } else { 0 };
         let far_enough = |hunts: &[v1::Hunt]| all_caught_up(hunts) || Progress::sum(hunts).per_mille() >= kill_at;
         let hunts = self.follow(|hunt| has_ruleset(hunt, SWEEP), far_enough).await?;
         if all_caught_up(&hunts) {
@@ -436,28 +481,17 @@ impl Demo<'_> {
         }
         let progress = Progress::sum(&hunts);
         self.print(format!("in progress: {}", progress.amounts("files")))?;
-        let before = match next {
-            Some((dataset, version)) => {
-                let before = package_dataset::lookups(&local.config().kv).await?;
-                dataset.announce(version).await?;
-                Some(before)
-            }
-            None => None,
-        };
-        let failover = failover::kill_leader(local, self.out).await?;
-        if let Some((_, version)) = next {
-            let duration = package_dataset::wait_until_served(&local.config().kv, version).await?;
-            let duration: Vec<_> = duration.into_iter().map(elapsed).collect();
-            let mut hunts = self.cluster.hunts(false).await?;
-            hunts.retain(|hunt| has_ruleset(hunt, SWEEP));
-            self.print(format!(
-                "the servers switched to {} {version} after {}; the sweep is at {}",
-                package_dataset::NAME,
-                duration.join(", "),
-                Progress::sum(&hunts).amounts("files")
-            ))?;
+        if let Some((dataset, version)) = next {
+            dataset.announce(version).await?;
         }
-        let hunts = self.follow(|hunt| has_ruleset(hunt, SWEEP), all_caught_up).await?;
+        let failover = failover::kill_leader(local, self.out).await?;
+        let mut expected_files = incoming_files(&hunts);
+        if let Some((_, version)) = next {
+            self.follow_switch(local, version).await?;
+            expected_files += 1;
+        }
+        let is_done = |hunts: &[v1::Hunt]| all_caught_up(hunts) && incoming_files(hunts) >= expected_files;
+        let hunts = self.follow(|hunt| has_ruleset(hunt, SWEEP), is_done).await?;
         let duration = started.elapsed();
         self.print(format!("the sweep finished after {} with nothing lost:", elapsed(duration)))?;
         results::print_receipts(&hunts, self.out)?;
@@ -468,17 +502,35 @@ impl Demo<'_> {
             }
             None => None,
         };
-        failover::wait_for_rejoin(local, &failover, self.out).await?;
+        let rejoined = Box::pin(failover::wait_for_rejoin(local, &failover));
+        let rejoined = during(self.out, &"the killed orchestrator is catching up", rejoined).await?;
+        self.print(rejoined)?;
         Ok((failover, duration, switched))
     }
 
-    /// Prints the unpackaged programs that the sweep found. Fails if the findings omit the demo's sample program or
+    /// Waits until the servers have switched to `version`, and then adds a file. A short sweep may have looked up all
+    /// its other files before the switch.
+    async fn follow_switch(&mut self, local: &LocalCluster, version: VersionId) -> Result<()> {
+        let duration: Vec<_> = self.wait_until_served(local, version).await?.into_iter().map(elapsed).collect();
+        let mut hunts = self.cluster.hunts(false).await?;
+        hunts.retain(|hunt| has_ruleset(hunt, SWEEP));
+        self.print(format!(
+            "the servers switched to {} {version} after {}; the sweep is at {}",
+            package_dataset::NAME,
+            duration.join(", "),
+            Progress::sum(&hunts).amounts("files")
+        ))?;
+        inputs::add_unpackaged(&local.config().layout.root().join(INCOMING))?;
+        self.print(format!("{LATE_UNPACKAGED_FILE} added to {INCOMING}, to be looked up in the new version"))
+    }
+
+    /// Prints the unpackaged programs that the sweep found. Fails if the findings omit a sample program or
     /// include a file from a package.
     async fn show_unpackaged(&mut self) -> Result<()> {
         let ruleset: Name = SWEEP.parse().context("invalid ruleset name")?;
         let rule: Glob = sweep::UNPACKAGED_RULE_NAME.parse()?;
         let selection = Filter { ruleset: Some(ruleset), rule: Some(rule), ..Filter::default() };
-        let found = FindingsSummary::read(self.cluster, &selection).await?;
+        let found = self.read_findings(&selection).await?;
         self.print(format!(
             "one rule of the sweep uses the dataset; that rule matched {} not from any package:",
             plural(found.findings(), "program")
@@ -487,11 +539,9 @@ impl Demo<'_> {
         let versions: Vec<_> =
             found.versions.iter().map(|(version, findings)| format!("{version} for {}", count(*findings))).collect();
         self.print(format!("versions of {} used for these lookups: {}", package_dataset::NAME, versions.join(", ")))?;
-        if !found.incoming.contains_key(UNPACKAGED_FILE) {
-            bail!(
-                "{UNPACKAGED_FILE} in {INCOMING} is not from a package, but {} did not match it",
-                sweep::UNPACKAGED_RULE_NAME
-            );
+        let samples = [UNPACKAGED_FILE, LATE_UNPACKAGED_FILE];
+        if let Some(missed) = samples.into_iter().find(|name| !found.incoming.contains_key(*name)) {
+            bail!("{missed} in {INCOMING} is not from a package, but {} did not match it", sweep::UNPACKAGED_RULE_NAME);
         }
         if found.in_dataset > 0 || found.unavailable > 0 {
             bail!(
@@ -508,13 +558,10 @@ impl Demo<'_> {
     async fn check_lookups(&mut self, local: &LocalCluster, before: Lookups) -> Result<String> {
         let Lookups { lookups, hits, unavailable } = package_dataset::lookups(&local.config().kv).await?;
         let since = lookups - before.lookups;
-        self.print(format!(
-            "{} files were looked up since the switch began, {unavailable} lookups failed",
-            count(since)
-        ))?;
+        self.print(format!("{} files were looked up during the sweep, {unavailable} lookups failed", count(since)))?;
         if unavailable > 0 || hits == 0 || since == 0 {
             bail!(
-                "unexpected lookup counts: {lookups} in total, {hits} hits, {unavailable} failed, {since} since the switch"
+                "unexpected lookup counts: {lookups} in total, {hits} hits, {unavailable} failed, {since} in the sweep"
             );
         }
         Ok(format!(
@@ -533,10 +580,9 @@ impl Demo<'_> {
     }
 }
 
-/// Returns whether the directories hold as much data as those of a typical machine.
-fn is_typical_size(dirs: &[CorpusDir]) -> bool {
-    let sum = |field: fn(&CorpusDir) -> u64| dirs.iter().map(field).sum::<u64>();
-    sum(|dir| dir.bytes) >= TYPICAL_BYTES && sum(|dir| dir.files) >= TYPICAL_FILES
+/// Returns the number of files in the corpus `incoming`.
+fn incoming_files(hunts: &[v1::Hunt]) -> u64 {
+    hunts.iter().find(|hunt| in_corpus(hunt, INCOMING)).map_or(0, |hunt| hunt.stored_files)
 }
 
 fn all_caught_up(hunts: &[v1::Hunt]) -> bool {
@@ -559,6 +605,7 @@ fn in_corpus(hunt: &v1::Hunt, name: &str) -> bool {
 impl Summary {
     pub(super) fn print(self, out: &mut Out, layout: &Layout) -> Result<()> {
         let Self {
+            sample,
             files,
             bytes: size,
             rulesets,
@@ -596,7 +643,17 @@ impl Summary {
         ] {
             out.line(format!("  {label:<12} {value}"))?;
         }
-        out.line("\nStart your own local cluster:    dragnet up")?;
+        if let Some(caveat) = scope::speed_caveat() {
+            out.line(format!("  {:<12} {caveat}", "speed"))?;
+        }
+        if let Some(share) = &sample {
+            out.line(format!("  {:<12} only a sample of this machine's programs and libraries: {share}", "coverage"))?;
+        }
+        out.line("")?;
+        if sample.is_some() {
+            out.line(format!("Scan everything in /usr:         {}", scope::SCAN_EVERYTHING))?;
+        }
+        out.line("Start your own local cluster:    dragnet up")?;
         out.line(format!("Restart the demo's cluster:      dragnet up --dir '{}'", layout.root().display()))
     }
 }

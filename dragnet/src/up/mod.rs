@@ -26,17 +26,16 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use cli::{
     args::DEFAULT_CLUSTER,
     parse,
     render::{Out, eprint_line, plural},
-    report::UsageError,
     signals::StopSignals,
 };
 use outbound::Keyring;
 
-pub(crate) use ports::free_base;
+pub(crate) use ports::choose_base;
 pub(crate) use process::StatusCallback;
 
 use self::{
@@ -58,8 +57,8 @@ your user and root. --group also allows a Unix group. Its members can then read 
 
 Examples:
   dragnet up                                  3 orchestrators, and one scanner per core
-  dragnet up --demo                           run a guided tour with this machine's files
-  dragnet up --demo --corpus-dir /usr/sbin    run the tour on a directory of your choice
+  dragnet up --demo                           run a guided tour with a sample of this machine's files
+  dragnet up --demo --corpus-dir /usr/sbin    run the tour on all files of a directory
   dragnet up --orchestrators 1 --scanners 2   a smaller cluster
   dragnet up --cells 2                        two cells behind a router, with tenants that can move
   dragnet up --dir /srv/dragnet --port 7801   a second cluster on the same machine
@@ -126,15 +125,16 @@ pub(crate) struct Args {
     /// Revoke the access granted with --group
     #[arg(long, conflicts_with = "group")]
     pub(crate) no_group: bool,
-    /// Run a guided demo that scans this machine's programs, changes rules and kills the leader. In a terminal, it
-    /// then serves the web UI until Ctrl-C
+    /// Run a guided demo that scans a sample of this machine's programs, changes rules and kills the leader. In a
+    /// terminal, it then serves the web UI until Ctrl-C
     #[arg(long)]
     pub(crate) demo: bool,
     /// Directory of rules and samples for the demo, laid out like `examples` in the source tree [default: the bundled
     /// examples]
     #[arg(long, value_name = "DIR", requires = "demo")]
     pub(crate) examples: Option<PathBuf>,
-    /// Directory for the demo to scan. May be repeated [default: a selection of this machine's program directories]
+    /// Directory for the demo to scan completely. May be repeated [default: copies of up to 1,500 of this machine's
+    /// programs and libraries, 128 MiB at most]
     #[arg(long = "corpus-dir", alias = "place", value_name = "DIR", requires = "demo")]
     pub(crate) corpus_dirs: Vec<PathBuf>,
 }
@@ -237,9 +237,7 @@ pub(crate) async fn prepare(layout: &Layout, settings: &Settings, kv: &KvConfig)
     layout.storage_url()?;
     let timeout = if settings.bootstrapped { ORPHAN_DRAIN_TIMEOUT } else { Duration::ZERO };
     let others = [kv.ports(), site::ports(settings, kv)].concat();
-    ports::check_free(settings.port, settings.orchestrators, &others, timeout, settings.bootstrapped)
-        .await
-        .context(UsageError("the required ports are not available".to_owned()))?;
+    ports::check_free(settings.port, settings.orchestrators, &others, timeout, settings.bootstrapped).await?;
     permissions::create_dirs(layout, settings)?;
     Keyring::create(&layout.keyring())?;
     Ok(())

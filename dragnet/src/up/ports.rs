@@ -3,23 +3,49 @@
 use std::{io::ErrorKind, net::TcpListener, time::Duration};
 
 use anyhow::{Context as _, Result, bail};
+use cli::report::UsageError;
 use tokio::time::{Instant, sleep};
+
+use super::{DEFAULT_PORT, print_status};
 
 /// Distance between candidate base ports when searching for free ports. The first orchestrator listens on the base
 /// port.
 const STEP: u16 = 10;
 
+/// Returns the base port for a new cluster. Fails if `given` cannot be used. Without it, avoids and reports a conflict
+/// at the default ports.
+pub(crate) async fn choose_base(given: Option<u16>, members: u16, offsets: &[u16]) -> Result<u16> {
+    if let Some(base) = given {
+        let others: Vec<_> = offsets.iter().map(|offset| base + offset).collect();
+        return check_free(base, members, &others, Duration::ZERO, false).await.map(|()| base);
+    }
+    let Some(taken) = first_taken(required(DEFAULT_PORT, members, offsets))? else { return Ok(DEFAULT_PORT) };
+    let base =
+        free_base(DEFAULT_PORT, members, offsets).context("failed to find free ports; choose them with --port")?;
+    print_status(&format!(
+        "port {taken} on 127.0.0.1 is in use by another program, so the cluster uses ports from {base}; choose others \
+         with --port"
+    ));
+    Ok(base)
+}
+
 /// Fails if a required port is in use. The error names the port and suggests a fix.
 ///
-/// Retries for up to `timeout`, because the child processes of a killed `dragnet up` may still hold the ports. `fixed`
-/// is true if the cluster already exists and cannot change its ports.
+/// Retries for up to `timeout`, because the child processes of a killed `dragnet up` may still hold the ports, but
+/// reports the conflict at once. `fixed` is true if the cluster already exists and cannot change its ports.
 pub(super) async fn check_free(first: u16, members: u16, others: &[u16], timeout: Duration, fixed: bool) -> Result<()> {
+    let free = wait_until_free(first, members, others, timeout, fixed).await;
+    free.context(UsageError("the required ports are not available".to_owned()))
+}
+
+async fn wait_until_free(first: u16, members: u16, others: &[u16], timeout: Duration, fixed: bool) -> Result<()> {
     if first.checked_add(members).is_none() {
         bail!(
             "port {first} is too high: {members} orchestrators need consecutive ports; choose a lower one with --port"
         );
     }
     let started = Instant::now();
+    let mut is_reported = false;
     loop {
         let Some(taken) = first_taken((first..first + members).chain(others.iter().copied()))? else { return Ok(()) };
         if started.elapsed() >= timeout && fixed {
@@ -33,18 +59,27 @@ pub(super) async fn check_free(first: u16, members: u16, others: &[u16], timeout
             };
             bail!("port {taken} on 127.0.0.1 is in use by another program{hint}");
         }
+        if !std::mem::replace(&mut is_reported, true) {
+            print_status(&format!(
+                "port {taken} on 127.0.0.1 is in use; waiting up to {} s for processes of the last run to exit. If \
+                 another program is using it, stop that program",
+                timeout.as_secs()
+            ));
+        }
         sleep(Duration::from_millis(200)).await;
     }
 }
 
 /// Finds a base port for which all required ports are free. Searches upward from `from` in steps of `STEP`.
-///
-/// The required ports are `base..base + members`, and `base + offset` for each of `offsets`.
-pub(crate) fn free_base(from: u16, members: u16, offsets: &[u16]) -> Option<u16> {
+fn free_base(from: u16, members: u16, offsets: &[u16]) -> Option<u16> {
     let span = offsets.iter().copied().max().unwrap_or(0).max(members);
     let bases = (from..u16::MAX - span).step_by(STEP.into());
-    let ports = |base: u16| (0..members).chain(offsets.iter().copied()).map(move |offset| base + offset);
-    bases.take(200).find(|base| matches!(first_taken(ports(*base)), Ok(None)))
+    bases.take(200).find(|base| matches!(first_taken(required(*base, members, offsets)), Ok(None)))
+}
+
+/// Returns the ports `base..base + members`, and `base + offset` for each of `offsets`.
+fn required(base: u16, members: u16, offsets: &[u16]) -> impl Iterator<Item = u16> {
+    (0..members).chain(offsets.iter().copied()).map(move |offset| base + offset)
 }
 
 fn first_taken(ports: impl Iterator<Item = u16>) -> Result<Option<u16>> {
@@ -66,16 +101,16 @@ mod tests {
     async fn port_conflict_error_suggests_a_fix() {
         let taken = testkit::free_port();
         let holder = TcpListener::bind(("127.0.0.1", taken)).unwrap();
-        let error = check_free(taken, 1, &[], Duration::ZERO, false).await.unwrap_err().to_string();
+        let error = wait_until_free(taken, 1, &[], Duration::ZERO, false).await.unwrap_err().to_string();
         assert!(error.contains(&format!("port {taken} ")) && error.contains("--port"), "{error}");
-        let error = check_free(taken, 1, &[], Duration::ZERO, true).await.unwrap_err().to_string();
+        let error = wait_until_free(taken, 1, &[], Duration::ZERO, true).await.unwrap_err().to_string();
         assert!(error.contains("stop that program"), "{error}");
         drop(holder);
         check_free(taken, 1, &[], Duration::ZERO, false).await.unwrap();
         let other = testkit::free_port();
         let _held = TcpListener::bind(("127.0.0.1", other)).unwrap();
         assert!(
-            check_free(taken, 1, &[other], Duration::ZERO, false)
+            wait_until_free(taken, 1, &[other], Duration::ZERO, false)
                 .await
                 .unwrap_err()
                 .to_string()

@@ -48,7 +48,7 @@ pub(crate) struct LocalWeb {
 /// The location of a running web server.
 pub(crate) struct WebAccess {
     pub(super) url: Url,
-    pub(super) login_link: String,
+    pub(crate) login_link: String,
 }
 
 impl LocalWeb {

@@ -1,37 +1,46 @@
 //! Runs the complete demo as an end-to-end test of all components.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::{fs, net::TcpListener, path::Path};
 
-use testkit::{Process, TIMEOUT, Wait};
+use testkit::{Process, TIMEOUT, Wait, free_ports};
 
 use crate::cluster::{dragnet, stderr};
 
 /// A directory of programs that every Debian system has, some of which match the example rules.
 const PACKAGED: &str = "/usr/sbin";
-/// Number of directories. Each is a corpus with at least one job, so the sweep can be interrupted midway.
-const DIRS: usize = 16;
-const DIR_BYTES: u64 = 4 << 20;
-/// Maximum file size, so that each directory has enough files.
-const MAX_FILE_BYTES: u64 = 1 << 20;
+/// Number of consecutive ports that cover all those of the demo.
+const PORTS: u16 = 42;
 
 #[test]
 fn demo_runs_every_step_and_passes_its_checks() {
+    let reported = run_and_check(&["--corpus-dir", PACKAGED]);
+    assert!(!reported.contains("not a full scan") && !reported.contains("only a sample"), "{reported}");
+}
+
+#[test]
+#[ignore = "needs a minute on 2 cores"]
+fn demo_scans_a_sample_by_default_and_says_so() {
+    let reported = run_and_check(&[]);
+    let (before, after) = reported.split_once("1/9").unwrap();
+    assert!(before.contains("not a full scan") && before.contains("--corpus-dir /usr`"), "{reported}");
+    assert!(after.contains("copies of ") && after.contains("only a sample"), "{reported}");
+}
+
+/// Runs the demo, checks that it shows every step, and returns its output.
+fn run_and_check(args: &[&str]) -> String {
     let dir = tempfile::tempdir().unwrap();
-    let corpus_dirs = fill(&dir.path().join("programs"));
-    let mut command = dragnet(&["up", "--demo", "--scanners", "1"]);
-    command.arg("--dir").arg(dir.path().join("demo"));
-    for location in [PathBuf::from(PACKAGED)].iter().chain(&corpus_dirs) {
-        command.arg("--corpus-dir").arg(location);
-    }
+    let mut command = dragnet(&["up", "--demo", "--scanners", "1", "--web-port", "0"]);
+    command.args(args).arg("--port").arg(free_ports(PORTS).to_string()).arg("--dir").arg(dir.path().join("demo"));
     let mut demo = Process::spawn(&mut command);
     let status = Wait { timeout: 3 * TIMEOUT, ..Wait::DEFAULT }.until("the demo ends", || demo.try_wait()).unwrap();
     let reported = demo.log();
     let logs = logs(&dir.path().join("demo/logs"));
     assert!(status.success(), "the demo failed with {status}:\n{reported}\n{logs}");
 
+    let (start, rest) = reported.split_once("3/9").unwrap();
+    assert!(start.contains("/login#") && rest.contains("/login#"), "a login link is missing in\n{reported}");
+    let is_dev_build = env!("DRAGNET_BUILD_PROFILE") == "debug";
+    assert_eq!(reported.contains("only partly optimized; `make install`"), is_dev_build, "{reported}");
     let assert_line = |description: &str, words: &[&str]| {
         let is_match = |line: &str| words.iter().all(|word| line.contains(word));
         assert!(reported.lines().any(is_match), "{description}: no line with {words:?} in\n{reported}");
@@ -56,20 +65,33 @@ fn demo_runs_every_step_and_passes_its_checks() {
     assert_line("a login link is printed", &["http://127.0.0.1:", "/login#"]);
     if Path::new("/var/lib/dpkg/status").is_file() {
         assert_line("a dataset is built from this machine's packages", &["dataset packages 000001-", "in 2 shards"]);
-        assert_line("findings include package data", &[PACKAGED, "  packages: "]);
+        assert_line("findings include package data", &["/usr/", "  packages: "]);
         assert_absent("findings include package data", "of these, 0 are in unmodified files");
         assert_line("the version is switched during the sweep", &["packages 000002-", "the servers switched to"]);
-        assert_line("no lookup fails during the switch", &["looked up since the switch began", ", 0 lookups failed"]);
+        assert_line("no lookup fails during the switch", &["looked up during the sweep", ", 0 lookups failed"]);
         assert_line("a rule uses the dataset", &["demo-sweep/unpackaged_program matched "]);
         assert_line("lookups use the new version", &["versions of packages used for these lookups", "000002-"]);
-        assert_line(
-            "the rule matches the unpackaged program",
-            &["unpackaged_program", "incoming/unpackaged-program", "packages: -"],
-        );
+        assert_line("the rule matches unpackaged programs", &["unpackaged_program", "packages: -"]);
         assert_absent("no step is skipped", "NOT SHOWN");
     } else {
         assert_line("skipped steps are reported", &["NOT SHOWN", "no dpkg"]);
     }
+    reported
+}
+
+#[test]
+fn demo_reports_a_port_conflict_before_its_first_step() {
+    let port = free_ports(PORTS);
+    // The key-value servers, which start last, are needed only with a dpkg database.
+    let taken = port + if Path::new("/var/lib/dpkg/status").is_file() { 20 } else { 2 };
+    let _listener = TcpListener::bind(("127.0.0.1", taken)).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let args = ["up", "--demo", "--port", &port.to_string(), "--dir", dir.path().to_str().unwrap()];
+    let output = dragnet(&args).output().unwrap();
+    let text = stderr(&output);
+    assert_eq!(output.status.code(), Some(64), "{text}");
+    assert!(text.contains(&format!("port {taken} on 127.0.0.1 is in use")) && text.contains("--port"), "{text}");
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "");
 }
 
 #[test]
@@ -82,32 +104,6 @@ fn demo_rejects_missing_directories_before_starting() {
     assert_eq!(output.status.code(), Some(64), "{}", stderr(&output));
     assert!(stderr(&output).contains("--corpus-dir /nowhere/at-all"), "{}", stderr(&output));
     assert!(!data.exists());
-}
-
-/// Creates directories with copies of packaged programs. The dataset identifies them by content, regardless of path.
-fn fill(root: &Path) -> Vec<PathBuf> {
-    let mut programs: Vec<(PathBuf, u64)> = Vec::new();
-    for entry in fs::read_dir(PACKAGED).unwrap().flatten() {
-        let metadata = fs::symlink_metadata(entry.path()).unwrap();
-        if metadata.is_file() && metadata.len() <= MAX_FILE_BYTES {
-            programs.push((entry.path(), metadata.len()));
-        }
-    }
-    programs.sort();
-    assert!(!programs.is_empty(), "there are no programs in {PACKAGED}");
-    let mut copied = programs.iter().cycle().enumerate();
-    let fill_one = |number: usize| {
-        let dir = root.join(format!("part-{number:02}"));
-        fs::create_dir_all(&dir).unwrap();
-        let mut bytes = 0;
-        while bytes < DIR_BYTES {
-            let (copy, (program, size)) = copied.next().unwrap();
-            fs::copy(program, dir.join(copy.to_string())).unwrap();
-            bytes += size.max(&1);
-        }
-        dir
-    };
-    (0..DIRS).map(fill_one).collect()
 }
 
 /// Returns the last log lines of each of the demo's processes.

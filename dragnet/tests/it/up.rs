@@ -9,7 +9,7 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use testkit::free_ports;
+use testkit::{Process, free_ports};
 
 use crate::cluster::{Cluster, dragnet, eventually, is_alive, processes_using, stderr};
 
@@ -35,6 +35,17 @@ fn reports_a_port_conflict_before_starting() {
     assert!(text.contains(&format!("port {} ", port + 1)) && text.contains("--port"), "{text}");
     assert!(!dir.path().join("up.json").exists());
     drop(taken);
+}
+
+#[test]
+fn existing_cluster_reports_a_port_conflict_while_it_waits_for_the_port() {
+    let port = free_ports(1);
+    let _taken = TcpListener::bind(("127.0.0.1", port)).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let settings = serde_json::json!({"format": 1, "port": port, "orchestrators": 1, "bootstrapped": true});
+    fs::write(dir.path().join("up.json"), settings.to_string()).unwrap();
+    let mut up = Process::spawn(&mut dragnet(&["up", "--dir", dir.path().to_str().unwrap()]));
+    up.wait_for_log(&format!("port {port} on 127.0.0.1 is in use; waiting up to 20 s"));
 }
 
 #[test]

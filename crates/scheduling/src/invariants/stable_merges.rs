@@ -4,7 +4,7 @@
 use types::CorpusId;
 
 use super::Step;
-use crate::{Event, HuntState, State};
+use crate::{Event, HuntState, HuntView, State};
 
 pub(super) fn check(step: &Step<'_>) {
     for (id, before) in step.before.corpora() {
@@ -39,6 +39,21 @@ fn check_removal(step: &Step<'_>, id: CorpusId, removed: u64) {
         if before.stored_bytes == u64::MAX {
             after.stored_bytes = u64::MAX; // a saturated total is only a lower bound
         }
+        if before.rescans_formats && joins_a_sweep(step, &before) {
+            after.rescans_formats = true;
+        }
         assert_eq!(before, after, "a receipt changed");
     }
+}
+
+/// Returns whether a step merged [outdated](crate::Coverage::outdated) segments with segments that the hunt has yet to
+/// scan for another reason.
+///
+/// All of their files stay pending, but no longer only because of newer archive formats. The hunt may therefore stop
+/// reporting a rescan for formats.
+fn joins_a_sweep(step: &Step<'_>, hunt: &HuntView) -> bool {
+    let [before, after] = [step.before, step.after].map(|it| it.corpus(hunt.corpus_id).expect("the corpus exists"));
+    let sources = after.dropped() - before.dropped();
+    let outdated = step.before.coverage(hunt.corpus_id, hunt.ruleset_id).expect("the coverage exists").outdated();
+    !sources.is_disjoint(outdated) && !sources.is_subset(outdated)
 }

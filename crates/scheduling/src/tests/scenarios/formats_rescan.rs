@@ -2,8 +2,10 @@
 
 use types::{CorpusId, CorpusSelection, SegmentOrdinal};
 
+use super::merges::settle;
 use crate::{
-    Command, HuntState, ListingResult, Planner, Priority, RulesetState, WorkClass,
+    Command, CompactionResult, HuntState, ListingResult, Planner, Priority, RulesetState, Stamp, WorkClass,
+    invariants::{Invariants, Step},
     tests::harness::{INTERVAL_MS, Scenario, opened, push, scan, target},
 };
 
@@ -193,4 +195,33 @@ fn merge_does_not_move_a_sweep_to_the_background() {
     assert_eq!(classes(&scenario), [(WorkClass::Sweep, 1), (WorkClass::Background, 1)]);
     scenario.merge(corpus, &[0, 1]);
     assert_eq!(classes(&scenario), [(WorkClass::Sweep, 1)]);
+}
+
+#[test]
+fn merge_with_an_unscanned_segment_keeps_outdated_files_pending() {
+    let (mut scenario, corpus, rules) = Scenario::with_segments(2);
+    scenario.open_archives(corpus);
+    scenario.scan_next(&opened(0));
+    raise(&mut scenario, corpus, 2);
+    let progress = |scenario: &Scenario| {
+        let hunt = scenario.hunt(corpus, rules, 1);
+        (hunt.state, hunt.pending_files, hunt.archive_formats, hunt.rescans_formats)
+    };
+    assert_eq!(progress(&scenario), (HuntState::Running, 20, 2, true));
+
+    let lease = scenario.start_merge(corpus, &[0, 1]).lease;
+    let (segment, results) = scenario.merge_report(lease);
+    let command = &settle(lease, CompactionResult::Done { segment, index_format: 0, results, identity_level: None });
+    let (before, now) = (&scenario.state.clone(), scenario.now());
+    let events = &scenario.accept(command.clone());
+    let stamp = Stamp { index: lease.index + 1, at: now, first_slot: 0 };
+    Invariants::default().check(&Step { before, stamp, command, events, after: &scenario.state, grantable: None, now });
+    assert_eq!(progress(&scenario), (HuntState::Running, 20, 2, false));
+
+    attach(&mut scenario, "older", 1);
+    assert_eq!(scenario.grant_to("older"), None, "the files still need the newer formats");
+    attach(&mut scenario, "scanner", 2);
+    scenario.scan_next(&opened(1));
+    assert_eq!(progress(&scenario), (HuntState::CaughtUp, 0, 2, false));
+    assert_eq!(scenario.receipt(corpus, rules, 1).total(), 20);
 }

@@ -9,7 +9,7 @@ use std::{
 use proptest::{
     prelude::*,
     strategy::ValueTree,
-    test_runner::{TestCaseError, TestRunner},
+    test_runner::{RngAlgorithm, TestCaseError, TestRunner},
 };
 
 use super::{
@@ -112,8 +112,19 @@ fn run(steps: &[(Kind, u64)], log: &mut Vec<(Stamp, Command)>) {
     }
 }
 
+/// Returns the configuration for properties of histories. `PROPTEST_*` variables override it.
+pub(super) fn config() -> ProptestConfig {
+    ProptestConfig {
+        cases: 300,
+        failure_persistence: None,
+        // Every step seeds several generators. With unoptimized ChaCha, that takes as long as checking the step.
+        rng_algorithm: RngAlgorithm::XorShift,
+        ..ProptestConfig::default()
+    }
+}
+
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, max_shrink_iters: 5_000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { max_shrink_iters: 5_000, ..config() })]
 
     #[test]
     fn state_matches_the_reference_model(steps in steps_with_raises()) {

@@ -6,7 +6,7 @@ use types::{CorpusId, SegmentOrdinal};
 use super::{
     harness::Scenario,
     history::{Kind, Leader},
-    properties::{steps, steps_with_raises},
+    properties::{config, steps, steps_with_raises},
 };
 use crate::{
     AttemptResult, Command, Event, ListingResult, Stamp, State, Work,
@@ -70,7 +70,7 @@ pub(super) fn assert_slices_agree(log: &[(Stamp, Command)]) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, max_shrink_iters: 200, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { max_shrink_iters: 200, ..config() })]
 
     #[test]
     fn correct_state_has_no_differences(steps in steps_with_raises(), skipped in 0..200_usize, count in 1..5_u64) {

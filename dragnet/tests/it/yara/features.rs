@@ -133,6 +133,9 @@ fn console_messages_are_printed_once_and_in_order() {
     for options in ["-r", "-c", "-n"] {
         fixture.compare(&format!("{options} log.yar files"));
     }
+    // With this many files, lines would mix if either program printed from several threads at once.
+    (0..500).for_each(|number| fixture.write(format!("many/{number}"), "x"));
+    fixture.compare("log.yar many");
 }
 
 #[test]

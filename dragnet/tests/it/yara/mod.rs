@@ -108,10 +108,12 @@ impl Fixture {
     /// Checks that both programs have the same exit code and output. For a single file, the order must match too.
     fn compare(&self, line: &str) {
         let args: Vec<_> = line.split(' ').collect();
-        let (ours, theirs) = (self.ours(&args), self.theirs(&args));
+        let is_dir = args.last().is_some_and(|last| self.path(last).is_dir()) || args.contains(&"--scan-list");
+        // yara prints console messages without its output lock, so they can land inside another thread's line.
+        let threads: &[&str] = if is_dir && !args.contains(&"-p") { &["-p", "1"] } else { &[] };
+        let (ours, theirs) = (self.ours(&args), self.theirs(&[threads, &args].concat()));
         let reported = || format!("{line}\nours:\n{}\nyara:\n{}", display_output(&ours), display_output(&theirs));
         assert_eq!(ours.status.code(), theirs.status.code(), "{}", reported());
-        let is_dir = args.last().is_some_and(|last| self.path(last).is_dir()) || args.contains(&"--scan-list");
         let lines = |text: &[u8]| {
             let mut lines: Vec<_> = text.split(|byte| *byte == b'\n').map(<[u8]>::to_vec).collect();
             if is_dir {

@@ -51,3 +51,11 @@ impl Invariants {
         self.fencing.check(step);
     }
 }
+
+/// Returns whether two replicas hold the same state.
+///
+/// Simulations call this instead of `==`, which would be compiled in their crate and therefore without optimization.
+#[inline(never)]
+pub fn are_identical(one: &State, other: &State) -> bool {
+    one == other
+}

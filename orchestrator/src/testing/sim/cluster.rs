@@ -143,12 +143,11 @@ impl Cluster {
         indexes.len() == self.hosts.len() && indexes.iter().all(|index| index.is_some() && *index == indexes[0])
     }
 
-    /// Compares each member's state with the reference state built by replaying the log. Runs after every step of any
-    /// task.
-    pub(super) fn inspect(&self) {
-        let mut reference = lock(&self.reference);
-        for (member, process) in &*lock(&self.processes) {
-            reference.check(*member, &self.hosts[member].disk, &process.view);
+    /// Compares a member's state with the reference state built by replaying the log. Runs after every step of any
+    /// task, with the task's owner. Only a member's own tasks change its state.
+    pub(super) fn inspect(&self, owner: u64) {
+        if let Some(process) = lock(&self.processes).get(&owner) {
+            lock(&self.reference).check(owner, &self.hosts[&owner].disk, &process.view);
         }
     }
 

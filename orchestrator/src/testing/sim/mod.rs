@@ -5,7 +5,7 @@
 //! worker ─► leader::Driver ──► openraft ──► Disk (crashes between write and flush, fills up)
 //!                ▲                │ Network (delay, loss, partitions, also one-way)
 //!                └─── Machine ◄───┘
-//! reference: replays the committed log, checks invariants, and is compared with every member after every step
+//! reference: replays the committed log, checks invariants, and is compared with a member after each of its steps
 //! ```
 //!
 //! The driver, openraft, the state machine and its snapshots are the real code. gRPC, `raft-log` and scanners are not
@@ -29,6 +29,7 @@ mod progress;
 mod random_jobs;
 mod reference;
 mod runtime;
+mod seeds;
 mod snapshot_dir;
 mod stream;
 mod tally;
@@ -37,8 +38,6 @@ mod worker;
 mod world;
 
 use std::{
-    env,
-    ops::Range,
     panic,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
@@ -46,65 +45,57 @@ use std::{
 
 use disk::Flaw;
 pub use runtime::Runtime;
+use seeds::{Repeat, split_by_seed};
 use world::World;
 
-/// Default number of seeds per test run.
-const SEEDS: u64 = 200;
+/// Maximum number of seeds that a test tries while it waits for a rare event.
+const MAX_SEEDS: u64 = 200;
 const DURATION: Duration = Duration::from_secs(40);
 
 /// Runs one simulation and returns a hash of its trace.
 fn simulate(seed: u64, duration: Duration, flaw: Flaw) -> u64 {
+    simulate_until(seed, duration, flaw, || false)
+}
+
+/// Like [`simulate`], but ends soon after `is_done` returns `true`.
+fn simulate_until(seed: u64, duration: Duration, flaw: Flaw, is_done: impl Fn() -> bool) -> u64 {
     let world = World::new(seed, flaw);
     let (cluster, inspected) = (Arc::clone(&world.cluster), Arc::clone(&world.cluster));
-    runtime::run(seed, world.run(duration), move || inspected.inspect());
+    runtime::run(seed, runtime::until(is_done, world.run(duration)), move |owner| inspected.inspect(owner));
     cluster.trace()
-}
-
-fn env_number(name: &str) -> Option<u64> {
-    env::var(name).ok()?.parse().ok()
-}
-
-/// Returns the seeds that a test should run. There are normally `default_count` of them.
-///
-/// `cargo xtask sim` can change the number of seeds for the single-cluster test. The counts for other tests then change
-/// in proportion.
-fn seeds(default_count: u64) -> Range<u64> {
-    let first = env_number("DRAGNET_SIM_SEED").unwrap_or(1);
-    first..first + (env_number("DRAGNET_SIM_SEEDS").unwrap_or(SEEDS) * default_count).div_ceil(SEEDS)
-}
-
-fn for_each_seed(seeds: impl Iterator<Item = u64>, simulate: fn(u64) -> u64) {
-    for seed in seeds {
-        if let Err(panic) = panic::catch_unwind(|| simulate(seed)) {
-            eprintln!("to reproduce: cargo xtask sim --seed {seed}");
-            panic::resume_unwind(panic);
-        }
-    }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-#[test]
-fn faults_never_lose_or_duplicate_results() {
-    // An unoptimized seed takes about 2 s, so only `cargo xtask sim` runs all of them.
-    let count = if env_number("DRAGNET_SIM_SEEDS").is_some() { SEEDS } else { SEEDS / 8 };
-    for_each_seed(seeds(count), |seed| simulate(seed, DURATION, Flaw::None));
+fn run_part(part: u64) {
+    seeds::run_part(part, 1, |seed| simulate(seed, DURATION, Flaw::None));
 }
+
+split_by_seed!(faults_never_lose_or_duplicate_results, run_part);
 
 #[test]
 fn same_seed_gives_the_same_trace() {
-    let [first, repeated, other] = [7, 7, 8].map(|seed| simulate(seed, DURATION, Flaw::None));
+    let _repeat = Repeat::Test;
+    let [first, repeated, other] = [7, 7, 8].map(|seed| simulate(seed, DURATION / 2, Flaw::None));
     assert_eq!(first, repeated);
     assert_ne!(first, other);
 }
 
-/// Checks that the simulation detects deliberate durability bugs.
+/// Asserts that the simulation detects a deliberate durability bug.
+fn assert_detected(flaw: Flaw) {
+    let _repeat = Repeat::Test;
+    let is_detected = |seed| panic::catch_unwind(|| simulate(seed, DURATION, flaw)).is_err();
+    assert!((1..=MAX_SEEDS).any(is_detected), "{flaw:?} was not detected");
+}
+
 #[test]
-fn detects_deliberate_durability_bugs() {
-    for flaw in [Flaw::EarlyAck, Flaw::LosesVotes] {
-        let is_detected = |seed| panic::catch_unwind(|| simulate(seed, DURATION, flaw)).is_err();
-        assert!((1..=SEEDS).any(is_detected), "{flaw:?} was not detected");
-    }
+fn detects_writes_that_are_acknowledged_before_the_flush() {
+    assert_detected(Flaw::EarlyAck);
+}
+
+#[test]
+fn detects_votes_that_are_lost_in_a_crash() {
+    assert_detected(Flaw::LosesVotes);
 }

@@ -3,6 +3,7 @@
 //! Every fault spares a majority of the members and one worker, which can all talk to each other.
 
 use std::{
+    ops::RangeInclusive,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -15,9 +16,8 @@ use types::{CorpusKey, CorpusSelection, CorpusSpec, Digest, Name, RulesetKey, Te
 use super::{
     cluster::{Cluster, wall_clock},
     disk::Flaw,
-    for_each_seed,
     runtime::{self, Runtime, freeze, spawn_for},
-    seeds,
+    seeds::Repeat,
     world::{CLIENT, MEMBERS, WORKERS, World},
 };
 use crate::raft::{Instant, clock::TOLERANCE_MS};
@@ -29,7 +29,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const YEAR_MS: i64 = 365 * 24 * 3_600_000;
 
 /// Starts a cluster that always has files to scan, and runs `scenario` on it.
-fn simulate(seed: u64, workers: &[u64], scenario: impl AsyncFnOnce(&Cluster, &mut Rng)) -> u64 {
+fn simulate(seed: u64, workers: &[u64], scenario: impl AsyncFnOnce(&Cluster, &mut Rng)) {
+    let _repeat = Repeat::Test;
+    eprintln!("seed {seed}");
     let mut world = World::new(seed, Flaw::None);
     let (cluster, inspected) = (Arc::clone(&world.cluster), Arc::clone(&world.cluster));
     let main = async {
@@ -43,8 +45,7 @@ fn simulate(seed: u64, workers: &[u64], scenario: impl AsyncFnOnce(&Cluster, &mu
         Runtime::sleep(Duration::from_secs(5)).await;
         scenario(&cluster, &mut Rng::new(seed)).await;
     };
-    runtime::run(seed, main, move || inspected.inspect());
-    cluster.trace()
+    runtime::run(seed, main, move |owner| inspected.inspect(owner));
 }
 
 /// Keeps pushing new ruleset versions, whenever `member` accepts them.
@@ -108,9 +109,9 @@ fn log_error_ms(cluster: &Cluster) -> u64 {
     cluster.with_state(|state| state.now().0.abs_diff(wall_clock().0))
 }
 
-#[test]
-fn scanning_continues_at_the_right_time_during_a_fault() {
-    for_each_seed(seeds(12), |seed| {
+/// Runs one fault per seed. Seeds 1 to 6 apply each kind of fault to the leader, and later ones may choose a follower.
+fn assert_scanning_continues(seeds: RangeInclusive<u64>) {
+    for seed in seeds {
         simulate(seed, &WORKERS, async |cluster, rng| {
             let skew_ms = if rng.one_in(2) { YEAR_MS } else { -YEAR_MS };
             cluster.hosts[&(1 + rng.below(3))].skew.store(skew_ms, Ordering::Relaxed);
@@ -124,8 +125,18 @@ fn scanning_continues_at_the_right_time_during_a_fault() {
                 }
                 assert!(scanned_at.elapsed() < MAX_PAUSE, "nothing was scanned for {MAX_PAUSE:?}");
             }
-        })
-    });
+        });
+    }
+}
+
+#[test]
+fn scanning_continues_at_the_right_time_during_a_fault_of_the_leader() {
+    assert_scanning_continues(1..=6);
+}
+
+#[test]
+fn scanning_continues_at_the_right_time_during_a_fault_of_any_member() {
+    assert_scanning_continues(7..=12);
 }
 
 #[test]
@@ -140,20 +151,18 @@ fn leader_without_workers_stays() {
 
 #[test]
 fn shifted_log_is_rewound_and_scanning_continues() {
-    for_each_seed(seeds(1), |seed| {
-        simulate(seed, &WORKERS, async |cluster, _| {
-            for skew_ms in [YEAR_MS, 0] {
-                cluster.hosts.values().for_each(|host| host.skew.store(skew_ms, Ordering::Relaxed));
-                Runtime::sleep(MAX_PAUSE).await;
-                assert!(log_error_ms(cluster).abs_diff(skew_ms.unsigned_abs()) < TOLERANCE_MS);
-            }
-            let (scans, rewound_at) = (cluster.scans(), wall_clock());
+    simulate(1, &WORKERS, async |cluster, _| {
+        for skew_ms in [YEAR_MS, 0] {
+            cluster.hosts.values().for_each(|host| host.skew.store(skew_ms, Ordering::Relaxed));
             Runtime::sleep(MAX_PAUSE).await;
-            assert!(cluster.scans() > scans);
-            cluster.with_state(|state| {
-                assert_eq!(state.audit_after(0).filter(|record| record.action.call == "Cluster/Rewind").count(), 1);
-                assert!(state.corpora().any(|(_, corpus)| corpus.listing.last_done_at > Some(rewound_at)));
-            });
-        })
+            assert!(log_error_ms(cluster).abs_diff(skew_ms.unsigned_abs()) < TOLERANCE_MS);
+        }
+        let (scans, rewound_at) = (cluster.scans(), wall_clock());
+        Runtime::sleep(MAX_PAUSE).await;
+        assert!(cluster.scans() > scans);
+        cluster.with_state(|state| {
+            assert_eq!(state.audit_after(0).filter(|record| record.action.call == "Cluster/Rewind").count(), 1);
+            assert!(state.corpora().any(|(_, corpus)| corpus.listing.last_done_at > Some(rewound_at)));
+        });
     });
 }

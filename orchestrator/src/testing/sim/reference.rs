@@ -1,11 +1,11 @@
-//! A reference state built by replaying the log. Every member is compared with it after every step of any task.
+//! A reference state built by replaying the log. A member is compared with it after every step of its tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::EntryPayload;
 use scheduling::{
     Command, CompactionCommand, Event, Stamp, State,
-    invariants::{Invariants, Step},
+    invariants::{Invariants, Step, are_identical},
 };
 use types::LeaseId;
 
@@ -58,7 +58,9 @@ impl Reference {
         // Skip a member that is too far behind. It is checked once it catches up.
         let Some((id, state)) = self.states.get(&last.index) else { return };
         assert_eq!(*id, last, "{member} has applied another entry at {}", last.index);
-        view.read(|own| assert!(own == state, "{member} has another state at {last}: {own:#?} instead of {state:#?}"));
+        view.read(|own| {
+            assert!(are_identical(own, state), "{member} has another state at {last}: {own:#?} instead of {state:#?}");
+        });
     }
 
     /// Resets a member's progress after its process restarts.

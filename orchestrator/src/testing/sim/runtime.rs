@@ -7,7 +7,7 @@ use std::{
     cell::RefCell,
     collections::{BTreeMap, BTreeSet},
     fmt,
-    future::Future,
+    future::{Future, poll_fn},
     mem,
     ops::{Add, AddAssign, Sub, SubAssign},
     pin::{Pin, pin},
@@ -26,6 +26,7 @@ pub type Runtime = DeterministicRng<VirtualRuntime>;
 /// IDs of the ready tasks. Sorting keeps runs reproducible, because tasks may be woken in a nondeterministic order.
 type Ready = Arc<Mutex<BTreeSet<u64>>>;
 type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
+type Inspector = Box<dyn FnMut(u64)>;
 
 /// Task ID of the main future.
 const MAIN: u64 = 0;
@@ -34,7 +35,7 @@ const START: Duration = Duration::from_secs(1_000_000);
 
 thread_local! {
     static EXECUTOR: RefCell<Executor> = RefCell::new(Executor::new(0));
-    static INSPECTOR: RefCell<Option<Box<dyn FnMut()>>> = const { RefCell::new(None) };
+    static INSPECTOR: RefCell<Option<Inspector>> = const { RefCell::new(None) };
 }
 
 struct Executor {
@@ -72,8 +73,8 @@ fn with<T>(act: impl FnOnce(&mut Executor) -> T) -> T {
     EXECUTOR.with_borrow_mut(act)
 }
 
-/// Runs `main` and its tasks on a fresh executor. Calls `inspect` after every step of any task.
-pub(super) fn run<T>(seed: u64, main: impl Future<Output = T>, inspect: impl FnMut() + 'static) -> T {
+/// Runs `main` and its tasks on a fresh executor. Calls `inspect` with a task's owner after each of its steps.
+pub(super) fn run<T>(seed: u64, main: impl Future<Output = T>, inspect: impl FnMut(u64) + 'static) -> T {
     let before = EXECUTOR.replace(Executor::new(seed));
     drop(before);
     INSPECTOR.set(Some(Box::new(inspect)));
@@ -84,6 +85,12 @@ pub(super) fn run<T>(seed: u64, main: impl Future<Output = T>, inspect: impl FnM
     let rest = EXECUTOR.replace(Executor::new(0));
     drop(rest); // outside the borrow, because dropping a task may wake others
     done
+}
+
+/// Runs `future`, but stops at the first wake-up at which `is_done` returns `true`. Does not affect the schedule.
+pub(super) async fn until(is_done: impl Fn() -> bool, future: impl Future<Output = ()>) {
+    let mut future = Box::pin(future);
+    poll_fn(|context| if is_done() { Poll::Ready(()) } else { future.as_mut().poll(context) }).await;
 }
 
 /// Spawns a task that belongs to `owner`. Its child tasks inherit that owner.
@@ -163,12 +170,11 @@ fn step<F: Future>(main: Pin<&mut F>, done: &mut Option<F::Output>) {
     let Some((owner, mut task)) = taken else { return };
     let before = with(|executor| mem::replace(&mut executor.owner, owner));
     let ended = task.as_mut().poll(&mut context).is_ready();
-    with(|executor| {
-        executor.owner = before;
-        if !ended {
-            executor.tasks.insert(number, (owner, task));
-        }
-    });
+    with(|executor| executor.owner = before);
+    if !ended {
+        with(|executor| executor.tasks.insert(number, (owner, task)));
+    }
+    INSPECTOR.with_borrow_mut(|inspect| inspect.as_mut().map(|inspect| inspect(owner)));
 }
 
 fn advance_time() {
@@ -188,7 +194,11 @@ pub struct VirtualRuntime;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct VirtualInstant(Duration);
 
-pub struct Sleep(VirtualInstant);
+pub struct Sleep {
+    deadline: Duration,
+    /// The ID of the timer, once one is set.
+    timer: Option<u64>,
+}
 
 pub struct Timeout<T> {
     future: Pin<Box<T>>,
@@ -209,15 +219,26 @@ impl fmt::Display for Aborted {
 impl Future for Sleep {
     type Output = ();
 
-    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         with(|executor| {
-            if executor.now >= self.0.0 {
+            if executor.now >= self.deadline {
                 return Poll::Ready(());
             }
             executor.last_timer += 1;
-            executor.timers.insert((self.0.0, executor.last_timer), context.waker().clone());
+            let timer = *self.timer.get_or_insert(executor.last_timer);
+            executor.timers.insert((self.deadline, timer), context.waker().clone());
             Poll::Pending
         })
+    }
+}
+
+/// Cancels the timer. Most timeouts never expire, and each would otherwise wake its task for nothing.
+impl Drop for Sleep {
+    fn drop(&mut self) {
+        if let Some(timer) = self.timer {
+            // This fails if the thread is exiting and drops the executor's tasks.
+            drop(EXECUTOR.try_with(|executor| executor.borrow_mut().timers.remove(&(self.deadline, timer))));
+        }
     }
 }
 
@@ -270,11 +291,11 @@ impl AsyncRuntime for VirtualRuntime {
     }
 
     fn sleep(duration: Duration) -> Sleep {
-        Sleep(with(|executor| VirtualInstant(executor.now + duration)))
+        Sleep { deadline: with(|executor| executor.now + duration), timer: None }
     }
 
     fn sleep_until(deadline: VirtualInstant) -> Sleep {
-        Sleep(deadline)
+        Sleep { deadline: deadline.0, timer: None }
     }
 
     fn timeout<R, F: Future<Output = R> + Send>(duration: Duration, future: F) -> Timeout<F> {
@@ -282,7 +303,7 @@ impl AsyncRuntime for VirtualRuntime {
     }
 
     fn timeout_at<R, F: Future<Output = R> + Send>(deadline: VirtualInstant, future: F) -> Timeout<F> {
-        Timeout { future: Box::pin(future), end: Sleep(deadline) }
+        Timeout { future: Box::pin(future), end: Self::sleep_until(deadline) }
     }
 
     fn is_panic(_: &Aborted) -> bool {
@@ -307,7 +328,6 @@ impl AsyncRuntime for VirtualRuntime {
         let mut done = None;
         while done.is_none() {
             step(main.as_mut(), &mut done);
-            INSPECTOR.with_borrow_mut(|inspect| inspect.as_mut().map(|inspect| inspect()));
         }
         done.expect("the main future has completed")
     }
@@ -357,4 +377,13 @@ impl SubAssign<Duration> for VirtualInstant {
     fn sub_assign(&mut self, time: Duration) {
         self.0 -= time;
     }
+}
+
+#[test]
+fn finished_timeout_leaves_no_timer() {
+    let main = async {
+        Runtime::timeout(Duration::from_secs(60), Runtime::sleep(Duration::from_secs(1))).await.unwrap();
+        with(|executor| executor.timers.len())
+    };
+    assert_eq!(run(1, main, |_| {}), 0);
 }

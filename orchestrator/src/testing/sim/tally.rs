@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, collections::BTreeMap};
 
-use super::{DURATION, SEEDS, disk::Flaw, simulate};
+use super::{DURATION, MAX_SEEDS, disk::Flaw, seeds::Repeat, simulate_until};
 
 thread_local! {
     /// The number of times that each event has occurred. The counts are thread-local and a simulation runs in one
@@ -26,16 +26,18 @@ pub(super) fn missing<'a>(events: &[&'a str]) -> Vec<&'a str> {
 /// Runs the simulation with successive seeds until every event in `events` has occurred.
 ///
 /// # Panics
-/// Panics if an event is still missing after `SEEDS` seeds.
+/// Panics if an event is still missing after `MAX_SEEDS` seeds.
 pub(super) fn assert_all_occur(events: &[&'static str]) {
     assert_all_occur_in(|_| true, events);
 }
 
 /// Like [`assert_all_occur`], but runs only the seeds that `is_useful` accepts.
 pub(super) fn assert_all_occur_in(is_useful: fn(u64) -> bool, events: &[&'static str]) {
+    let _repeat = Repeat::Test;
     reset();
-    for seed in (1..=SEEDS).filter(|seed| is_useful(*seed)) {
-        simulate(seed, DURATION, Flaw::None);
+    for seed in (1..=MAX_SEEDS).filter(|seed| is_useful(*seed)) {
+        eprintln!("seed {seed}: waiting for {:?}", missing(events));
+        simulate_until(seed, DURATION, Flaw::None, || missing(events).is_empty());
         if missing(events).is_empty() {
             return;
         }

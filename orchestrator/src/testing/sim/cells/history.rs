@@ -29,8 +29,6 @@ pub(super) struct History {
 #[derive(Default)]
 struct TenantHistory {
     owner: Option<usize>,
-    /// The tenant's state in each cell.
-    summaries: [Summary; 2],
     /// The tenant's state and receipts when it was last handed off to the other cell.
     handed_off: Option<(Summary, Vec<HuntView>)>,
     last_lease: Option<LeaseId>,
@@ -119,8 +117,11 @@ impl History {
 impl TenantHistory {
     fn check(&mut self, cell: usize, tenant: &Tenant, step: &Step<'_>) {
         let (from, to, command) = (phase(step.before, tenant), phase(step.after, tenant), step.command);
-        let before = std::mem::replace(&mut self.summaries[cell], Summary::of(step.after, tenant));
-        let after = &self.summaries[cell];
+        let is_writable = matches!(from, Phase::Serving | Phase::Exporting | Phase::Draining);
+        if is_writable && to.is_owner() && moved_tenant(command).is_none() {
+            return; // any change is allowed, and summaries are expensive
+        }
+        let (before, after) = (Summary::of(step.before, tenant), &Summary::of(step.after, tenant));
         if moved_tenant(command).is_some_and(|moved| moved != tenant) {
             let has_same_tenancy = step.before.tenancy(tenant) == step.after.tenancy(tenant);
             assert!(has_same_tenancy && before == *after, "invariant 7: {command:?} changed {tenant}");
@@ -140,7 +141,6 @@ impl TenantHistory {
             }
             _ if before == *after => {}
             _ => {
-                let is_writable = matches!(from, Phase::Serving | Phase::Exporting | Phase::Draining);
                 assert!(is_writable, "invariant 1: {command:?} changed {tenant} while {from}");
                 let counts_failure = moved_tenant(command).is_some() && after.failures() > before.failures();
                 assert!(!counts_failure, "invariant 3: {command:?} counted a failure");

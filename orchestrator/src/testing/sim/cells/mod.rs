@@ -30,54 +30,64 @@ mod summary;
 mod traps;
 mod world;
 
-use super::{for_each_seed, runtime, seeds, tally};
-use traps::Trap;
+use super::{
+    MAX_SEEDS, runtime,
+    seeds::{self, Repeat, split_by_seed},
+    tally,
+};
+use traps::{TRAPS_PER_SEED, Trap};
 use world::World;
 
-/// Default number of seeds per test run. This is enough to try every `Trap` at least once. A trap injects one fault at
-/// one step of a tenant move.
-const SEEDS: u64 = 20;
-/// Maximum number of extra seeds to run if some expected events have not occurred. This is enough to try every
-/// combination of fault and move step 10 more times.
-const MAX_EXTRA_SEEDS: u64 = 130;
+/// Runs one simulation, which moves a tenant for each of `traps`. Returns a hash of its trace.
+fn simulate(seed: u64, traps: &[Trap]) -> u64 {
+    simulate_until(seed, traps, || false)
+}
 
-/// Runs one simulation and returns a hash of its trace.
-fn simulate(seed: u64) -> u64 {
+/// Like [`simulate`], but ends soon after `is_done` returns `true`.
+fn simulate_until(seed: u64, traps: &[Trap], is_done: impl Fn() -> bool) -> u64 {
     // The real code creates Tokio timeouts. Nothing drives this runtime, so they never expire.
     let timers = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     let _context = timers.enter();
     let world = World::new(seed);
     let (cells, inspected) = (world.cells.clone(), world.cells.clone());
-    runtime::run(seed, world.run(), move || inspected.iter().for_each(|cell| cell.cluster.inspect()));
+    let inspect = move |owner| inspected.iter().for_each(|cell| cell.cluster.inspect(owner));
+    runtime::run(seed, runtime::until(is_done, world.run(traps)), inspect);
     cells[0].cluster.trace() ^ cells[1].cluster.trace().rotate_left(1)
 }
 
-#[test]
-fn faults_never_lose_or_duplicate_a_moving_tenant() {
-    let seeds = seeds(SEEDS);
-    if seeds.end - seeds.start < SEEDS {
-        return for_each_seed(seeds, simulate); // too few to expect every event
-    }
-    tally::reset();
-    for_each_seed(seeds.clone(), simulate);
-    // A move can end before it triggers its trap. Run extra seeds until every trap and expected event has occurred.
-    let is_useful = |seed: &u64| !missing_events(&Trap::for_seed(*seed)).is_empty();
-    for_each_seed((seeds.end..seeds.end + MAX_EXTRA_SEEDS).filter(is_useful), simulate);
-    assert_eq!(missing_events(&Trap::all()), [""; 0], "some events never occurred");
+/// Runs half as many seeds as the single cluster does.
+fn run_part(part: u64) {
+    seeds::run_part(part, 2, |seed| simulate(seed, &Trap::for_seed(seed)));
 }
 
-/// Returns the names of the expected events and traps that have not occurred yet. A trap injects a fault at one step of
-/// a tenant move.
-fn missing_events(traps: &[Trap]) -> Vec<String> {
-    let traps: Vec<_> = traps.iter().map(Trap::to_string).collect();
+split_by_seed!(faults_never_lose_or_duplicate_a_moving_tenant, run_part);
+
+#[test]
+fn every_step_of_a_move_is_interrupted_and_every_event_occurs() {
+    let _repeat = Repeat::Test;
+    let traps = Trap::for_each_call();
+    let names: Vec<_> = traps.iter().map(Trap::to_string).collect();
     let mut expected = [history::EVENTS, router::EVENTS, cell::EVENTS].concat();
-    expected.extend(traps.iter().map(String::as_str));
-    tally::missing(&expected).into_iter().map(str::to_owned).collect()
+    expected.extend(names.iter().map(String::as_str));
+    tally::reset();
+    for seed in 1..=MAX_SEEDS {
+        let missing = tally::missing(&expected);
+        if missing.is_empty() {
+            break;
+        }
+        eprintln!("seed {seed}: waiting for {missing:?}");
+        // A move can end before it triggers its trap, which is then set again.
+        let unsprung = traps.iter().copied().filter(|trap| missing.contains(&trap.to_string().as_str()));
+        let next: Vec<_> = unsprung.chain(Trap::for_seed(seed)).take(TRAPS_PER_SEED).collect();
+        simulate_until(seed, &next, || tally::missing(&expected).is_empty());
+    }
+    assert_eq!(tally::missing(&expected), [""; 0], "some events never occurred");
 }
 
 #[test]
 fn same_seed_gives_the_same_trace() {
-    let [first, repeated, other] = [7, 7, 8].map(simulate);
+    let _repeat = Repeat::Test;
+    let [first, repeated, other] = [7, 7, 8].map(|seed| simulate(seed, &Trap::for_seed(7)[..1]));
     assert_eq!(first, repeated);
     assert_ne!(first, other);
 }

@@ -8,7 +8,9 @@ use tokio::sync::oneshot;
 
 use crate::testing::sim::lock;
 
-const TRAPS_PER_SEED: usize = 4;
+pub(super) const TRAPS_PER_SEED: usize = 4;
+const FAULTS: [Fault; 4] =
+    [Fault::ControllerCrash, Fault::ControllerStall, Fault::SourceLeaderCrash, Fault::TargetLeaderCrash];
 
 /// A controller's call that advances a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,7 +21,7 @@ pub(super) enum Call {
     VerifyImport,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     ControllerCrash,
     /// The controller pauses, and resumes with an outdated view.
@@ -44,14 +46,19 @@ impl Trap {
         all.into_iter().cycle().skip(first).take(TRAPS_PER_SEED).collect()
     }
 
+    /// Returns one trap for each call. Together they also include every fault.
+    pub(super) fn for_each_call() -> Vec<Self> {
+        // The numbers of faults and calls are coprime, so this stride visits every call once.
+        Self::all().into_iter().step_by(FAULTS.len()).collect()
+    }
+
     /// Returns every combination of fault and call.
-    pub(super) fn all() -> Vec<Self> {
-        use {Fault::*, MoveStep::*};
+    fn all() -> Vec<Self> {
+        use MoveStep::*;
         let steps = [BeginImport, BeginExport, Drain, Revoke, Freeze, Prepare, Handoff, Activate, Abort, Discard];
         let calls =
             steps.map(Call::Advance).into_iter().chain([Call::ImportState, Call::WriteObjects, Call::VerifyImport]);
-        let faults = [ControllerCrash, ControllerStall, SourceLeaderCrash, TargetLeaderCrash];
-        faults.into_iter().flat_map(|fault| calls.clone().map(move |call| Self { call, fault })).collect()
+        FAULTS.into_iter().flat_map(|fault| calls.clone().map(move |call| Self { call, fault })).collect()
     }
 }
 
@@ -95,5 +102,14 @@ impl Traps {
 
     pub(super) fn heal(&self) {
         lock(&self.0).delays_calls = false;
+    }
+}
+
+#[test]
+fn traps_for_each_call_include_every_call_and_fault() {
+    let traps = Trap::for_each_call();
+    for Trap { call, fault } in Trap::all() {
+        assert!(traps.iter().any(|trap| trap.call == call), "{call:?}");
+        assert!(traps.iter().any(|trap| trap.fault == fault), "{fault:?}");
     }
 }

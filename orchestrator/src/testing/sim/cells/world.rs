@@ -100,14 +100,14 @@ impl World {
         Arc::new(Self { seed, cells, jobs, objects, site_store, traps, _log_dir: log_dir })
     }
 
-    /// Moves tenants under faults, then heals the faults and waits for convergence.
-    pub(super) async fn run(self: Arc<Self>) {
+    /// Moves tenants under faults, once for each of `traps`. Then heals the faults and waits for convergence.
+    pub(super) async fn run(self: Arc<Self>, traps: &[Trap]) {
         let mut rng = Rng::new(!self.seed);
         self.start(&mut rng).await;
         Runtime::sleep(rng.millis(2_000, 5_000)).await;
         spawn_for(RANDOM_FAULTS, Arc::clone(&self).inject_random_faults(rng.fork()));
-        for trap in Trap::for_seed(self.seed) {
-            self.move_tenant(trap, &mut rng).await;
+        for trap in traps {
+            self.move_tenant(*trap, &mut rng).await;
         }
         abort_tasks(RANDOM_FAULTS);
         self.cells[0].cluster.network.heal();

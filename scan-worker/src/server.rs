@@ -14,7 +14,7 @@ use telemetry::chain;
 use tokio::{
     sync::mpsc,
     task::JoinSet,
-    time::{Instant, interval, timeout, timeout_at},
+    time::{Instant, Interval, MissedTickBehavior, interval, timeout, timeout_at},
 };
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, debug, error, info, info_span, warn};
@@ -41,6 +41,8 @@ use crate::{
 /// statistics appear sooner.
 const COSTS_POLL_INTERVAL: Duration = Duration::from_secs(2);
 const FINAL_COSTS_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often the worker reports the progress of its scan jobs.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -223,11 +225,17 @@ struct Worker {
     /// The cancellation token for all jobs other than scans. It is cancelled when the session ends or the worker
     /// drains.
     background: CancellationToken,
-    /// Each job's cancellation token, by lease. The token is also cancelled when its job ends normally, so any
-    /// cancelled entry can be removed.
-    leases: BTreeMap<LeaseId, CancellationToken>,
+    leases: BTreeMap<LeaseId, RunningJob>,
     /// Cancels the scan of files stolen from another worker.
     stolen: CancellationToken,
+}
+
+#[derive(Clone)]
+struct RunningJob {
+    /// Stops the job. It is also cancelled when the job ends normally, so any cancelled job can be forgotten.
+    cancel: CancellationToken,
+    /// Only scan jobs use their meter.
+    meter: Meter,
 }
 
 /// The runner and lister shared by the jobs of one session.
@@ -242,6 +250,7 @@ impl Worker {
         tokio::pin!(shutdown);
         let mut costs_poll = interval(COSTS_POLL_INTERVAL);
         let mut corpora_poll = interval(crate::listing::cache::MIN_CHECK_INTERVAL);
+        let mut progress_tick = progress_interval();
         loop {
             tokio::select! {
                 () = &mut shutdown => return Ok(()),
@@ -254,6 +263,7 @@ impl Worker {
                 () = self.pool.thread_exited() => return Err(Error::ScannerThreadExited),
                 _ = costs_poll.tick() => if self.costs.is_write_due() { self.write_costs() },
                 _ = corpora_poll.tick() => self.release_removed_corpora(),
+                _ = progress_tick.tick() => self.report_progress(),
             }
         }
     }
@@ -313,9 +323,9 @@ impl Worker {
             Job::Compact(_) => ("compact", &self.background, info_span!("compact", %lease, attempt)),
             Job::Index(_) => ("index", &self.background, info_span!("index", %lease, attempt)),
         };
-        let cancel = group.child_token();
-        let job = run_job(self.runners(), self.session.clone(), lease, job, cancel.clone());
-        self.spawn_job(kind, lease, cancel, job.instrument(span));
+        let running = RunningJob { cancel: group.child_token(), meter: Meter::default() };
+        let job = run_job(self.runners(), self.session.clone(), lease, job, running.clone());
+        self.spawn_job(kind, lease, running, job.instrument(span));
     }
 
     fn replace_watches(&mut self, watches: Vec<v1::Watch>) {
@@ -328,17 +338,17 @@ impl Worker {
         self.watches.replace(watches, &limits, &mut self.jobs);
     }
 
-    /// Spawns a job that `cancel` can stop. If the job ends without a result, releases its lease so that the worker
-    /// requests another job.
+    /// Spawns a job. If it ends without a result, releases its lease so that the worker requests another job.
     fn spawn_job(
         &mut self,
         kind: &'static str,
         lease: LeaseId,
-        cancel: CancellationToken,
+        running: RunningJob,
         job: impl Future<Output = JobEnd> + Send + 'static,
     ) {
-        self.leases.retain(|_, job| !job.is_cancelled());
-        self.leases.insert(lease, cancel.clone());
+        let cancel = running.cancel.clone();
+        self.leases.retain(|_, job| !job.cancel.is_cancelled());
+        self.leases.insert(lease, running);
         let (session, job) = (self.session.clone(), Box::pin(job));
         self.jobs.spawn(with_job_metrics(kind, self.metrics.clone(), async move {
             let _ended = cancel.drop_guard();
@@ -353,7 +363,23 @@ impl Worker {
     fn revoke(&mut self, lease: LeaseId) {
         if let Some(job) = self.leases.remove(&lease) {
             info!(%lease, "lease revoked");
-            job.cancel();
+            job.cancel.cancel();
+        }
+    }
+
+    /// Reports every running scan, even an unchanged one, because the leader may be new.
+    fn report_progress(&self) {
+        let progress = |(lease, job): (&LeaseId, &RunningJob)| {
+            let (files, bytes) = job.meter.scanned();
+            (files > 0 && !job.cancel.is_cancelled()).then(|| v1::JobProgress {
+                lease: Some((*lease).into()),
+                files,
+                bytes,
+            })
+        };
+        let jobs: Vec<_> = self.leases.iter().filter_map(progress).collect();
+        if !jobs.is_empty() {
+            self.session.report_progress(v1::Progress { jobs });
         }
     }
 
@@ -413,10 +439,12 @@ impl Worker {
         self.background.cancel();
         self.stolen.cancel();
         self.watches.stop_all();
+        let mut progress_tick = progress_interval();
         let finished = async {
             loop {
                 tokio::select! {
                     ended = self.jobs.join_next() => if ended.is_none() { return },
+                    _ = progress_tick.tick() => self.report_progress(),
                     // Keep receiving events, so that the session does not block on a full queue.
                     Some(event) = self.events.recv() => match event {
                         Event::Steal(event @ (StealEvent::OfferRequested(_) | StealEvent::Completed(_))) => self.handle_steal_event(event),
@@ -454,6 +482,12 @@ impl Worker {
     }
 }
 
+fn progress_interval() -> Interval {
+    let mut ticks = interval(PROGRESS_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
+}
+
 /// Tracks a job in the metrics from start to end, even if it is aborted.
 async fn with_job_metrics(kind: &'static str, metrics: Metrics, job: impl Future<Output = JobEnd>) {
     struct Count {
@@ -476,10 +510,10 @@ async fn run_job(
     session: leader::Handle,
     lease: LeaseId,
     job: Job,
-    cancel: CancellationToken,
+    RunningJob { cancel, meter }: RunningJob,
 ) -> JobEnd {
     match (job, runners) {
-        (Job::Scan(job), runners) => Box::pin(scan(runners, session, lease, job, cancel)).await,
+        (Job::Scan(job), runners) => Box::pin(scan(runners, session, lease, job, meter, cancel)).await,
         (Job::List(job), Ok(runners)) => Box::pin(runners.lister.list_job(lease, job, &session, &cancel)).await,
         (Job::ListRange(job), Ok(runners)) => Box::pin(runners.lister.list_range(lease, job, &session, &cancel)).await,
         (Job::LookUp(job), Ok(runners)) => Box::pin(runners.lister.look_up(lease, job, &session, &cancel)).await,
@@ -495,9 +529,10 @@ async fn scan(
     session: leader::Handle,
     lease: LeaseId,
     job: v1::ScanJob,
+    meter: Meter,
     cancel: CancellationToken,
 ) -> JobEnd {
-    let (started, meter) = (Instant::now(), Meter::default());
+    let started = Instant::now();
     let for_all_targets = |verdict: v1::ruleset_result::Verdict| {
         let result = |target: &v1::ScanTarget| v1::RulesetResult {
             ruleset_id: target.ruleset_id,

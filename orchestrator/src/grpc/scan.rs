@@ -19,17 +19,31 @@ use crate::{
     artifacts, audit,
     auth::{Caller, admit},
     maintenance::rescan,
+    metrics::ProgressSnapshot,
     node::Node,
 };
 
 const DEFAULT_WATCH_INTERVAL: Duration = Duration::from_millis(250);
-/// Interval at which an idle watch checks that this node is still the leader.
+/// Interval at which an idle watch checks that this node is still the leader, and that [`Unlogged`] is current.
 const WATCH_LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const DAY_MS: u64 = 86_400_000;
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
 
 type Responses<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+
+/// The inputs of a watch's last message that can change without a log entry.
+struct Unlogged {
+    datasets_revision: u64,
+    progress: ProgressSnapshot,
+}
+
+impl Unlogged {
+    fn is_current(&self, node: &Node) -> bool {
+        let sessions = &node.metrics.sessions;
+        sessions.datasets_revision() == self.datasets_revision && sessions.progress.is_current(&self.progress)
+    }
+}
 
 #[tonic::async_trait]
 impl scan_server::Scan for Service {
@@ -200,6 +214,7 @@ impl scan_server::Scan for Service {
         views::explain_waits(&state, self.0.replica.view.time(), &mut response.hunts);
         views::flag_outdated_workers(&state, &self.0.metrics.sessions, &mut response.hunts);
         views::flag_awaited_datasets(&state, &self.0.metrics.sessions, &mut response.hunts);
+        self.0.metrics.sessions.progress.add_to(&state, &mut response.hunts);
         Ok(Response::new(response))
     }
 
@@ -216,29 +231,29 @@ impl scan_server::Scan for Service {
         let node = Arc::clone(&self.0);
         let applied = node.replica.view.watch_applied();
         let stop = node.stop.clone();
-        let hunts = stream::unfold((node, applied, None::<u64>), move |(node, mut applied, seen_datasets)| {
+        let hunts = stream::unfold((node, applied, None::<Unlogged>), move |(node, mut applied, seen)| {
             let tenant = tenant.clone();
             async move {
-                if let Some(seen_datasets) = seen_datasets {
+                if let Some(seen) = &seen {
                     sleep(interval).await;
                     // A leader that is cut off applies nothing more, so the watch must notice that by itself.
                     while timeout(WATCH_LEADER_CHECK_INTERVAL, applied.changed()).await.is_err()
                         && node.replica.raft.is_leader()
                         && !node.replica.is_isolated()
-                        && node.metrics.sessions.datasets_revision() == seen_datasets
-                    // not in the log
+                        && seen.is_current(&node)
                     {}
                 }
-                let seen_datasets = Some(node.metrics.sessions.datasets_revision());
+                let datasets_revision = node.metrics.sessions.datasets_revision();
                 applied.borrow_and_update();
                 let (index, state) = match gate::read_snapshot(&node, &tenant).await {
                     Ok(snapshot) => snapshot,
-                    Err(status) => return Some((Err(status), (node, applied, seen_datasets))),
+                    Err(status) => return Some((Err(status), (node, applied, seen))),
                 };
                 let mut hunts = views::hunts(index, &state, &tenant, include_superseded);
                 views::flag_outdated_workers(&state, &node.metrics.sessions, &mut hunts.hunts);
                 views::flag_awaited_datasets(&state, &node.metrics.sessions, &mut hunts.hunts);
-                Some((Ok(hunts), (node, applied, seen_datasets)))
+                let progress = node.metrics.sessions.progress.add_to(&state, &mut hunts.hunts);
+                Some((Ok(hunts), (node, applied, Some(Unlogged { datasets_revision, progress }))))
             }
         });
         Ok(Response::new(hunts.take_until(stop.cancelled_owned()).boxed()))

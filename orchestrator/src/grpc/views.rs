@@ -359,6 +359,8 @@ fn hunt(ruleset: Option<&Ruleset>, hunt: HuntView) -> v1::Hunt {
         needs_newer_workers: false,
         needs_yara_x: false,
         awaited_datasets: Vec::new(),
+        uncommitted_files: 0,
+        uncommitted_bytes: 0,
         index_excluded: hunt.index_excluded,
         bucket_requests: hunt.bucket_reads.requests,
         bucket_bytes: hunt.bucket_reads.bytes,

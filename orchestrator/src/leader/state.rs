@@ -208,6 +208,9 @@ impl LeaderState {
                 self.planning.announce(from.session, unpacker.into());
             }
             worker_message::Message::SurveyedDatasets(surveyed) => self.set_datasets(from.session, surveyed.states),
+            worker_message::Message::Progress(report) => {
+                view.read(|state| self.metrics.sessions.progress.report(state, from.session, &report));
+            }
             worker_message::Message::PieceOffer(offer) => {
                 let now = view.time();
                 view.read(|state| self.work_stealing.on_offer(state, now, &mut self.sessions, from.session, offer));

@@ -37,6 +37,7 @@ pub(super) fn request(message: Message) -> Option<Request> {
         | Message::Clock(_)
         | Message::Ask(_)
         | Message::Heartbeat(_)
+        | Message::Progress(_)
         | Message::Goodbye(_)
         | Message::PieceOffer(_)
         | Message::PieceDone(_)

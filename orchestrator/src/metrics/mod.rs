@@ -2,6 +2,7 @@
 //! scrape time.
 
 mod events;
+mod progress;
 mod sessions;
 
 use std::time::Duration;
@@ -14,6 +15,7 @@ use prometheus_client::{
 use scheduling::Event;
 
 pub(crate) use events::{EventStatus, EventStatuses, Received};
+pub(crate) use progress::ProgressSnapshot;
 pub(crate) use sessions::{Sessions, WorkerFeature};
 
 /// Histogram buckets for proposal and grant latency. They cover everything from a commit on a fast disk to a commit

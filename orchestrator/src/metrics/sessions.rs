@@ -1,4 +1,4 @@
-//! Tracks the throughput, features and datasets of each worker session on the leader.
+//! Tracks the throughput, progress, features and datasets of each worker session on the leader.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -12,6 +12,8 @@ use std::{
 use scheduling::{State, WorkerDatasets};
 use tokio::time::Instant;
 use types::{ARCHIVE_FORMATS_VERSION, CorpusId, Name, SessionId, Tenant};
+
+use super::progress::JobProgress;
 
 /// Time window for averaging a worker's throughput. The window is much longer than one segment scan, but short enough
 /// to show changes.
@@ -30,6 +32,7 @@ pub(crate) struct Sessions {
     /// The datasets of each session whose worker reports them.
     datasets: Mutex<BTreeMap<SessionId, WorkerDatasets>>,
     datasets_revision: AtomicU64,
+    pub(crate) progress: JobProgress,
 }
 
 /// A feature that the workers of older releases lack.
@@ -80,6 +83,7 @@ impl Sessions {
 
     pub(crate) fn remove(&self, session: SessionId) {
         self.lock().remove(&session);
+        self.progress.remove(session);
         self.set_tenant(session, None);
         self.set_datasets(session, None);
         self.outdated().retain(|(other, _)| *other != session);
@@ -178,6 +182,7 @@ impl Sessions {
         self.tenants().clear();
         self.outdated().clear();
         self.datasets().clear();
+        self.progress.clear();
     }
 
     pub(crate) fn throughput(&self, session: SessionId) -> Throughput {

@@ -82,6 +82,13 @@ impl Worker {
         answer.refusal
     }
 
+    pub(crate) async fn session(&mut self) -> Option<v1::SessionId> {
+        let FromLeader::Welcome(welcome) = self.receive(&|it| matches!(it, FromLeader::Welcome(_))).await else {
+            unreachable!()
+        };
+        welcome.session
+    }
+
     pub(crate) async fn next_job(&mut self) -> (Option<v1::LeaseId>, Job) {
         self.send(Message::Ask(v1::Ask { jobs: 1 })).await;
         let FromLeader::Grant(grant) = self.receive(&|it| matches!(it, FromLeader::Grant(_))).await else {

@@ -29,6 +29,7 @@ mod health;
 mod members;
 mod not_here;
 mod policy;
+mod progress;
 mod receiver;
 mod recovery;
 mod rescans;

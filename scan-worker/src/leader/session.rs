@@ -190,6 +190,11 @@ impl Handle {
         let _ = self.commands.send(Command::Send(Message::WatchStatus(status))).await;
     }
 
+    /// Reports the progress of running jobs. Drops the report if the queue is full, because the next one replaces it.
+    pub fn report_progress(&self, progress: v1::Progress) {
+        let _ = self.commands.try_send(Command::Send(Message::Progress(progress)));
+    }
+
     pub async fn offer_piece(&self, offer: v1::PieceOffer) {
         let _ = self.commands.send(Command::Send(Message::PieceOffer(offer))).await;
     }

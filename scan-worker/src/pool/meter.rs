@@ -1,35 +1,53 @@
-//! Measures the scanner time that a job uses, which is charged to the job's tenant.
+//! Measures a job's progress, and the scanner time that it uses, which is charged to the job's tenant.
 //!
 //! Time is measured on the thread that feeds each scanner, not in the scanner process. The cost therefore includes
 //! waiting for downloads, compiling rules and waiting for a hung scanner.
 
 use std::{
+    collections::BTreeSet,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use tokio::time::Instant;
+use types::FileOrdinal;
 
-/// Time accounting for one job. Clones share the same totals.
+/// Accounting for one job. Clones share the same totals.
 #[derive(Clone, Debug, Default)]
-pub struct Meter(Arc<Mutex<Times>>);
+pub struct Meter(Arc<Mutex<Totals>>);
 
 #[derive(Debug, Default)]
-struct Times {
+struct Totals {
     /// Total across all scanners.
     scanners: Duration,
     /// Total time that the job spent queued or running in the scanner pool.
     in_pool: Duration,
+    /// The files that have a result. A file can get several, for example one per ruleset after a timeout.
+    scanned: BTreeSet<FileOrdinal>,
+    scanned_bytes: u64,
 }
 
 impl Meter {
     pub fn add_scanner_time(&self, time: Duration) {
-        let mut times = self.lock();
-        times.scanners = times.scanners.saturating_add(time);
+        let mut totals = self.lock();
+        totals.scanners = totals.scanners.saturating_add(time);
     }
 
     pub fn add_time_in_pool(&self, time: Duration) {
         self.lock().in_pool += time;
+    }
+
+    pub(super) fn record_scanned(&self, file: FileOrdinal, size: u64) {
+        let mut totals = self.lock();
+        if totals.scanned.insert(file) {
+            totals.scanned_bytes = totals.scanned_bytes.saturating_add(size);
+        }
+    }
+
+    /// Returns the number of files that have a result, and their total size.
+    pub fn scanned(&self) -> (u32, u64) {
+        let totals = self.lock();
+        (u32::try_from(totals.scanned.len()).unwrap_or(u32::MAX), totals.scanned_bytes)
     }
 
     /// Returns the scanner time to charge for a job that took `elapsed`.
@@ -37,11 +55,11 @@ impl Meter {
     /// Time outside the scanner pool, such as waiting for storage, counts as the use of one scanner. A worker runs
     /// about one job per scanner, so a waiting job keeps one scanner idle.
     pub fn cost(&self, elapsed: Duration) -> Duration {
-        let times = self.lock();
-        times.scanners.saturating_add(elapsed.saturating_sub(times.in_pool))
+        let totals = self.lock();
+        totals.scanners.saturating_add(elapsed.saturating_sub(totals.in_pool))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Times> {
+    fn lock(&self) -> MutexGuard<'_, Totals> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -63,6 +81,15 @@ impl BillingInterval {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn file_with_several_results_counts_once() {
+        let meter = Meter::default();
+        for (file, size) in [(0, 10), (7, 5), (0, 10)] {
+            meter.record_scanned(FileOrdinal(file), size);
+        }
+        assert_eq!(meter.scanned(), (2, 15));
+    }
 
     #[test]
     fn job_is_charged_for_scanner_time_but_not_queueing() {

@@ -50,6 +50,8 @@ pub(crate) struct State {
     pub(crate) listings: Vec<v1::SettleListing>,
     pub(crate) goodbyes: usize,
     pub(crate) heartbeats: usize,
+    /// The jobs in the last progress report.
+    pub(crate) progress: Vec<v1::JobProgress>,
     pub(crate) dataset_report: Option<v1::SurveyedDatasets>,
     /// The unpackers announced after `Hello`.
     pub(crate) unpackers: Vec<v1::Unpacker>,
@@ -185,6 +187,7 @@ impl State {
             }
             from_worker::Message::Clock(_) => panic!("no tick was sent"),
             from_worker::Message::Heartbeat(_) => self.heartbeats += 1,
+            from_worker::Message::Progress(progress) => self.progress = progress.jobs,
             from_worker::Message::SurveyedDatasets(survey) => self.dataset_report = Some(survey),
             from_worker::Message::Unpacker(unpacker) => self.unpackers.push(unpacker),
             from_worker::Message::PieceOffer(offer) => self.offers.push(offer),

@@ -74,6 +74,12 @@ impl<'w> Stalled<'w> {
     }
 }
 
+/// The part of a thief's results that lists the files.
+#[derive(serde::Deserialize)]
+struct StolenFiles {
+    files: Vec<serde::de::IgnoredAny>,
+}
+
 /// Creates a segment in which each file contains its own number.
 pub(crate) async fn numbered(fixture: &Fixture) -> Segment {
     for number in 0..FILES {
@@ -102,6 +108,25 @@ async fn every_file() -> (Fixture, Segment, v1::ScanJob) {
     owner.scan(&segment, targets.clone()).await;
     let job = job(&owner, &segment, targets);
     (owner, segment, job)
+}
+
+#[tokio::test]
+async fn owner_reports_stolen_files_as_progress_on_every_stream() {
+    let (owner, _, job) = every_file().await;
+    let stalled = Stalled::new(&owner, job).await;
+    let done = stalled.steal(stalled.first_offer().await).await;
+    let results: StolenFiles = rmp_serde::from_slice(&done.answers).unwrap();
+    stalled.deliver(done).await;
+    // The owner's scanner is stopped, so only the stolen files have a result. Each has 8 bytes.
+    let files = u32::try_from(results.files.len()).unwrap();
+    let expected = [v1::JobProgress { lease: Some(stalled.lease), files, bytes: u64::from(files) * 8 }];
+    owner.leader.until("the job's progress", |state| (state.progress == expected).then_some(())).await;
+
+    owner.leader.drop_stream();
+    owner.leader.state().progress.clear();
+    owner.leader.until("the same progress again", |state| (state.progress == expected).then_some(())).await;
+    assert_eq!(stalled.thief.leader.state().progress, []);
+    stalled.finish().await;
 }
 
 #[tokio::test]

@@ -172,6 +172,10 @@ impl State {
                 over_limit = target(hit).and_then(|target| budget.count(target, hit.member.as_deref())).or(over_limit);
             }
         }
+        // A file that was only hashed is scanned later.
+        if !result.pass_targets.is_empty() {
+            task.owner.meter.record_scanned(result.file, task.files.size(result.file));
+        }
         self.result.results.push(result);
         if let Some((target, is_at_fault)) = over_limit {
             self.fail_target(target, TOO_MANY_FINDINGS, &task.parts);

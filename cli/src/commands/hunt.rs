@@ -102,6 +102,9 @@ struct Row<'a> {
     receipt: Receipt<'a>,
     units_new: u32,
     units_carried: u32,
+    /// The pending files that running jobs have already scanned.
+    uncommitted_files: u64,
+    uncommitted_bytes: u64,
     #[serde(skip_serializing_if = "<[String]>::is_empty")]
     awaited_datasets: &'a [String],
     #[serde(flatten)]
@@ -176,7 +179,7 @@ async fn list(args: &List, ctx: &mut Context) -> Result<()> {
             receipt.version.to_string(),
             receipt.corpus.to_owned(),
             state(hunt),
-            percent(receipt.done_files(), receipt.stored_files),
+            percent(Progress::from_hunt(hunt).files_done, receipt.stored_files),
             count(receipt.stored_files),
             bytes(receipt.stored_bytes),
             count(receipt.outcomes.matched),
@@ -228,6 +231,8 @@ fn row(hunt: &v1::Hunt) -> Result<Row<'_>> {
         receipt: Receipt::from_hunt(hunt)?,
         units_new,
         units_carried,
+        uncommitted_files: hunt.uncommitted_files,
+        uncommitted_bytes: hunt.uncommitted_bytes,
         awaited_datasets: &hunt.awaited_datasets,
         eta: None,
     })
@@ -385,7 +390,7 @@ impl View {
                     // another cell.
                     let names = [&hunt.ruleset, &hunt.corpus].map(|key| key_name(key.as_ref()).to_owned());
                     let (last, speed) = last_printed.entry(names).or_default();
-                    speed.sample(now, hunt.done_bytes);
+                    speed.sample_hunts(now, std::slice::from_ref(hunt));
                     if last == hunt {
                         continue;
                     }
@@ -424,7 +429,7 @@ fn progress_line(hunt: &v1::Hunt, speed: &Speed, elapsed: Duration) -> String {
         (_, false) => "listing failed".to_owned(),
         (false, true) if hunt.needs_newer_workers => outdated_workers(hunt).to_owned(),
         (false, true) if !hunt.awaited_datasets.is_empty() => "waiting for a dataset".to_owned(),
-        (false, true) => speed.text(&progress),
+        (false, true) => speed.text(),
     };
     let version =
         hunt.version.as_ref().and_then(|version| version.version.as_ref()).map_or(0, |version| version.number);

@@ -55,11 +55,13 @@ impl HuntBars {
                 0 => String::new(),
                 matched => format!("  {} matched", super::count(matched)),
             };
-            entry.show(&format!("{label:width$}"), &Progress::from_hunt(hunt), "files", &note, now);
+            entry.speed.sample_hunts(now, std::slice::from_ref(*hunt));
+            entry.show(&format!("{label:width$}"), &Progress::from_hunt(hunt), "files", &note);
         }
         let total_label = format!("{:width$}", plural(hunts.len() as u64, "hunt"));
         let note = format!("  {} caught up", hunts.len() - running.len());
-        self.total.show(&total_label, &Progress::sum(hunts), "results", &note, now);
+        self.total.speed.sample_hunts(now, hunts);
+        self.total.show(&total_label, &Progress::sum(hunts), "results", &note);
     }
 
     /// Removes the bars. Printed lines remain.
@@ -105,7 +107,8 @@ impl ScanBar {
 
     pub fn update(&mut self, progress: &Progress, matched: u64, now: Instant) {
         let note = if matched == 0 { String::new() } else { format!("  {} matched", super::count(matched)) };
-        self.bar.show("scan", progress, "files", &note, now);
+        self.bar.speed.sample(now, progress);
+        self.bar.show("scan", progress, "files", &note);
     }
 
     /// Hides the bar until the next update, so that lines can be printed.
@@ -128,11 +131,10 @@ impl Drop for ScanBar {
 }
 
 impl Bar {
-    fn show(&mut self, label: &str, progress: &Progress, noun: &str, note: &str, now: Instant) {
-        self.speed.sample(now, progress.bytes_done);
+    fn show(&self, label: &str, progress: &Progress, noun: &str, note: &str) {
         self.bar.set_position(progress.per_mille());
         self.bar.set_prefix(label.to_owned());
-        self.bar.set_message(format!("{}  {}{note}", progress.amounts(noun), self.speed.text(progress)));
+        self.bar.set_message(format!("{}  {}{note}", progress.amounts(noun), self.speed.text()));
         self.bar.tick();
     }
 }

@@ -1,19 +1,12 @@
 //! Progress, throughput and remaining time of hunts.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    time::Duration,
-};
-
+use client::progress::{Amount, Estimator, Sample};
 use protocol::v1;
 use tokio::time::Instant;
 
 use super::{count, number};
 
-/// Window for measuring throughput. Short enough to track changes, and long enough to smooth over segment boundaries.
-const WINDOW: Duration = Duration::from_secs(8);
-
-/// The progress of one hunt, or the total of several.
+/// The progress of one hunt, or the total of several. Includes the files that running jobs have scanned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Progress {
     pub files_done: u64,
@@ -24,44 +17,27 @@ pub struct Progress {
 
 impl Progress {
     pub fn from_hunt(hunt: &v1::Hunt) -> Self {
-        Self {
-            files_done: hunt.stored_files.saturating_sub(hunt.pending_files),
-            files: hunt.stored_files,
-            bytes_done: hunt.done_bytes,
-            bytes: hunt.stored_bytes,
-        }
+        Self::sum(std::slice::from_ref(hunt))
     }
 
     /// Returns the combined progress of several hunts.
     ///
-    /// Files are counted once per hunt, because each hunt has its own result for a file. Bytes are counted once per
-    /// corpus, because a worker reads a file once for all rulesets. A corpus's completed bytes are taken from its
-    /// slowest hunt.
-    pub fn sum<'a>(hunts: impl IntoIterator<Item = &'a v1::Hunt>) -> Self {
-        let mut corpora: BTreeMap<u32, Self> = BTreeMap::new();
-        for hunt in hunts {
-            let progress = Self::from_hunt(hunt);
-            let merge = |corpus: &mut Self| {
-                corpus.files_done += progress.files_done;
-                corpus.files += progress.files;
-                corpus.bytes_done = corpus.bytes_done.min(progress.bytes_done);
-                corpus.bytes = corpus.bytes.max(progress.bytes);
-            };
-            corpora.entry(hunt.corpus_id).and_modify(merge).or_insert(progress);
+    /// Files are counted once per hunt, because each hunt has its own result for a file. Bytes are counted as in
+    /// [`Sample::from_hunts`].
+    pub fn sum(hunts: &[v1::Hunt]) -> Self {
+        let Sample { done, total, .. } = Sample::from_hunts(hunts);
+        Self {
+            files_done: hunts.iter().map(|hunt| Sample::from_hunt(hunt).done.files).sum(),
+            files: hunts.iter().map(|hunt| hunt.stored_files).sum(),
+            bytes_done: done.bytes,
+            bytes: total.bytes,
         }
-        corpora.into_values().fold(Self::default(), |a, b| Self {
-            files_done: a.files_done + b.files_done,
-            files: a.files + b.files,
-            bytes_done: a.bytes_done + b.bytes_done,
-            bytes: a.bytes + b.bytes,
-        })
     }
 
-    /// Returns the progress from 0 to 1000. Progress is measured in bytes, because scan time depends on size. If all
-    /// files are empty, the file count is used instead.
+    /// Returns the progress from 0 to 1000. Both files and bytes count, because scan time depends on both.
     pub fn per_mille(&self) -> u64 {
-        let (part, total) = if self.bytes > 0 { (self.bytes_done, self.bytes) } else { (self.files_done, self.files) };
-        let share = u128::from(part) * 1000 / u128::from(total.max(1));
+        let Sample { done, total, .. } = self.sample();
+        let share = u128::from(done.work()) * 1000 / u128::from(total.work().max(1));
         u64::try_from(share).unwrap_or(1000).min(1000)
     }
 
@@ -70,66 +46,73 @@ impl Progress {
         let files = format!("{}/{} {noun}", count(self.files_done), count(self.files));
         format!("{files}  {} of {}", number::bytes(self.bytes_done), number::bytes(self.bytes))
     }
+
+    fn sample(&self) -> Sample {
+        Sample {
+            done: Amount { files: self.files_done, bytes: self.bytes_done },
+            total: Amount { files: self.files, bytes: self.bytes },
+            is_total_known: true,
+        }
+    }
 }
 
-/// A sliding-window measurement of bytes per second.
+/// Measures and formats throughput and remaining time.
 #[derive(Debug, Default)]
-pub struct Speed {
-    /// Samples of time and completed bytes, oldest first. At most one sample is older than [`WINDOW`].
-    samples: VecDeque<(Instant, u64)>,
-}
+pub struct Speed(Estimator);
 
 impl Speed {
-    pub fn sample(&mut self, now: Instant, bytes_done: u64) {
-        if self.samples.back().is_some_and(|&(_, before)| bytes_done < before) {
-            self.samples.clear(); // a new version restarts from 0
-        }
-        self.samples.push_back((now, bytes_done));
-        while self.samples.get(1).is_some_and(|&(at, _)| now.duration_since(at) >= WINDOW) {
-            self.samples.pop_front();
-        }
+    /// Records the progress of work other than hunts, such as a local scan.
+    pub fn sample(&mut self, now: Instant, progress: &Progress) {
+        self.0.record(now, progress.sample());
     }
 
-    /// Returns bytes per second, or 0 if there is no progress or too few samples.
-    pub fn per_second(&self) -> u64 {
-        let (Some(&(first_at, first)), Some(&(last_at, last))) = (self.samples.front(), self.samples.back()) else {
-            return 0;
-        };
-        let millis = last_at.duration_since(first_at).as_millis();
-        let per_second = (u128::from(last - first) * 1000).checked_div(millis).unwrap_or(0);
-        u64::try_from(per_second).unwrap_or(u64::MAX)
+    /// Records the combined progress of hunts.
+    pub fn sample_hunts(&mut self, now: Instant, hunts: &[v1::Hunt]) {
+        self.0.record(now, Sample::from_hunts(hunts));
     }
 
-    /// Formats the speed and remaining time, as in `310 MiB/s  12 s left`. Omits the time if no work remains. Returns
-    /// an empty string if the speed is unknown.
-    pub fn text(&self, progress: &Progress) -> String {
-        let per_second = self.per_second();
-        if per_second == 0 {
-            return String::new();
+    /// Formats the speed and remaining time, as in `310 MiB/s  12 s left`. Omits whichever is unknown.
+    pub fn text(&self) -> String {
+        let Some(rate) = self.0.rate() else { return String::new() };
+        #[expect(clippy::cast_possible_truncation, reason = "the cast saturates, and the rate is rounded")]
+        let speed = format!("{}/s", number::bytes(rate.bytes.round() as u64));
+        match self.0.time_left() {
+            Some(left) if left.as_secs() < 10 => format!("{speed}  {} s left", left.as_secs()),
+            Some(left) => format!("{speed}  {} left", number::elapsed(left)),
+            None => speed,
         }
-        if progress.bytes_done >= progress.bytes {
-            return format!("{}/s", number::bytes(per_second));
-        }
-        let left = Duration::from_secs(progress.bytes.saturating_sub(progress.bytes_done) / per_second);
-        format!("{}/s  {} left", number::bytes(per_second), number::elapsed(left))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]
-    fn speed_covers_only_the_window() {
-        let start = Instant::now();
-        let mut speed = Speed::default();
-        for second in 0..=20_u64 {
-            let fast = second.min(10) * 100 + second.saturating_sub(10) * 10;
-            speed.sample(start + Duration::from_secs(second), fast << 20);
+    fn time_left_is_shown_in_whole_seconds_while_files_remain() {
+        let (start, mut speed) = (Instant::now(), Speed::default());
+        let text = |second: u64| {
+            let running =
+                v1::Hunt { uncommitted_files: second * 5, uncommitted_bytes: (second * 5) << 20, ..hunt(1, 0) };
+            speed.sample_hunts(start + Duration::from_secs(second), &[running]);
+            speed.text()
+        };
+        let texts: Vec<_> = (0..=20).map(text).collect();
+        let expected = ["", "5.0 MiB/s", "5.0 MiB/s  15 s left", "5.0 MiB/s  1 s left", "5.0 MiB/s"];
+        assert_eq!([0, 4, 5, 19, 20].map(|second| texts[second].as_str()), expected);
+    }
+
+    #[test]
+    fn speed_forgets_old_samples() {
+        let (start, mut speed) = (Instant::now(), Speed::default());
+        for second in 0..=600_u64 {
+            let bytes_done = (second.min(10) * 100 + second.saturating_sub(10) * 10) << 20;
+            let progress = Progress { files_done: 0, files: 1, bytes_done, bytes: 7_200 << 20 };
+            speed.sample(start + Duration::from_secs(second), &progress);
         }
-        assert_eq!(speed.per_second(), 10 << 20);
-        let progress = Progress { bytes_done: 1100 << 20, bytes: 1400 << 20, ..Progress::default() };
-        assert_eq!(speed.text(&progress), "10.0 MiB/s  30 s left");
+        assert_eq!(speed.text(), "10.0 MiB/s  30 s left");
     }
 
     /// Returns a hunt over 100 files of 1 MiB each. `done` is the number of files that have a result.
@@ -140,6 +123,7 @@ mod tests {
             pending_files: 100 - done,
             stored_bytes: 100 << 20,
             done_bytes: done << 20,
+            listed_once: true,
             ..v1::Hunt::default()
         }
     }
@@ -148,9 +132,9 @@ mod tests {
     fn line(before: &[v1::Hunt], after: &[v1::Hunt]) -> String {
         let (start, progress) = (Instant::now(), Progress::sum(after));
         let mut speed = Speed::default();
-        speed.sample(start, Progress::sum(before).bytes_done);
-        speed.sample(start + Duration::from_secs(1), progress.bytes_done);
-        format!("{}  {}", progress.amounts("results"), speed.text(&progress))
+        speed.sample_hunts(start, before);
+        speed.sample_hunts(start + Duration::from_secs(1), after);
+        format!("{}  {}", progress.amounts("results"), speed.text())
     }
 
     #[test]
@@ -174,14 +158,15 @@ mod tests {
     fn new_version_resets_the_speed() {
         let start = Instant::now();
         let mut speed = Speed::default();
-        speed.sample(start, 500);
-        speed.sample(start + Duration::from_secs(1), 0);
-        assert_eq!(speed.per_second(), 0);
+        for (second, done) in [(0, 40), (1, 50), (2, 0)] {
+            speed.sample_hunts(start + Duration::from_secs(second), &[hunt(1, done)]);
+        }
+        assert_eq!(speed.text(), "");
     }
 
     #[test]
-    fn progress_uses_bytes_or_else_file_counts() {
-        let progress = Progress { files_done: 1, files: 2, bytes_done: 999, bytes: 1000 };
+    fn progress_uses_bytes_and_file_counts() {
+        let progress = Progress { files_done: 1, files: 2, bytes_done: 1 << 30, bytes: 1 << 30 };
         assert_eq!(progress.per_mille(), 999);
         assert_eq!(Progress { files_done: 1, files: 2, ..Progress::default() }.per_mille(), 500);
         assert_eq!(Progress::default().per_mille(), 0);

@@ -1,5 +1,5 @@
 //! Estimates when a hunt will catch up and explains why it waits. Both are based on the leader's worker and backlog
-//! statistics.
+//! statistics, so one request is enough. Live displays use [`crate::progress`] instead.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -28,8 +28,8 @@ pub struct EtaEstimator {
 pub struct HuntEta {
     /// The reason for waiting, or `None` if the hunt is making progress.
     pub waits_because: Option<String>,
-    /// Estimated seconds left if no other work arrives. `None` if there is no basis for an estimate, for example
-    /// because no files were scanned recently or the hunt's attempts are failing.
+    /// Estimated seconds left if no other work arrives, at least 1. `None` if there is no basis for an estimate, for
+    /// example because no files were scanned recently or the hunt's attempts are failing.
     pub done_in_s: Option<u64>,
     /// Number of segments whose last attempt failed, including transient failures.
     pub retrying_segments: u64,
@@ -103,7 +103,7 @@ impl EtaEstimator {
             && !hunt.needs_newer_workers;
         Some(HuntEta {
             waits_because,
-            done_in_s: self.time_for(files, share).filter(|_| can_estimate).map(|remaining| remaining.as_secs()),
+            done_in_s: self.time_for(files, share).filter(|_| can_estimate).map(|remaining| remaining.as_secs().max(1)),
             retrying_segments: hunt.retries.as_ref().map_or(0, |retries| retries.segments),
             last_error: hunt.retries.as_ref().map(|retries| retries.last_error.clone()),
         })
@@ -223,6 +223,14 @@ mod tests {
         assert_eq!(eta_text(2, "last", |_| {}).unwrap(), "about 14 min, other files go first");
         let scanned_now = |hunt: &mut v1::Hunt| hunt.pending_files = 1_200;
         assert_eq!(eta_text(2, "first", scanned_now).unwrap(), "about 2 min");
+    }
+
+    #[test]
+    fn last_file_has_1_second_left() {
+        let state = v1::HuntState::Running.into();
+        let hunt = v1::Hunt { state, pending_files: 1, listed_once: true, ..v1::Hunt::default() };
+        let estimator = EtaEstimator { backlog: BTreeMap::new(), ..estimator(2) };
+        assert_eq!(estimator.estimate(&hunt).unwrap().done_in_s, Some(1));
     }
 
     #[test]

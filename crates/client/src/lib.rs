@@ -43,6 +43,7 @@ mod outbound;
 pub mod overrides;
 pub mod policy;
 mod pool;
+pub mod progress;
 pub mod receipt;
 mod rule_failures;
 mod rules;

@@ -124,11 +124,6 @@ impl<'a> Receipt<'a> {
         self.sum() == self.stored_files
     }
 
-    /// Returns the number of files that have an outcome.
-    pub fn done_files(&self) -> u64 {
-        self.stored_files.saturating_sub(self.pending_files)
-    }
-
     /// Returns the number of files that have no result and will not be retried automatically.
     pub fn exceptions(&self) -> u64 {
         self.outcomes.excepted()

@@ -36,6 +36,10 @@ pub(crate) struct Hunt {
     pub(crate) bytes: u64,
     /// The total size of the files that have an outcome.
     pub(crate) done_bytes: u64,
+    /// The number of pending files that running jobs have scanned. It decreases when a job is committed or lost.
+    pub(crate) uncommitted_files: u64,
+    /// The total size of `uncommitted_files`. It is not included in `done_bytes`.
+    pub(crate) uncommitted_bytes: u64,
     /// The number of object requests that scans sent to the corpus's bucket. Rulesets that were scanned together share
     /// the requests equally. 0 for a directory.
     pub(crate) bucket_requests: u64,
@@ -64,7 +68,12 @@ pub(crate) struct Hunt {
     /// Recent throughput in files, measured in the same way as `bytes_per_second`.
     #[schema(required)]
     pub(crate) files_per_second: Option<f64>,
-    /// The estimated time until the hunt catches up, if no other work arrives. Null if there is no estimate.
+    /// The time until the hunt catches up at its recent throughput in files and bytes. It is at least 1. Null until
+    /// requests for this hunt have seen it advance 3 times over at least 5 s, and after 60 s without progress.
+    #[schema(required)]
+    pub(crate) seconds_left: Option<u64>,
+    /// A rough alternative to `seconds_left` that needs no earlier request. It includes the work that goes first, but
+    /// ignores file sizes. Null if there is no estimate.
     #[schema(required)]
     pub(crate) eta_seconds: Option<u64>,
     /// The reason why a running hunt is delayed, such as `no worker is connected`.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use client::{
     eta::{EtaEstimator, HuntEta},
+    progress::Sample,
     receipt::Receipt,
     text::{count, plural},
 };
@@ -12,7 +13,7 @@ use tokio::time::Instant;
 use types::OutcomeCounts;
 
 use super::{
-    rates::Rate,
+    rates::Measurement,
     types::{FormatsRescan, Hunt, HuntArchives, HuntOutcomes, HuntState},
 };
 use crate::{ApiError, Scope, Time};
@@ -46,11 +47,11 @@ impl HuntReader {
         let rates = &self.scope.state().features.hunts.rates;
         if hunt.state() != v1::HuntState::Running {
             rates.forget(&receipt);
-            return Ok(convert(hunt, &receipt, None, None));
+            return Ok(convert(hunt, &receipt, Measurement::default(), None));
         }
-        let rate = rates.measure(&receipt, Instant::now());
+        let measured = rates.measure(&receipt, Sample::from_hunt(hunt), Instant::now());
         let eta = self.estimator().await?.estimate(hunt);
-        Ok(convert(hunt, &receipt, rate, eta))
+        Ok(convert(hunt, &receipt, measured, eta))
     }
 
     async fn estimator(&mut self) -> Result<&EtaEstimator, ApiError> {
@@ -66,7 +67,7 @@ impl HuntReader {
     }
 }
 
-fn convert(hunt: &v1::Hunt, receipt: &Receipt<'_>, rate: Option<Rate>, eta: Option<HuntEta>) -> Hunt {
+fn convert(hunt: &v1::Hunt, receipt: &Receipt<'_>, measured: Measurement, eta: Option<HuntEta>) -> Hunt {
     let OutcomeCounts { matched, clean, timed_out, crashed, too_large, unreadable, gone, abandoned } = receipt.outcomes;
     let (pending, archives) = (receipt.pending_files, &receipt.archives);
     Hunt {
@@ -85,6 +86,8 @@ fn convert(hunt: &v1::Hunt, receipt: &Receipt<'_>, rate: Option<Rate>, eta: Opti
         index_excluded: hunt.index_excluded,
         bytes: receipt.stored_bytes,
         done_bytes: receipt.done_bytes,
+        uncommitted_files: hunt.uncommitted_files,
+        uncommitted_bytes: hunt.uncommitted_bytes,
         bucket_requests: receipt.bucket_requests,
         bucket_bytes: receipt.bucket_bytes,
         findings: receipt.findings,
@@ -102,8 +105,9 @@ fn convert(hunt: &v1::Hunt, receipt: &Receipt<'_>, rate: Option<Rate>, eta: Opti
         },
         started_at: Time::from_ms(receipt.started_at_ms),
         caught_up_at: receipt.caught_up_at_ms.map(Time::from_ms),
-        bytes_per_second: rate.map(|rate| rate.bytes),
-        files_per_second: rate.map(|rate| rate.files),
+        bytes_per_second: measured.rate.map(|rate| rate.bytes),
+        files_per_second: measured.rate.map(|rate| rate.files),
+        seconds_left: measured.time_left.map(|time| time.as_secs()),
         eta_seconds: eta.as_ref().and_then(|eta| eta.done_in_s),
         waiting_reason: eta.and_then(|eta| eta.waits_because),
         warnings: warnings(hunt, receipt),

@@ -2671,7 +2671,8 @@ export interface components {
             done_bytes: number;
             /**
              * Format: int64
-             * @description The estimated time until the hunt catches up, if no other work arrives. Null if there is no estimate.
+             * @description A rough alternative to `seconds_left` that needs no earlier request. It includes the work that goes first, but
+             *     ignores file sizes. Null if there is no estimate.
              */
             eta_seconds: number | null;
             /**
@@ -2703,9 +2704,25 @@ export interface components {
              */
             partial_files: number;
             ruleset: string;
+            /**
+             * Format: int64
+             * @description The time until the hunt catches up at its recent throughput in files and bytes. It is at least 1. Null until
+             *     requests for this hunt have seen it advance 3 times over at least 5 s, and after 60 s without progress.
+             */
+            seconds_left: number | null;
             skipped: components["schemas"]["SkippedEntries"];
             started_at: components["schemas"]["Time"];
             state: components["schemas"]["HuntState"];
+            /**
+             * Format: int64
+             * @description The total size of `uncommitted_files`. It is not included in `done_bytes`.
+             */
+            uncommitted_bytes: number;
+            /**
+             * Format: int64
+             * @description The number of pending files that running jobs have scanned. It decreases when a job is committed or lost.
+             */
+            uncommitted_files: number;
             /**
              * Format: int32
              * @description The version of the ruleset.
@@ -3174,7 +3191,8 @@ export interface components {
                 done_bytes: number;
                 /**
                  * Format: int64
-                 * @description The estimated time until the hunt catches up, if no other work arrives. Null if there is no estimate.
+                 * @description A rough alternative to `seconds_left` that needs no earlier request. It includes the work that goes first, but
+                 *     ignores file sizes. Null if there is no estimate.
                  */
                 eta_seconds: number | null;
                 /**
@@ -3206,9 +3224,25 @@ export interface components {
                  */
                 partial_files: number;
                 ruleset: string;
+                /**
+                 * Format: int64
+                 * @description The time until the hunt catches up at its recent throughput in files and bytes. It is at least 1. Null until
+                 *     requests for this hunt have seen it advance 3 times over at least 5 s, and after 60 s without progress.
+                 */
+                seconds_left: number | null;
                 skipped: components["schemas"]["SkippedEntries"];
                 started_at: components["schemas"]["Time"];
                 state: components["schemas"]["HuntState"];
+                /**
+                 * Format: int64
+                 * @description The total size of `uncommitted_files`. It is not included in `done_bytes`.
+                 */
+                uncommitted_bytes: number;
+                /**
+                 * Format: int64
+                 * @description The number of pending files that running jobs have scanned. It decreases when a job is committed or lost.
+                 */
+                uncommitted_files: number;
                 /**
                  * Format: int32
                  * @description The version of the ruleset.

@@ -100,7 +100,7 @@ function Details({ hunt }: { hunt: Hunt }) {
 }
 
 function Progress({ hunt }: { hunt: Hunt }) {
-  const { bytes_per_second: rate, files_per_second: fileRate, eta_seconds: eta, waiting_reason: waiting } = hunt;
+  const { bytes_per_second: rate, files_per_second: fileRate, seconds_left: eta, waiting_reason: waiting } = hunt;
   const started = (
     <>
       Started <Time value={hunt.started_at} />
@@ -111,7 +111,7 @@ function Progress({ hunt }: { hunt: Hunt }) {
       <Stat
         label="Progress"
         value={formatPercent(progress(hunt))}
-        hint={`${formatBytes(hunt.done_bytes)} of ${formatBytes(hunt.bytes)}`}
+        hint={`${formatBytes(hunt.done_bytes + hunt.uncommitted_bytes)} of ${formatBytes(hunt.bytes)}`}
       />
       <Stat label="Findings" value={formatCount(hunt.findings)} hint={`in ${plural(hunt.outcomes.matched, "file")}`} />
       <Stat

@@ -66,9 +66,9 @@ function HuntRow({ hunt }: { hunt: Hunt }) {
   );
 }
 
-function Activity({ hunt: { state, bytes_per_second, eta_seconds, caught_up_at, waiting_reason } }: { hunt: Hunt }) {
+function Activity({ hunt: { state, bytes_per_second, seconds_left, caught_up_at, waiting_reason } }: { hunt: Hunt }) {
   if (state !== "running") return <Time value={caught_up_at} />;
   const rate = bytes_per_second ? `${formatBytes(bytes_per_second)}/s` : "";
-  const left = eta_seconds === null ? "" : `${formatDuration(eta_seconds)} left`;
+  const left = seconds_left === null ? "" : `${formatDuration(seconds_left)} left`;
   return [rate, left].filter(Boolean).join(" · ") || (waiting_reason ? "Waiting" : "–");
 }

@@ -30,7 +30,11 @@ export function ReceiptBar({ hunt, selected, onSelect }: ReceiptProps) {
           title={`${label}: ${plural(count, "file")}`}
           style={{ flexGrow: (count / hunt.files) * 1000 }}
           onClick={() => onSelect?.(outcome)}
-        />
+        >
+          {outcome === "pending" && (
+            <span className="receipt-uncommitted" style={{ width: `${(hunt.uncommitted_files / count) * 100}%` }} />
+          )}
+        </span>
       ))}
     </div>
   );

@@ -39,7 +39,7 @@ export function exceptions({ files, outcomes }: Hunt): number {
   return files - outcomes.matched - outcomes.clean - outcomes.pending;
 }
 
-/** Returns the fraction of files that have an outcome. */
-export function progress({ files, outcomes, state }: Hunt): number {
-  return files > 0 ? 1 - outcomes.pending / files : Number(state === "caught_up");
+/** Returns the fraction of files that have an outcome or that running jobs have scanned. */
+export function progress({ files, outcomes, uncommitted_files, state }: Hunt): number {
+  return files > 0 ? 1 - (outcomes.pending - uncommitted_files) / files : Number(state === "caught_up");
 }

@@ -1,6 +1,6 @@
 //! Tests for distributed builds.
 
-use std::{future::pending, path::Path, pin::pin};
+use std::{future::pending, pin::pin};
 
 use dataset::{
     build::{Build, BuildId, Error},

@@ -32,11 +32,15 @@ async fn members_of_two_releases_read_one_log_and_hold_one_state() {
     cluster.start_all().await;
     cluster.put_corpus("files").await;
     let was_off = cluster.corpora().await.iter().all(|corpus| corpus.archives.is_none());
+    let has_policies = cluster.wait_for_status(0).await.log_format >= scheduling::POLICY_FORMAT;
     let ledger = Arc::default();
     let _workers: Vec<_> = ["a", "b"].map(|name| FakeWorker::start(script(&cluster, name, &ledger))).into();
 
-    for number in 0..4_u32 {
-        // Generate work, and attempt commands that need a newer log format.
+    // Each round has one more upgraded member. An upgraded member leads the second round and an old one the third, so
+    // that each release reads the entries of the other.
+    for (number, leader) in (0_u32..).zip([0, 0, 2, 2]) {
+        make_leader(&cluster, leader).await;
+        // Generate work, and attempt commands that may need a newer log format.
         cluster.put_ruleset(&format!("rules-{number}"), &format!("rule r{number} {{condition: true}}")).await;
         check_complete(&cluster, &ledger, number + 1).await;
         let result = try_new_commands(&cluster).await;
@@ -46,11 +50,29 @@ async fn members_of_two_releases_read_one_log_and_hold_one_state() {
         let Some(next) = usize::try_from(number).ok().filter(|next| *next < 3) else {
             return assert_eq!(result, [true; 6], "every member now supports the new commands");
         };
+        if has_policies {
+            assert_eq!(result, [true; 6], "both releases support these commands");
+        } else {
+            assert_eq!(result[4..], [false; 2], "the old members cannot read suppressions and assignees");
+        }
         assert!(cluster.stop(next).await.success(), "{}", cluster.log(next));
         cluster.set_program(env!("CARGO_BIN_EXE_orchestrator").as_ref());
         cluster.restart(next);
         cluster.wait_for_voters(3).await;
     }
+}
+
+async fn make_leader(cluster: &Cluster, index: usize) {
+    let to = cluster.wait_for_status(index).await.node_id;
+    eventually("the member is the leader", async || {
+        let leader = cluster.leader().await?;
+        if leader != index {
+            // This fails until the member has caught up.
+            drop(cluster.node(leader).transfer_leader(v1::TransferLeaderRequest { to }).await);
+        }
+        (leader == index).then_some(())
+    })
+    .await;
 }
 
 /// Attempts calls that newer releases added, and returns whether each was accepted. The leader rejects them until every

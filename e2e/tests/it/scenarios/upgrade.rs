@@ -7,9 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use testcluster::Checkout;
-use testcluster::fixtures::{
-    CLUSTER, EDITED_RULES, RULES, corpora, credentials, orchestrator, restricted_namespace, ruleset,
-};
+use testcluster::fixtures::{CLUSTER, EDITED_RULES, RULES, credentials, orchestrator, restricted_namespace, ruleset};
 
 use super::hunt::{self, Hunt, Size};
 use crate::context::{TestContext, check_receipts, secs, text};
@@ -25,7 +23,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 /// Additional idle Orchestrators. The upgrade must restart them one at a time.
 const OTHERS: [&str; 2] = ["second", "third"];
 
-/// A zlib stream whose content matches [`RULES`]. Release 0.3 does not open this format.
+/// A zlib stream whose content matches [`RULES`], so that one finding is in an archive member.
 const CONTAINER: &[u8] = b"\x78\xda\xcb\xc9\x2f\x4a\xcd\x55\xc8\x2c\x28\x2e\xcd\x55\x48\x29\x4a\x4c\xcf\x4b\x2d\xd1\
     \x4d\x35\x4a\xd5\xcd\x4d\x2c\xca\xe6\xca\x19\x95\x1c\x95\x24\x2c\x09\x00\xb6\xb4\xd1\xc5";
 
@@ -46,11 +44,11 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     ctx.installation().install(&release.join("charts"), &image, &[])?;
     upload_container(ctx)?;
     let hunt = hunt::start(ctx, &Size { members: 3, workers: 2, files: 1000, kilobytes: 8 })?;
-    let hunt = Hunt { files: hunt.files + 1, ..hunt };
-    enable_archives(ctx)?;
+    let hunt = Hunt { files: hunt.files + 1, marked: hunt.marked + 1 };
     let others = create_others(ctx)?;
     hunt.wait_until_complete(ctx, 120)?;
     ensure!(images(ctx)? == [image.name()], "pods run {:?} instead of the previous image", images(ctx)?);
+    let before = finding_ids(ctx)?;
 
     hunt::start_sweep(ctx, RULES)?;
     ctx.installation().install(&ctx.installation().charts(), ctx.installation().image(), &[])?;
@@ -75,9 +73,9 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
         others.wait_until_ready("orchestrator", name, 60)?;
     }
     ctx.wait_until_ready("orchestrator", CLUSTER, 120)?;
-    // New versions ran only their added rules, so only the automatic rescan can find the container's content.
-    wait_for_rescan(ctx, hunt.files)?;
-    Hunt { marked: hunt.marked + 1, ..hunt }.wait_until_complete(ctx, 120)?;
+    hunt.wait_until_complete(ctx, 300)?;
+    let after = finding_ids(ctx)?;
+    ensure!(after == before, "findings with other IDs: {:?}", after.symmetric_difference(&before));
     ctx.apply(&ruleset("marks", EDITED_RULES))?;
     ctx.wait_for_condition("yararuleset", "marks", "Complete", "True", 120)?;
     check_receipts(&ctx.dragnet(&["receipt", "marks"])?, hunt.files)
@@ -91,22 +89,12 @@ fn upload_container(ctx: &TestContext<'_>) -> Result<()> {
     ctx.upload(dir.path())
 }
 
-/// Turns archives on in the first corpus. Release 0.3 leaves them off if a corpus is created while members start.
-fn enable_archives(ctx: &TestContext<'_>) -> Result<()> {
-    ctx.apply(&corpora(ctx.namespace()).replacen("spec:\n", "spec:\n  archives: {enabled: true}\n", 1))?;
-    ctx.wait_for("the first corpus opens archives", 60, || {
-        let receipts = ctx.dragnet(&["receipt", "marks"])?;
-        Ok(receipts.iter().any(|it| it["corpus"] == "files-0" && it["archives"]["enabled"] == true).then_some(()))
-    })
-}
-
-/// Waits until every file has a result that was produced with the new archive formats.
-fn wait_for_rescan(ctx: &TestContext<'_>, files: u64) -> Result<()> {
-    ctx.wait_for("the rescan for new formats is complete", 180, || {
-        let receipts = ctx.dragnet(&["receipt", "marks"])?;
-        check_receipts(&receipts, files)?;
-        Ok(receipts.iter().all(|receipt| receipt["formats_rescan"].is_null()).then_some(()))
-    })
+/// Returns the IDs of the marked files' findings. Triage and the deduplication of alerts depend on them.
+fn finding_ids(ctx: &TestContext<'_>) -> Result<BTreeSet<String>> {
+    let findings = ctx.dragnet(&["findings", "--ruleset", "marks", "--rule", "marked"])?;
+    let ids: BTreeSet<_> = findings.iter().map(|finding| text(finding, "/rules/0/id").to_owned()).collect();
+    ensure!(ids.len() == findings.len(), "{} findings have {} distinct IDs", findings.len(), ids.len());
+    Ok(ids)
 }
 
 /// Creates [`OTHERS`] in their own namespace and waits until they are ready.

@@ -1,20 +1,23 @@
 #!/usr/bin/env bash
-# Records what a release writes: its log, a backup, its receipts, its audit log, the digest of its state,
-# and one stored object of each kind.
-# Every later release has to open them; see `orchestrator/src/testing/compat.rs`.
+# Records what a release writes: its log, a backup, its receipts, its audit log, the digest of its state, and stored
+# objects of each kind. Every later release has to open them; see `orchestrator/src/testing/compat.rs` and
+# `scan-worker/tests/it/released.rs`.
 #
-#   record.sh COMMIT ORCHESTRATOR PROGRAMS   ORCHESTRATOR: the release's program; `cargo xtask upgrade COMMIT` builds one, and says where it is.
-#                                            PROGRAMS: a folder with `dragnet` and `scan-worker`, of any release
+#   record.sh COMMIT    builds the release unless it is cached; it must be 0.4 or later
 set -euo pipefail
-[[ $# == 3 ]] || { sed -n '2,/^set/ { /^#/ s/^# \{0,1\}//p }' "$0"; exit 64; }
+[[ $# == 1 ]] || { sed -n '2,/^set/ { /^#/ s/^# \{0,1\}//p }' "$0"; exit 64; }
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
-commit=$1 orchestrator=$(realpath "$2") programs=$(realpath "$3")
-dir=$(mktemp -d)
-export DRAGNET_CLUSTER=127.0.0.1:7699 DRAGNET_TENANT=default
+programs=$("$here/../../tools/build-release.sh" "$1" orchestrator dragnet)
+to=$here/$1
+# The log contains this path, so it does not depend on TMPDIR.
+dir=$(mktemp -d /tmp/fixture.XXXX)
+free_port() { python3 -c 'import socket; print(socket.create_server(("127.0.0.1", 0)).getsockname()[1])'; }
+http_port=$(free_port)
+DRAGNET_CLUSTER=127.0.0.1:$(free_port)
+export DRAGNET_CLUSTER DRAGNET_TENANT=default XDG_CACHE_HOME=$dir/cache no_proxy=127.0.0.1
 trap 'kill $(jobs -p) 2>/dev/null || true; wait; rm -rf "$dir"' EXIT
 dragnet() { "$programs/dragnet" "$@"; }
-# What a release does not know yet it does not write.
-may() { dragnet "$@" || echo "this release has no: dragnet $*" >&2; }
+eventually() { for _ in {1..600}; do "$@" && return; sleep 0.2; done; echo "timed out: $*" >&2; return 1; }
 rules() { mkdir -p "$dir/$1" && echo "rule $1 { strings: \$a = \"$2\" condition: \$a }" >"$dir/$1/$1.yar" && dragnet rules push "$dir/$1"; }
 caught_up() { dragnet hunt watch --until-caught-up --timeout 120s >/dev/null; }
 
@@ -22,11 +25,45 @@ mkdir "$dir/files"
 for number in 1 2 3 4 5 6 7; do echo "file $number has a needle" >"$dir/files/$number.txt"; done
 echo "this one has none" >"$dir/files/0.txt"
 mkdir "$dir/keyring" && openssl rand -base64 32 >"$dir/keyring/current.key"
-"$orchestrator" --dir "$dir/one" --listen "$DRAGNET_CLUSTER" --storage "file://$dir/objects" --bootstrap \
+# No corpus uses these profiles. The worker starts only if the file is valid.
+mkdir "$dir/credentials"
+(cd "$dir/credentials" && echo example | tee AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY >AZURE_CLIENT_SECRET)
+cat >"$dir/profiles.yaml" <<'EOF'
+profiles:
+  - prefix: s3://lab/in
+    tenants: [large, other]
+    endpoint: http://storage.invalid
+    allow_http: true
+    credentials_dir: credentials
+  - prefix: s3://partner
+    tenants: [large]
+    region: eu-west-1
+    endpoint: https://storage.invalid
+    credentials_dir: credentials
+    role_arn: arn:aws:iam::123456789012:role/reader
+    external_id: example
+    sts_endpoint: https://sts.invalid
+    sqs_endpoint: https://sqs.invalid
+  - prefix: gs://lab
+    tenants: [large]
+    endpoint: https://storage.invalid
+    ca_file: ca.pem
+    worker_identity: true
+  - prefix: az://lab@example.blob.core.windows.net
+    tenants: [large]
+    endpoint: https://storage.invalid
+    credentials_dir: credentials
+    azure_client_id: client
+    azure_tenant_id: tenant
+EOF
+mkdir "$dir/served"
+python3 -m http.server --bind 127.0.0.1 --directory "$dir/served" "$http_port" &>/dev/null &
+"$programs/orchestrator" --dir "$dir/one" --listen "$DRAGNET_CLUSTER" --storage "file://$dir/objects" --bootstrap \
     --keyring "$dir/keyring" 2>"$dir/orchestrator.log" &
 member=$!
-"$programs/scan-worker" --orchestrators "$DRAGNET_CLUSTER" --scanners 1 --name recorder --range-files 16 2>"$dir/worker.log" &
-for _ in {1..300}; do dragnet status >/dev/null 2>&1 && break; sleep 0.1; done
+"$programs/dragnet" scan-worker --orchestrators "$DRAGNET_CLUSTER" --scanners 1 --name recorder --range-files 16 \
+    --storage-profiles "$dir/profiles.yaml" 2>"$dir/worker.log" &
+eventually dragnet status &>/dev/null
 
 dragnet corpus add files "$dir/files"
 rules words needle
@@ -34,7 +71,7 @@ rules ended file
 caught_up
 rules words "file 3"
 caught_up
-may hunt again words
+dragnet hunt again words
 caught_up
 # A rule with too many matches fails on one file, which another rule matches. A pattern leaves out a second file.
 mkdir "$dir/odd" "$dir/failing"
@@ -44,50 +81,82 @@ echo needle | tee "$dir/odd/vanishes" >"$dir/odd/left.out"
 echo 'rule letters { strings: $a = "xxxx" condition: #a > 1100000 }
 rule needle { strings: $a = "needle" condition: $a }' >"$dir/failing/failing.yar"
 other() { DRAGNET_TENANT=other "$@"; }
-other may corpus add odd "$dir/odd" --exclude '*.out'
+other dragnet corpus add odd "$dir/odd" --exclude '*.out'
 other dragnet rules push "$dir/failing"
 other caught_up
 rm "$dir/odd/vanishes"
 for _ in {1..300}; do [[ $(other dragnet findings --json 2>/dev/null) == *vanishes* ]] || break; sleep 0.1; done
-other may hunt again failing --exceptions
+other dragnet hunt again failing --exceptions
 other caught_up
 # A corpus with key ranges, a content index, an archive and merged segments, and a tenant with every kind of record.
 large() { DRAGNET_TENANT=large "$@"; }
-has() { for _ in {1..900}; do [[ $(large dragnet corpus show large --json) == *"$1"* ]] && return; sleep 0.1; done; return 1; }
+has() { [[ $(large dragnet corpus show large --json) == *"$1"* ]]; }
 mkdir "$dir/large"
 for number in {10..40}; do echo "file $number" >"$dir/large/$number.txt"; done
 echo needle | gzip >"$dir/large/needle.gz"
-large dragnet alerts add hook --url http://127.0.0.1:7698/hook --paused >/dev/null
-large dragnet feeds add followed --url http://127.0.0.1:7698/rules.yar --no-wait
+KEY=example large dragnet alerts add hook --url "http://127.0.0.1:$http_port/hook" --header-env X-Key=KEY --paused >/dev/null
 large dragnet token create reader --role viewer >/dev/null
-large dragnet corpus add large "$dir/large" --index --list-every 200ms
+large dragnet token create sender --role ingest >/dev/null
+large dragnet corpus add large "$dir/large" --index --all-hashes --list-every 2s
 large rules words needle
 large caught_up
-large dragnet triage set in_progress "$(large dragnet findings --json | jq -rs '.[0].rules[0].id')" --note 'a note'
+finding=$(large dragnet findings --json | jq -rs '.[0].rules[0].id')
+large dragnet triage set in_progress "$finding" --note 'a note'
+large dragnet triage assign ada "$finding"
 echo needle >"$dir/large/later.txt"
-has '"files":33'
-has '"segments":1,'
+eventually has '"files":33'
+eventually has '"segments":1,'
 large dragnet corpus set large --list-every 1h
+# A rule moves to another file, and its findings keep their IDs.
+mv "$dir/words/words.yar" "$dir/words/moved.yar"
+large dragnet rules push "$dir/words"
+large caught_up
+large dragnet suppression add --sha256 "$(sha256sum <"$dir/large/later.txt" | cut -d ' ' -f 1)" --reason 'by hash'
+large dragnet suppression add --ruleset words --rule 'word*' --path '*.gz' --reason 'by rule' --expires 90d
+large dragnet rules disable words noisy --reason 'too many findings'
+large dragnet rules severity words moved:words low --reason 'common'
+# A YARA-X ruleset, a list of hashes, and a feed whose update is held because it removes most rules.
+other dragnet rules push "$dir/ended" --engine yara-x
+sha256sum <"$dir/odd/letters" | cut -d ' ' -f 1 >"$dir/listed.txt"
+other dragnet rules push "$dir/listed.txt"
+printf 'rule %s { condition: false }\n' a b c >"$dir/served/rules.yar"
+other dragnet feeds add followed --url "http://127.0.0.1:$http_port/rules.yar"
+echo 'rule a { condition: false }' >"$dir/served/rules.yar"
+touch -d '1 minute' "$dir/served/rules.yar" # the server compares whole seconds
+other dragnet feeds poll followed || true
+other caught_up
+# The access ledger has removed and restored users, a revoked token and a revoked location.
+dragnet user remove --force ada bo
+dragnet user restore bo
+dragnet token revoke "$(dragnet token create revoked --role viewer)"
+dragnet approval add "$dir/served"
+dragnet approval revoke "$dir/served"
+eventually grep -qrs '"location"' "$dir/objects/access"
 dragnet corpus add removed "$dir/failing"
 caught_up
-may corpus remove removed
+dragnet corpus remove removed
 # Refused, and recorded as such: a corpus keeps its folder.
 dragnet corpus add files "$dir/odd" 2>/dev/null || true
-may cluster share other --weight 200
+dragnet cluster share other --weight 200
 dragnet rules retire ended
-for _ in 1 2; do may cluster forget --after 1ms; done
+for _ in 1 2; do dragnet cluster forget --after 1ms; done
 dragnet cluster backup --to "file://$dir/backups"
-to=$here/$commit
 mkdir -p "$to"
 rm -rf "${to:?}"/*
 { dragnet receipt --json; other dragnet receipt --json; large dragnet receipt --json; } >"$to/receipts.ndjson"
-may audit --json >"$to/audit.ndjson"
+large dragnet findings --json | jq -r '.rules[].id' | LC_ALL=C sort >"$to/finding-ids.txt"
+dragnet audit --json >"$to/audit.ndjson"
 dragnet status --json | sed -n 's/.*"applied_index":\([0-9]*\).*"state_digest":"\([0-9a-f]*\)".*/\1 \2/p' >"$to/digest.txt"
 kill "$member"
 wait "$member" || { cat "$dir/orchestrator.log" >&2; exit 1; }
 cp "$dir"/one/raft-log/*.wal "$dir"/backups/*.backup "$to"
-for kind in manifests hashes ctimes catalogs index findings/large; do
-    largest=$(cd "$dir/objects" && find "$kind" -type f -printf '%s %p\n' | sort -n | tail -n 1 | cut -d ' ' -f 2)
-    install -D -m 644 "$dir/objects/$largest" "$to/objects/$largest"
-done
+cp -r "$dir/profiles.yaml" "$dir/credentials" "$to"
+cd "$dir/objects"
+keep() { install -D -m 644 "$1" "$to/objects/$1"; }
+largest() { find "$1" -type f -printf '%s %p\n' | sort -n | tail -n 1 | cut -d ' ' -f 2; }
+merged=$(basename "$(largest identities/large)")
+find manifests hashes ctimes index identities -name "$merged" | while read -r key; do keep "$key"; done
+find markers access revocations -type f | while read -r key; do keep "$key"; done
+keep "$(largest catalogs)"
+keep "$(largest findings/large/words/v2)"
 ls -l "$to"

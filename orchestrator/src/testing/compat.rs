@@ -4,17 +4,19 @@
 use std::{fs, path::Path};
 
 use scheduling::{
-    AttemptResult, AuditRecord, Command, CompactionCommand, CompactionResult, Event, Grant, ListingResult,
+    AttemptResult, AuditRecord, Command, CompactionCommand, CompactionResult, Event, FactKind, Grant, ListingResult,
     MergedResult, ScanDone, Stamp, State, Target, Work, model::Model,
 };
 use serde_json::{Value, json};
-use types::{Digest, LeaseId, SegmentDescriptor};
+use store::Store;
+use types::{Digest, LeaseId, SegmentDescriptor, Severity, SuppressionTarget, Tenant};
 
 use crate::{
     backup::{self, RestoreOptions},
     cluster::identity,
     maintenance::consistency_check::{ReplayStart, replay},
     raft::{codec, log_store::LogStore, machine::Machine, snapshot::SnapshotDir},
+    storage::revocations::Revocations,
 };
 
 /// Returns the fields of `dragnet receipt --json` that every release has.
@@ -115,16 +117,57 @@ fn logs_of_all_releases_replay_to_the_recorded_receipts() {
     }
 }
 
+/// Restores a release's backup. The restore reads the release's stored objects, if the fixture has any.
+async fn restore(release: &Path) -> State {
+    let dir = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", file_with_extension(release, "backup").display());
+    let objects = release.join("objects");
+    let storage = if objects.is_dir() { objects.as_path() } else { dir.path() };
+    let storage_url = &format!("file://{}", storage.display());
+    let options = RestoreOptions { url: &url, from_cluster_id: "", cluster_id: "green", storage_url };
+    backup::restore(dir.path(), "127.0.0.1:1", options).await.unwrap();
+    let snapshots = SnapshotDir::open(identity::snapshot_dir(dir.path())).unwrap();
+    Machine::open(snapshots).unwrap().view().clone_state().1
+}
+
+#[tokio::test]
+async fn backup_of_3dca61ec_keeps_suppressions_and_overrides() {
+    let state = restore(&testkit::package_path("testdata/3dca61ec")).await;
+    let policy = state.policy(&Tenant("large".parse().unwrap())).unwrap();
+
+    let mut suppressions: Vec<_> =
+        policy.suppressions.values().map(|it| (&*it.reason, it.target.clone(), it.expires_at.is_some())).collect();
+    suppressions.sort_by_key(|(reason, ..)| *reason);
+    let ruleset = Some("words".parse().unwrap());
+    let by_rule = SuppressionTarget::Rule { ruleset, rule: "word*".to_owned(), path: "*.gz".to_owned() };
+    let by_hash = SuppressionTarget::Hash(Digest::of(b"needle\n"));
+    assert_eq!(suppressions, [("by hash", by_hash, false), ("by rule", by_rule, true)]);
+
+    let overrides = policy.overrides.values().flatten();
+    let overrides: Vec<_> =
+        overrides.map(|(rule, it)| (rule.to_string(), it.spec.disabled, it.spec.severity)).collect();
+    assert_eq!(overrides, [("noisy".to_owned(), true, None), ("moved:words".to_owned(), false, Some(Severity::Low))]);
+}
+
+#[tokio::test]
+async fn access_ledger_and_revocations_of_3dca61ec_are_readable() {
+    let release = testkit::package_path("testdata/3dca61ec");
+    let state = restore(&release).await;
+    assert!(state.access().is_removed(None, "ada") && !state.access().is_removed(None, "bo"));
+
+    let store = Store::open_existing(&format!("file://{}", release.join("objects").display())).unwrap();
+    let stored = Revocations::read(&store).await.unwrap();
+    assert!(stored.has_records());
+    let mut kinds: Vec<_> = stored.facts(None).iter().map(|fact| fact.kind).collect();
+    kinds.sort_unstable();
+    kinds.dedup();
+    assert_eq!(kinds, [FactKind::Removed, FactKind::Restored, FactKind::Token, FactKind::Location]);
+}
+
 #[tokio::test]
 async fn backups_of_all_releases_restore_and_compact() {
     for release in releases() {
-        let dir = tempfile::tempdir().unwrap();
-        let url = format!("file://{}", file_with_extension(&release, "backup").display());
-        let storage_url = &format!("file://{}", dir.path().display());
-        let options = RestoreOptions { url: &url, from_cluster_id: "", cluster_id: "green", storage_url };
-        backup::restore(dir.path(), "127.0.0.1:1", options).await.unwrap();
-        let snapshots = SnapshotDir::open(identity::snapshot_dir(dir.path())).unwrap();
-        let (_, state) = Machine::open(snapshots).unwrap().view().clone_state();
+        let state = restore(&release).await;
         assert_audit_and_failed_rules(&state, &release);
         assert_receipts(&state, &fs::read_to_string(release.join("receipts.ndjson")).unwrap());
         assert_compacts(state);

@@ -1,36 +1,106 @@
-//! Tests that the objects that release de44bc2 stored for a merged segment can still be read.
+//! Tests that the objects that releases stored for a merged segment, and their storage profiles, can still be read.
+//! `orchestrator/testdata/record.sh` records them.
 
-use corpus::{CatalogHeader, Ctimes, Hashes, Manifest};
-use store::{Store, keys};
-use types::{Digest, FileOrdinal};
+use std::{fs, path::PathBuf};
+
+use bytes::Bytes;
+use corpus::{CatalogHeader, Contents, Ctimes, Hashes, Identities, Manifest, Summary};
+use store::{
+    Store, keys,
+    profiles::{Denied, Profiles},
+};
+use types::{Digest, FileHash, FileOrdinal, Tenant};
+
+fn fixture(release: &str) -> PathBuf {
+    fs::canonicalize(testkit::package_path("../orchestrator/testdata").join(release)).unwrap()
+}
+
+/// Returns the content and the key of the release's only object of this kind.
+async fn read(release: &str, kind: &str) -> (Bytes, String) {
+    let store = Store::open_existing(&format!("file://{}", fixture(release).join("objects").display())).unwrap();
+    let key = store.list(kind).await.unwrap().remove(0).key;
+    (store.get(&key).await.unwrap(), key)
+}
 
 #[tokio::test]
 async fn objects_of_de44bc2_are_readable() {
-    let dir = std::fs::canonicalize(testkit::package_path("../orchestrator/testdata/de44bc2/objects"));
-    let store = Store::open(&format!("file://{}", dir.unwrap().display())).unwrap();
-    let read = async |kind: &str| {
-        let key = store.list(kind).await.unwrap().remove(0).key;
-        (store.get(&key).await.unwrap(), key)
-    };
+    assert_segment_is_readable("de44bc2").await;
+}
 
-    let (bytes, key) = read("manifests").await;
+#[tokio::test]
+async fn objects_of_3dca61ec_are_readable() {
+    assert_segment_is_readable("3dca61ec").await;
+}
+
+async fn assert_segment_is_readable(release: &str) {
+    let (bytes, key) = read(release, "manifests").await;
     let digest = keys::parse_manifest(&key).unwrap();
     let files = Manifest::decode(&digest, &bytes).unwrap().files;
     let position = files.iter().position(|file| file.key == b"later.txt").unwrap();
     let (file, needle) = (FileOrdinal(position.try_into().unwrap()), Digest::of(b"needle\n"));
-    assert_eq!(Hashes::decode(&read("hashes").await.0).unwrap().get(file), Some(needle));
-    assert_eq!((files.len(), Ctimes::decode(&read("ctimes").await.0).unwrap().files()), (33, 33));
+    assert_eq!(Hashes::decode(&read(release, "hashes").await.0).unwrap().get(file), Some(needle));
+    assert_eq!((files.len(), Ctimes::decode(&read(release, "ctimes").await.0).unwrap().files()), (33, 33));
 
     let sizes: Vec<_> = files.iter().map(|file| file.size).collect();
-    let index = content_index::Index::open(&read("index").await.0, &digest, &sizes).unwrap();
+    let index = content_index::Index::open(&read(release, "index").await.0, &digest, &sizes).unwrap();
     assert!(index.has_content(position, &needle));
 
-    let (bytes, key) = read("catalogs").await;
+    let (bytes, key) = read(release, "catalogs").await;
     let header = CatalogHeader::decode(&keys::parse_catalog(&key).unwrap(), &bytes).unwrap();
     let entries = header.decode_all(&bytes).unwrap();
     assert!(!entries.is_empty() && entries.iter().all(|entry| files.contains(&entry.to_file_entry())));
 
-    let rows = findings::decode(read("findings").await.0).unwrap();
+    let rows = findings::decode(read(release, "findings").await.0).unwrap();
     let members: Vec<_> = rows.iter().filter_map(|row| Some((&row.key[..], row.member.as_ref()?.sha256))).collect();
     assert_eq!(members, [(&b"needle.gz"[..], needle)]);
+}
+
+#[tokio::test]
+async fn identities_of_3dca61ec_have_all_hashes_and_members() {
+    let (bytes, key) = read("3dca61ec", "identities").await;
+    let (_, digest) = keys::parse_identities(&key).unwrap();
+    let files = Manifest::decode(&digest, &read("3dca61ec", "manifests").await.0).unwrap().files;
+    let identities: Vec<_> = Identities::decode(&digest, &bytes).unwrap().files.into_iter().flatten().collect();
+    assert_eq!(identities.len(), files.len());
+    assert!(identities.iter().all(|it| it.hashes.is_complete() && it.first_seen.is_some()));
+
+    let identity = |key: &[u8]| &identities[files.iter().position(|file| file.key == key).unwrap()];
+    let (plain, archive) = (identity(b"later.txt"), identity(b"needle.gz"));
+    let hashes = ["576a4565b70f5a4c1a0925cabdb587a6", "69e32e02b65edc332c456d6bb838a87231ac4dd0"];
+    let [md5, sha1] = hashes.map(|hash| hash.parse::<FileHash>().unwrap());
+    let summary = Summary::decode(&digest, &bytes).unwrap();
+    for hash in [md5, sha1, FileHash::Sha256(Digest::of(b"needle\n"))] {
+        assert_eq!(plain.hashes.get(hash.kind()), Some(hash));
+        assert!(summary.may_contain(&hash));
+    }
+    assert_eq!(plain.contents, Contents::NotArchive { formats: 2 });
+    let members: Vec<_> = archive.contents.members().iter().map(|member| (member.size, member.hashes)).collect();
+    assert_eq!(members, [(7, plain.hashes)]);
+}
+
+#[tokio::test]
+async fn findings_of_3dca61ec_keep_their_ids_after_a_rule_moved() {
+    let rows = findings::decode(read("3dca61ec", "findings").await.0).unwrap();
+    assert!(rows.iter().any(|row| row.namespace == "moved" && row.id_namespace.as_deref() == Some("words")));
+    let mut ids: Vec<_> = rows.iter().map(|row| row.id().to_string()).collect();
+    ids.sort();
+    let recorded = fs::read_to_string(fixture("3dca61ec").join("finding-ids.txt")).unwrap();
+    assert_eq!(ids, recorded.lines().collect::<Vec<_>>());
+}
+
+#[test]
+fn storage_profiles_of_3dca61ec_are_accepted() {
+    let dir = fixture("3dca61ec");
+    let profiles = Profiles::parse(&fs::read_to_string(dir.join("profiles.yaml")).unwrap(), &dir, &[]).unwrap();
+    let large = Tenant("large".parse().unwrap());
+    for (url, name, value) in [
+        ("s3://lab/in/a", "AWS_ACCESS_KEY_ID", "example"),
+        ("s3://partner/a", "AWS_REGION", "eu-west-1"),
+        ("gs://lab/a", "GOOGLE_BASE_URL", "https://storage.invalid"),
+        ("az://lab@example.blob.core.windows.net/a", "AZURE_CLIENT_ID", "client"),
+    ] {
+        let variables = profiles.select(&large, url).unwrap().unwrap().variables();
+        assert!(variables.contains(&(name.to_owned(), value.to_owned())), "{url}: {variables:?}");
+        assert!(matches!(profiles.select(&Tenant::default(), url), Err(Denied::Tenant { .. })), "{url}");
+    }
 }

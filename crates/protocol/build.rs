@@ -1,5 +1,7 @@
 //! Compiles the `.proto` files in pure Rust, so that the build does not need `protoc`.
 
+use std::{collections::BTreeSet, env, fs, path::PathBuf};
+
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let services = [
         "worker",
@@ -28,12 +30,45 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     ]
     .map(|name| format!("proto/dragnet/v1/{name}.proto"));
     let descriptors = protox::compile(services, ["proto"])?;
+    let methods = descriptors.file.iter().flat_map(|file| &file.service).flat_map(|service| &service.method);
+    let unary_methods = methods.clone().filter(|rpc| !rpc.client_streaming() && !rpc.server_streaming()).count();
+    let messages = methods.flat_map(|rpc| [rpc.input_type(), rpc.output_type()]);
+    let messages: BTreeSet<&str> = messages.map(|name| name.trim_start_matches(".dragnet.v1.")).collect();
+    let out_dir = PathBuf::from(env::var("OUT_DIR")?);
+    fs::write(out_dir.join("rpc_messages.rs"), format!("impl_rpc_message!({});", Vec::from_iter(messages).join(" ")))?;
+
     tonic_prost_build::configure()
         .bytes(".dragnet.v1.RaftRequest")
         .bytes(".dragnet.v1.RaftResponse")
         .skip_debug([".dragnet.v1.Secret"])
         .codec_path("crate::codec::SmallBuffers")
         .compile_fds(descriptors)?;
+    let generated = out_dir.join("dragnet.v1.rs");
+    let code = redirect_unary_calls(&fs::read_to_string(&generated)?);
+    let redirected = code.matches("crate::unary::").count();
+    assert_eq!(redirected, 2 * unary_methods, "tonic generates different code; update redirect_unary_calls");
+    fs::write(generated, code)?;
     println!("cargo:rerun-if-changed=proto");
     Ok(())
+}
+
+/// Makes the generated clients and servers call `src/unary.rs` for unary RPCs. tonic has no setting for that.
+fn redirect_unary_calls(code: &str) -> String {
+    // In a client and in a server, each RPC creates a codec and then passes it to one call of tonic.
+    const NEW_CODEC: &str = "let codec = crate::codec::SmallBuffers::default();";
+    const CLIENT_CALL: &str = "self.inner.unary(req, path, codec)";
+    const SERVER_CALL: &str = "grpc.unary(method, req)";
+
+    let mut parts = code.split(NEW_CODEC);
+    let start = parts.next().unwrap_or_default().to_owned();
+    parts.fold(start, |code, part| {
+        if part.contains(CLIENT_CALL) {
+            code + &part.replace(CLIENT_CALL, "crate::unary::call(&mut self.inner, req, path)")
+        } else if let Some((_, rest)) = part.split_once(SERVER_CALL) {
+            let call = "crate::unary::serve(method, req, max_decoding_message_size, max_encoding_message_size)";
+            code + "let res = " + call + rest
+        } else {
+            code + NEW_CODEC + part
+        }
+    })
 }

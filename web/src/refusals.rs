@@ -113,7 +113,7 @@ async fn report_all(state: &AppState) -> bool {
 }
 
 async fn report(state: &AppState, tenant: Option<Tenant>, batch: Vec<v1::WebRefusal>) -> bool {
-    let request = Box::pin(state.clusters.own().record_refusals(tenant.as_ref(), batch.clone()));
+    let request = state.clusters.own().record_refusals(tenant.as_ref(), batch.clone());
     let is_temporary = match timeout(REPORT_TIMEOUT, request).await {
         Ok(Ok(())) => return true,
         Ok(Err(error)) => matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Unsupported),

@@ -148,11 +148,15 @@ fn resolve_url(location: &Path) -> Result<String> {
     corpus::bucket_url(location).map_or_else(|| corpus::file_url(&corpus::resolve_dir(location)?), Ok)
 }
 
-async fn call<Request: Clone, Reply, Fut: Future<Output = Result<Response<Reply>, Status>>>(
+async fn call<Request: Clone + Sync, Reply, Fut>(
     ctx: &Context,
     request: Request,
-    method: impl Fn(ApprovalsClient<Channel>, Request) -> Fut,
-) -> Result<Reply> {
+    method: impl Fn(ApprovalsClient<Channel>, Request) -> Fut + Sync,
+) -> Result<Reply>
+where
+    Reply: Send + 'static,
+    Fut: Future<Output = Result<Response<Reply>, Status>> + Send,
+{
     let response = ctx.cluster.call(TIMEOUT, |channel| {
         let client = ApprovalsClient::new(channel).max_decoding_message_size(protocol::MAX_MESSAGE_BYTES);
         method(client, request.clone())

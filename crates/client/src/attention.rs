@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use futures::future::BoxFuture;
 use protocol::v1;
 use serde::Serialize;
 use types::OutcomeCounts;
@@ -64,26 +65,23 @@ impl AttentionItem {
 
 impl Cluster {
     /// Returns the tenant's problems. Needs only the viewer role. Fails only if no check could be made.
-    pub async fn attention(&self) -> Result<Attention> {
-        let lists = tokio::join!(
-            Box::pin(self.destinations()),
-            Box::pin(self.feeds()),
-            Box::pin(self.corpora()),
-            Box::pin(self.hunts(false))
-        );
-        let (destinations, feeds, corpora, hunts) = match lists {
-            (Err(error), Err(_), Err(_), Err(_)) => return Err(error),
-            lists => lists,
-        };
-        let failures =
-            [destinations.as_ref().err(), feeds.as_ref().err(), corpora.as_ref().err(), hunts.as_ref().err()];
-        let errors = failures.into_iter().flatten().map(|error: &Error| error_chain(error)).collect();
-        let mut items: Vec<_> = destinations.iter().flatten().filter_map(of_destination).collect();
-        items.extend(feeds.iter().flatten().flat_map(of_feed));
-        items.extend(corpora.iter().flatten().filter_map(of_corpus));
-        items.extend(of_hunts(hunts.unwrap_or_default()));
-        items.sort_by(|a, b| (a.kind, &a.name).cmp(&(b.kind, &b.name)));
-        Ok(Attention { items, errors })
+    pub fn attention(&self) -> BoxFuture<'_, Result<Attention>> {
+        Box::pin(async move {
+            let lists = tokio::join!(self.destinations(), self.feeds(), self.corpora(), self.hunts(false));
+            let (destinations, feeds, corpora, hunts) = match lists {
+                (Err(error), Err(_), Err(_), Err(_)) => return Err(error),
+                lists => lists,
+            };
+            let failures =
+                [destinations.as_ref().err(), feeds.as_ref().err(), corpora.as_ref().err(), hunts.as_ref().err()];
+            let errors = failures.into_iter().flatten().map(|error: &Error| error_chain(error)).collect();
+            let mut items: Vec<_> = destinations.iter().flatten().filter_map(of_destination).collect();
+            items.extend(feeds.iter().flatten().flat_map(of_feed));
+            items.extend(corpora.iter().flatten().filter_map(of_corpus));
+            items.extend(of_hunts(hunts.unwrap_or_default()));
+            items.sort_by(|a, b| (a.kind, &a.name).cmp(&(b.kind, &b.name)));
+            Ok(Attention { items, errors })
+        })
     }
 }
 

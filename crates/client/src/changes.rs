@@ -1,5 +1,6 @@
 //! Notifies the cluster of changed files in a corpus that accepts webhook events.
 
+use futures::future::BoxFuture;
 use protocol::{
     Channel, MAX_CHANGES, MAX_KEY_BYTES,
     v1::{self, discovery_client::DiscoveryClient},
@@ -17,47 +18,53 @@ impl Cluster {
     /// or for about 1 s if the files are queued. `token_expires_at_ms` is 0 if the sender uses no API token.
     ///
     /// Splits `changes` into several calls if necessary. It is safe to repeat after a failure.
-    pub async fn notify_changes(
+    pub fn notify_changes(
         &self,
         corpus: v1::Key,
         changes: v1::Changes,
         token_expires_at_ms: u64,
-    ) -> Result<v1::NotifyChangesResponse> {
-        let mut total = v1::NotifyChangesResponse::default();
-        for changes in split(changes) {
-            let request = v1::NotifyChangesRequest {
-                changes: Some(changes),
-                may_queue: true,
-                token_expires_at_ms,
-                ..Default::default()
-            };
-            let response = self.call_notify_changes(corpus.clone(), request).await?;
-            total.accepted += response.accepted;
-            total.ignored += response.ignored;
-            total.queued |= response.queued;
-        }
-        Ok(total)
+    ) -> BoxFuture<'_, Result<v1::NotifyChangesResponse>> {
+        Box::pin(async move {
+            let mut total = v1::NotifyChangesResponse::default();
+            for changes in split(changes) {
+                let request = v1::NotifyChangesRequest {
+                    changes: Some(changes),
+                    may_queue: true,
+                    token_expires_at_ms,
+                    ..Default::default()
+                };
+                let response = self.call_notify_changes(corpus.clone(), request).await?;
+                total.accepted += response.accepted;
+                total.ignored += response.ignored;
+                total.queued |= response.queued;
+            }
+            Ok(total)
+        })
     }
 
     /// Reports that events of a corpus may have been lost, so that it is listed soon. `refusal` is the reason why they
     /// were refused, or empty if they were not.
-    pub async fn report_lost_events(&self, corpus: v1::Key, refusal: String) -> Result<()> {
-        let request = v1::NotifyChangesRequest { events_lost: true, refusal, ..Default::default() };
-        self.call_notify_changes(corpus, request).await.map(drop)
+    pub fn report_lost_events(&self, corpus: v1::Key, refusal: String) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let request = v1::NotifyChangesRequest { events_lost: true, refusal, ..Default::default() };
+            self.call_notify_changes(corpus, request).await.map(drop)
+        })
     }
 
     /// Returns the corpora of all tenants that accept webhook events and have been listed.
-    pub async fn listed_webhook_corpora(&self) -> Result<Vec<v1::Key>> {
-        let request = v1::ListCorporaRequest::default();
-        let response = self
-            .call_leader("list corpora", request, async |mut client, request| client.list_corpora(request).await)
-            .await?;
-        let is_wanted = |corpus: &v1::Corpus| {
-            let source = corpus.features.as_ref().and_then(|features| features.events.as_ref());
-            source.is_some_and(|source| source.kind() == v1::EventSourceKind::Webhook)
-                && (corpus.last_listed_at_ms.is_some() || corpus.listing_now)
-        };
-        Ok(response.corpora.into_iter().filter(is_wanted).filter_map(|corpus| corpus.key).collect())
+    pub fn listed_webhook_corpora(&self) -> BoxFuture<'_, Result<Vec<v1::Key>>> {
+        Box::pin(async move {
+            let request = v1::ListCorporaRequest::default();
+            let response = self
+                .call_leader("list corpora", request, async |mut client, request| client.list_corpora(request).await)
+                .await?;
+            let is_wanted = |corpus: &v1::Corpus| {
+                let source = corpus.features.as_ref().and_then(|features| features.events.as_ref());
+                source.is_some_and(|source| source.kind() == v1::EventSourceKind::Webhook)
+                    && (corpus.last_listed_at_ms.is_some() || corpus.listing_now)
+            };
+            Ok(response.corpora.into_iter().filter(is_wanted).filter_map(|corpus| corpus.key).collect())
+        })
     }
 
     async fn call_notify_changes(

@@ -2,6 +2,7 @@
 
 use std::{future::Future, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use protocol::{
     CELL_METADATA, Channel, MAX_MESSAGE_BYTES,
     client::{LeaderClient, SearchLimits, not_leader},
@@ -108,57 +109,73 @@ impl Cluster {
     }
 
     /// Creates a corpus or updates its settings.
-    pub async fn put_corpus(&self, request: v1::PutCorpusRequest) -> Result<v1::PutCorpusResponse> {
-        let operation = format!("add corpus {}", request.key.as_ref().map_or("", |key| &key.name));
-        self.call_leader(&operation, request, async |mut client, request| client.put_corpus(request).await).await
+    pub fn put_corpus(&self, request: v1::PutCorpusRequest) -> BoxFuture<'_, Result<v1::PutCorpusResponse>> {
+        Box::pin(async move {
+            let operation = format!("add corpus {}", request.key.as_ref().map_or("", |key| &key.name));
+            self.call_leader(&operation, request, async |mut client, request| client.put_corpus(request).await).await
+        })
     }
 
     /// Changes the settings that are present in `request`, whose key is ignored, and returns the changed corpus.
-    pub async fn update_corpus(&self, name: &Name, request: v1::UpdateCorpusRequest) -> Result<v1::Corpus> {
-        let operation = format!("change corpus {name}");
-        let request = v1::UpdateCorpusRequest { key: Some(self.key(name)), ..request };
-        let call = async |mut client: ScanClient<Channel>, request| client.update_corpus(request).await;
-        match self.call_leader(&operation, request, call).await {
-            Err(error) if error.kind() == ErrorKind::Unsupported => Err(Error::Unsupported { operation }),
-            response => Ok(response?.corpus.ok_or_else(protocol::ConvertError::missing("corpus"))?),
-        }
+    pub fn update_corpus<'a>(
+        &'a self,
+        name: &'a Name,
+        request: v1::UpdateCorpusRequest,
+    ) -> BoxFuture<'a, Result<v1::Corpus>> {
+        Box::pin(async move {
+            let operation = format!("change corpus {name}");
+            let request = v1::UpdateCorpusRequest { key: Some(self.key(name)), ..request };
+            let call = async |mut client: ScanClient<Channel>, request| client.update_corpus(request).await;
+            match self.call_leader(&operation, request, call).await {
+                Err(error) if error.kind() == ErrorKind::Unsupported => Err(Error::Unsupported { operation }),
+                response => Ok(response?.corpus.ok_or_else(protocol::ConvertError::missing("corpus"))?),
+            }
+        })
     }
 
     /// Lists the tenant's corpora.
-    pub async fn corpora(&self) -> Result<Vec<v1::Corpus>> {
-        let request = v1::ListCorporaRequest { tenant: self.tenant.to_string() };
-        let response = self
-            .call_leader("list corpora", request, async |mut client, request| client.list_corpora(request).await)
-            .await?;
-        Ok(response.corpora)
+    pub fn corpora(&self) -> BoxFuture<'_, Result<Vec<v1::Corpus>>> {
+        Box::pin(async move {
+            let request = v1::ListCorporaRequest { tenant: self.tenant.to_string() };
+            let response = self
+                .call_leader("list corpora", request, async |mut client, request| client.list_corpora(request).await)
+                .await?;
+            Ok(response.corpora)
+        })
     }
 
     /// Deletes a corpus. Succeeds if it does not exist.
-    pub async fn delete_corpus(&self, name: &Name) -> Result<v1::DeleteCorpusResponse> {
-        let request = v1::DeleteCorpusRequest { key: Some(self.key(name)) };
-        self.call_leader(&format!("remove corpus {name}"), request, async |mut client, request| {
-            client.delete_corpus(request).await
+    pub fn delete_corpus<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<v1::DeleteCorpusResponse>> {
+        Box::pin(async move {
+            let request = v1::DeleteCorpusRequest { key: Some(self.key(name)) };
+            self.call_leader(&format!("remove corpus {name}"), request, async |mut client, request| {
+                client.delete_corpus(request).await
+            })
+            .await
         })
-        .await
     }
 
     /// Pushes a ruleset, which creates a new version if its sources changed.
-    pub async fn put_ruleset(&self, request: v1::PutRulesetRequest) -> Result<v1::PutRulesetResponse> {
-        let call = async |mut client: ScanClient<Channel>, request| client.put_ruleset(request).await;
-        let time_limit = PUSH_TIMEOUT + protocol::ruleset_allowance(request.artifact.len());
-        self.call_leader_with_timeout(time_limit, "push the ruleset", request, call).await
+    pub fn put_ruleset(&self, request: v1::PutRulesetRequest) -> BoxFuture<'_, Result<v1::PutRulesetResponse>> {
+        Box::pin(async move {
+            let call = async |mut client: ScanClient<Channel>, request| client.put_ruleset(request).await;
+            let time_limit = PUSH_TIMEOUT + protocol::ruleset_allowance(request.artifact.len());
+            self.call_leader_with_timeout(time_limit, "push the ruleset", request, call).await
+        })
     }
 
     /// Lists the tenant's rulesets.
-    pub async fn rulesets(&self) -> Result<Vec<v1::Ruleset>> {
-        self.list_rulesets(String::new()).await
+    pub fn rulesets(&self) -> BoxFuture<'_, Result<Vec<v1::Ruleset>>> {
+        Box::pin(async move { self.list_rulesets(String::new()).await })
     }
 
     /// Returns a ruleset, including its skipped rules and files. A leader that runs an older release does not report
     /// what was skipped.
-    pub async fn ruleset(&self, name: &Name) -> Result<Option<v1::Ruleset>> {
-        let rulesets = self.list_rulesets(name.to_string()).await?;
-        Ok(rulesets.into_iter().find(|ruleset| ruleset.key.as_ref().is_some_and(|key| key.name == name.as_str())))
+    pub fn ruleset<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Option<v1::Ruleset>>> {
+        Box::pin(async move {
+            let rulesets = self.list_rulesets(name.to_string()).await?;
+            Ok(rulesets.into_iter().find(|ruleset| ruleset.key.as_ref().is_some_and(|key| key.name == name.as_str())))
+        })
     }
 
     async fn list_rulesets(&self, with_left_out: String) -> Result<Vec<v1::Ruleset>> {
@@ -171,49 +188,62 @@ impl Cluster {
     }
 
     /// Pauses, resumes or retires a ruleset.
-    pub async fn set_ruleset_state(&self, name: &Name, state: v1::RulesetState) -> Result<()> {
-        let request = v1::SetRulesetStateRequest { key: Some(self.key(name)), state: state.into() };
-        self.call_leader(&format!("change the state of ruleset {name}"), request, async |mut client, request| {
-            client.set_ruleset_state(request).await
+    pub fn set_ruleset_state<'a>(&'a self, name: &'a Name, state: v1::RulesetState) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let request = v1::SetRulesetStateRequest { key: Some(self.key(name)), state: state.into() };
+            self.call_leader(&format!("change the state of ruleset {name}"), request, async |mut client, request| {
+                client.set_ruleset_state(request).await
+            })
+            .await?;
+            Ok(())
         })
-        .await?;
-        Ok(())
     }
 
     /// Requests a rescan. Returns the number of completed segments that became pending again.
-    pub async fn rescan(&self, ruleset: &Name, corpus: Option<&Name>, exceptions_only: bool) -> Result<u64> {
-        let request = v1::HuntAgainRequest {
-            ruleset: Some(self.key(ruleset)),
-            corpus: corpus.map(ToString::to_string).unwrap_or_default(),
-            exceptions_only,
-            answered_before_ms: 0,
-        };
-        // The leader first queries the other members, with a timeout of 5 s each.
-        let (time_limit, operation) = (REQUEST_TIMEOUT * 3, format!("request a rescan with {ruleset}"));
-        let response = self
-            .call_leader_with_timeout(time_limit, &operation, request, async |mut client, request| {
-                client.hunt_again(request).await
-            })
-            .await;
-        match response {
-            Err(error) if error.kind() == ErrorKind::Unsupported => Err(Error::Unsupported { operation }),
-            response => Ok(response?.segments),
-        }
+    pub fn rescan<'a>(
+        &'a self,
+        ruleset: &'a Name,
+        corpus: Option<&'a Name>,
+        exceptions_only: bool,
+    ) -> BoxFuture<'a, Result<u64>> {
+        Box::pin(async move {
+            let request = v1::HuntAgainRequest {
+                ruleset: Some(self.key(ruleset)),
+                corpus: corpus.map(ToString::to_string).unwrap_or_default(),
+                exceptions_only,
+                answered_before_ms: 0,
+            };
+            // The leader first queries the other members, with a timeout of 5 s each.
+            let (time_limit, operation) = (REQUEST_TIMEOUT * 3, format!("request a rescan with {ruleset}"));
+            let response = self
+                .call_leader_with_timeout(time_limit, &operation, request, async |mut client, request| {
+                    client.hunt_again(request).await
+                })
+                .await;
+            match response {
+                Err(error) if error.kind() == ErrorKind::Unsupported => Err(Error::Unsupported { operation }),
+                response => Ok(response?.segments),
+            }
+        })
     }
 
     /// Lists the hunts of current ruleset versions. With `include_superseded`, also lists the hunts of older versions.
-    pub async fn hunts(&self, include_superseded: bool) -> Result<Vec<v1::Hunt>> {
-        let request = v1::ListHuntsRequest { tenant: self.tenant.to_string(), include_superseded };
-        let response = self
-            .call_leader("list hunts", request, async |mut client, request| client.list_hunts(request).await)
-            .await?;
-        Ok(response.hunts)
+    pub fn hunts(&self, include_superseded: bool) -> BoxFuture<'_, Result<Vec<v1::Hunt>>> {
+        Box::pin(async move {
+            let request = v1::ListHuntsRequest { tenant: self.tenant.to_string(), include_superseded };
+            let response = self
+                .call_leader("list hunts", request, async |mut client, request| client.list_hunts(request).await)
+                .await?;
+            Ok(response.hunts)
+        })
     }
 
     /// Lists findings objects. An empty ruleset or corpus name matches all rulesets or corpora.
-    pub async fn findings(&self, ruleset: String, corpus: String) -> Result<Streaming<v1::FindingsObject>> {
-        let tenant = self.tenant.to_string();
-        self.list_findings(v1::ListFindingsRequest { tenant, ruleset, corpus, replaced: false }).await
+    pub fn findings(&self, ruleset: String, corpus: String) -> BoxFuture<'_, Result<Streaming<v1::FindingsObject>>> {
+        Box::pin(async move {
+            let tenant = self.tenant.to_string();
+            self.list_findings(v1::ListFindingsRequest { tenant, ruleset, corpus, replaced: false }).await
+        })
     }
 
     pub(crate) async fn list_findings(
@@ -225,104 +255,125 @@ impl Cluster {
     }
 
     /// Reads a findings object through the leader. The object must have been listed by [`Cluster::findings`].
-    pub async fn read_findings(&self, object: &v1::FindingsObject) -> Result<Vec<u8>> {
-        let version = object.version.as_ref().map_or(0, |version| version.number);
-        let request = v1::ReadFindingsRequest {
-            tenant: object.corpus.as_ref().map_or_else(|| self.tenant.to_string(), |key| key.tenant.clone()),
-            corpus: key_name(object.corpus.as_ref()).to_owned(),
-            ruleset: key_name(object.ruleset.as_ref()).to_owned(),
-            // Send the IDs too, because older releases ignore the names.
-            corpus_id: object.corpus_id,
-            ruleset_id: object.ruleset_id,
-            segment: object.segment.as_ref().map_or(0, |segment| segment.ordinal),
-            object: Some(v1::FindingsRef { version, lease: object.lease }),
-        };
-        let mut chunks = self
-            .call_leader("read findings through the leader", request, async |mut client, request| {
-                client.read_findings(request).await
-            })
-            .await?;
-        let mut object = ChunkBuffer::default();
-        while let Some(message) = next_message(&mut chunks).await? {
-            object.add(message.chunk, message.object_bytes);
-        }
-        object.finish()
+    pub fn read_findings<'a>(&'a self, object: &'a v1::FindingsObject) -> BoxFuture<'a, Result<Vec<u8>>> {
+        Box::pin(async move {
+            let version = object.version.as_ref().map_or(0, |version| version.number);
+            let request = v1::ReadFindingsRequest {
+                tenant: object.corpus.as_ref().map_or_else(|| self.tenant.to_string(), |key| key.tenant.clone()),
+                corpus: key_name(object.corpus.as_ref()).to_owned(),
+                ruleset: key_name(object.ruleset.as_ref()).to_owned(),
+                // Send the IDs too, because older releases ignore the names.
+                corpus_id: object.corpus_id,
+                ruleset_id: object.ruleset_id,
+                segment: object.segment.as_ref().map_or(0, |segment| segment.ordinal),
+                object: Some(v1::FindingsRef { version, lease: object.lease }),
+            };
+            let mut chunks = self
+                .call_leader("read findings through the leader", request, async |mut client, request| {
+                    client.read_findings(request).await
+                })
+                .await?;
+            let mut object = ChunkBuffer::default();
+            while let Some(message) = next_message(&mut chunks).await? {
+                object.add(message.chunk, message.object_bytes);
+            }
+            object.finish()
+        })
     }
 
     /// Lists the files that have no scan result, grouped by segment. An empty ruleset or corpus name matches all
     /// rulesets or corpora.
-    pub async fn exceptions(&self, ruleset: String, corpus: String) -> Result<Streaming<v1::SegmentExceptions>> {
-        let request = v1::ListExceptionsRequest { tenant: self.tenant.to_string(), ruleset, corpus };
-        self.call_leader("list exceptions", request, async |mut client, request| client.list_exceptions(request).await)
+    pub fn exceptions(
+        &self,
+        ruleset: String,
+        corpus: String,
+    ) -> BoxFuture<'_, Result<Streaming<v1::SegmentExceptions>>> {
+        Box::pin(async move {
+            let request = v1::ListExceptionsRequest { tenant: self.tenant.to_string(), ruleset, corpus };
+            self.call_leader("list exceptions", request, async |mut client, request| {
+                client.list_exceptions(request).await
+            })
             .await
+        })
     }
 
     /// Lists exceptions with their file names, which the leader reads from object storage.
-    pub async fn read_exceptions(
+    pub fn read_exceptions(
         &self,
         request: v1::ReadExceptionsRequest,
-    ) -> Result<Streaming<v1::ReadExceptionsResponse>> {
-        let response = self.call(self.dialer.timeout(REQUEST_TIMEOUT), |channel| {
-            let mut client = ReceiptsClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
-            let request = request.clone();
-            async move { client.read_exceptions(request).await }
-        });
-        require_all_cells(response.await.map_err(Error::request("list exceptions"))?)
+    ) -> BoxFuture<'_, Result<Streaming<v1::ReadExceptionsResponse>>> {
+        Box::pin(async move {
+            let response = self.call(self.dialer.timeout(REQUEST_TIMEOUT), |channel| {
+                let mut client = ReceiptsClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
+                let request = request.clone();
+                async move { client.read_exceptions(request).await }
+            });
+            require_all_cells(response.await.map_err(Error::request("list exceptions"))?)
+        })
     }
 
     /// Returns the leader's status, without worker sessions and the backlog. If a follower answers the request instead,
     /// its response is treated as a redirect to the leader.
-    pub async fn find_leader(&self, time_limit: Duration) -> Result<v1::StatusResponse> {
-        let probe = |channel| async move {
-            let status = ClusterClient::new(channel)
-                .status(v1::StatusRequest { brief: true, tenant: String::new() })
-                .await?
-                .into_inner();
-            if status.is_from_leader() {
-                return Ok(status);
-            }
-            Err(not_leader(Some(status.leader_address.as_str()).filter(|address| !address.is_empty())))
-        };
-        self.leader.call(time_limit, probe).await.map_err(Error::request("find the leader"))
+    pub fn find_leader(&self, time_limit: Duration) -> BoxFuture<'_, Result<v1::StatusResponse>> {
+        Box::pin(async move {
+            let probe = |channel| async move {
+                let status = ClusterClient::new(channel)
+                    .status(v1::StatusRequest { brief: true, tenant: String::new() })
+                    .await?
+                    .into_inner();
+                if status.is_from_leader() {
+                    return Ok(status);
+                }
+                Err(not_leader(Some(status.leader_address.as_str()).filter(|address| !address.is_empty())))
+            };
+            self.leader.call(time_limit, probe).await.map_err(Error::request("find the leader"))
+        })
     }
 
     /// Returns the cluster's time, or `None` if its release does not report one.
-    pub async fn time(&self) -> Result<Option<Timestamp>> {
-        let request = || v1::StatusRequest { brief: true, tenant: self.tenant.to_string() };
-        let probe = |channel| async {
-            let status = ClusterClient::new(channel).status(request()).await?.into_inner();
-            if status.is_from_leader() && (status.cluster_time_ms > 0 || status.clock.is_none()) {
-                return Ok(status.cluster_time_ms);
-            }
-            Err(not_leader(Some(status.leader_address.as_str()).filter(|address| !address.is_empty())))
-        };
-        let time_ms = self.leader.call(self.dialer.timeout(REQUEST_TIMEOUT), probe).await;
-        Ok(Some(Timestamp(time_ms.map_err(Error::request("get the cluster's time"))?)).filter(|time| time.0 > 0))
+    pub fn time(&self) -> BoxFuture<'_, Result<Option<Timestamp>>> {
+        Box::pin(async move {
+            let request = || v1::StatusRequest { brief: true, tenant: self.tenant.to_string() };
+            let probe = |channel| async {
+                let status = ClusterClient::new(channel).status(request()).await?.into_inner();
+                if status.is_from_leader() && (status.cluster_time_ms > 0 || status.clock.is_none()) {
+                    return Ok(status.cluster_time_ms);
+                }
+                Err(not_leader(Some(status.leader_address.as_str()).filter(|address| !address.is_empty())))
+            };
+            let time_ms = self.leader.call(self.dialer.timeout(REQUEST_TIMEOUT), probe).await;
+            Ok(Some(Timestamp(time_ms.map_err(Error::request("get the cluster's time"))?)).filter(|time| time.0 > 0))
+        })
     }
 
     /// Returns the full status, including worker sessions and the backlog. If the client is connected to a router,
     /// returns the status of the tenant's cell.
-    pub async fn leader_status(&self) -> Result<v1::StatusResponse> {
-        let request = || v1::StatusRequest { brief: false, tenant: self.tenant.to_string() };
-        let probe = |channel| async { ClusterClient::new(channel).status(request()).await };
-        let response = self.leader.call(self.dialer.timeout(REQUEST_TIMEOUT), probe).await;
-        Ok(response.map_err(Error::request("get the cluster's status"))?.into_inner())
+    pub fn leader_status(&self) -> BoxFuture<'_, Result<v1::StatusResponse>> {
+        Box::pin(async move {
+            let request = || v1::StatusRequest { brief: false, tenant: self.tenant.to_string() };
+            let probe = |channel| async { ClusterClient::new(channel).status(request()).await };
+            let response = self.leader.call(self.dialer.timeout(REQUEST_TIMEOUT), probe).await;
+            Ok(response.map_err(Error::request("get the cluster's status"))?.into_inner())
+        })
     }
 
     /// Streams the audit records of the log entries whose index is greater than `index`.
-    pub async fn audit(&self, index: u64) -> Result<Streaming<v1::AuditRecord>> {
-        Ok(self.audit_with_cell(index).await?.1)
+    pub fn audit(&self, index: u64) -> BoxFuture<'_, Result<Streaming<v1::AuditRecord>>> {
+        Box::pin(async move { Ok(self.audit_with_cell(index).await?.1) })
     }
 
     /// Like [`Cluster::audit`], but also returns the cell that a router has read from. Each cell has its own indexes.
-    pub async fn audit_with_cell(&self, index: u64) -> Result<(Option<String>, Streaming<v1::AuditRecord>)> {
-        let request = v1::ListAuditRequest { tenant: String::new(), after_index: index };
-        self.call_leader("read the audit log", request, async |mut client, request| {
-            let response = client.list_audit(request).await?;
-            let cell = response.metadata().get(CELL_METADATA).and_then(|cell| cell.to_str().ok()).map(str::to_owned);
-            Ok(response.map(|records| (cell, records)))
+    pub fn audit_with_cell(&self, index: u64) -> BoxFuture<'_, Result<(Option<String>, Streaming<v1::AuditRecord>)>> {
+        Box::pin(async move {
+            let request = v1::ListAuditRequest { tenant: String::new(), after_index: index };
+            self.call_leader("read the audit log", request, async |mut client, request| {
+                let response = client.list_audit(request).await?;
+                let cell =
+                    response.metadata().get(CELL_METADATA).and_then(|cell| cell.to_str().ok()).map(str::to_owned);
+                Ok(response.map(|records| (cell, records)))
+            })
+            .await
         })
-        .await
     }
 
     /// Returns a watch on the tenant's current hunts.
@@ -334,11 +385,12 @@ impl Cluster {
         &self,
         operation: &str,
         request: Request,
-        call: impl Fn(ScanClient<Channel>, Request) -> Fut,
+        call: impl Fn(ScanClient<Channel>, Request) -> Fut + Sync,
     ) -> Result<Reply>
     where
-        Request: Clone,
-        Fut: Future<Output = Result<Response<Reply>, Status>>,
+        Request: Clone + Sync,
+        Reply: Send + 'static,
+        Fut: Future<Output = Result<Response<Reply>, Status>> + Send,
     {
         self.call_leader_with_timeout(self.dialer.timeout(REQUEST_TIMEOUT), operation, request, call).await
     }
@@ -348,11 +400,12 @@ impl Cluster {
         time_limit: Duration,
         operation: &str,
         request: Request,
-        call: impl Fn(ScanClient<Channel>, Request) -> Fut,
+        call: impl Fn(ScanClient<Channel>, Request) -> Fut + Sync,
     ) -> Result<Reply>
     where
-        Request: Clone,
-        Fut: Future<Output = Result<Response<Reply>, Status>>,
+        Request: Clone + Sync,
+        Reply: Send + 'static,
+        Fut: Future<Output = Result<Response<Reply>, Status>> + Send,
     {
         let response = self.call(time_limit, |channel| {
             let client = ScanClient::new(channel)

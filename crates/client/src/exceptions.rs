@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use corpus::Manifest;
+use futures::future::BoxFuture;
 use protocol::{ConvertError, v1};
 use store::Store;
 use tonic::Streaming;
@@ -55,20 +56,22 @@ enum Source {
 impl<'a> Exceptions<'a> {
     /// Starts reading exceptions from the leader. An empty ruleset or corpus name in `request` matches all rulesets or
     /// corpora.
-    pub async fn read(cluster: &'a Cluster, request: v1::ReadExceptionsRequest) -> Result<Self> {
-        let source = match cluster.read_exceptions(request.clone()).await {
-            Ok(mut segments) => {
-                let first = segments.message().await.map_err(Error::interrupted)?;
-                let first = first.ok_or(Error::Interrupted { source: None })?;
-                Source::Leader { segments, gaps_withheld: first.gaps_withheld }
-            }
-            Err(error) if error.kind() == ErrorKind::Unsupported => Source::OlderLeader {
-                segments: cluster.exceptions(request.ruleset, request.corpus).await?,
-                store: None,
-            },
-            Err(error) => return Err(error),
-        };
-        Ok(Self { cluster, source })
+    pub fn read(cluster: &'a Cluster, request: v1::ReadExceptionsRequest) -> BoxFuture<'a, Result<Self>> {
+        Box::pin(async move {
+            let source = match cluster.read_exceptions(request.clone()).await {
+                Ok(mut segments) => {
+                    let first = segments.message().await.map_err(Error::interrupted)?;
+                    let first = first.ok_or(Error::Interrupted { source: None })?;
+                    Source::Leader { segments, gaps_withheld: first.gaps_withheld }
+                }
+                Err(error) if error.kind() == ErrorKind::Unsupported => Source::OlderLeader {
+                    segments: cluster.exceptions(request.ruleset, request.corpus).await?,
+                    store: None,
+                },
+                Err(error) => return Err(error),
+            };
+            Ok(Self { cluster, source })
+        })
     }
 
     /// Returns the reason why the responses omit the names of failed rules, or `None` if the names are included.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use protocol::{
     ConvertError, MAX_MESSAGE_BYTES,
     client::Error as CallError,
@@ -17,40 +18,53 @@ const READ_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl Cluster {
     /// Returns the requested hashes, archive members and byte ranges of a stored file.
-    pub async fn inspect_file(
+    pub fn inspect_file(
         &self,
         file: v1::StoredFile,
         inspection: v1::Inspection,
-    ) -> Result<v1::InspectFileResponse> {
-        let tenant = self.tenant().to_string();
-        let request = v1::InspectFileRequest { tenant, file: Some(file), inspection: Some(inspection) };
-        let response = self.call(READ_TIMEOUT, |channel| {
-            let mut client = FilesClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
-            let request = request.clone();
-            async move { client.inspect(request).await }
-        });
-        Ok(response.await.map_err(failure("read the file"))?.into_inner())
+    ) -> BoxFuture<'_, Result<v1::InspectFileResponse>> {
+        Box::pin(async move {
+            let tenant = self.tenant().to_string();
+            let request = v1::InspectFileRequest { tenant, file: Some(file), inspection: Some(inspection) };
+            let response = self.call(READ_TIMEOUT, |channel| {
+                let mut client = FilesClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
+                let request = request.clone();
+                async move { client.inspect(request).await }
+            });
+            Ok(response.await.map_err(failure("read the file"))?.into_inner())
+        })
     }
 
     /// Returns the size of the content with the hash `sha256`, and up to `length` of its bytes from `offset`. The
     /// content is `file` or one of its members. `length` is at most [`protocol::files::MAX_READ_BYTES`].
-    pub async fn read_bytes(
+    pub fn read_bytes(
         &self,
         file: v1::StoredFile,
         sha256: Digest,
         offset: u64,
         length: u32,
-    ) -> Result<(u64, Vec<u8>)> {
-        let range = v1::ContentRange { member_sha256: member_sha256(&file, sha256), offset, length, strings: false };
-        let response = Box::pin(self.read_content(file, range)).await?;
-        Ok((response.size, response.windows.concat()))
+    ) -> BoxFuture<'_, Result<(u64, Vec<u8>)>> {
+        Box::pin(async move {
+            let range =
+                v1::ContentRange { member_sha256: member_sha256(&file, sha256), offset, length, strings: false };
+            let response = self.read_content(file, range).await?;
+            Ok((response.size, response.windows.concat()))
+        })
     }
 
     /// Returns the page of strings that starts at `offset`. The content is selected as in [`Cluster::read_bytes`].
-    pub async fn read_strings(&self, file: v1::StoredFile, sha256: Digest, offset: u64) -> Result<FileStrings> {
-        let range = v1::ContentRange { member_sha256: member_sha256(&file, sha256), offset, length: 0, strings: true };
-        let response = Box::pin(self.read_content(file, range)).await?;
-        Ok(response.strings.ok_or_else(ConvertError::missing("strings"))?.into())
+    pub fn read_strings(
+        &self,
+        file: v1::StoredFile,
+        sha256: Digest,
+        offset: u64,
+    ) -> BoxFuture<'_, Result<FileStrings>> {
+        Box::pin(async move {
+            let range =
+                v1::ContentRange { member_sha256: member_sha256(&file, sha256), offset, length: 0, strings: true };
+            let response = self.read_content(file, range).await?;
+            Ok(response.strings.ok_or_else(ConvertError::missing("strings"))?.into())
+        })
     }
 
     async fn read_content(&self, file: v1::StoredFile, range: v1::ContentRange) -> Result<v1::InspectFileResponse> {
@@ -64,16 +78,18 @@ impl Cluster {
     }
 
     /// Starts to download a stored file. A worker is reserved until the download ends or is dropped.
-    pub async fn download_file(&self, file: v1::StoredFile) -> Result<Download> {
-        let request = v1::DownloadFileRequest { tenant: self.tenant().to_string(), file: Some(file) };
-        let response = self.call(READ_TIMEOUT, |channel| {
-            let request = request.clone();
-            async move { FilesClient::new(channel).download(request).await }
-        });
-        let mut chunks = response.await.map_err(failure("download the file"))?.into_inner();
-        let v1::FileChunk { size, data } =
-            next_message(&mut chunks).await?.ok_or(Error::Interrupted { source: None })?;
-        Ok(Download { size, received: data.len() as u64, first: Some(data), chunks })
+    pub fn download_file(&self, file: v1::StoredFile) -> BoxFuture<'_, Result<Download>> {
+        Box::pin(async move {
+            let request = v1::DownloadFileRequest { tenant: self.tenant().to_string(), file: Some(file) };
+            let response = self.call(READ_TIMEOUT, |channel| {
+                let request = request.clone();
+                async move { FilesClient::new(channel).download(request).await }
+            });
+            let mut chunks = response.await.map_err(failure("download the file"))?.into_inner();
+            let v1::FileChunk { size, data } =
+                next_message(&mut chunks).await?.ok_or(Error::Interrupted { source: None })?;
+            Ok(Download { size, received: data.len() as u64, first: Some(data), chunks })
+        })
     }
 }
 

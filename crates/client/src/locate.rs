@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use futures::future::BoxFuture;
 use protocol::v1;
 use types::{Digest, FileHash};
 
@@ -53,9 +54,11 @@ impl Located {
 impl Cluster {
     /// Finds the places of the content that has `hash`, with a bounded look-up. Fails with [`Error::NoSuchFile`] if it
     /// finds none.
-    pub async fn locate(&self, hash: FileHash) -> Result<Located> {
-        let options = LookUpOptions { max_places: MAX_PLACES, is_bounded: true, ..LookUpOptions::default() };
-        Located::new(hash, self.look_up_hashes(&[hash], &options).await?)
+    pub fn locate(&self, hash: FileHash) -> BoxFuture<'_, Result<Located>> {
+        Box::pin(async move {
+            let options = LookUpOptions { max_places: MAX_PLACES, is_bounded: true, ..LookUpOptions::default() };
+            Located::new(hash, self.look_up_hashes(&[hash], &options).await?)
+        })
     }
 }
 

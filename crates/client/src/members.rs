@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use protocol::{client::Error as CallError, v1};
 use tokio::time::{Instant, sleep};
 use tonic::Status;
@@ -32,48 +32,53 @@ pub struct Members {
 impl Members {
     /// Discovers the cluster's members. If there is no leader, gets the list from any member and reports
     /// [`Notice::StaleRead`].
-    pub async fn find(cluster: &Cluster) -> Result<Self> {
-        // Through a tunnel, query only the leader, because each member would need its own kubectl process.
-        if cluster.dialer().has_tunnel()
-            && let Ok(status) = cluster.find_leader(SEARCH_TIMEOUT).await
-        {
-            let leader = cluster.leader().known_leader().await;
-            if status.router {
-                return Ok(Self::routers(leader.into_iter().collect()));
-            }
-            return Ok(Self { leader, ..Self::from_status(cluster, &status) });
-        }
-        let started = Instant::now();
-        loop {
-            let mut responses =
-                join_all(cluster.addresses().iter().map(|address| brief_status(cluster.dialer(), address))).await;
-            let is_router = |response: &Result<v1::StatusResponse, _>| response.as_ref().is_ok_and(|it| it.router);
-            if responses.iter().any(is_router) {
-                let routers = cluster.addresses().iter().zip(&responses).filter(|(_, response)| is_router(response));
-                return Ok(Self::routers(routers.map(|(address, _)| address.clone()).collect()));
-            }
-            let with_leader = responses.iter().flatten().find(|status| !status.leader_address.is_empty());
-            if let Some(leader) = with_leader.map(|status| status.leader_address.clone())
-                && current_leader(responses.iter().flatten()).is_none()
+    pub fn find(cluster: &Cluster) -> BoxFuture<'_, Result<Self>> {
+        Box::pin(async move {
+            // Through a tunnel, query only the leader, because each member would need its own kubectl process.
+            if cluster.dialer().has_tunnel()
+                && let Ok(status) = cluster.find_leader(SEARCH_TIMEOUT).await
             {
-                responses.push(brief_status(cluster.dialer(), &leader).await);
+                let leader = cluster.leader().known_leader().await;
+                if status.router {
+                    return Ok(Self::routers(leader.into_iter().collect()));
+                }
+                return Ok(Self { leader, ..Self::from_status(cluster, &status) });
             }
-            if let Some(status) = current_leader(responses.iter().flatten()) {
-                return Ok(Self::from_status(cluster, status));
+            let started = Instant::now();
+            loop {
+                let mut responses =
+                    join_all(cluster.addresses().iter().map(|address| brief_status(cluster.dialer(), address))).await;
+                let is_router = |response: &Result<v1::StatusResponse, _>| response.as_ref().is_ok_and(|it| it.router);
+                if responses.iter().any(is_router) {
+                    let routers =
+                        cluster.addresses().iter().zip(&responses).filter(|(_, response)| is_router(response));
+                    return Ok(Self::routers(routers.map(|(address, _)| address.clone()).collect()));
+                }
+                let with_leader = responses.iter().flatten().find(|status| !status.leader_address.is_empty());
+                if let Some(leader) = with_leader.map(|status| status.leader_address.clone())
+                    && current_leader(responses.iter().flatten()).is_none()
+                {
+                    responses.push(brief_status(cluster.dialer(), &leader).await);
+                }
+                if let Some(status) = current_leader(responses.iter().flatten()) {
+                    return Ok(Self::from_status(cluster, status));
+                }
+                if let Some(status) = responses.iter().flatten().next() {
+                    cluster.notify(Notice::StaleRead);
+                    return Ok(Self::from_status(cluster, status));
+                }
+                if started.elapsed() + RETRY_INTERVAL >= SEARCH_TIMEOUT {
+                    let source = responses
+                        .into_iter()
+                        .find_map(Result::err)
+                        .unwrap_or_else(|| Status::unavailable("no response"));
+                    let (waited, addresses) = (started.elapsed(), cluster.addresses().join(", "));
+                    let error = CallError::NoLeader { waited, addresses, source: Box::new(source) };
+                    return Err(Error::request("find the cluster's members")(error));
+                }
+                sleep(RETRY_INTERVAL).await;
             }
-            if let Some(status) = responses.iter().flatten().next() {
-                cluster.notify(Notice::StaleRead);
-                return Ok(Self::from_status(cluster, status));
-            }
-            if started.elapsed() + RETRY_INTERVAL >= SEARCH_TIMEOUT {
-                let source =
-                    responses.into_iter().find_map(Result::err).unwrap_or_else(|| Status::unavailable("no response"));
-                let (waited, addresses) = (started.elapsed(), cluster.addresses().join(", "));
-                let error = CallError::NoLeader { waited, addresses, source: Box::new(source) };
-                return Err(Error::request("find the cluster's members")(error));
-            }
-            sleep(RETRY_INTERVAL).await;
-        }
+        })
     }
 
     fn from_status(cluster: &Cluster, status: &v1::StatusResponse) -> Self {

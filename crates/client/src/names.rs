@@ -1,23 +1,30 @@
 //! Checks that named rulesets and corpora exist, so that a typo does not look like an empty result.
 
+use futures::future::BoxFuture;
 use protocol::v1;
 use types::Name;
 
 use crate::{Cluster, Error, Result};
 
 /// Fails if the given ruleset or corpus does not exist. Makes no request for an argument that is `None`.
-pub async fn ensure_exists(cluster: &Cluster, ruleset: Option<&Name>, corpus: Option<&Name>) -> Result<()> {
-    if let Some(name) = ruleset
-        && !cluster.rulesets().await?.iter().any(|ruleset| has_name(ruleset.key.as_ref(), name.as_str()))
-    {
-        return Err(Error::NoSuchRuleset(name.clone()));
-    }
-    if let Some(name) = corpus
-        && !cluster.corpora().await?.iter().any(|corpus| has_name(corpus.key.as_ref(), name.as_str()))
-    {
-        return Err(Error::NoSuchCorpus(name.clone()));
-    }
-    Ok(())
+pub fn ensure_exists<'a>(
+    cluster: &'a Cluster,
+    ruleset: Option<&'a Name>,
+    corpus: Option<&'a Name>,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        if let Some(name) = ruleset
+            && !cluster.rulesets().await?.iter().any(|ruleset| has_name(ruleset.key.as_ref(), name.as_str()))
+        {
+            return Err(Error::NoSuchRuleset(name.clone()));
+        }
+        if let Some(name) = corpus
+            && !cluster.corpora().await?.iter().any(|corpus| has_name(corpus.key.as_ref(), name.as_str()))
+        {
+            return Err(Error::NoSuchCorpus(name.clone()));
+        }
+        Ok(())
+    })
 }
 
 /// Returns whether a key has the given name.

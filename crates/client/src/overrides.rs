@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures::future::BoxFuture;
 use protocol::{
     Channel, OverrideChanges,
     v1::{self, policy_client::PolicyClient},
@@ -40,28 +41,37 @@ impl RuleChange<'_> {
 
 impl Cluster {
     /// Atomically replaces or removes whole overrides of a ruleset. Returns whether anything changed.
-    pub async fn set_overrides(&self, ruleset: &Name, overrides: NewOverrides) -> Result<bool> {
-        let key = RulesetKey { tenant: self.tenant().clone(), name: ruleset.clone() };
-        let mut changes = OverrideChanges { key, set: Vec::new(), clear: Vec::new(), managed: false };
-        for (rule, spec) in overrides {
-            match spec {
-                Some(spec) => changes.set.push((rule, spec)),
-                None => changes.clear.push(rule),
+    pub fn set_overrides<'a>(&'a self, ruleset: &'a Name, overrides: NewOverrides) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move {
+            let key = RulesetKey { tenant: self.tenant().clone(), name: ruleset.clone() };
+            let mut changes = OverrideChanges { key, set: Vec::new(), clear: Vec::new(), managed: false };
+            for (rule, spec) in overrides {
+                match spec {
+                    Some(spec) => changes.set.push((rule, spec)),
+                    None => changes.clear.push(rule),
+                }
             }
-        }
-        let request = v1::SetOverridesRequest::from(&changes);
-        let call = async |channel: Channel, request| PolicyClient::new(channel).set_overrides(request).await;
-        Ok(self.call_new_service(&format!("override rules of {ruleset}"), request, call).await?.changed)
+            let request = v1::SetOverridesRequest::from(&changes);
+            let call = async |channel: Channel, request| PolicyClient::new(channel).set_overrides(request).await;
+            Ok(self.call_new_service(&format!("override rules of {ruleset}"), request, call).await?.changed)
+        })
     }
 
     /// Applies a change to rules of a ruleset. Returns whether anything changed. Neither the ruleset nor the rules need
     /// exist; [`RuleCatalog::contains`](crate::findings::RuleCatalog::contains) detects a mistyped name.
     ///
     /// A rule without a namespace changes in every file, also where it has an override of its own.
-    pub async fn change_rules(&self, ruleset: &Name, rules: &[RuleRef], change: RuleChange<'_>) -> Result<bool> {
-        let (policy, none) = (self.policy().await?, BTreeMap::new());
-        let overrides = plan(policy.overrides().get(ruleset).unwrap_or(&none), rules, change)?;
-        Ok(!overrides.is_empty() && Box::pin(self.set_overrides(ruleset, overrides)).await?)
+    pub fn change_rules<'a>(
+        &'a self,
+        ruleset: &'a Name,
+        rules: &'a [RuleRef],
+        change: RuleChange<'a>,
+    ) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move {
+            let (policy, none) = (self.policy().await?, BTreeMap::new());
+            let overrides = plan(policy.overrides().get(ruleset).unwrap_or(&none), rules, change)?;
+            Ok(!overrides.is_empty() && self.set_overrides(ruleset, overrides).await?)
+        })
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use findings::Matcher;
+use futures::future::BoxFuture;
 use protocol::{
     Channel, MAX_MESSAGE_BYTES,
     v1::{self, policy_client::PolicyClient},
@@ -52,19 +53,19 @@ impl Policy {
 
 impl Cluster {
     /// Returns the tenant's policy. It is empty if the cluster's release predates policies.
-    pub async fn policy(&self) -> Result<Policy> {
-        self.policy_of(self.tenant().0.as_str()).await
+    pub fn policy(&self) -> BoxFuture<'_, Result<Policy>> {
+        Box::pin(async move { self.policy_of(self.tenant().0.as_str()).await })
     }
 
     /// Like [`Cluster::policy`], for any tenant that the caller may access.
-    pub async fn policy_of(&self, tenant: &str) -> Result<Policy> {
-        Box::pin(self.read_policy(tenant, &Policy::default())).await
+    pub fn policy_of<'a>(&'a self, tenant: &'a str) -> BoxFuture<'a, Result<Policy>> {
+        Box::pin(async move { self.read_policy(tenant, &Policy::default()).await })
     }
 
     /// Like [`Cluster::policy`], but transfers the policy only if it differs from `known`. The result shares the
     /// matcher of `known` unless the policy has changed or a suppression has expired.
-    pub async fn refresh_policy(&self, known: &Policy) -> Result<Policy> {
-        Box::pin(self.read_policy(self.tenant().0.as_str(), known)).await
+    pub fn refresh_policy<'a>(&'a self, known: &'a Policy) -> BoxFuture<'a, Result<Policy>> {
+        Box::pin(async move { self.read_policy(self.tenant().0.as_str(), known).await })
     }
 
     async fn read_policy(&self, tenant: &str, known: &Policy) -> Result<Policy> {
@@ -80,30 +81,34 @@ impl Cluster {
     }
 
     /// Suppresses the findings of a target. If it is suppressed already, replaces the reason and the expiry.
-    pub async fn put_suppression(
-        &self,
-        target: &SuppressionTarget,
-        reason: &str,
+    pub fn put_suppression<'a>(
+        &'a self,
+        target: &'a SuppressionTarget,
+        reason: &'a str,
         expires_at: Option<Timestamp>,
-    ) -> Result<Suppression> {
-        let reason = reason.trim();
-        target.validate().and_then(|()| check_reason(reason)).map_err(Error::InvalidInput)?;
-        let request = v1::PutSuppressionRequest {
-            tenant: self.tenant().to_string(),
-            target: Some(target.into()),
-            reason: reason.to_owned(),
-            expires_at_ms: expires_at.map(|time| time.0),
-        };
-        let call = async |channel: Channel, request| PolicyClient::new(channel).put_suppression(request).await;
-        Ok(Suppression::try_from(self.call_new_service("add the suppression", request, call).await?)?)
+    ) -> BoxFuture<'a, Result<Suppression>> {
+        Box::pin(async move {
+            let reason = reason.trim();
+            target.validate().and_then(|()| check_reason(reason)).map_err(Error::InvalidInput)?;
+            let request = v1::PutSuppressionRequest {
+                tenant: self.tenant().to_string(),
+                target: Some(target.into()),
+                reason: reason.to_owned(),
+                expires_at_ms: expires_at.map(|time| time.0),
+            };
+            let call = async |channel: Channel, request| PolicyClient::new(channel).put_suppression(request).await;
+            Ok(Suppression::try_from(self.call_new_service("add the suppression", request, call).await?)?)
+        })
     }
 
     /// Removes a suppression. Fails with [`ErrorKind::NotFound`] if there is none with this ID.
-    pub async fn delete_suppression(&self, id: SuppressionId) -> Result<()> {
-        let request = v1::DeleteSuppressionRequest { tenant: self.tenant().to_string(), id: id.to_string() };
-        let call = async |channel: Channel, request| PolicyClient::new(channel).delete_suppression(request).await;
-        self.call_new_service(&format!("remove suppression {id}"), request, call).await?;
-        Ok(())
+    pub fn delete_suppression(&self, id: SuppressionId) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let request = v1::DeleteSuppressionRequest { tenant: self.tenant().to_string(), id: id.to_string() };
+            let call = async |channel: Channel, request| PolicyClient::new(channel).delete_suppression(request).await;
+            self.call_new_service(&format!("remove suppression {id}"), request, call).await?;
+            Ok(())
+        })
     }
 }
 

@@ -16,10 +16,12 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// Returns whether a worker can serve the tenant's on-demand requests. With `wake`, also asks for a worker.
-    pub async fn pool(&self, wake: bool) -> Result<v1::GetPoolResponse> {
-        let request = v1::GetPoolRequest { tenant: self.tenant().to_string(), wake };
-        let call = async |channel: Channel, request| OnDemandClient::new(channel).get_pool(request).await;
-        self.call_new_service("check the worker pool", request, call).await
+    pub fn pool(&self, wake: bool) -> BoxFuture<'_, Result<v1::GetPoolResponse>> {
+        Box::pin(async move {
+            let request = v1::GetPoolRequest { tenant: self.tenant().to_string(), wake };
+            let call = async |channel: Channel, request| OnDemandClient::new(channel).get_pool(request).await;
+            self.call_new_service("check the worker pool", request, call).await
+        })
     }
 
     /// Waits until a call that found a worker starting is worth repeating. Returns `false` if `limit` passes first.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use protocol::{
     MAX_MESSAGE_BYTES,
     client::Error as CallError,
@@ -28,18 +29,24 @@ impl Cluster {
     /// encoded ruleset artifact.
     ///
     /// The header identifies the version. For the current version, it also has the measured cost of each unit.
-    pub async fn read_ruleset(&self, name: &Name, version: Option<u32>) -> Result<(v1::ReadRulesetResponse, Vec<u8>)> {
-        self.read_encoded(name, version, false).await
+    pub fn read_ruleset<'a>(
+        &'a self,
+        name: &'a Name,
+        version: Option<u32>,
+    ) -> BoxFuture<'a, Result<(v1::ReadRulesetResponse, Vec<u8>)>> {
+        Box::pin(async move { self.read_encoded(name, version, false).await })
     }
 
     /// Like [`Cluster::read_ruleset`], but decodes the artifact. It does not validate it.
-    pub async fn read_artifact(
-        &self,
-        name: &Name,
+    pub fn read_artifact<'a>(
+        &'a self,
+        name: &'a Name,
         version: Option<u32>,
-    ) -> Result<(v1::ReadRulesetResponse, RulesetArtifact)> {
-        let (header, bytes) = Box::pin(self.read_encoded(name, version, false)).await?;
-        Ok((header, decode_artifact(name, bytes).await?))
+    ) -> BoxFuture<'a, Result<(v1::ReadRulesetResponse, RulesetArtifact)>> {
+        Box::pin(async move {
+            let (header, bytes) = self.read_encoded(name, version, false).await?;
+            Ok((header, decode_artifact(name, bytes).await?))
+        })
     }
 
     /// Reads a version of a ruleset or, with `held`, the update that its feed holds.
@@ -69,25 +76,29 @@ impl Cluster {
     }
 
     /// Runs draft rules on a sample of the tenant's corpora.
-    pub async fn test_rules(&self, request: v1::TestRulesRequest) -> Result<v1::TestRulesResponse> {
-        let time_limit = Duration::from_secs(request.time_limit_seconds.into()) + TEST_SETUP_TIMEOUT;
-        // The rules go to the leader, and from there to a worker.
-        let time_limit = time_limit + 2 * protocol::ruleset_allowance(request.artifact.len());
-        let response = self.call(time_limit, |channel| {
-            let mut client = RulesClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
-            let request = request.clone();
-            async move { client.test(request).await }
-        });
-        message("test the rules", response.await)
+    pub fn test_rules(&self, request: v1::TestRulesRequest) -> BoxFuture<'_, Result<v1::TestRulesResponse>> {
+        Box::pin(async move {
+            let time_limit = Duration::from_secs(request.time_limit_seconds.into()) + TEST_SETUP_TIMEOUT;
+            // The rules go to the leader, and from there to a worker.
+            let time_limit = time_limit + 2 * protocol::ruleset_allowance(request.artifact.len());
+            let response = self.call(time_limit, |channel| {
+                let mut client = RulesClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
+                let request = request.clone();
+                async move { client.test(request).await }
+            });
+            message("test the rules", response.await)
+        })
     }
 
     /// Pushes an edited ruleset. Fails if the ruleset has changed since `request.base_version`.
-    pub async fn save_ruleset(&self, request: v1::SaveRulesetRequest) -> Result<v1::PutRulesetResponse> {
-        let response = self.call(PUSH_TIMEOUT + protocol::ruleset_allowance(request.artifact.len()), |channel| {
-            let (mut client, request) = (RulesClient::new(channel), request.clone());
-            async move { client.save(request).await }
-        });
-        message("save the ruleset", response.await)
+    pub fn save_ruleset(&self, request: v1::SaveRulesetRequest) -> BoxFuture<'_, Result<v1::PutRulesetResponse>> {
+        Box::pin(async move {
+            let response = self.call(PUSH_TIMEOUT + protocol::ruleset_allowance(request.artifact.len()), |channel| {
+                let (mut client, request) = (RulesClient::new(channel), request.clone());
+                async move { client.save(request).await }
+            });
+            message("save the ruleset", response.await)
+        })
     }
 }
 

@@ -3,7 +3,7 @@
 use std::{fs::File, io, os::unix::fs::FileExt as _, sync::Arc, time::Duration};
 
 use findings::{Enrichment, Finding, LookupResult, Match};
-use futures::{Stream, stream};
+use futures::{Stream, future::BoxFuture, stream};
 use protocol::{
     MAX_MESSAGE_BYTES,
     client::Error as CallError,
@@ -26,22 +26,25 @@ pub type Content = Option<(Arc<File>, u64)>;
 
 impl Cluster {
     /// Scans one file on a worker. Fails if the file needs the given passwords and an older release has ignored them.
-    pub async fn scan_file(
+    pub fn scan_file(
         &self,
         parameters: v1::ScanFileWish,
         content: Content,
-    ) -> Result<v1::ScanFileResponse, CallError> {
-        let response = self.call(SCAN_TIMEOUT, |channel| {
-            let mut client = OnDemandClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
-            let request = request(parameters.clone(), content.clone());
-            async move { client.scan_file(request).await }
-        });
-        let response = response.await?.into_inner();
-        if !parameters.passwords.is_empty() && lacked_passwords(&response) {
-            let status = Status::unimplemented("the leader or the worker runs an older release that ignores passwords");
-            return Err(CallError::Rejected(Box::new(status)));
-        }
-        Ok(response)
+    ) -> BoxFuture<'_, Result<v1::ScanFileResponse, CallError>> {
+        Box::pin(async move {
+            let response = self.call(SCAN_TIMEOUT, |channel| {
+                let mut client = OnDemandClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
+                let request = request(parameters.clone(), content.clone());
+                async move { client.scan_file(request).await }
+            });
+            let response = response.await?.into_inner();
+            if !parameters.passwords.is_empty() && lacked_passwords(&response) {
+                let status =
+                    Status::unimplemented("the leader or the worker runs an older release that ignores passwords");
+                return Err(CallError::Rejected(Box::new(status)));
+            }
+            Ok(response)
+        })
     }
 }
 

@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use protocol::{
-    Channel,
+    AnyReply, Channel, ErasedCall,
     client::{Error as CallError, Moved, missing_cells, moved_hint},
 };
 use tokio::time::{Instant, sleep};
@@ -20,34 +21,45 @@ const MOVE_BACKOFF: Duration = Duration::from_millis(100);
 impl Cluster {
     /// Runs an idempotent, tenant-level `call` against the leader. Retries the call while the tenant is being cut over
     /// to another cell, and waits for a worker that is starting. `time_limit` applies to each attempt.
-    pub async fn call<T, Fut>(&self, time_limit: Duration, call: impl Fn(Channel) -> Fut) -> Result<T, CallError>
+    pub async fn call<T, Fut>(&self, time_limit: Duration, call: impl Fn(Channel) -> Fut + Sync) -> Result<T, CallError>
     where
-        Fut: Future<Output = Result<T, Status>>,
+        T: Send + 'static,
+        Fut: Future<Output = Result<T, Status>> + Send,
     {
-        let started = Instant::now();
-        // The end of the latest wait for a worker.
-        let mut resumed: Option<Instant> = None;
-        loop {
-            let error = match self.leader().call(time_limit, &call).await {
-                Ok(value) => return Ok(value),
-                Err(error) => error,
-            };
-            if is_worker_starting(&error) {
-                if resumed.is_none() {
-                    self.notify(Notice::WaitingForWorker);
-                }
-                if !self.wait_for_worker(self.worker_wait.saturating_sub(started.elapsed())).await {
+        Ok(self.call_erased(time_limit, &|channel| AnyReply::erase(call(channel))).await?.downcast())
+    }
+
+    fn call_erased<'a>(
+        &'a self,
+        time_limit: Duration,
+        call: ErasedCall<'a>,
+    ) -> BoxFuture<'a, Result<AnyReply, CallError>> {
+        Box::pin(async move {
+            let started = Instant::now();
+            // The end of the latest wait for a worker.
+            let mut resumed: Option<Instant> = None;
+            loop {
+                let error = match self.leader().call_erased(time_limit, call).await {
+                    Ok(value) => return Ok(value),
+                    Err(error) => error,
+                };
+                if is_worker_starting(&error) {
+                    if resumed.is_none() {
+                        self.notify(Notice::WaitingForWorker);
+                    }
+                    if !self.wait_for_worker(self.worker_wait.saturating_sub(started.elapsed())).await {
+                        return Err(error);
+                    }
+                    resumed = Some(Instant::now());
+                } else if moved_hint_of(&error) == Some(Moved::Pending)
+                    && resumed.unwrap_or(started).elapsed() < MOVE_TIMEOUT
+                {
+                    sleep(MOVE_BACKOFF).await;
+                } else {
                     return Err(error);
                 }
-                resumed = Some(Instant::now());
-            } else if moved_hint_of(&error) == Some(Moved::Pending)
-                && resumed.unwrap_or(started).elapsed() < MOVE_TIMEOUT
-            {
-                sleep(MOVE_BACKOFF).await;
-            } else {
-                return Err(error);
             }
-        }
+        })
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures::future::select_ok;
+use futures::future::{BoxFuture, select_ok};
 use protocol::{
     DOMAIN_METADATA,
     client::{is_retryable, missing_cells},
@@ -26,24 +26,27 @@ pub struct StatusReport {
 }
 
 /// Returns the status of one member, which need not be the leader.
-pub async fn member_status(dialer: &Dialer, address: &str) -> Result<v1::StatusResponse> {
-    Ok(status_report(dialer, address).await?.status)
+pub fn member_status<'a>(dialer: &'a Dialer, address: &'a str) -> BoxFuture<'a, Result<v1::StatusResponse>> {
+    Box::pin(async move { Ok(status_report(dialer, address).await?.status) })
 }
 
 /// Like [`member_status`], for an address that may be a router's.
-pub async fn status_report(dialer: &Dialer, address: &str) -> Result<StatusReport> {
-    let mut client = ClusterClient::new(dialer.channel(address).map_err(Error::request("connect"))?);
-    let time_limit = dialer.timeout(STATUS_TIMEOUT);
-    let response = timeout(time_limit, client.status(v1::StatusRequest { brief: false, tenant: String::new() })).await;
-    match response.map_err(|_| Error::Timeout(time_limit))? {
-        Ok(response) => {
-            Ok(StatusReport { missing_cells: missing_cells(response.metadata()), status: response.into_inner() })
+pub fn status_report<'a>(dialer: &'a Dialer, address: &'a str) -> BoxFuture<'a, Result<StatusReport>> {
+    Box::pin(async move {
+        let mut client = ClusterClient::new(dialer.channel(address).map_err(Error::request("connect"))?);
+        let time_limit = dialer.timeout(STATUS_TIMEOUT);
+        let response =
+            timeout(time_limit, client.status(v1::StatusRequest { brief: false, tenant: String::new() })).await;
+        match response.map_err(|_| Error::Timeout(time_limit))? {
+            Ok(response) => {
+                Ok(StatusReport { missing_cells: missing_cells(response.metadata()), status: response.into_inner() })
+            }
+            Err(status) if matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated) => {
+                Err(Error::AccessDenied(Box::new(status)))
+            }
+            Err(status) => Err(Error::Member { address: address.to_owned(), source: Box::new(status) }),
         }
-        Err(status) if matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated) => {
-            Err(Error::AccessDenied(Box::new(status)))
-        }
-        Err(status) => Err(Error::Member { address: address.to_owned(), source: Box::new(status) }),
-    }
+    })
 }
 
 /// Returns a member's status without its sessions and backlog.
@@ -60,9 +63,12 @@ pub(crate) async fn brief_status(dialer: &Dialer, address: &str) -> Result<v1::S
 
 /// Returns the cluster's trust domain if the cluster requires a client certificate. Returns `None` if no certificate is
 /// required, or if no member responds.
-pub async fn required_trust_domain(addresses: &[String]) -> Option<String> {
-    let (domain, _) = select_ok(addresses.iter().map(|address| Box::pin(probe_trust_domain(address)))).await.ok()?;
-    domain
+pub fn required_trust_domain(addresses: &[String]) -> BoxFuture<'_, Option<String>> {
+    Box::pin(async move {
+        let (domain, _) =
+            select_ok(addresses.iter().map(|address| Box::pin(probe_trust_domain(address)))).await.ok()?;
+        domain
+    })
 }
 
 /// Returns one member's trust domain if that member requires a client certificate. Fails if the member is unreachable.

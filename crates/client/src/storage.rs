@@ -3,6 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use corpus::Manifest;
+use futures::future::BoxFuture;
 use store::Store;
 use tokio::time::timeout;
 use types::Digest;
@@ -32,8 +33,10 @@ pub enum OpenError {
 
 /// Opens the object storage at `url`. Fails if the client may not read the storage directly, or if the object `key`
 /// does not exist there.
-pub async fn open(cluster: &Cluster, url: &str, key: &str) -> Result<Store> {
-    probe(cluster, url, key).await.map_err(|source| Error::OpenStorage { url: url.to_owned(), source })
+pub fn open<'a>(cluster: &'a Cluster, url: &'a str, key: &'a str) -> BoxFuture<'a, Result<Store>> {
+    Box::pin(async move {
+        probe(cluster, url, key).await.map_err(|source| Error::OpenStorage { url: url.to_owned(), source })
+    })
 }
 
 async fn probe(cluster: &Cluster, url: &str, key: &str) -> Result<Store, OpenError> {
@@ -52,10 +55,12 @@ async fn probe(cluster: &Cluster, url: &str, key: &str) -> Result<Store, OpenErr
 }
 
 /// Reads a segment's manifest and verifies its digest.
-pub async fn read_manifest(store: &Store, digest: &Digest) -> Result<Manifest> {
-    let key = store::keys::manifest(digest);
-    let bytes = store.get(&key).await.map_err(|source| Error::ReadObject { object: "a manifest", source })?;
-    Manifest::decode(digest, &bytes).map_err(|source| Error::DecodeManifest { key, source })
+pub fn read_manifest<'a>(store: &'a Store, digest: &'a Digest) -> BoxFuture<'a, Result<Manifest>> {
+    Box::pin(async move {
+        let key = store::keys::manifest(digest);
+        let bytes = store.get(&key).await.map_err(|source| Error::ReadObject { object: "a manifest", source })?;
+        Manifest::decode(digest, &bytes).map_err(|source| Error::DecodeManifest { key, source })
+    })
 }
 
 /// Returns the directory of a `file://` URL if that directory does not exist. Call this before opening a store, because

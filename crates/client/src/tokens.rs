@@ -5,6 +5,7 @@
 use std::{fmt, str::FromStr, time::Duration};
 
 use auth::identity::Role;
+use futures::future::BoxFuture;
 use protocol::{
     Channel, ConvertError, INGEST_ROLE,
     client::Error as CallError,
@@ -64,18 +65,22 @@ pub enum TokenStatus {
 impl Cluster {
     /// Creates a token that belongs to the caller. The token's role defaults to the caller's role, and cannot be
     /// higher.
-    pub async fn create_token(
-        &self,
-        name: &str,
+    pub fn create_token<'a>(
+        &'a self,
+        name: &'a str,
         role: Option<Role>,
         lifetime: Duration,
-    ) -> Result<(TokenSecret, Token)> {
-        self.register_token(name, role.map_or("", Role::as_str), lifetime).await
+    ) -> BoxFuture<'a, Result<(TokenSecret, Token)>> {
+        Box::pin(async move { self.register_token(name, role.map_or("", Role::as_str), lifetime).await })
     }
 
     /// Creates a token that can only send events and upload files. The caller must be at least an analyst.
-    pub async fn create_ingest_token(&self, name: &str, lifetime: Duration) -> Result<(TokenSecret, Token)> {
-        self.register_token(name, INGEST_ROLE, lifetime).await.map_err(explain_unknown_role)
+    pub fn create_ingest_token<'a>(
+        &'a self,
+        name: &'a str,
+        lifetime: Duration,
+    ) -> BoxFuture<'a, Result<(TokenSecret, Token)>> {
+        Box::pin(async move { self.register_token(name, INGEST_ROLE, lifetime).await.map_err(explain_unknown_role) })
     }
 
     async fn register_token(&self, name: &str, role: &str, lifetime: Duration) -> Result<(TokenSecret, Token)> {
@@ -93,47 +98,62 @@ impl Cluster {
     }
 
     /// Lists the caller's valid tokens, newest first. For an admin, lists the valid tokens of the whole tenant.
-    pub async fn tokens(&self) -> Result<Vec<Token>> {
-        let request = v1::ListTokensRequest { tenant: self.tenant().to_string() };
-        let call = async |channel: Channel, request| TokensClient::new(channel).list_tokens(request).await;
-        self.call_new_service("list tokens", request, call).await?.tokens.into_iter().map(parse_token).collect()
+    pub fn tokens(&self) -> BoxFuture<'_, Result<Vec<Token>>> {
+        Box::pin(async move {
+            let request = v1::ListTokensRequest { tenant: self.tenant().to_string() };
+            let call = async |channel: Channel, request| TokensClient::new(channel).list_tokens(request).await;
+            self.call_new_service("list tokens", request, call).await?.tokens.into_iter().map(parse_token).collect()
+        })
     }
 
     /// Revokes a token that [`Cluster::tokens`] lists.
-    pub async fn revoke_token(&self, id: &str) -> Result<()> {
-        let request = v1::RevokeTokenRequest { tenant: self.tenant().to_string(), id: id.to_owned() };
-        let call = async |channel: Channel, request| TokensClient::new(channel).revoke_token(request).await;
-        self.call_new_service("revoke the token", request, call).await.map(drop)
+    pub fn revoke_token<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let request = v1::RevokeTokenRequest { tenant: self.tenant().to_string(), id: id.to_owned() };
+            let call = async |channel: Channel, request| TokensClient::new(channel).revoke_token(request).await;
+            self.call_new_service("revoke the token", request, call).await.map(drop)
+        })
     }
 
     /// Looks up a token in the tenant that `secret` names. The caller must enforce [`Token::ingest_only`].
     ///
     /// The client must have the role `router`, and must not be calling on behalf of a user.
-    pub async fn token_status(&self, secret: &TokenSecret) -> Result<TokenStatus> {
-        let sha256 = secret.digest().as_bytes().to_vec();
-        let request = v1::LookUpTokenRequest { tenant: secret.tenant.to_string(), sha256, enforces_ingest_only: true };
-        let call = async |channel: Channel, request| TokensClient::new(channel).look_up_token(request).await;
-        match self.call_new_service("look up the token", request, call).await {
-            Err(error) if error.kind() == ErrorKind::Unsupported => Ok(TokenStatus::Unknown),
-            response => parse_status(response?),
-        }
+    pub fn token_status<'a>(&'a self, secret: &'a TokenSecret) -> BoxFuture<'a, Result<TokenStatus>> {
+        Box::pin(async move {
+            let sha256 = secret.digest().as_bytes().to_vec();
+            let request =
+                v1::LookUpTokenRequest { tenant: secret.tenant.to_string(), sha256, enforces_ingest_only: true };
+            let call = async |channel: Channel, request| TokensClient::new(channel).look_up_token(request).await;
+            match self.call_new_service("look up the token", request, call).await {
+                Err(error) if error.kind() == ErrorKind::Unsupported => Ok(TokenStatus::Unknown),
+                response => parse_status(response?),
+            }
+        })
     }
 
     /// Like [`Cluster::token_status`], but returns `None` for any token that is not valid.
-    pub async fn look_up_token(&self, secret: &TokenSecret) -> Result<Option<Token>> {
-        Ok(match self.token_status(secret).await? {
-            TokenStatus::Valid(token) => Some(token),
-            TokenStatus::Expired(_) | TokenStatus::Unknown => None,
+    pub fn look_up_token<'a>(&'a self, secret: &'a TokenSecret) -> BoxFuture<'a, Result<Option<Token>>> {
+        Box::pin(async move {
+            Ok(match self.token_status(secret).await? {
+                TokenStatus::Valid(token) => Some(token),
+                TokenStatus::Expired(_) | TokenStatus::Unknown => None,
+            })
         })
     }
 
     /// Adds the web server's refusals to the audit log of `tenant`, or to the cluster-wide records. Needs the same role
     /// as [`Cluster::token_status`]. The refusals may be counted twice if a connection breaks.
-    pub async fn record_refusals(&self, tenant: Option<&Tenant>, refusals: Vec<v1::WebRefusal>) -> Result<()> {
-        let tenant = tenant.map(ToString::to_string).unwrap_or_default();
-        let request = v1::RecordRefusalsRequest { tenant, refusals };
-        let call = async |channel: Channel, request| TokensClient::new(channel).record_refusals(request).await;
-        self.call_new_service("record the refused requests", request, call).await.map(drop)
+    pub fn record_refusals<'a>(
+        &'a self,
+        tenant: Option<&'a Tenant>,
+        refusals: Vec<v1::WebRefusal>,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let tenant = tenant.map(ToString::to_string).unwrap_or_default();
+            let request = v1::RecordRefusalsRequest { tenant, refusals };
+            let call = async |channel: Channel, request| TokensClient::new(channel).record_refusals(request).await;
+            self.call_new_service("record the refused requests", request, call).await.map(drop)
+        })
     }
 }
 

@@ -3,6 +3,7 @@
 use std::{fmt, str::FromStr};
 
 use findings::FindingId;
+use futures::future::BoxFuture;
 use protocol::{
     Channel, ConvertError, MAX_MESSAGE_BYTES,
     v1::{self, triage_client::TriageClient},
@@ -78,50 +79,65 @@ impl Cluster {
     /// Sets the state of findings. If `note` is `None`, their existing notes are kept.
     ///
     /// Makes one atomic call for every [`MAX_FINDINGS_PER_CALL`] findings. It is safe to repeat after a failure.
-    pub async fn set_triage(&self, findings: &[FindingId], state: TriageState, note: Option<&str>) -> Result<()> {
-        for batch in findings.chunks(MAX_FINDINGS_PER_CALL) {
-            let request = v1::SetTriageRequest {
-                tenant: self.tenant().to_string(),
-                findings: concat(batch),
-                state: state.to_wire().into(),
-                note: note.map(str::to_owned),
-            };
-            let call = async |channel: Channel, request| TriageClient::new(channel).set_triage(request).await;
-            self.call_new_service("triage the findings", request, call).await?;
-        }
-        Ok(())
+    pub fn set_triage<'a>(
+        &'a self,
+        findings: &'a [FindingId],
+        state: TriageState,
+        note: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            for batch in findings.chunks(MAX_FINDINGS_PER_CALL) {
+                let request = v1::SetTriageRequest {
+                    tenant: self.tenant().to_string(),
+                    findings: concat(batch),
+                    state: state.to_wire().into(),
+                    note: note.map(str::to_owned),
+                };
+                let call = async |channel: Channel, request| TriageClient::new(channel).set_triage(request).await;
+                self.call_new_service("triage the findings", request, call).await?;
+            }
+            Ok(())
+        })
     }
 
     /// Changes the state, the note or the assignee of findings, in batches like [`Cluster::set_triage`].
     ///
     /// An update that has a state and no assignee also works with older releases.
-    pub async fn update_triage(&self, findings: &[FindingId], update: TriageUpdate<'_>) -> Result<()> {
-        let TriageUpdate { state, note, assignee } = update;
-        match (state, note, assignee) {
-            (None, None, None) => Err(Error::InvalidInput("set a state, a note or an assignee".to_owned())),
-            (Some(state), note, None) => Box::pin(self.set_triage(findings, state, note)).await,
-            _ => {
-                let change = v1::UpdateTriageRequest {
-                    state: state.map(|state| state.to_wire().into()),
-                    note: note.map(str::to_owned),
-                    assignee: assignee.map(|name| name.trim().to_owned()),
-                    ..v1::UpdateTriageRequest::default()
-                };
-                Box::pin(self.send_update(findings, change)).await
+    pub fn update_triage<'a>(
+        &'a self,
+        findings: &'a [FindingId],
+        update: TriageUpdate<'a>,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let TriageUpdate { state, note, assignee } = update;
+            match (state, note, assignee) {
+                (None, None, None) => Err(Error::InvalidInput("set a state, a note or an assignee".to_owned())),
+                (Some(state), note, None) => self.set_triage(findings, state, note).await,
+                _ => {
+                    let change = v1::UpdateTriageRequest {
+                        state: state.map(|state| state.to_wire().into()),
+                        note: note.map(str::to_owned),
+                        assignee: assignee.map(|name| name.trim().to_owned()),
+                        ..v1::UpdateTriageRequest::default()
+                    };
+                    self.send_update(findings, change).await
+                }
             }
-        }
+        })
     }
 
     /// Removes the state, note, assignee and history of findings, in batches like [`Cluster::set_triage`].
-    pub async fn forget_triage(&self, findings: &[FindingId]) -> Result<()> {
-        let change = v1::UpdateTriageRequest { forget: true, ..v1::UpdateTriageRequest::default() };
-        match Box::pin(self.send_update(findings, change)).await {
-            // A cluster with a member of an older release has neither assignees nor a history.
-            Err(error) if matches!(error.kind(), ErrorKind::Unsupported | ErrorKind::Conflict) => {
-                Box::pin(self.set_triage(findings, TriageState::New, Some(""))).await
+    pub fn forget_triage<'a>(&'a self, findings: &'a [FindingId]) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let change = v1::UpdateTriageRequest { forget: true, ..v1::UpdateTriageRequest::default() };
+            match self.send_update(findings, change).await {
+                // A cluster with a member of an older release has neither assignees nor a history.
+                Err(error) if matches!(error.kind(), ErrorKind::Unsupported | ErrorKind::Conflict) => {
+                    self.set_triage(findings, TriageState::New, Some("")).await
+                }
+                result => result,
             }
-            result => result,
-        }
+        })
     }
 
     async fn send_update(&self, findings: &[FindingId], change: v1::UpdateTriageRequest) -> Result<()> {
@@ -135,37 +151,42 @@ impl Cluster {
     }
 
     /// Returns a finding's current decision and the earlier ones that had notes, newest first.
-    pub async fn triage_history(&self, finding: FindingId) -> Result<Vec<Decision>> {
-        let request = v1::GetTriageHistoryRequest { tenant: self.tenant().to_string(), finding: concat(&[finding]) };
-        let call = async |channel: Channel, request| TriageClient::new(channel).get_triage_history(request).await;
-        let response = self.call_new_service("read the history of the finding", request, call).await?;
-        response.decisions.into_iter().map(|wire| Ok(parse_decision(wire)?.0)).collect()
+    pub fn triage_history(&self, finding: FindingId) -> BoxFuture<'_, Result<Vec<Decision>>> {
+        Box::pin(async move {
+            let request =
+                v1::GetTriageHistoryRequest { tenant: self.tenant().to_string(), finding: concat(&[finding]) };
+            let call = async |channel: Channel, request| TriageClient::new(channel).get_triage_history(request).await;
+            let response = self.call_new_service("read the history of the finding", request, call).await?;
+            response.decisions.into_iter().map(|wire| Ok(parse_decision(wire)?.0)).collect()
+        })
     }
 
     /// Returns the triage decisions made since `cursor`, or all decisions if `cursor` is empty or no longer valid.
     ///
     /// A cursor may be stored for any length of time. If the cluster's release predates triage, the result is empty.
-    pub async fn triage_changes(&self, cursor: &str) -> Result<TriageChanges> {
-        let request = v1::ReadTriageRequest { tenant: self.tenant().to_string(), cursor: cursor.to_owned() };
-        let call = async |channel: Channel, request| {
-            TriageClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).read_triage(request).await
-        };
-        let mut messages = match self.call_new_service("read triage decisions", request, call).await {
-            Err(error) if error.kind() == ErrorKind::Unsupported => {
-                return Ok(TriageChanges { is_full: true, ..TriageChanges::default() });
+    pub fn triage_changes<'a>(&'a self, cursor: &'a str) -> BoxFuture<'a, Result<TriageChanges>> {
+        Box::pin(async move {
+            let request = v1::ReadTriageRequest { tenant: self.tenant().to_string(), cursor: cursor.to_owned() };
+            let call = async |channel: Channel, request| {
+                TriageClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).read_triage(request).await
+            };
+            let mut messages = match self.call_new_service("read triage decisions", request, call).await {
+                Err(error) if error.kind() == ErrorKind::Unsupported => {
+                    return Ok(TriageChanges { is_full: true, ..TriageChanges::default() });
+                }
+                messages => messages?,
+            };
+            let mut decisions = Vec::new();
+            loop {
+                let message = next_message(&mut messages).await?.ok_or(Error::Interrupted { source: None })?;
+                for decision in message.decisions {
+                    decisions.push(parse_decision(decision)?);
+                }
+                if message.is_last {
+                    return Ok(TriageChanges { cursor: message.cursor, is_full: message.is_full, decisions });
+                }
             }
-            messages => messages?,
-        };
-        let mut decisions = Vec::new();
-        loop {
-            let message = next_message(&mut messages).await?.ok_or(Error::Interrupted { source: None })?;
-            for decision in message.decisions {
-                decisions.push(parse_decision(decision)?);
-            }
-            if message.is_last {
-                return Ok(TriageChanges { cursor: message.cursor, is_full: message.is_full, decisions });
-            }
-        }
+        })
     }
 }
 

@@ -1,5 +1,6 @@
 //! Removes and restores users, and records logins in the cluster so that all web servers agree on them.
 
+use futures::future::BoxFuture;
 use protocol::{
     Channel, MAX_MESSAGE_BYTES,
     v1::{self, users_client::UsersClient},
@@ -11,46 +12,69 @@ use crate::{Cluster, ErrorKind, Result};
 impl Cluster {
     /// Ends a user's sessions and tokens, and rejects the user's certificates. If `tenant` is `None`, the removal
     /// covers all tenants that the caller administers.
-    pub async fn remove_user(&self, tenant: Option<&Tenant>, name: &Name) -> Result<v1::RemoveUserResponse> {
-        let request = v1::RemoveUserRequest { tenant: scope(tenant), name: name.to_string() };
-        let call = async |channel: Channel, request| UsersClient::new(channel).remove_user(request).await;
-        self.call_new_service(&format!("remove user {name}"), request, call).await
+    pub fn remove_user<'a>(
+        &'a self,
+        tenant: Option<&'a Tenant>,
+        name: &'a Name,
+    ) -> BoxFuture<'a, Result<v1::RemoveUserResponse>> {
+        Box::pin(async move {
+            let request = v1::RemoveUserRequest { tenant: scope(tenant), name: name.to_string() };
+            let call = async |channel: Channel, request| UsersClient::new(channel).remove_user(request).await;
+            self.call_new_service(&format!("remove user {name}"), request, call).await
+        })
     }
 
     /// Lets a removed user log in again. `tenant` is as in [`Cluster::remove_user`].
-    pub async fn restore_user(&self, tenant: Option<&Tenant>, name: &Name) -> Result<v1::RestoreUserResponse> {
-        let request = v1::RestoreUserRequest { tenant: scope(tenant), name: name.to_string() };
-        let call = async |channel: Channel, request| UsersClient::new(channel).restore_user(request).await;
-        self.call_new_service(&format!("restore user {name}"), request, call).await
+    pub fn restore_user<'a>(
+        &'a self,
+        tenant: Option<&'a Tenant>,
+        name: &'a Name,
+    ) -> BoxFuture<'a, Result<v1::RestoreUserResponse>> {
+        Box::pin(async move {
+            let request = v1::RestoreUserRequest { tenant: scope(tenant), name: name.to_string() };
+            let call = async |channel: Channel, request| UsersClient::new(channel).restore_user(request).await;
+            self.call_new_service(&format!("restore user {name}"), request, call).await
+        })
     }
 
     /// Lists the users that the cluster knows. `tenant` is as in [`Cluster::remove_user`].
-    pub async fn users(&self, tenant: Option<&Tenant>) -> Result<v1::ListUsersResponse> {
-        let request = v1::ListUsersRequest { tenant: scope(tenant) };
-        let call = async |channel: Channel, request| {
-            UsersClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).list_users(request).await
-        };
-        self.call_new_service("list users", request, call).await
+    pub fn users<'a>(&'a self, tenant: Option<&'a Tenant>) -> BoxFuture<'a, Result<v1::ListUsersResponse>> {
+        Box::pin(async move {
+            let request = v1::ListUsersRequest { tenant: scope(tenant) };
+            let call = async |channel: Channel, request| {
+                UsersClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).list_users(request).await
+            };
+            self.call_new_service("list users", request, call).await
+        })
     }
 
     /// Records a login. Returns `None` if a member runs a release that has no access ledger.
     ///
     /// The client must have the role `router`, and must not be calling on behalf of a user.
-    pub async fn start_login(&self, request: v1::StartLoginRequest) -> Result<Option<v1::StartLoginResponse>> {
-        let call = async |channel: Channel, request| UsersClient::new(channel).start_login(request).await;
-        if_supported(self.call_new_service("record the login", request, call).await)
+    pub fn start_login(&self, request: v1::StartLoginRequest) -> BoxFuture<'_, Result<Option<v1::StartLoginResponse>>> {
+        Box::pin(async move {
+            let call = async |channel: Channel, request| UsersClient::new(channel).start_login(request).await;
+            if_supported(self.call_new_service("record the login", request, call).await)
+        })
     }
 
     /// Checks whether a session has ended. The required role and `None` are as in [`Cluster::start_login`].
-    pub async fn check_login(&self, request: v1::CheckLoginRequest) -> Result<Option<v1::CheckLoginResponse>> {
-        let call = async |channel: Channel, request| UsersClient::new(channel).check_login(request).await;
-        if_supported(self.call_new_service("check the session", request, call).await)
+    pub fn check_login(&self, request: v1::CheckLoginRequest) -> BoxFuture<'_, Result<Option<v1::CheckLoginResponse>>> {
+        Box::pin(async move {
+            let call = async |channel: Channel, request| UsersClient::new(channel).check_login(request).await;
+            if_supported(self.call_new_service("check the session", request, call).await)
+        })
     }
 
     /// Records logouts, used links and roles. The required role and `None` are as in [`Cluster::start_login`].
-    pub async fn record_access(&self, request: v1::RecordAccessRequest) -> Result<Option<v1::RecordAccessResponse>> {
-        let call = async |channel: Channel, request| UsersClient::new(channel).record_access(request).await;
-        if_supported(self.call_new_service("update the access ledger", request, call).await)
+    pub fn record_access(
+        &self,
+        request: v1::RecordAccessRequest,
+    ) -> BoxFuture<'_, Result<Option<v1::RecordAccessResponse>>> {
+        Box::pin(async move {
+            let call = async |channel: Channel, request| UsersClient::new(channel).record_access(request).await;
+            if_supported(self.call_new_service("update the access ledger", request, call).await)
+        })
     }
 }
 

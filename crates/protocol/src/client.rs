@@ -18,8 +18,8 @@ use tonic::{Code, Status, metadata::MetadataValue};
 
 pub use crate::cells::{Moved, missing_cells, moved, moved_hint, moving, set_missing_cells};
 use crate::{
-    CLUSTER_ID_METADATA, Channel, FAILING_METADATA, FAILING_PERSISTENT, FAILING_STARTING, LEADER_METADATA,
-    NODE_ID_METADATA, dialer::Dialer, probe::Probe,
+    AnyReply, CLUSTER_ID_METADATA, Channel, ErasedCall, FAILING_METADATA, FAILING_PERSISTENT, FAILING_STARTING,
+    LEADER_METADATA, NODE_ID_METADATA, dialer::Dialer, probe::Probe,
 };
 
 const ROUND_BACKOFF: Duration = Duration::from_millis(150);
@@ -205,10 +205,24 @@ impl LeaderClient {
     ///
     /// `call` must be idempotent: it is retried after a broken connection, even though the leader may have executed the
     /// request. The deadline also interrupts an attempt in progress.
-    pub async fn call<T, Fut>(&self, deadline: Duration, call: impl Fn(Channel) -> Fut) -> Result<T, Error>
+    pub async fn call<T, Fut>(&self, deadline: Duration, call: impl Fn(Channel) -> Fut + Sync) -> Result<T, Error>
     where
-        Fut: Future<Output = Result<T, Status>>,
+        T: Send + 'static,
+        Fut: Future<Output = Result<T, Status>> + Send,
     {
+        Ok(self.call_erased(deadline, &|channel| AnyReply::erase(call(channel))).await?.downcast())
+    }
+
+    /// Like [`LeaderClient::call`], but not generic.
+    pub fn call_erased<'a>(
+        &'a self,
+        deadline: Duration,
+        call: ErasedCall<'a>,
+    ) -> BoxFuture<'a, Result<AnyReply, Error>> {
+        Box::pin(self.retry(deadline, call))
+    }
+
+    async fn retry<'a>(&'a self, deadline: Duration, call: ErasedCall<'a>) -> Result<AnyReply, Error> {
         let started = Instant::now();
         let mut last = Status::unavailable("no member was contacted");
         // The leader's address, if its last response was that it is overloaded or failing.
@@ -223,7 +237,7 @@ impl LeaderClient {
                     break;
                 }
                 let channel = self.channel(&address).await?;
-                let (pending, mut is_replaced) = (Box::pin(call(channel)), false);
+                let (pending, mut is_replaced) = (call(channel), false);
                 let attempt = async {
                     tokio::select! {
                         biased;

@@ -17,17 +17,20 @@ mod convert_feeds;
 mod convert_file_format;
 mod convert_policy;
 pub mod dialer;
+mod erased_call;
 pub mod files;
 pub mod look_up;
 pub mod probe;
 pub mod search;
 mod secret;
+mod unary;
 
 pub use changes::{MAX_CHANGES, MAX_KEY_BYTES};
 pub use channel::{Channel, WITH_TOKEN, caller_name};
 pub use convert::{ConvertError, engine, names, non_empty};
 pub use convert_archives::{problem_from_number, problem_number};
 pub use convert_policy::OverrideChanges;
+pub use erased_call::{AnyReply, ErasedCall};
 
 /// Metadata key for the leader's address in a redirect.
 pub const LEADER_METADATA: &str = "dragnet-leader";

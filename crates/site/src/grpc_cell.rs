@@ -31,7 +31,7 @@ impl GrpcCell {
     ) -> Reply<'a, T>
     where
         Request: Clone + Send + Sync + 'a,
-        T: Send + 'a,
+        T: Send + 'static,
         Fut: Future<Output = Result<T, Status>> + Send + 'a,
     {
         let attempt = move |channel| {

@@ -339,11 +339,12 @@ impl TenantClient {
     async fn call<Message, Reply, Fut>(
         &self,
         request: Message,
-        call: impl Fn(ScanClient<Channel>, tonic::Request<Message>) -> Fut,
+        call: impl Fn(ScanClient<Channel>, tonic::Request<Message>) -> Fut + Sync,
     ) -> Result<Reply, Error>
     where
-        Message: Clone,
-        Fut: Future<Output = Result<Response<Reply>, Status>>,
+        Message: Clone + Sync,
+        Reply: Send + 'static,
+        Fut: Future<Output = Result<Response<Reply>, Status>> + Send,
     {
         let call = |channel, request| {
             let client = ScanClient::new(channel)
@@ -366,11 +367,12 @@ impl TenantClient {
         &self,
         timeout: Duration,
         request: Message,
-        call: impl Fn(Channel, tonic::Request<Message>) -> Fut,
+        call: impl Fn(Channel, tonic::Request<Message>) -> Fut + Sync,
     ) -> Result<Reply, Error>
     where
-        Message: Clone,
-        Fut: Future<Output = Result<Response<Reply>, Status>>,
+        Message: Clone + Sync,
+        Reply: Send + 'static,
+        Fut: Future<Output = Result<Response<Reply>, Status>> + Send,
     {
         let response = self.leader.call(timeout, |channel| {
             let mut request = tonic::Request::new(request.clone());

@@ -105,9 +105,10 @@ impl Cluster {
     }
 
     /// Calls the leader, retrying as needed.
-    pub(crate) async fn call_leader<T, Fut>(&self, call: impl Fn(ClusterClient<Channel>) -> Fut) -> T
+    pub(crate) async fn call_leader<T, Fut>(&self, call: impl Fn(ClusterClient<Channel>) -> Fut + Sync) -> T
     where
-        Fut: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
+        T: Send + 'static,
+        Fut: Future<Output = Result<tonic::Response<T>, tonic::Status>> + Send,
     {
         self.client().call(TIMEOUT, |channel| call(ClusterClient::new(channel))).await.unwrap().into_inner()
     }

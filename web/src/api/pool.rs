@@ -37,7 +37,7 @@ pub(super) enum PoolState {
 #[utoipa::path(get, path = "/tenants/{tenant}/pool", operation_id = "get_pool", tag = "cluster",
     responses((status = 200, description = "The pool's state", body = Pool)))]
 async fn get_pool(scope: Scope) -> Result<Json<Pool>, ApiError> {
-    Pool::from_response(Box::pin(scope.cluster().pool(false)).await).map(Json)
+    Pool::from_response(scope.cluster().pool(false).await).map(Json)
 }
 
 /// Wake the worker pool
@@ -52,7 +52,7 @@ async fn wake_pool(scope: Scope) -> Result<Json<Pool>, ApiError> {
 
 /// Asks for a worker without waiting for it.
 pub(super) async fn wake(scope: &Scope) -> Result<Pool, ApiError> {
-    Pool::from_response(Box::pin(scope.cluster().pool(true)).await)
+    Pool::from_response(scope.cluster().pool(true).await)
 }
 
 impl Pool {

@@ -111,7 +111,7 @@ impl ApiTokens {
             None => None,
         };
         let started = Instant::now();
-        let status = Box::pin(state.clusters.own().token_status(secret)).await?;
+        let status = state.clusters.own().token_status(secret).await?;
         let token = lock(&self.cache).insert(digest, status, started);
         if let Some(peer) = peer.filter(|_| token.is_none() && !was_rejected) {
             _ = state.rate_limits.count_attempt(peer);

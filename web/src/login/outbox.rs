@@ -58,7 +58,7 @@ pub(super) fn role_facts(user: &Name, grants: &[Grant], is_complete: bool, at_ms
 /// provider cannot fill the ledger.
 pub(super) async fn send(state: &AppState, facts: Vec<v1::AccessFact>) -> bool {
     let request = v1::RecordAccessRequest { facts, only_known_users: true };
-    match Box::pin(state.clusters.own().record_access(request)).await {
+    match state.clusters.own().record_access(request).await {
         Ok(response) => response.is_some(),
         Err(error) => {
             tracing::debug!(error = telemetry::chain(&error), "failed to record logouts and roles");

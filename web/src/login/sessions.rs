@@ -142,7 +142,7 @@ impl Sessions {
             return Err(LoginError::LinkUsed);
         }
         let request = start_request(user, &grants, &proof)?;
-        let response = Box::pin(state.clusters.own().start_login(request)).await?;
+        let response = state.clusters.own().start_login(request).await?;
         if response.is_none() {
             self.outbox.push(link.map(|(id, expires_at)| outbox::login_fact(id, expires_at)));
             self.outbox.push(outbox::role_facts(user, &grants, is_complete, Time(Timestamp::now()).as_ms()));

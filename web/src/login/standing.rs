@@ -66,7 +66,7 @@ impl Standings {
     ) -> Result<Standing, ApiError> {
         let started = Instant::now();
         // A cluster without a ledger cannot have removed anyone.
-        let response = Box::pin(state.clusters.own().check_login(request)).await?.unwrap_or_default();
+        let response = state.clusters.own().check_login(request).await?.unwrap_or_default();
         let standing = Standing { has_ended: response.ended, removed_tenants: response.removed_tenants };
         let mut cache = lock(&self.cache);
         if cache.len() >= MAX_CACHED {

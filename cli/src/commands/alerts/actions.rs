@@ -43,7 +43,7 @@ pub(super) async fn approve(name: &Name, origin: &str, ctx: &mut Context) -> Res
 }
 
 pub(super) async fn set_paused(name: &Name, paused: bool, ctx: &mut Context) -> Result<()> {
-    let destination = Box::pin(ctx.cluster.set_destination_paused(name, paused)).await?;
+    let destination = ctx.cluster.set_destination_paused(name, paused).await?;
     let message = match paused {
         true => format!("paused {name}; its alerts stay pending until `dragnet alerts resume {name}`"),
         false => format!("resumed {name}"),

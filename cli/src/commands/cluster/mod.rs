@@ -240,10 +240,11 @@ async fn call_leader<Reply, Fut>(
     ctx: &Context,
     operation: &str,
     time_limit: Duration,
-    call: impl Fn(ClusterClient<Channel>) -> Fut,
+    call: impl Fn(ClusterClient<Channel>) -> Fut + Sync,
 ) -> Result<Reply>
 where
-    Fut: Future<Output = Result<Response<Reply>, Status>>,
+    Reply: Send + 'static,
+    Fut: Future<Output = Result<Response<Reply>, Status>> + Send,
 {
     let response = ctx.cluster.leader().call(time_limit, |channel| {
         let response = call(ClusterClient::new(channel));

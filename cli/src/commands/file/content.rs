@@ -26,7 +26,7 @@ pub(super) async fn first_strings(file: &Located, ctx: &mut Context) -> Result<(
 
 pub(super) async fn all_strings(file: &Located, ctx: &mut Context) -> Result<()> {
     let Context { cluster, out } = ctx;
-    let read = |stored, offset| Box::pin(cluster.read_strings(stored, file.sha256, offset));
+    let read = |stored, offset| cluster.read_strings(stored, file.sha256, offset);
     let (stored, mut page) = read_first(copies(file), |stored| read(stored, 0)).await?;
     loop {
         let next_offset = page.next_offset;
@@ -54,7 +54,7 @@ pub(super) async fn hex(file: &Located, mut offset: u64, length: u64, ctx: &mut 
     let end = offset.saturating_add(length);
     let read = |stored, offset: u64| {
         let length = u32::try_from(end - offset).unwrap_or(u32::MAX).min(MAX_READ_BYTES);
-        Box::pin(cluster.read_bytes(stored, file.sha256, offset, length))
+        cluster.read_bytes(stored, file.sha256, offset, length)
     };
     let (stored, (size, mut data)) = read_first(copies(file), |stored| read(stored, offset)).await?;
     ensure!(offset < size || offset == 0, "--offset is past the end of the file, which has {}", plural(size, "byte"));

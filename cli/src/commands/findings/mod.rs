@@ -256,7 +256,7 @@ pub(super) async fn for_each_finding(
     let hunts =
         incomplete::relevant_hunts(cluster.hunts(false).await?, filter.ruleset.as_ref(), filter.corpus.as_ref());
     let (mut pass, mut reader) = (Pass::start(cluster, filter).await?, ObjectReader::new(cluster));
-    while let Some(batch) = Box::pin(pass.next(&mut reader)).await? {
+    while let Some(batch) = pass.next(&mut reader).await? {
         batch.findings.iter().for_each(&mut visit);
     }
     let unfinished = incomplete::reasons(&hunts).join("; ");

@@ -39,7 +39,7 @@ pub struct Find {
 pub(super) async fn find(args: Find, ctx: &mut Context) -> Result<()> {
     let mut names: Vec<RuleName> = Vec::new();
     for ruleset in rulesets_to_search(args.ruleset, &ctx.cluster).await? {
-        let (_, artifact) = Box::pin(ctx.cluster.read_artifact(&ruleset, None)).await?;
+        let (_, artifact) = ctx.cluster.read_artifact(&ruleset, None).await?;
         names.extend(catalog::names(&ruleset, &artifact));
     }
     let found = catalog::search(&names, &args.text);
@@ -75,7 +75,7 @@ async fn rulesets_to_search(only: Option<Name>, cluster: &Cluster) -> Result<Vec
 pub(super) async fn show(ruleset: &Name, rule: &str, ctx: &mut Context) -> Result<()> {
     let Context { cluster, out } = ctx;
     ensure_exists(cluster, Some(ruleset), None).await?;
-    let (header, artifact) = Box::pin(cluster.read_artifact(ruleset, None)).await?;
+    let (header, artifact) = cluster.read_artifact(ruleset, None).await?;
     let policy = cluster.policy().await?;
     let (findings, suppressed) = Box::pin(count_findings(ruleset, rule, &policy, cluster)).await?;
     let details = RuleDetails::new(ruleset, rule, &header, &artifact, findings)

@@ -13,7 +13,7 @@ use crate::render::{awaited_datasets, one_line};
 /// Returns the tenant's problems. A failure or a timeout is listed as an error, so that it does not look as if all
 /// were well.
 pub(super) async fn read(cluster: &Cluster) -> Attention {
-    let error = match tokio::time::timeout(TENANT_TIMEOUT, Box::pin(cluster.attention())).await {
+    let error = match tokio::time::timeout(TENANT_TIMEOUT, cluster.attention()).await {
         Ok(Ok(attention)) => return attention,
         Ok(Err(error)) => error_chain(&error),
         Err(_) => format!("the leader did not respond within {} s", TENANT_TIMEOUT.as_secs()),
@@ -23,7 +23,7 @@ pub(super) async fn read(cluster: &Cluster) -> Attention {
 
 /// Returns the tenant's hunts, or none if the request fails. [`read`] makes the same request and reports its failure.
 pub(super) async fn hunts(cluster: &Cluster) -> Vec<v1::Hunt> {
-    let listed = tokio::time::timeout(TENANT_TIMEOUT, Box::pin(cluster.hunts(false))).await;
+    let listed = tokio::time::timeout(TENANT_TIMEOUT, cluster.hunts(false)).await;
     listed.ok().and_then(Result::ok).unwrap_or_default()
 }
 

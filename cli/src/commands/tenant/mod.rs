@@ -143,11 +143,15 @@ async fn fetch_tenant(ctx: &Context, tenant: &Tenant) -> Result<v1::PlacedTenant
     listed.tenants.pop().with_context(|| format!("the site has no tenant {tenant}"))
 }
 
-async fn call<Request: Clone, Reply, Fut: Future<Output = Result<Response<Reply>, Status>>>(
+async fn call<Request: Clone + Sync, Reply, Fut>(
     ctx: &Context,
     request: Request,
-    method: impl Fn(SiteClient<Channel>, Request) -> Fut,
-) -> Result<Reply> {
+    method: impl Fn(SiteClient<Channel>, Request) -> Fut + Sync,
+) -> Result<Reply>
+where
+    Reply: Send + 'static,
+    Fut: Future<Output = Result<Response<Reply>, Status>> + Send,
+{
     let response = ctx.cluster.leader().call(TIMEOUT, |channel| {
         let client = SiteClient::new(channel).max_decoding_message_size(protocol::MAX_MESSAGE_BYTES);
         let response = method(client, request.clone());

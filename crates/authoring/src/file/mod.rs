@@ -102,7 +102,7 @@ impl FileDetails {
                 format: true,
                 strings: true,
             };
-            Box::pin(cluster.inspect_file(file, inspection))
+            cluster.inspect_file(file, inspection)
         };
         let (location, response) = read_first(candidates, inspect).await?;
         Self::new(location.into(), sha256, response)

@@ -5,6 +5,7 @@ mod destination;
 use std::time::Duration;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
+use futures::future::BoxFuture;
 use protocol::{
     Channel, ConvertError, MAX_MESSAGE_BYTES,
     v1::{self, alerts_client::AlertsClient},
@@ -86,94 +87,114 @@ impl Cluster {
     /// Creates a destination or replaces its settings.
     ///
     /// Fails with [`Error::Unsupported`] if the leader's release has saved the destination but ignored its headers.
-    pub async fn put_destination(&self, name: &Name, put: PutDestination) -> Result<SavedDestination> {
-        let has_headers = put.headers.as_ref().is_some_and(|headers| !headers.is_empty());
-        let request = v1::PutDestinationRequest {
-            key: Some(self.key(name)),
-            settings: Some(put.settings.into()),
-            url: put.url,
-            secret: put.secret,
-            default_secret: Some(generate_signing_secret()),
-            request_approval: put.request_approval,
-            mode: v1::PutMode::from(put.mode).into(),
-            headers: put.headers.map(secret_headers),
-            resume: put.resume,
-        };
-        let call = async |channel: Channel, request| AlertsClient::new(channel).put_destination(request).await;
-        let v1::PutDestinationResponse { destination, created, changed, generated_secret } =
-            Box::pin(self.call_new_service(&format!("save destination {name}"), request, call)).await?;
-        let destination = required(destination)?;
-        if has_headers && destination.header_names.is_empty() {
-            let operation = format!("set the headers of destination {name}, which was saved without them");
-            return Err(Error::Unsupported { operation });
-        }
-        Ok(SavedDestination { destination, created, changed, generated_secret })
+    pub fn put_destination<'a>(
+        &'a self,
+        name: &'a Name,
+        put: PutDestination,
+    ) -> BoxFuture<'a, Result<SavedDestination>> {
+        Box::pin(async move {
+            let has_headers = put.headers.as_ref().is_some_and(|headers| !headers.is_empty());
+            let request = v1::PutDestinationRequest {
+                key: Some(self.key(name)),
+                settings: Some(put.settings.into()),
+                url: put.url,
+                secret: put.secret,
+                default_secret: Some(generate_signing_secret()),
+                request_approval: put.request_approval,
+                mode: v1::PutMode::from(put.mode).into(),
+                headers: put.headers.map(secret_headers),
+                resume: put.resume,
+            };
+            let call = async |channel: Channel, request| AlertsClient::new(channel).put_destination(request).await;
+            let v1::PutDestinationResponse { destination, created, changed, generated_secret } =
+                self.call_new_service(&format!("save destination {name}"), request, call).await?;
+            let destination = required(destination)?;
+            if has_headers && destination.header_names.is_empty() {
+                let operation = format!("set the headers of destination {name}, which was saved without them");
+                return Err(Error::Unsupported { operation });
+            }
+            Ok(SavedDestination { destination, created, changed, generated_secret })
+        })
     }
 
     /// Pauses or resumes a destination. Resuming also ends the pause after a 410 Gone. Its approval does not change.
-    pub async fn set_destination_paused(&self, name: &Name, paused: bool) -> Result<Destination> {
-        let settings = DestinationSettings { paused, ..self.destination(name).await?.settings };
-        let put = PutDestination {
-            resume: !paused,
-            request_approval: true,
-            mode: PutMode::Update,
-            ..PutDestination::new(settings)
-        };
-        Ok(self.put_destination(name, put).await?.destination)
+    pub fn set_destination_paused<'a>(&'a self, name: &'a Name, paused: bool) -> BoxFuture<'a, Result<Destination>> {
+        Box::pin(async move {
+            let settings = DestinationSettings { paused, ..self.destination(name).await?.settings };
+            let put = PutDestination {
+                resume: !paused,
+                request_approval: true,
+                mode: PutMode::Update,
+                ..PutDestination::new(settings)
+            };
+            Ok(self.put_destination(name, put).await?.destination)
+        })
     }
 
     /// Deletes a destination and discards its pending alerts. Returns `false` if it did not exist.
-    pub async fn delete_destination(&self, name: &Name) -> Result<bool> {
-        let request = v1::DeleteDestinationRequest { key: Some(self.key(name)) };
-        let call = async |channel: Channel, request| AlertsClient::new(channel).delete_destination(request).await;
-        Ok(self.call_new_service(&format!("remove destination {name}"), request, call).await?.deleted)
+    pub fn delete_destination<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move {
+            let request = v1::DeleteDestinationRequest { key: Some(self.key(name)) };
+            let call = async |channel: Channel, request| AlertsClient::new(channel).delete_destination(request).await;
+            Ok(self.call_new_service(&format!("remove destination {name}"), request, call).await?.deleted)
+        })
     }
 
     /// Lists the tenant's destinations, sorted by name. Returns an empty list if the cluster's release predates alerts.
-    pub async fn destinations(&self) -> Result<Vec<Destination>> {
-        let request = v1::ListDestinationsRequest { tenant: self.tenant().to_string() };
-        let call = async |channel: Channel, request| {
-            AlertsClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).list_destinations(request).await
-        };
-        match self.call_new_service("list destinations", request, call).await {
-            Err(error) if error.kind() == ErrorKind::Unsupported => Ok(Vec::new()),
-            response => response?.destinations.into_iter().map(|wire| Ok(wire.try_into()?)).collect(),
-        }
+    pub fn destinations(&self) -> BoxFuture<'_, Result<Vec<Destination>>> {
+        Box::pin(async move {
+            let request = v1::ListDestinationsRequest { tenant: self.tenant().to_string() };
+            let call = async |channel: Channel, request| {
+                AlertsClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).list_destinations(request).await
+            };
+            match self.call_new_service("list destinations", request, call).await {
+                Err(error) if error.kind() == ErrorKind::Unsupported => Ok(Vec::new()),
+                response => response?.destinations.into_iter().map(|wire| Ok(wire.try_into()?)).collect(),
+            }
+        })
     }
 
     /// Returns a destination, or [`Error::NoSuchDestination`].
-    pub async fn destination(&self, name: &Name) -> Result<Destination> {
-        let found = self.destinations().await?.into_iter().find(|destination| destination.name == *name);
-        found.ok_or_else(|| Error::NoSuchDestination(name.clone()))
+    pub fn destination<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Destination>> {
+        Box::pin(async move {
+            let found = self.destinations().await?.into_iter().find(|destination| destination.name == *name);
+            found.ok_or_else(|| Error::NoSuchDestination(name.clone()))
+        })
     }
 
     /// Approves a destination if it still has the `origin` that the administrator reviewed.
-    pub async fn approve_destination(&self, name: &Name, origin: &str) -> Result<Destination> {
-        let request = v1::ApproveDestinationRequest { key: Some(self.key(name)), origin: origin.to_owned() };
-        let call = async |channel: Channel, request| AlertsClient::new(channel).approve_destination(request).await;
-        required(self.call_new_service(&format!("approve destination {name}"), request, call).await?.destination)
+    pub fn approve_destination<'a>(&'a self, name: &'a Name, origin: &'a str) -> BoxFuture<'a, Result<Destination>> {
+        Box::pin(async move {
+            let request = v1::ApproveDestinationRequest { key: Some(self.key(name)), origin: origin.to_owned() };
+            let call = async |channel: Channel, request| AlertsClient::new(channel).approve_destination(request).await;
+            required(self.call_new_service(&format!("approve destination {name}"), request, call).await?.destination)
+        })
     }
 
     /// Sends a test alert to an approved destination. A failed delivery is reported in the `TestOutcome`, not as an
     /// `Err`.
-    pub async fn test_destination(&self, name: &Name) -> Result<TestOutcome> {
-        let request = v1::TestDestinationRequest { key: Some(self.key(name)) };
-        let call = async |channel: Channel, request| AlertsClient::new(channel).test_destination(request).await;
-        let operation = format!("test destination {name}");
-        let response = self.call_new_service_with_timeout(TEST_TIMEOUT, &operation, request, call).await?;
-        Ok(TestOutcome {
-            http_status: u16::try_from(response.http_status).ok().filter(|status| *status != 0),
-            error: (!response.delivered).then_some(response.error),
-            elapsed: Duration::from_millis(response.elapsed_ms),
+    pub fn test_destination<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<TestOutcome>> {
+        Box::pin(async move {
+            let request = v1::TestDestinationRequest { key: Some(self.key(name)) };
+            let call = async |channel: Channel, request| AlertsClient::new(channel).test_destination(request).await;
+            let operation = format!("test destination {name}");
+            let response = self.call_new_service_with_timeout(TEST_TIMEOUT, &operation, request, call).await?;
+            Ok(TestOutcome {
+                http_status: u16::try_from(response.http_status).ok().filter(|status| *status != 0),
+                error: (!response.delivered).then_some(response.error),
+                elapsed: Duration::from_millis(response.elapsed_ms),
+            })
         })
     }
 
     /// Queues all current findings for a destination. Returns the number of findings queued, counted before the
     /// destination's rule, tag and severity filters are applied.
-    pub async fn replay_destination(&self, name: &Name) -> Result<u64> {
-        let request = v1::ReplayDestinationRequest { key: Some(self.key(name)) };
-        let call = async |channel: Channel, request| AlertsClient::new(channel).replay_destination(request).await;
-        Ok(self.call_new_service(&format!("replay findings to destination {name}"), request, call).await?.findings)
+    pub fn replay_destination<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<u64>> {
+        Box::pin(async move {
+            let request = v1::ReplayDestinationRequest { key: Some(self.key(name)) };
+            let call = async |channel: Channel, request| AlertsClient::new(channel).replay_destination(request).await;
+            Ok(self.call_new_service(&format!("replay findings to destination {name}"), request, call).await?.findings)
+        })
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures::future::BoxFuture;
 use types::{Name, RuleRef, RulesetArtifact, check_reason};
 
 use super::{BlockedRevision, Feed, HeldReview, PollOutcome};
@@ -41,13 +42,15 @@ pub enum Without<'a> {
 
 impl Cluster {
     /// Compares the revision that a feed holds with the current version of its ruleset, if there is one.
-    pub async fn held_update(&self, ruleset: &Name) -> Result<HeldUpdate> {
-        let feed = Box::pin(self.feed(ruleset)).await?;
-        let held = held(&feed).ok_or_else(|| Error::NothingHeld(ruleset.clone()))?;
-        let (_, after) = Box::pin(self.read_held(ruleset, held)).await?;
-        let exists = Box::pin(self.rulesets()).await?.iter().any(|it| has_name(it.key.as_ref(), ruleset.as_str()));
-        let before = if exists { Some(Box::pin(self.read_artifact(ruleset, None)).await?.1) } else { None };
-        Ok(HeldUpdate { revision: held.revision.clone(), files: blocking(move || compare(before, after)).await? })
+    pub fn held_update<'a>(&'a self, ruleset: &'a Name) -> BoxFuture<'a, Result<HeldUpdate>> {
+        Box::pin(async move {
+            let feed = self.feed(ruleset).await?;
+            let held = held(&feed).ok_or_else(|| Error::NothingHeld(ruleset.clone()))?;
+            let (_, after) = self.read_held(ruleset, held).await?;
+            let exists = self.rulesets().await?.iter().any(|it| has_name(it.key.as_ref(), ruleset.as_str()));
+            let before = if exists { Some(self.read_artifact(ruleset, None).await?.1) } else { None };
+            Ok(HeldUpdate { revision: held.revision.clone(), files: blocking(move || compare(before, after)).await? })
+        })
     }
 
     /// Disables rules of a held revision and then accepts it, so that those rules send no alert. Returns the result of
@@ -55,23 +58,25 @@ impl Cluster {
     ///
     /// A rule keeps its namespace only if another file has a rule of the same name, so that its override survives a
     /// move. Changes nothing if the revision is not held or lacks one of the rules.
-    pub async fn accept_feed_without(
-        &self,
-        ruleset: &Name,
-        revision: &str,
-        without: Without<'_>,
-        reason: &str,
-    ) -> Result<(PollOutcome, Feed, Vec<RuleRef>)> {
-        check_reason(reason.trim()).map_err(Error::InvalidInput)?;
-        let feed = Box::pin(self.feed(ruleset)).await?;
-        let held = named_revision(held(&feed), revision)?;
-        let (review, artifact) = Box::pin(self.read_held(ruleset, held)).await?;
-        let rules = rules_to_disable(without, review, &blocking(move || RuleCatalog::of(artifact)).await?)?;
-        Box::pin(self.change_rules(ruleset, &rules, RuleChange::Disable { reason })).await?;
-        match Box::pin(self.poll_feed(ruleset, Some(&held.revision))).await {
-            Ok((outcome, feed)) => Ok((outcome, feed, rules)),
-            Err(error) => Err(Error::AcceptAfterDisabling { source: Box::new(error) }),
-        }
+    pub fn accept_feed_without<'a>(
+        &'a self,
+        ruleset: &'a Name,
+        revision: &'a str,
+        without: Without<'a>,
+        reason: &'a str,
+    ) -> BoxFuture<'a, Result<(PollOutcome, Feed, Vec<RuleRef>)>> {
+        Box::pin(async move {
+            check_reason(reason.trim()).map_err(Error::InvalidInput)?;
+            let feed = self.feed(ruleset).await?;
+            let held = named_revision(held(&feed), revision)?;
+            let (review, artifact) = self.read_held(ruleset, held).await?;
+            let rules = rules_to_disable(without, review, &blocking(move || RuleCatalog::of(artifact)).await?)?;
+            self.change_rules(ruleset, &rules, RuleChange::Disable { reason }).await?;
+            match self.poll_feed(ruleset, Some(&held.revision)).await {
+                Ok((outcome, feed)) => Ok((outcome, feed, rules)),
+                Err(error) => Err(Error::AcceptAfterDisabling { source: Box::new(error) }),
+            }
+        })
     }
 
     /// Returns the review and the sources of a held revision.
@@ -83,7 +88,7 @@ impl Cluster {
         let unavailable =
             || Error::Conflict("the sources of the held revision are unavailable; poll the feed again".to_owned());
         // Read first, so that a viewer, who sees no review, gets the error about the missing role.
-        let (header, bytes) = match Box::pin(self.read_encoded(ruleset, None, true)).await {
+        let (header, bytes) = match self.read_encoded(ruleset, None, true).await {
             Err(error) if error.kind() == ErrorKind::NotFound => return Err(unavailable()),
             response => response?,
         };

@@ -6,6 +6,7 @@ mod review;
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use protocol::{
     Channel, ConvertError, MAX_MESSAGE_BYTES,
     v1::{self, feeds_client::FeedsClient},
@@ -83,34 +84,36 @@ impl Cluster {
     /// Creates a ruleset's feed, or replaces the feed's settings. The ruleset need not exist yet.
     ///
     /// Fails with [`Error::Unsupported`] if the leader's release would ignore the feed's engine.
-    pub async fn put_feed(&self, ruleset: &Name, put: PutFeed) -> Result<SavedFeed> {
-        let engine = put.settings.engine;
-        let unsupported = || Error::Unsupported { operation: format!("use {engine} for the feed of {ruleset}") };
-        if !Box::pin(self.has_feed_engine(engine)).await? {
-            return Err(unsupported());
-        }
-        let request = v1::PutFeedRequest {
-            key: Some(self.key(ruleset)),
-            settings: Some(put.settings.into()),
-            clear_credentials: put.credentials == Credentials::Clear,
-            credentials: match put.credentials {
-                Credentials::Keep | Credentials::Clear => None,
-                Credentials::Set { username, password } => {
-                    Some(v1::FeedCredentials { username: username.unwrap_or_default(), password: Some(password) })
-                }
-            },
-            request_approval: put.request_approval,
-            mode: v1::PutMode::from(put.mode).into(),
-        };
-        let call = async |channel: Channel, request| FeedsClient::new(channel).put_feed(request).await;
-        let v1::PutFeedResponse { feed, created, changed } =
-            Box::pin(self.call_new_service(&format!("save the feed of {ruleset}"), request, call)).await?;
-        let feed = required(feed)?;
-        // The leader may have changed since the check.
-        if feed.settings.engine != engine {
-            return Err(unsupported());
-        }
-        Ok(SavedFeed { feed, created, changed })
+    pub fn put_feed<'a>(&'a self, ruleset: &'a Name, put: PutFeed) -> BoxFuture<'a, Result<SavedFeed>> {
+        Box::pin(async move {
+            let engine = put.settings.engine;
+            let unsupported = || Error::Unsupported { operation: format!("use {engine} for the feed of {ruleset}") };
+            if !self.has_feed_engine(engine).await? {
+                return Err(unsupported());
+            }
+            let request = v1::PutFeedRequest {
+                key: Some(self.key(ruleset)),
+                settings: Some(put.settings.into()),
+                clear_credentials: put.credentials == Credentials::Clear,
+                credentials: match put.credentials {
+                    Credentials::Keep | Credentials::Clear => None,
+                    Credentials::Set { username, password } => {
+                        Some(v1::FeedCredentials { username: username.unwrap_or_default(), password: Some(password) })
+                    }
+                },
+                request_approval: put.request_approval,
+                mode: v1::PutMode::from(put.mode).into(),
+            };
+            let call = async |channel: Channel, request| FeedsClient::new(channel).put_feed(request).await;
+            let v1::PutFeedResponse { feed, created, changed } =
+                self.call_new_service(&format!("save the feed of {ruleset}"), request, call).await?;
+            let feed = required(feed)?;
+            // The leader may have changed since the check.
+            if feed.settings.engine != engine {
+                return Err(unsupported());
+            }
+            Ok(SavedFeed { feed, created, changed })
+        })
     }
 
     async fn has_feed_engine(&self, engine: Engine) -> Result<bool> {
@@ -126,53 +129,67 @@ impl Cluster {
     }
 
     /// Deletes a feed. Its ruleset keeps running. Returns `false` if the feed did not exist.
-    pub async fn delete_feed(&self, ruleset: &Name) -> Result<bool> {
-        let request = v1::DeleteFeedRequest { key: Some(self.key(ruleset)) };
-        let call = async |channel: Channel, request| FeedsClient::new(channel).delete_feed(request).await;
-        Ok(self.call_new_service(&format!("remove the feed of {ruleset}"), request, call).await?.deleted)
+    pub fn delete_feed<'a>(&'a self, ruleset: &'a Name) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move {
+            let request = v1::DeleteFeedRequest { key: Some(self.key(ruleset)) };
+            let call = async |channel: Channel, request| FeedsClient::new(channel).delete_feed(request).await;
+            Ok(self.call_new_service(&format!("remove the feed of {ruleset}"), request, call).await?.deleted)
+        })
     }
 
     /// Lists the tenant's feeds, sorted by ruleset. Returns an empty list if the cluster's release predates feeds.
-    pub async fn feeds(&self) -> Result<Vec<Feed>> {
-        match self.list_feeds().await {
-            Err(error) if error.kind() == ErrorKind::Unsupported => Ok(Vec::new()),
-            response => response?.feeds.into_iter().map(|wire| Ok(wire.try_into()?)).collect(),
-        }
+    pub fn feeds(&self) -> BoxFuture<'_, Result<Vec<Feed>>> {
+        Box::pin(async move {
+            match self.list_feeds().await {
+                Err(error) if error.kind() == ErrorKind::Unsupported => Ok(Vec::new()),
+                response => response?.feeds.into_iter().map(|wire| Ok(wire.try_into()?)).collect(),
+            }
+        })
     }
 
     /// Returns the feed of a ruleset, or [`Error::NoSuchFeed`].
-    pub async fn feed(&self, ruleset: &Name) -> Result<Feed> {
-        let found = self.feeds().await?.into_iter().find(|feed| feed.ruleset == *ruleset);
-        found.ok_or_else(|| Error::NoSuchFeed(ruleset.clone()))
+    pub fn feed<'a>(&'a self, ruleset: &'a Name) -> BoxFuture<'a, Result<Feed>> {
+        Box::pin(async move {
+            let found = self.feeds().await?.into_iter().find(|feed| feed.ruleset == *ruleset);
+            found.ok_or_else(|| Error::NoSuchFeed(ruleset.clone()))
+        })
     }
 
     /// Approves a feed if it still has the [`Feed::source`] that the administrator reviewed.
-    pub async fn approve_feed(&self, ruleset: &Name, source: &str) -> Result<Feed> {
-        let request = v1::ApproveFeedRequest { key: Some(self.key(ruleset)), source: source.to_owned() };
-        let call = async |channel: Channel, request| FeedsClient::new(channel).approve_feed(request).await;
-        required(self.call_new_service(&format!("approve the feed of {ruleset}"), request, call).await?.feed)
+    pub fn approve_feed<'a>(&'a self, ruleset: &'a Name, source: &'a str) -> BoxFuture<'a, Result<Feed>> {
+        Box::pin(async move {
+            let request = v1::ApproveFeedRequest { key: Some(self.key(ruleset)), source: source.to_owned() };
+            let call = async |channel: Channel, request| FeedsClient::new(channel).approve_feed(request).await;
+            required(self.call_new_service(&format!("approve the feed of {ruleset}"), request, call).await?.feed)
+        })
     }
 
     /// Polls an approved feed now. Returns the outcome and the updated feed. A failed fetch is an error.
     ///
     /// Set `accept` to apply a revision that is being held for review. The revision may be abbreviated to a prefix of
     /// at least 7 digits.
-    pub async fn poll_feed(&self, ruleset: &Name, accept: Option<&str>) -> Result<(PollOutcome, Feed)> {
-        let accept_revision = accept.unwrap_or_default().to_owned();
-        let request = v1::PollFeedRequest { key: Some(self.key(ruleset)), accept_revision };
-        let call = async |channel: Channel, request| FeedsClient::new(channel).poll_feed(request).await;
-        let operation = format!("poll the feed of {ruleset}");
-        let response = self.call_new_service_with_timeout(POLL_TIMEOUT, &operation, request, call).await?;
-        let outcome = match response.outcome() {
-            v1::PollOutcome::Unspecified => {
-                return Err(ConvertError::Unknown { field: "outcome", value: response.outcome }.into());
-            }
-            v1::PollOutcome::Unchanged => PollOutcome::Unchanged,
-            v1::PollOutcome::Updated => PollOutcome::Updated,
-            v1::PollOutcome::Held => PollOutcome::Held,
-            v1::PollOutcome::Rejected => PollOutcome::Rejected,
-        };
-        Ok((outcome, required(response.feed)?))
+    pub fn poll_feed<'a>(
+        &'a self,
+        ruleset: &'a Name,
+        accept: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<(PollOutcome, Feed)>> {
+        Box::pin(async move {
+            let accept_revision = accept.unwrap_or_default().to_owned();
+            let request = v1::PollFeedRequest { key: Some(self.key(ruleset)), accept_revision };
+            let call = async |channel: Channel, request| FeedsClient::new(channel).poll_feed(request).await;
+            let operation = format!("poll the feed of {ruleset}");
+            let response = self.call_new_service_with_timeout(POLL_TIMEOUT, &operation, request, call).await?;
+            let outcome = match response.outcome() {
+                v1::PollOutcome::Unspecified => {
+                    return Err(ConvertError::Unknown { field: "outcome", value: response.outcome }.into());
+                }
+                v1::PollOutcome::Unchanged => PollOutcome::Unchanged,
+                v1::PollOutcome::Updated => PollOutcome::Updated,
+                v1::PollOutcome::Held => PollOutcome::Held,
+                v1::PollOutcome::Rejected => PollOutcome::Rejected,
+            };
+            Ok((outcome, required(response.feed)?))
+        })
     }
 }
 

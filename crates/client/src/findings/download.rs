@@ -1,6 +1,7 @@
 //! Fetches a findings object and checks it against the leader's listing.
 
 use findings::{Finding, Selection};
+use futures::future::BoxFuture;
 use protocol::{ConvertError, v1};
 use types::{CorpusKey, LeaseId, RulesetKey, RulesetVersion, SegmentOrdinal};
 
@@ -20,9 +21,11 @@ pub struct Download {
 
 impl Download {
     /// Fetches an object that the leader listed.
-    pub async fn fetch(object: &v1::FindingsObject, reader: &mut ObjectReader<'_>) -> Result<Self> {
-        reader.open(&object.storage_url, &object_key(object)?.0).await;
-        Self::fetch_opened(object, reader).await
+    pub fn fetch<'a>(object: &'a v1::FindingsObject, reader: &'a mut ObjectReader<'_>) -> BoxFuture<'a, Result<Self>> {
+        Box::pin(async move {
+            reader.open(&object.storage_url, &object_key(object)?.0).await;
+            Self::fetch_opened(object, reader).await
+        })
     }
 
     /// Like [`Self::fetch`], for a reader that has already opened the object's storage.

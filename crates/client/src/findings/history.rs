@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use findings::{Finding, FindingId};
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use protocol::v1;
 use serde::Serialize;
 use types::{Digest, Name, RuleRef, RulesetArtifact};
@@ -52,9 +52,11 @@ pub struct RuleCatalog {
 
 impl RuleCatalog {
     /// Reads a version of a ruleset, or its current version.
-    pub async fn read(cluster: &Cluster, ruleset: &Name, version: Option<u32>) -> Result<Self> {
-        let (_, artifact) = Box::pin(cluster.read_artifact(ruleset, version)).await?;
-        blocking(move || Self::of(artifact)).await
+    pub fn read<'a>(cluster: &'a Cluster, ruleset: &'a Name, version: Option<u32>) -> BoxFuture<'a, Result<Self>> {
+        Box::pin(async move {
+            let (_, artifact) = cluster.read_artifact(ruleset, version).await?;
+            blocking(move || Self::of(artifact)).await
+        })
     }
 
     pub(crate) fn of(artifact: RulesetArtifact) -> Self {
@@ -93,24 +95,26 @@ impl RuleCatalog {
 ///
 /// An ID reveals nothing about its finding, so this reads every replaced object that garbage collection has left, until
 /// it finds the ID. A leader of an earlier release lists the current objects instead.
-pub async fn find_in_history(cluster: &Cluster, id: FindingId) -> Result<Option<Finding>> {
-    let tenant = cluster.tenant().to_string();
-    let request = v1::ListFindingsRequest { tenant, replaced: true, ..Default::default() };
-    let mut stream = Box::pin(cluster.list_findings(request)).await?;
-    let mut is_at_end = false;
-    while !is_at_end {
-        let mut searches = Vec::new();
-        while !is_at_end && searches.len() < CONCURRENT_READS {
-            match next_message(&mut stream).await? {
-                Some(object) => searches.push(Box::pin(find_in_object(cluster, object, id))),
-                None => is_at_end = true,
+pub fn find_in_history(cluster: &Cluster, id: FindingId) -> BoxFuture<'_, Result<Option<Finding>>> {
+    Box::pin(async move {
+        let tenant = cluster.tenant().to_string();
+        let request = v1::ListFindingsRequest { tenant, replaced: true, ..Default::default() };
+        let mut stream = cluster.list_findings(request).await?;
+        let mut is_at_end = false;
+        while !is_at_end {
+            let mut searches = Vec::new();
+            while !is_at_end && searches.len() < CONCURRENT_READS {
+                match next_message(&mut stream).await? {
+                    Some(object) => searches.push(Box::pin(find_in_object(cluster, object, id))),
+                    None => is_at_end = true,
+                }
+            }
+            if let Some(found) = join_all(searches).await.into_iter().find_map(Result::transpose) {
+                return found.map(Some);
             }
         }
-        if let Some(found) = join_all(searches).await.into_iter().find_map(Result::transpose) {
-            return found.map(Some);
-        }
-    }
-    Ok(None)
+        Ok(None)
+    })
 }
 
 async fn find_in_object(cluster: &Cluster, object: v1::FindingsObject, id: FindingId) -> Result<Option<Finding>> {

@@ -7,6 +7,7 @@
 use std::collections::{HashMap, HashSet};
 
 use findings::{Finding, FindingId};
+use futures::future::BoxFuture;
 use protocol::v1;
 
 use super::{
@@ -56,10 +57,15 @@ pub struct Pass<'a> {
 
 impl<'a> Pass<'a> {
     /// Lists the objects of the client's tenant, and starts a pass over them.
-    pub async fn start(cluster: &Cluster, filter: &'a Filter) -> Result<Self> {
-        let tenant = cluster.tenant().to_string();
-        let objects = list(cluster, request(tenant.clone(), filter)).await?;
-        Self::over(objects, tenant, filter)
+    pub fn start<'b>(cluster: &'b Cluster, filter: &'a Filter) -> BoxFuture<'b, Result<Self>>
+    where
+        'a: 'b,
+    {
+        Box::pin(async move {
+            let tenant = cluster.tenant().to_string();
+            let objects = list(cluster, request(tenant.clone(), filter)).await?;
+            Self::over(objects, tenant, filter)
+        })
     }
 
     /// Starts a pass over objects that were listed for `tenant`, which is empty for all tenants.
@@ -82,8 +88,8 @@ impl<'a> Pass<'a> {
     }
 
     /// Returns the next batch, or `None` at the end. The batches of one segment are consecutive.
-    pub async fn next(&mut self, reader: &mut ObjectReader<'_>) -> Result<Option<Batch>> {
-        self.next_with(reader, &mut None, |_| false).await
+    pub fn next<'b>(&'b mut self, reader: &'b mut ObjectReader<'_>) -> BoxFuture<'b, Result<Option<Batch>>> {
+        Box::pin(async move { self.next_with(reader, &mut None, |_| false).await })
     }
 
     /// Like [`Self::next`], but does not read the objects that `index` rules out or for whose key `skips` returns true.
@@ -241,7 +247,7 @@ fn request(tenant: String, filter: &Filter) -> v1::ListFindingsRequest {
 
 /// Reads a whole listing, so that a slow consumer does not depend on one leader staying up.
 async fn list(cluster: &Cluster, request: v1::ListFindingsRequest) -> Result<Vec<v1::FindingsObject>> {
-    let mut stream = Box::pin(cluster.list_findings(request)).await?;
+    let mut stream = cluster.list_findings(request).await?;
     let mut objects = Vec::new();
     while let Some(object) = next_message(&mut stream).await? {
         objects.push(object);

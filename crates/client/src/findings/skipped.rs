@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use protocol::v1::{self, storage_client::StorageClient};
 
 use crate::{Cluster, Error, ErrorKind, Notice, Result, names::key_name};
@@ -44,18 +45,21 @@ impl SkippedObjects {
 }
 
 /// Reports a lost object to the notice handler and to the leader.
-pub async fn report_lost_object(cluster: &Cluster, object: &v1::FindingsObject, cause: Error) {
-    let (ruleset, corpus) = (key_name(object.ruleset.as_ref()).to_owned(), key_name(object.corpus.as_ref()).to_owned());
-    let segment = object.segment.as_ref().map_or(0, |segment| segment.ordinal);
-    cluster.notify(Notice::SkippedFindings { ruleset, corpus, segment, findings: object.findings, cause });
-    let v1::Key { tenant, name: corpus } = object.corpus.clone().unwrap_or_default();
-    let request = v1::VerifySegmentRequest { tenant, corpus, corpus_id: object.corpus_id, segment };
-    let verify = |channel| {
-        let request = request.clone();
-        async move { StorageClient::new(channel).verify_segment(request).await }
-    };
-    // Ignore errors: the call only speeds up the repair, and older leaders do not implement it.
-    let _ = cluster.leader().call(REPORT_TIMEOUT, verify).await;
+pub fn report_lost_object<'a>(cluster: &'a Cluster, object: &'a v1::FindingsObject, cause: Error) -> BoxFuture<'a, ()> {
+    Box::pin(async move {
+        let (ruleset, corpus) =
+            (key_name(object.ruleset.as_ref()).to_owned(), key_name(object.corpus.as_ref()).to_owned());
+        let segment = object.segment.as_ref().map_or(0, |segment| segment.ordinal);
+        cluster.notify(Notice::SkippedFindings { ruleset, corpus, segment, findings: object.findings, cause });
+        let v1::Key { tenant, name: corpus } = object.corpus.clone().unwrap_or_default();
+        let request = v1::VerifySegmentRequest { tenant, corpus, corpus_id: object.corpus_id, segment };
+        let verify = |channel| {
+            let request = request.clone();
+            async move { StorageClient::new(channel).verify_segment(request).await }
+        };
+        // Ignore errors: the call only speeds up the repair, and older leaders do not implement it.
+        let _ = cluster.leader().call(REPORT_TIMEOUT, verify).await;
+    })
 }
 
 /// Returns whether an error means that one findings object is missing or corrupt.

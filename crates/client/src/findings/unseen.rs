@@ -1,6 +1,7 @@
 //! Reads the findings that have not been printed yet, according to a cursor.
 
 use findings::Finding;
+use futures::future::BoxFuture;
 use types::Digest;
 
 use super::{Cursor, Filter, ObjectId, ObjectReader, Pass, ReadSummary, read::sort};
@@ -28,24 +29,39 @@ impl<'a> UnseenReader<'a> {
     ///
     /// If the caller filters the findings further, it must describe that filter in `extra_filter`. Changing the text
     /// causes all objects to be read again, since a new filter may select other findings.
-    pub async fn start(reader: &ObjectReader<'_>, filter: &'a Filter, extra_filter: &str) -> Result<Self> {
-        let severity = filter.min_severity.map(|min| format!(" {min}")).unwrap_or_default();
-        let policy = filter.describe_policy();
-        let selection = format!("{:?} {} {extra_filter}{severity}{policy}", filter.rule, filter.gone);
-        Ok(Self { pass: Pass::start(reader.cluster(), filter).await?, selection })
+    pub fn start<'b>(
+        reader: &'b ObjectReader<'_>,
+        filter: &'a Filter,
+        extra_filter: &'b str,
+    ) -> BoxFuture<'b, Result<Self>>
+    where
+        'a: 'b,
+    {
+        Box::pin(async move {
+            let severity = filter.min_severity.map(|min| format!(" {min}")).unwrap_or_default();
+            let policy = filter.describe_policy();
+            let selection = format!("{:?} {} {extra_filter}{severity}{policy}", filter.rule, filter.gone);
+            Ok(Self { pass: Pass::start(reader.cluster(), filter).await?, selection })
+        })
     }
 
     /// Reads the next findings object and returns its unprinted findings. Skips objects that are fully printed
     /// according to `cursor`.
     ///
     /// A missing or corrupt object is counted in the summary, and is retried on the next pass.
-    pub async fn next(&mut self, reader: &mut ObjectReader<'_>, cursor: &Cursor) -> Result<Option<UnseenBatch>> {
-        let is_printed = |key: &str| cursor.has_object(&object_id(key, &self.selection));
-        let Some(mut batch) = self.pass.next_with(reader, &mut None, is_printed).await? else { return Ok(None) };
-        batch.findings.retain(|finding| !cursor.has_finding(&finding.id()));
-        sort(&mut batch.findings);
-        let object = batch.is_last.then(|| object_id(&batch.key, &self.selection));
-        Ok(Some(UnseenBatch { object, findings: batch.findings, is_gone: batch.is_gone }))
+    pub fn next<'b>(
+        &'b mut self,
+        reader: &'b mut ObjectReader<'_>,
+        cursor: &'b Cursor,
+    ) -> BoxFuture<'b, Result<Option<UnseenBatch>>> {
+        Box::pin(async move {
+            let is_printed = |key: &str| cursor.has_object(&object_id(key, &self.selection));
+            let Some(mut batch) = self.pass.next_with(reader, &mut None, is_printed).await? else { return Ok(None) };
+            batch.findings.retain(|finding| !cursor.has_finding(&finding.id()));
+            sort(&mut batch.findings);
+            let object = batch.is_last.then(|| object_id(&batch.key, &self.selection));
+            Ok(Some(UnseenBatch { object, findings: batch.findings, is_gone: batch.is_gone }))
+        })
     }
 
     /// Ends the pass after [`Self::next`] has returned `None`, and removes from `cursor` the findings objects that the

@@ -8,6 +8,7 @@ mod tests;
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use protocol::{
     MAX_MESSAGE_BYTES,
     look_up::Query,
@@ -49,32 +50,44 @@ impl LookUpOptions {
 
 impl Cluster {
     /// Finds the files and archive members that have any of 1 to 10,000 hashes.
-    pub async fn look_up_hashes(&self, hashes: &[FileHash], options: &LookUpOptions) -> Result<HashReport> {
-        let found = Box::pin(self.look_up(Query::Hashes(hashes.to_vec()), options, usize::MAX)).await?;
-        Ok(HashReport::new(hashes, found, options))
+    pub fn look_up_hashes<'a>(
+        &'a self,
+        hashes: &'a [FileHash],
+        options: &'a LookUpOptions,
+    ) -> BoxFuture<'a, Result<HashReport>> {
+        Box::pin(async move {
+            let found = self.look_up(Query::Hashes(hashes.to_vec()), options, usize::MAX).await?;
+            Ok(HashReport::new(hashes, found, options))
+        })
     }
 
     /// Finds the stored files whose path contains `text`, ignoring ASCII case. `text` may have the escapes with which
     /// paths are displayed, and surrounding white space. Archive members are not searched.
-    pub async fn look_up_path(&self, text: &str, options: &LookUpOptions) -> Result<PathReport> {
-        let query = Query::Path(corpus::parse_key(text.trim()));
-        Ok(PathReport::new(Box::pin(self.look_up(query, options, options.place_limit())).await?, options))
+    pub fn look_up_path<'a>(&'a self, text: &'a str, options: &'a LookUpOptions) -> BoxFuture<'a, Result<PathReport>> {
+        Box::pin(async move {
+            let query = Query::Path(corpus::parse_key(text.trim()));
+            Ok(PathReport::new(self.look_up(query, options, options.place_limit()).await?, options))
+        })
     }
 
     /// Returns the file of `corpus` at exactly `path`, which is escaped for display, or else the last file that was
     /// there. The file need not have been hashed. The look-up is bounded.
-    pub async fn look_up_file(&self, corpus: &Name, path: &str) -> Result<FilePlace> {
-        let options = LookUpOptions { corpora: vec![corpus.clone()], is_bounded: true, ..LookUpOptions::default() };
-        let path = corpus::parse_key(path);
-        let found = Box::pin(self.look_up(Query::Path(path.clone()), &options, usize::MAX)).await?;
-        // A part that was not searched may have a newer file at the path.
-        match found.file_at(&path).filter(|place| !place.gone || found.is_complete()) {
-            Some(place) => Ok(place),
-            None if found.is_complete() => Err(Error::NoSuchFile(format!("corpus {corpus} has no file at this path"))),
-            None => Err(Error::Conflict(format!(
-                "only a part of corpus {corpus} could be searched; `dragnet lookup --path` searches the rest"
-            ))),
-        }
+    pub fn look_up_file<'a>(&'a self, corpus: &'a Name, path: &'a str) -> BoxFuture<'a, Result<FilePlace>> {
+        Box::pin(async move {
+            let options = LookUpOptions { corpora: vec![corpus.clone()], is_bounded: true, ..LookUpOptions::default() };
+            let path = corpus::parse_key(path);
+            let found = self.look_up(Query::Path(path.clone()), &options, usize::MAX).await?;
+            // A part that was not searched may have a newer file at the path.
+            match found.file_at(&path).filter(|place| !place.gone || found.is_complete()) {
+                Some(place) => Ok(place),
+                None if found.is_complete() => {
+                    Err(Error::NoSuchFile(format!("corpus {corpus} has no file at this path")))
+                }
+                None => Err(Error::Conflict(format!(
+                    "only a part of corpus {corpus} could be searched; `dragnet lookup --path` searches the rest"
+                ))),
+            }
+        })
     }
 
     /// Requests pages until the look-up is complete, reaches its bounds, or has more than `wanted` places.

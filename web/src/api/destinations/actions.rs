@@ -90,6 +90,6 @@ pub(super) async fn rotate_secret(
         mode: PutMode::Update,
         ..PutDestination::new(settings)
     };
-    Box::pin(scope.cluster().put_destination(&name, put)).await?;
+    scope.cluster().put_destination(&name, put).await?;
     Ok(Json(SigningSecret { secret: secret.expose().to_owned() }))
 }

@@ -71,7 +71,7 @@ async fn put(
     Path(path): Path<DestinationPath>,
     Json(request): Json<PutDestination>,
 ) -> Result<(StatusCode, Json<SavedDestination>), ApiError> {
-    let saved = Box::pin(scope.cluster().put_destination(&path.name, request.into())).await?;
+    let saved = scope.cluster().put_destination(&path.name, request.into()).await?;
     let status = if saved.created { StatusCode::CREATED } else { StatusCode::OK };
     let generated_secret = saved.generated_secret.map(|secret| secret.expose().to_owned());
     Ok((status, Json(SavedDestination { destination: saved.destination.into(), generated_secret })))
@@ -93,7 +93,7 @@ async fn update(
     Path(path): Path<DestinationPath>,
     Json(request): Json<UpdateDestination>,
 ) -> Result<Json<Destination>, ApiError> {
-    Ok(Json(Box::pin(scope.cluster().set_destination_paused(&path.name, request.paused)).await?.into()))
+    Ok(Json(scope.cluster().set_destination_paused(&path.name, request.paused).await?.into()))
 }
 
 /// Remove a destination

@@ -111,7 +111,7 @@ pub(crate) async fn report_loop(state: &AppState) {
         for (corpus, refusal) in unreported {
             let should_retry = match Box::pin(client(state, Some(&corpus.tenant), UserRole::Analyst)).await {
                 Ok(cluster) => {
-                    let reported = Box::pin(cluster.report_lost_events((&corpus).into(), refusal.clone())).await;
+                    let reported = cluster.report_lost_events((&corpus).into(), refusal.clone()).await;
                     reported.is_err_and(|error| error.kind() == ErrorKind::Unavailable)
                 }
                 Err(_) => true,

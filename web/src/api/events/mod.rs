@@ -123,5 +123,5 @@ async fn notify(
         objects.into_iter().map(|object| v1::ChangedObject { bucket: object.bucket, name: object.key.into() });
     let (cluster, changes) = (scope.cluster(), v1::Changes { keys, objects: objects.collect(), relist });
     let token_expires_at_ms = user.token_id().and_then(|_| user.expires_at.as_millisecond().try_into().ok());
-    Ok(Box::pin(cluster.notify_changes(cluster.key(corpus), changes, token_expires_at_ms.unwrap_or(0))).await?)
+    Ok(cluster.notify_changes(cluster.key(corpus), changes, token_expires_at_ms.unwrap_or(0)).await?)
 }

@@ -73,7 +73,7 @@ async fn put(
     if request.engine.is_none() {
         request.engine = Box::pin(current_engine(scope.cluster(), &path.ruleset)).await?;
     }
-    let saved = Box::pin(scope.cluster().put_feed(&path.ruleset, request.try_into()?)).await?;
+    let saved = scope.cluster().put_feed(&path.ruleset, request.try_into()?).await?;
     Ok((if saved.created { StatusCode::CREATED } else { StatusCode::OK }, Json(saved.feed.into())))
 }
 
@@ -147,7 +147,7 @@ async fn poll(scope: Scope, Path(path): Path<FeedPath>) -> Result<Json<FeedPoll>
         (status = 409, description = "The held sources are not stored; poll the feed again"),
     ))]
 async fn get_held(scope: Scope, Path(path): Path<FeedPath>) -> Result<Json<HeldUpdate>, ApiError> {
-    Ok(Json(Box::pin(scope.cluster().held_update(&path.ruleset)).await?.into()))
+    Ok(Json(scope.cluster().held_update(&path.ruleset).await?.into()))
 }
 
 /// Accept a held update
@@ -187,6 +187,6 @@ async fn accept(
 }
 
 async fn poll_now(scope: &Scope, ruleset: &Name, accept: Option<&str>) -> Result<Json<FeedPoll>, ApiError> {
-    let (outcome, feed) = Box::pin(scope.cluster().poll_feed(ruleset, accept)).await?;
+    let (outcome, feed) = scope.cluster().poll_feed(ruleset, accept).await?;
     Ok(Json(FeedPoll { outcome: outcome.into(), feed: feed.into(), disabled: Vec::new() }))
 }

@@ -70,7 +70,7 @@ async fn inspect(scope: &Scope, file: v1::StoredFile, inspection: v1::Inspection
     if let Ok(Pool { state: PoolState::Starting, message }) = pool::wake(scope).await {
         return Err(ApiError::new(ErrorCode::WorkerStarting, message));
     }
-    Ok(Box::pin(scope.cluster().inspect_file(file, inspection)).await?.windows)
+    Ok(scope.cluster().inspect_file(file, inspection).await?.windows)
 }
 
 fn range_around(found: &Match) -> v1::ByteRange {

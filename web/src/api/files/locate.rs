@@ -107,15 +107,13 @@ async fn segment_of(scope: &Scope, id: Option<FindingId>) -> Option<u32> {
 
 /// Asks a worker for the places of some content. Fails with `NotFound` if there are none.
 pub(super) async fn look_up(scope: &Scope, sha256: Digest) -> Result<Located, ApiError> {
-    let error = match Box::pin(scope.cluster().locate(FileHash::Sha256(sha256))).await {
+    let error = match scope.cluster().locate(FileHash::Sha256(sha256)).await {
         Ok(located) => return Ok(located),
         Err(error) => error,
     };
     let reason = match error.kind() {
         ErrorKind::Unsupported => "the cluster's release cannot look up other files",
-        ErrorKind::Conflict if Box::pin(scope.cluster().corpora()).await.is_ok_and(|all| all.is_empty()) => {
-            "there is no corpus"
-        }
+        ErrorKind::Conflict if scope.cluster().corpora().await.is_ok_and(|all| all.is_empty()) => "there is no corpus",
         _ => return Err(error.into()),
     };
     Err(ApiError::not_found(format!("no finding has the SHA-256 {sha256}, and {reason}")))

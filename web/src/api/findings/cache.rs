@@ -147,8 +147,7 @@ impl TenantCache {
     /// Returns the triage decisions and the policy, with all changes that were committed before this call.
     pub(super) async fn decisions(&self, cluster: &Cluster) -> Result<(Arc<Triage>, Policy), ApiError> {
         let Decisions { triage, cursor, policy } = &mut *self.decisions.lock().await;
-        let (mut changes, latest) =
-            tokio::try_join!(Box::pin(cluster.triage_changes(cursor)), Box::pin(cluster.refresh_policy(policy)))?;
+        let (mut changes, latest) = tokio::try_join!(cluster.triage_changes(cursor), cluster.refresh_policy(policy))?;
         *cursor = std::mem::take(&mut changes.cursor);
         *policy = latest;
         if changes.is_full {

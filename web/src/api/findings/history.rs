@@ -57,7 +57,7 @@ impl History {
     }
 
     async fn catalog(&self, scope: &Scope, name: &Name, version: CurrentVersion) -> client::Result<Arc<RuleCatalog>> {
-        let read = Box::pin(RuleCatalog::read(scope.cluster(), name, Some(version.number)));
+        let read = RuleCatalog::read(scope.cluster(), name, Some(version.number));
         self.catalogs.get(name, &version, read).await
     }
 }

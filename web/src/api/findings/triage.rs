@@ -81,7 +81,7 @@ pub(super) async fn get_finding_history(
     Path(path): Path<FindingPath>,
 ) -> Result<Json<Page<FindingTriage>>, ApiError> {
     let id: FindingId = path.id.parse().map_err(ApiError::invalid)?;
-    let decisions = Box::pin(scope.cluster().triage_history(id)).await?;
+    let decisions = scope.cluster().triage_history(id).await?;
     Ok(Json(Page::all(decisions.iter().map(FindingTriage::from).collect())))
 }
 

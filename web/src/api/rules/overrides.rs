@@ -98,7 +98,7 @@ pub(super) async fn put(
     let PutRuleOverride { disabled, severity, reason } = request;
     let spec = OverrideSpec { disabled, severity: severity.map(Into::into), reason: reason.trim().to_owned() };
     rule.validate().and_then(|()| spec.validate()).map_err(ApiError::invalid)?;
-    Box::pin(scope.cluster().set_overrides(&name, [(rule.clone(), Some(spec))].into())).await?;
+    scope.cluster().set_overrides(&name, [(rule.clone(), Some(spec))].into()).await?;
     let stored = select(&scope, &name, |other| *other == rule).await?.pop();
     stored.map(Json).ok_or_else(|| ApiError::conflict(format!("the override of {rule} was removed by another request")))
 }
@@ -120,7 +120,7 @@ pub(super) async fn delete(
 ) -> Result<StatusCode, ApiError> {
     let rule = RuleRef { rule, namespace: params.namespace };
     rule.validate().map_err(ApiError::invalid)?;
-    if Box::pin(scope.cluster().set_overrides(&name, [(rule.clone(), None)].into())).await? {
+    if scope.cluster().set_overrides(&name, [(rule.clone(), None)].into()).await? {
         return Ok(StatusCode::NO_CONTENT);
     }
     Err(ApiError::not_found(format!("ruleset {name} has no override for {rule}; check the name and the namespace")))

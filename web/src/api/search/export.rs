@@ -122,7 +122,7 @@ impl Export {
 
     /// Searches the next page, and returns its rows.
     async fn next_page(&mut self) -> Result<String, ApiError> {
-        let search = Box::pin(self.scope.cluster().search(self.request.clone()));
+        let search = self.scope.cluster().search(self.request.clone());
         let response = tokio::select! {
             biased;
             () = &mut self.ended => return Err(ApiError::unavailable("the session ended or the server stopped")),

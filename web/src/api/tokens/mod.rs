@@ -44,8 +44,8 @@ async fn create_token(
     let lifetime = DAY * request.expires_in_days.unwrap_or(DEFAULT_LIFETIME_DAYS);
     let (cluster, name) = (scope.cluster(), &request.name);
     let (secret, token) = match (request.ingest_only.unwrap_or(false), request.role) {
-        (false, role) => Box::pin(cluster.create_token(name, role.map(Into::into), lifetime)).await?,
-        (true, None | Some(UserRole::Analyst)) => Box::pin(cluster.create_ingest_token(name, lifetime)).await?,
+        (false, role) => cluster.create_token(name, role.map(Into::into), lifetime).await?,
+        (true, None | Some(UserRole::Analyst)) => cluster.create_ingest_token(name, lifetime).await?,
         (true, Some(_)) => return Err(ApiError::invalid("an ingest-only token has the role analyst; omit `role`")),
     };
     Ok((StatusCode::CREATED, Json(CreatedToken { token: token.into(), secret: secret.expose() })))

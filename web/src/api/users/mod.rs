@@ -22,7 +22,7 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
 #[utoipa::path(get, path = "/tenants/{tenant}/users", operation_id = "list_users", tag = "users", params(ListQuery),
     responses((status = 200, description = "The users", body = UserList)))]
 async fn list_users(scope: Scope, Query(query): Query<ListQuery>) -> Result<Json<UserList>, ApiError> {
-    let list = Box::pin(scope.cluster().users(selected_tenant(&scope, query.all_tenants)?)).await?;
+    let list = scope.cluster().users(selected_tenant(&scope, query.all_tenants)?).await?;
     let items = list.users.into_iter().map(User::from).collect();
     Ok(Json(UserList { items, next_cursor: None, missing_cells: list.missing_cells }))
 }
@@ -44,7 +44,7 @@ async fn remove_user(
     Query(query): Query<ChangeQuery>,
 ) -> Result<Json<RemovedUser>, ApiError> {
     let tenant = check_change(&scope, &name, &query).await?;
-    let response = Box::pin(scope.cluster().remove_user(tenant, &name)).await?;
+    let response = scope.cluster().remove_user(tenant, &name).await?;
     Ok(Json(RemovedUser {
         tokens_ended: response.tokens_ended.into(),
         keeps_role_in_all_tenants: response.keeps_role_in_all_tenants,
@@ -69,7 +69,7 @@ async fn restore_user(
     Query(query): Query<ChangeQuery>,
 ) -> Result<Json<RestoredUser>, ApiError> {
     let tenant = check_change(&scope, &name, &query).await?;
-    let response = Box::pin(scope.cluster().restore_user(tenant, &name)).await?;
+    let response = scope.cluster().restore_user(tenant, &name).await?;
     Ok(Json(RestoredUser { was_removed: response.was_removed, missing_cells: response.missing_cells }))
 }
 
@@ -89,7 +89,7 @@ fn selected_tenant(scope: &Scope, all_tenants: Option<bool>) -> Result<Option<&T
 async fn check_change<'a>(scope: &'a Scope, name: &Name, query: &ChangeQuery) -> Result<Option<&'a Tenant>, ApiError> {
     let tenant = selected_tenant(scope, query.all_tenants)?;
     if query.force != Some(true) {
-        check_known(name, &Box::pin(scope.cluster().users(tenant)).await?)?;
+        check_known(name, &scope.cluster().users(tenant).await?)?;
     }
     Ok(tenant)
 }

@@ -56,7 +56,7 @@ async fn list(scope: Scope) -> Result<Json<SuppressionList>, ApiError> {
 async fn put(scope: Scope, Json(request): Json<PutSuppression>) -> Result<Json<Suppression>, ApiError> {
     let target = request.target.validate()?;
     let expires_at = request.expires_at.map(|time| Timestamp(time.as_ms()));
-    let stored = Box::pin(scope.cluster().put_suppression(&target, &request.reason, expires_at)).await?;
+    let stored = scope.cluster().put_suppression(&target, &request.reason, expires_at).await?;
     // The cluster rejects an expiry in the past.
     Ok(Json(Suppression::new(&stored, false)))
 }
@@ -96,6 +96,6 @@ async fn preview(scope: Scope, Json(target): Json<SuppressionTarget>) -> Result<
     ))]
 async fn delete(scope: Scope, Path(path): Path<SuppressionPath>) -> Result<StatusCode, ApiError> {
     let id = path.id.parse::<SuppressionId>().map_err(ApiError::invalid)?;
-    Box::pin(scope.cluster().delete_suppression(id)).await?;
+    scope.cluster().delete_suppression(id).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -32,6 +32,7 @@ mod compaction;
 mod corpus;
 mod coverage;
 mod discovery;
+mod encoding;
 mod event;
 mod feed;
 mod identities;

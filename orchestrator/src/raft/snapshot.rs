@@ -164,7 +164,7 @@ fn read(path: &Path) -> io::Result<Snapshot> {
 
 /// Encodes and compresses a state for storage or transfer.
 pub(crate) fn pack(state: &State) -> io::Result<Bytes> {
-    Ok(zstd::bulk::compress(&codec::encode(state)?, ZSTD_LEVEL)?.into())
+    Ok(zstd::bulk::compress(&state.encode(), ZSTD_LEVEL)?.into())
 }
 
 pub(crate) fn unpack(body: &[u8]) -> io::Result<State> {
@@ -174,7 +174,7 @@ pub(crate) fn unpack(body: &[u8]) -> io::Result<State> {
     if read == MAX_STATE_BYTES {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "the state exceeds the size limit"));
     }
-    codec::decode(&bytes)
+    State::decode(&bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
 #[cfg(test)]

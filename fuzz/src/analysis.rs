@@ -1,11 +1,8 @@
 //! Fuzzes rule parsing and analysis. Neither may panic. A source may be split into rules only if its syntax is valid.
 
-#![no_main]
-
-use libfuzzer_sys::fuzz_target;
 use types::{Engine, RulesetSource};
 
-fuzz_target!(|text: &str| {
+pub(crate) fn check(text: &str) {
     // Random input rarely forms a rule, so also try it as a condition and as a pattern.
     let in_rule =
         [format!("rule a {{ condition: {text} }}"), format!("rule a {{ strings: $a = {text} condition: $a }}")];
@@ -20,4 +17,4 @@ fuzz_target!(|text: &str| {
             }
         }
     }
-});
+}

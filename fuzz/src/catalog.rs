@@ -1,9 +1,6 @@
 //! Fuzzes the codec for catalogs. Decoding must not panic, and encoding must round-trip.
 
-#![no_main]
-
 use corpus::{CatalogEntry, CatalogHeader, encode_catalog};
-use libfuzzer_sys::fuzz_target;
 use types::{FileOrdinal, SegmentOrdinal};
 
 /// Decodes a catalog, computing the expected digest from the input itself so that fuzzed headers pass the checksum.
@@ -11,7 +8,7 @@ fn decode(bytes: &[u8]) -> Option<Vec<CatalogEntry>> {
     CatalogHeader::decode(&CatalogHeader::digest_of(bytes)?, bytes).ok()?.decode_all(bytes).ok()
 }
 
-fuzz_target!(|data: &[u8]| {
+pub(crate) fn check(data: &[u8]) {
     let _ = decode(data);
 
     let entry = |(key, number): (&[u8], u32)| CatalogEntry {
@@ -34,4 +31,4 @@ fuzz_target!(|data: &[u8]| {
         let is_same_catalog = CatalogHeader::digest_of(&damaged) == Some(digest);
         assert!(decode(&damaged).is_none_or(|decoded| decoded == entries || !is_same_catalog));
     }
-});
+}

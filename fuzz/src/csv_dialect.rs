@@ -1,7 +1,5 @@
 //! Fuzzes CSV dialects. Detection must not panic, and normalization must not depend on how the input is split.
 
-#![no_main]
-
 // The dataset crate links RocksDB, which takes too long to instrument. These modules need only the standard library.
 #[path = "../../crates/dataset/src/build/source/dialect.rs"]
 mod dialect;
@@ -10,9 +8,7 @@ mod normalize;
 
 use std::io::{BufReader, Read as _};
 
-use libfuzzer_sys::fuzz_target;
-
-fuzz_target!(|data: &[u8]| {
+pub(crate) fn check(data: &[u8]) {
     let mut head = Vec::new();
     dialect::read_head(data, &mut head).unwrap();
     let dialect = dialect::Dialect::detect(&head, "k", &["v"]);
@@ -25,4 +21,4 @@ fuzz_target!(|data: &[u8]| {
     let text = normalized(1);
     assert_eq!(text, normalized(4096));
     assert!(text.len() <= rows.len() && (dialect.is_padded || text == rows));
-});
+}

@@ -1,11 +1,8 @@
 //! Fuzzes the codec for a segment's ctimes. Decoding must not panic, and encoding must round-trip.
 
-#![no_main]
-
 use corpus::Ctimes;
-use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|data: &[u8]| {
+pub(crate) fn check(data: &[u8]) {
     let _ = Ctimes::decode(data);
 
     let rows = data.as_chunks::<8>().0.iter().take(types::MAX_SEGMENT_FILES);
@@ -19,4 +16,4 @@ fuzz_target!(|data: &[u8]| {
         object[position] ^= mask;
         assert!(Ctimes::decode(&object).ok().is_none_or(|decoded| decoded == ctimes));
     }
-});
+}

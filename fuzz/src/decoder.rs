@@ -6,9 +6,6 @@
 //! - Decoded requests survive encoding and decoding again.
 //! - The GET lookahead agrees with the decoder.
 
-#![no_main]
-
-use libfuzzer_sys::fuzz_target;
 use resp::{Decoded, Decoder, Error, Limits, parse_get, write_request};
 
 /// A decoded request: whether it was an inline command, and its arguments.
@@ -22,7 +19,7 @@ enum End {
     Waiting(usize),
 }
 
-fuzz_target!(|data: &[u8]| {
+pub(crate) fn check(data: &[u8]) {
     let Some((choice, input)) = data.split_first() else { return };
     // Use small limits so that short inputs reach them.
     let limits =
@@ -51,7 +48,7 @@ fuzz_target!(|data: &[u8]| {
             assert_eq!(found, Some((&key[..], written.len())), "the lookahead missed a GET");
         }
     }
-});
+}
 
 /// Checks that the lookahead and the decoder agree on the leading GETs in `input`.
 fn check_lookahead(mut input: &[u8]) {

@@ -1,11 +1,8 @@
 //! Fuzzes the glob patterns of KEYS and SCAN. Matching must not panic or exceed libFuzzer's timeout.
 
-#![no_main]
-
-use libfuzzer_sys::fuzz_target;
 use resp::{glob_matches, literal_prefix};
 
-fuzz_target!(|data: &[u8]| {
+pub(crate) fn check(data: &[u8]) {
     let Some((length, rest)) = data.split_first() else { return };
     let (pattern, text) = rest.split_at(rest.len().min(usize::from(*length)));
     if glob_matches(pattern, text, false) {
@@ -15,4 +12,4 @@ fuzz_target!(|data: &[u8]| {
     // range bounds are case-folded too, so `[A-z]` matches fewer characters.
     glob_matches(pattern, text, true);
     assert!(glob_matches(b"*", text, false));
-});
+}

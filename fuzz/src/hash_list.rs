@@ -1,14 +1,11 @@
 //! Fuzzes the parser for hash lists. It must not panic, and no description may change the meaning of the rules.
 
-#![no_main]
-
-use libfuzzer_sys::fuzz_target;
 use rules::HashList;
 use types::RulesetSource;
 
 const MD5: &str = "900150983cd24fb0d6963f7d28e17f72";
 
-fuzz_target!(|data: &[u8]| {
+pub(crate) fn check(data: &[u8]) {
     // Random input rarely has a hash, so also try it as a description and as the rows of tables.
     let starts = [String::new(), format!("{MD5};"), format!("md5,name\n{MD5},"), format!("type;value\nmd5;{MD5}\n")];
     for start in starts {
@@ -26,4 +23,4 @@ fuzz_target!(|data: &[u8]| {
         }
         assert!(required.iter().eq(list.hashes.keys()));
     }
-});
+}

@@ -2,13 +2,10 @@
 //! encoding must round-trip. A damaged object must not mark another file as a non-archive, because scans would then
 //! miss that file's members.
 
-#![no_main]
-
 use corpus::Hashes;
-use libfuzzer_sys::fuzz_target;
 use types::{Digest, FileOrdinal, MAX_SEGMENT_FILES};
 
-fuzz_target!(|data: &[u8]| {
+pub(crate) fn check(data: &[u8]) {
     let _ = Hashes::decode(data);
 
     let rows = &data[..data.len().min(MAX_SEGMENT_FILES)];
@@ -36,4 +33,4 @@ fuzz_target!(|data: &[u8]| {
             assert!(files().all(|file| !decoded.is_non_archive(file) || hashes.is_non_archive(file)));
         }
     }
-});
+}

@@ -1,13 +1,10 @@
 //! Fuzzes the codec for a segment's identities. Decoding must not panic, and encoding must round-trip. A damaged object
 //! must not decode to other identities, because a look-up would then report a stored file as never seen.
 
-#![no_main]
-
 use corpus::{Contents, Identities, Identity, MemberIdentity, Summary};
-use libfuzzer_sys::fuzz_target;
 use types::{ContentHashes, Digest, MAX_SEGMENT_FILES, Timestamp};
 
-fuzz_target!(|data: &[u8]| {
+pub(crate) fn check(data: &[u8]) {
     let manifest = Digest::from_bytes([1; 32]);
     let _ = Identities::decode(&manifest, data);
 
@@ -27,7 +24,7 @@ fuzz_target!(|data: &[u8]| {
         assert!(Identities::decode(&manifest, &damaged).ok().is_none_or(|decoded| decoded == identities));
         assert!(Summary::decode(&manifest, &damaged).ok().is_none_or(|decoded| decoded == summary));
     }
-});
+}
 
 /// Builds a file's identity from the first byte, and its members from the others.
 fn identity(bytes: &[u8]) -> Option<Identity> {

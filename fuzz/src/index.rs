@@ -1,16 +1,13 @@
 //! Fuzzes the content index. Decoding must not panic, and a search for any substring of a file must return that file as
 //! a candidate.
 
-#![no_main]
-
 use content_index::{Builder, Fetch, Index, Query, Signature, encode};
-use libfuzzer_sys::fuzz_target;
 use rules::Literal;
 use types::Digest;
 
 const PERCENT: u8 = 4;
 
-fuzz_target!(|data: &[u8]| {
+pub(crate) fn check(data: &[u8]) {
     let Some((content, &[start, len, position, mask])) = data.split_last_chunk() else { return };
     let (digest, size) = (Digest::of(content), content.len() as u64);
     let bytes: Vec<u8> = content.iter().skip(start.into()).take(len.into()).copied().collect();
@@ -28,4 +25,4 @@ fuzz_target!(|data: &[u8]| {
     let position = usize::from(u16::from_le_bytes([position, start])) % object.len();
     object[position] ^= mask;
     assert_ne!(candidates(&object), Ok(Vec::new()), "a corrupt index caused a false negative");
-});
+}

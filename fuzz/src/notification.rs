@@ -1,9 +1,6 @@
 //! Fuzzes the parsers of storage events. Parsing must not panic, and every object key must round-trip through an event.
 
-#![no_main]
-
 use discovery::notification::{MAX_KEY_BYTES, parse};
-use libfuzzer_sys::fuzz_target;
 
 /// Sample events for each cloud provider. The fuzz input replaces `@`, so the fuzzer does not have to discover the
 /// field names.
@@ -16,7 +13,7 @@ const TEMPLATES: [&str; 6] = [
     r#"{"type":"Microsoft.Storage.BlobRenamed","data":{"sourceUrl":"@","destinationUrl":"@"}}"#,
 ];
 
-fuzz_target!(|data: &[u8]| {
+pub(crate) fn check(data: &[u8]) {
     let _ = parse(data);
 
     let text = String::from_utf8_lossy(data);
@@ -28,4 +25,4 @@ fuzz_target!(|data: &[u8]| {
         let notification = parse(TEMPLATES[0].replace('@', &encoded).as_bytes()).expect("the event is valid");
         assert!(notification.changes.objects.iter().any(|object| object.key == text));
     }
-});
+}

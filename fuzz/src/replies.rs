@@ -4,12 +4,9 @@
 //! - The framer finds the same boundaries whether bytes arrive at once or one at a time.
 //! - If the parser accepts the input, the framer finds exactly one reply, and the values round-trip.
 
-#![no_main]
-
-use libfuzzer_sys::fuzz_target;
 use resp::{FrameEnd, FrameError, Framer, Protocol, Reply, parse_values};
 
-fuzz_target!(|input: &[u8]| {
+pub(crate) fn check(input: &[u8]) {
     let at_once = frame(input, input.len().max(1));
     assert_eq!(at_once, frame(input, 1), "the result depends on the chunk size");
 
@@ -25,7 +22,7 @@ fuzz_target!(|input: &[u8]| {
         }
     }
     assert_eq!(parse_values(&encoded), Some(values), "the values do not round-trip");
-});
+}
 
 /// Feeds `input` to the framer in chunks of `step` bytes. Returns an `(end offset, is_push)` pair for each reply, and
 /// the framing error, if any.

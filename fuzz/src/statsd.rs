@@ -6,9 +6,6 @@
 //! - The trie agrees with a linear search of the prefixes.
 //! - No datagram with several lines exceeds the size limit.
 
-#![no_main]
-
-use libfuzzer_sys::fuzz_target;
 use statsd_filter::filter::{Policy, Received, filter_datagram};
 use statsd_filter::metrics::{Count, Tally};
 use statsd_filter::pack::Packer;
@@ -17,7 +14,7 @@ use statsd_filter::rules::{Patterns, PrefixList, Rules, metric_name};
 /// Separates prefixes and datagrams in the input. The code under test gives this byte no special meaning.
 const SEPARATOR: u8 = 0;
 
-fuzz_target!(|data: &[u8]| {
+pub(crate) fn check(data: &[u8]) {
     let [choice, limit, max_line_bytes, prefixes, input @ ..] = data else { return };
     let (limit, max_line_bytes) = (usize::from(*limit) + 1, usize::from(*max_line_bytes) + 1);
     let (is_joining, is_truncated) = (choice & 1 == 0, choice & 2 != 0);
@@ -61,7 +58,7 @@ fuzz_target!(|data: &[u8]| {
     for datagram in &sent {
         assert!(datagram.len() <= limit || !datagram.contains(&b'\n'), "a joined datagram exceeds the limit");
     }
-});
+}
 
 /// Filters `datagrams` and returns the datagrams sent and the counts.
 fn run(policy: &Policy, limit: usize, datagrams: &[&[u8]], truncated: bool) -> (Vec<Vec<u8>>, Tally) {

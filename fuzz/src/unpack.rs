@@ -1,21 +1,16 @@
 //! Fuzzes the detection and unpacking of archives. `is_archive` and `unpack` must agree on whether the input is an
 //! archive. Unpacking must stay within its limits.
 
-#![no_main]
-
-mod templates;
-
 use std::{ops::ControlFlow, panic};
 
 use archive::{MAX_NAME_BYTES, Options};
-use libfuzzer_sys::fuzz_target;
 use types::ArchiveLimits;
 
-fuzz_target!(init: allow_decoder_panics(), |data: &[u8]| check(data));
+use crate::templates;
 
 /// Keeps libFuzzer from aborting when a third-party decoder panics. The library catches such panics and reports the
 /// archive as damaged.
-fn allow_decoder_panics() {
+pub(crate) fn allow_decoder_panics() {
     let abort = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
         if !info.location().is_some_and(|location| location.file().contains("/registry/")) {
@@ -24,7 +19,7 @@ fn allow_decoder_panics() {
     }));
 }
 
-fn check(data: &[u8]) {
+pub(crate) fn check(data: &[u8]) {
     let Some((&[template, depth, members, total, size], input)) = data.split_first_chunk() else { return };
     let bytes = &templates::build(template, input);
     let limits = ArchiveLimits {

@@ -1,0 +1,71 @@
+//! All fuzz targets in one executable. `DRAGNET_FUZZ_TARGET` selects one; without it, the program lists them.
+
+#![no_main]
+
+mod analysis;
+mod catalog;
+mod cron;
+mod csv_dialect;
+mod ctimes;
+mod decoder;
+mod glob;
+mod hash_list;
+mod hashes;
+mod header_name;
+mod identities;
+mod index;
+mod notification;
+mod replies;
+mod signer;
+mod statements;
+mod statsd;
+mod templates;
+mod unpack;
+mod vba;
+
+use std::sync::LazyLock;
+use std::{env, process};
+
+use libfuzzer_sys::fuzz_target;
+
+type Check = fn(&[u8]);
+
+const TARGETS: &[(&str, Check)] = &[
+    ("analysis", |data| analysis::check(text(data))),
+    ("catalog", catalog::check),
+    ("cron", |data| cron::check(text(data))),
+    ("csv_dialect", csv_dialect::check),
+    ("ctimes", ctimes::check),
+    ("decoder", decoder::check),
+    ("glob", glob::check),
+    ("hash_list", hash_list::check),
+    ("hashes", hashes::check),
+    ("header_name", |data| header_name::check(text(data))),
+    ("identities", identities::check),
+    ("index", index::check),
+    ("notification", notification::check),
+    ("replies", replies::check),
+    ("signer", signer::check),
+    ("statements", |data| statements::check(text(data))),
+    ("statsd", statsd::check),
+    ("unpack", unpack::check),
+    ("vba", vba::check),
+];
+
+static SELECTED: LazyLock<Check> = LazyLock::new(|| {
+    let Ok(name) = env::var("DRAGNET_FUZZ_TARGET") else {
+        TARGETS.iter().for_each(|(name, _)| println!("{name}"));
+        process::exit(0);
+    };
+    if name == "unpack" {
+        unpack::allow_decoder_panics();
+    }
+    TARGETS.iter().find(|target| target.0 == name).expect("DRAGNET_FUZZ_TARGET should name a target").1
+});
+
+fuzz_target!(init: { LazyLock::force(&SELECTED); }, |data: &[u8]| SELECTED(data));
+
+/// Returns the longest prefix that is valid UTF-8.
+fn text(data: &[u8]) -> &str {
+    data.utf8_chunks().next().map_or("", |chunk| chunk.valid())
+}

@@ -32,13 +32,16 @@ if ((${#missing[@]})); then
     sed -n '/^\[profile\.dev\]/,/^\[profile\.release\]/ { /^\[profile\.release\]/!p }' Cargo.toml >>"$tree/Cargo.toml"
     # Dragnet's own crates need no optimization here.
     for crate in crates/*; do sed -i "/^${crate#*/}\./d" "$tree/Cargo.toml"; done
+    # A setting of their own gives them other file names, so that they never replace this checkout's.
+    members=$(cargo metadata --no-deps --format-version 1 --manifest-path "$tree/Cargo.toml" | jq -r '.packages[].name')
+    for member in $members; do sed -i "/^\[profile\.dev\.package\]/a $member.codegen-units = 16" "$tree/Cargo.toml"; done
     # Release 0.1 fails one of these assertions, which its own build did not have.
     sed -i '/^clap_builder\.debug-assertions/d' "$tree/Cargo.toml"
     build=$(cargo metadata --no-deps --format-version 1 | jq -r .build_directory)
     rocksdb() { grep -A 1 '^name = "librocksdb-sys"' "$1/Cargo.lock"; }
     [[ $(rocksdb "$tree") == "$(rocksdb .)" ]] || unset ROCKSDB_LIB_DIR ROCKSDB_STATIC
-    CARGO_BUILD_BUILD_DIR=$build CARGO_TARGET_DIR=$tree/target cargo build --locked --manifest-path "$tree/Cargo.toml" \
-        --workspace "${missing[@]/#/--bin=}" >&2 9>&-
+    CARGO_INCREMENTAL=0 CARGO_BUILD_BUILD_DIR=$build CARGO_TARGET_DIR=$tree/target \
+        cargo build --locked --manifest-path "$tree/Cargo.toml" --workspace "${missing[@]/#/--bin=}" >&2 9>&-
     for program in "${missing[@]}"; do
         strip -o "$out/$program.new" "$tree/target/debug/$program"
         mv "$out/$program.new" "$out/$program"

@@ -32,6 +32,10 @@ if [ "${1:-}" = --where ]; then
     echo "$folder"
     exit
 fi
+mkdir -p "$folder"
+# A concurrent run waits here, and then finds the library.
+exec 9>"$folder/lock"
+flock 9
 [ ! -e "$folder/librocksdb.a" ] || exit 0
 
 cores=$(nproc)
@@ -39,7 +43,6 @@ parts=$((cores * 4)) # half of them are optimized
 # Each needs up to two gigabytes of memory.
 at_a_time=$(awk -v cores="$cores" '/^MemTotal/ { fit = int($2 / 2097152); print fit < 1 ? 1 : fit < cores ? fit : cores }' /proc/meminfo)
 echo "setup: building RocksDB, which takes some minutes"
-mkdir -p "$folder"
 work=$(mktemp -d "$folder/build.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 

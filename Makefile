@@ -9,13 +9,19 @@ export ROCKSDB_LIB_DIR ?= $(shell tools/rocksdb.sh --where)
 export ROCKSDB_STATIC ?= 1
 endif
 
-# Incremental compilation writes gigabytes and adds up to 10% to a first build. CI builds only once.
+# Incremental compilation writes gigabytes and adds up to 10% to a first build. CI does without it, unless the build
+# directory already uses it: changing the setting recompiles the whole workspace.
 ifdef CI
+ifeq ($(wildcard $(CARGO_TARGET_DIR)/debug/incremental/dragnet-*),)
 export CARGO_INCREMENTAL ?= 0
 endif
+endif
+
+# Makes Cargo compile exactly the files that differ from the last build, in whichever checkout that was.
+CARGO := tools/with-sources.sh cargo
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test check e2e faults check-and-e2e cluster bench setup build dist install env
+.PHONY: help demo test check e2e faults after-test cluster bench setup build dist install env
 
 # Where `make install` puts it; ~/.local/bin is on most people's PATH, and needs no root.
 PREFIX ?= $(HOME)/.local
@@ -24,10 +30,10 @@ help: ## show this list
 	@awk -F ':.*## ' '/^[a-z0-9]+:.*## / { printf "  make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 # The `dragnet` binary contains every program that the demo starts. `make test` reuses its whole build.
-demo: ## build Dragnet and run a guided hunt on this machine
+demo: ## build Dragnet and run a guided hunt on a sample of this machine's files
 	@tools/setup.sh build
-	@echo "building Dragnet; the first build takes about 15 minutes on 2 cores"
-	@cargo build --locked --package dragnet
+	@echo "building Dragnet; the first build takes 12 to 40 minutes on 2 cores"
+	@$(CARGO) build --locked --package dragnet
 	@"$(CARGO_TARGET_DIR)/debug/dragnet" up --demo
 
 cluster: setup build ## start a local Kubernetes cluster that runs the tour; needs root
@@ -35,21 +41,22 @@ cluster: setup build ## start a local Kubernetes cluster that runs the tour; nee
 
 test: ## run unit and integration tests; needs no root, Go, Java or Kubernetes
 	@tools/setup.sh test
-	@cargo --locked xtask verify --suite test
+	@$(CARGO) --locked xtask verify --suite test
 
 check: ## check formatting, lints, docs, licences and protobuf compatibility
 	@tools/setup.sh check
-	@cargo --locked xtask verify --suite check
+	@$(CARGO) --locked xtask verify --suite check
 
 e2e: setup ## test with Kubernetes, a browser, third-party clients and earlier releases, and fuzz; needs root
-	@cargo --locked xtask verify --suite e2e
+	@$(CARGO) --locked xtask verify --suite e2e
 
-faults: setup ## test crashes, partitions and restarts under load on Kubernetes; needs root
-	@cargo --locked xtask verify --suite faults
+faults: setup ## test crashes, partitions and restarts, simulated and on Kubernetes; needs root
+	@$(CARGO) --locked xtask verify --suite faults
 
-# Faster than `make check e2e`, because the checks use the CPU time that the end-to-end tests leave idle.
-check-and-e2e: setup
-	@cargo --locked xtask verify --suite check --suite e2e
+# The second half of .ci/run. DEADLINE is in seconds since the Unix epoch. Optional steps install their own tools.
+after-test:
+	@tools/setup.sh check
+	@$(CARGO) --locked xtask verify --suite check --suite e2e --suite faults $(if $(DEADLINE),--deadline $(DEADLINE))
 
 # Only `bench kv` needs Valkey, so tools/setup.sh, which CI runs, does not install it. Only the server is linked,
 # because the environment also has programs named redis-server, redis-cli and openssl.
@@ -87,19 +94,20 @@ setup: ## install all build and test dependencies on Debian, or list the missing
 
 build: ## build the programs, optimized
 	@tools/setup.sh build
-	@cargo build --locked --release --workspace --bins
+	@$(CARGO) build --locked --release --workspace --bins
 
 dist: ## build a .deb and a .tar.gz, with link-time optimization, in target/dist
 	@tools/setup.sh package
-	@cargo build --locked --profile dist --package dragnet
+	@$(CARGO) build --locked --profile dist --package dragnet
 	@tools/package.sh dist "$(CARGO_TARGET_DIR)/dist/dragnet" target/dist
 
 install: ## install dragnet in PREFIX (default: ~/.local)
 	@tools/package.sh check "$(PREFIX)"
 	@tools/setup.sh build
-	@cargo build --locked --release --package dragnet
+	@$(CARGO) build --locked --release --package dragnet
 	@tools/package.sh install "$(BIN)/dragnet" "$(PREFIX)"
 
 env: ## print the environment variables for running cargo directly
+	@tools/with-sources.sh true
 	@printf "export %s='%s'\\n" CARGO_TARGET_DIR '$(CARGO_TARGET_DIR)' \
 		$(if $(ROCKSDB_LIB_DIR),ROCKSDB_LIB_DIR '$(ROCKSDB_LIB_DIR)' ROCKSDB_STATIC '$(ROCKSDB_STATIC)')

@@ -313,4 +313,6 @@ for installer in "${installers[@]}"; do
 done
 for pid in "${pids[@]}"; do wait "$pid" || installed=false; done
 $installed || fail "some tools could not be installed: see above"
+# CI compares this copy with the script to estimate whether a step must install tools first.
+[ "$for" != everything ] || cp tools/setup.sh "$tools/setup.sh"
 say "everything needed is here"

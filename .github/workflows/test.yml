@@ -11,8 +11,6 @@ permissions:
 
 env:
   RUSTUP_TOOLCHAIN: "1.95"
-  # Makes the property tests repeatable.
-  PROPTEST_RNG_SEED: "1"
 
 jobs:
   make:

@@ -14,10 +14,12 @@ mod prefilter;
 mod process;
 mod protobuf;
 mod python;
+mod seed;
 mod shellcheck;
 mod sim;
 mod steps;
 mod summary;
+mod test_package;
 mod test_steps;
 mod tidy;
 mod ui;
@@ -48,6 +50,18 @@ enum Command {
         /// Steps to run [default: all]
         #[arg(value_enum)]
         steps: Vec<Step>,
+        /// Start an optional step only if it can end by this time, in seconds since the Unix epoch
+        #[arg(long)]
+        deadline: Option<u64>,
+    },
+    /// Run the tests of one package, reusing the dependencies that `make test` built
+    Test {
+        package: String,
+        /// Run only the tests whose names contain this text
+        filter: Option<String>,
+        /// Run the tests marked `#[ignore]` instead
+        #[arg(long)]
+        ignored: bool,
     },
     /// Format the code, apply clippy's fixes and regenerate files
     Fix {
@@ -67,7 +81,7 @@ enum Command {
         /// First seed; without --seeds, reproduces that one run
         #[arg(long)]
         seed: Option<u64>,
-        /// Number of seeds; the site simulation uses only the first 10% [default: 1 with --seed, otherwise 5000]
+        /// Number of seeds; the site simulation uses only the first half [default: 1 with --seed, otherwise 2000]
         #[arg(long)]
         seeds: Option<u64>,
     },
@@ -85,14 +99,15 @@ enum Command {
 
 fn main() -> ExitCode {
     let outcome = match Args::parse().command {
-        Command::Verify { suite, mut steps } => {
+        Command::Verify { suite, mut steps, deadline } => {
             steps.extend(suite.into_iter().flat_map(Suite::steps));
-            verify::run(&steps)
+            verify::run(&steps, deadline)
         }
+        Command::Test { package, filter, ignored } => test_package::run(&package, filter.as_deref(), ignored),
         Command::Fix { generated } => fix::run(generated),
         Command::Prefilter { times } => prefilter::run(times),
         Command::Sim { seed, seeds } => {
-            let seeds = seeds.unwrap_or(if seed.is_some() { 1 } else { 5_000 });
+            let seeds = seeds.unwrap_or(if seed.is_some() { 1 } else { 2_000 });
             sim::run(seed.unwrap_or(1_000), seeds)
         }
         Command::Mutations { names } => mutations::run(&names),

@@ -131,7 +131,9 @@ impl Checkout {
     fn cargo(&self, package: &str, extra_args: &[&str]) -> Process {
         let manifest = format!("{}/Cargo.toml", self.tree);
         let test = ["test", "--locked", "--manifest-path", &manifest, "--package", package, "--lib"];
-        cargo(&[&test, extra_args].concat()).with_env("CARGO_TARGET_DIR", &self.target)
+        let process = cargo(&[&test, extra_args].concat()).with_env("CARGO_TARGET_DIR", &self.target);
+        // The first part of the site simulation then runs seeds 1 to 20.
+        process.with_env("DRAGNET_SIM_SEEDS", "160")
     }
 
     /// Checks that each mutation's test exists and passes on unmodified code. Otherwise, a failure after patching would

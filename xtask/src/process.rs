@@ -34,6 +34,12 @@ impl Process {
         self
     }
 
+    /// Sets a variable that neither this process's environment nor [`Self::with_env`] has set.
+    pub(crate) fn with_default_env(self, name: &str, value: &str) -> Self {
+        let is_set = env::var_os(name).is_some() || self.command.get_envs().any(|(other, _)| other == name);
+        if is_set { self } else { self.with_env(name, value) }
+    }
+
     /// Runs to completion with inherited standard streams.
     pub(crate) fn run(mut self) -> Result<()> {
         self.announce();

@@ -3,20 +3,33 @@
 use anyhow::Result;
 
 use crate::process::cargo;
+use crate::steps::Run;
+use crate::{summary, test_package, test_steps};
 
-pub(crate) fn run(seed: u64, seeds: u64) -> Result<()> {
-    let test = [
-        "test",
-        "--release",
-        "--workspace",
-        "--lib",
-        "--",
-        "--nocapture",
-        "sim::faults_never_lose_or_duplicate_results",
-        "sim::cells::faults_never_lose_or_duplicate_a_moving_tenant",
-        "properties::state_matches_the_reference_model",
-    ];
-    let process = cargo(&test).with_env("DRAGNET_SIM_SEED", &seed.to_string());
-    let seeds = seeds.to_string();
+/// The part of their names that the simulations with any number of seeds share.
+const SIMULATIONS: &str = "faults_never_lose";
+const MODEL: &str = "state_matches_the_reference_model";
+
+/// The number of seeds in the `simulations` step.
+const STEP_SEEDS: u64 = 40;
+
+/// Simulates `seeds` seeds from `first` on. A single seed reuses the unoptimized build of the tests.
+pub(crate) fn run(first: u64, seeds: u64) -> Result<()> {
+    let mut test = vec!["test", "--locked", "--lib", "--package", "dragnet", "--package", "orchestrator"];
+    if seeds == 1 {
+        test.extend(["--", "--nocapture", SIMULATIONS]);
+    } else {
+        test.extend(["--package", "scheduling", "--release", "--", "--nocapture", SIMULATIONS, MODEL]);
+    }
+    let (process, seeds) = (cargo(&test).with_env("DRAGNET_SIM_SEED", &first.to_string()), seeds.to_string());
     process.with_env("DRAGNET_SIM_SEEDS", &seeds).with_env("PROPTEST_CASES", &seeds).run()
+}
+
+/// Simulates more seeds than the test suite, with its build.
+pub(crate) fn step(run: &mut Run) -> Result<()> {
+    let tests = test_steps::nextest(&["--filterset", &format!("package(orchestrator) & test({SIMULATIONS})")])?;
+    let repeat = |seed, package: &str, test: &str| {
+        format!("DRAGNET_SIM_SEEDS={STEP_SEEDS} {}", test_package::command(seed, package, test))
+    };
+    summary::run(vec![tests.with_env("DRAGNET_SIM_SEEDS", &STEP_SEEDS.to_string())], repeat, run)
 }

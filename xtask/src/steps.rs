@@ -1,13 +1,17 @@
 //! The steps of `verify` in execution order, with the cheapest and most informative first.
 
-use std::fmt;
+use std::{fmt, fs};
 
 use anyhow::Result;
 use clap::ValueEnum;
 
 use crate::process::{cargo, program};
-use crate::workspace::{Workspace, tool};
-use crate::{fuzz, protobuf, python, shellcheck, test_steps, tidy, ui, upgrade};
+use crate::seed::Seed;
+use crate::test_steps::Group;
+use crate::workspace::{Workspace, cache, tool};
+use crate::{fuzz, protobuf, python, shellcheck, sim, test_steps, tidy, ui, upgrade};
+
+const SETUP: &str = "tools/setup.sh";
 
 /// A group of steps that one `make` target runs.
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -18,7 +22,7 @@ pub(crate) enum Suite {
     Check,
     /// Kubernetes, the browser, third-party servers and clients, upgrades and fuzzing
     E2e,
-    /// Crashes, partitions and restarts under load on Kubernetes
+    /// Crashes, partitions and restarts, simulated and on Kubernetes
     Faults,
 }
 
@@ -40,17 +44,16 @@ impl Suite {
             ],
             Self::E2e => &[
                 Step::Build,
-                Step::Releases,
+                Step::Bench,
                 Step::Upgrade,
                 Step::System,
                 Step::Spark,
                 Step::Browser,
                 Step::Schemathesis,
                 Step::Kubernetes,
-                Step::FuzzBuild,
                 Step::Fuzz,
             ],
-            Self::Faults => &[Step::Build, Step::Faults],
+            Self::Faults => &[Step::Build, Step::Simulations, Step::Faults],
         }
     }
 }
@@ -60,8 +63,6 @@ impl Suite {
 /// The steps use `--locked`, because a check must not change `Cargo.lock`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Step {
-    /// Build the last release for the upgrade tests
-    Releases,
     /// Check formatting
     Format,
     /// Check repository conventions
@@ -86,6 +87,8 @@ pub(crate) enum Step {
     Build,
     /// Run the unit and integration tests that are not marked `#[ignore]`
     Tests,
+    /// Build and run the tests of the benchmarks
+    Bench,
     /// Run the `#[ignore]` tests, which need root or third-party programs
     System,
     /// Test the Spark module and its guide with PySpark
@@ -97,35 +100,85 @@ pub(crate) enum Step {
     /// Test users' workflows on Kubernetes
     #[value(alias = "stories")]
     Kubernetes,
+    /// Simulate clusters with more seeds than the tests do
+    Simulations,
     /// Inject faults on Kubernetes
     Faults,
     /// Test mixed-version clusters with the last release
     Upgrade,
-    /// Build the fuzz targets
-    FuzzBuild,
-    /// Run each fuzz target for 1 minute
+    /// Run every fuzz target briefly, and a few for longer
     Fuzz,
 }
 
+/// The state that the steps of one run share.
+pub(crate) struct Run {
+    pub(crate) seed: Seed,
+    /// The time by which optional steps must end, in seconds since the Unix epoch.
+    pub(crate) deadline: Option<u64>,
+    /// Lines for the summary, such as flaky tests.
+    pub(crate) notes: Vec<String>,
+}
+
+impl Run {
+    pub(crate) fn new(deadline: Option<u64>) -> Self {
+        Self { seed: Seed::current(), deadline, notes: Vec::new() }
+    }
+}
+
+/// Something that a step must install or build on a new machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Prerequisite {
+    /// The programs of `make setup`.
+    Tools,
+    /// The programs of the last release.
+    Release,
+    /// The instrumented dependencies of the fuzz targets.
+    Fuzzer,
+}
+
+impl Prerequisite {
+    pub(crate) const ALL: [Self; 3] = [Self::Tools, Self::Release, Self::Fuzzer];
+
+    pub(crate) fn is_met(self) -> bool {
+        match self {
+            // The script copies itself there when it has installed everything.
+            Self::Tools => {
+                cache().is_ok_and(|cache| fs::read(cache.join("tools/setup.sh")).ok() == fs::read(SETUP).ok())
+            }
+            Self::Release => upgrade::is_last_release_built(),
+            Self::Fuzzer => fuzz::executable().is_ok_and(|executable| executable.is_file()),
+        }
+    }
+}
+
 impl Step {
-    /// Returns whether the step spends much of its time waiting for other processes.
-    pub(crate) fn leaves_cpu_idle(self) -> bool {
-        matches!(self, Self::System | Self::Spark | Self::Browser | Self::Schemathesis)
+    /// Returns whether the step runs regardless of a deadline.
+    pub(crate) fn is_required(self) -> bool {
+        Suite::Test.steps().contains(&self) || Suite::Check.steps().contains(&self)
     }
 
-    /// Returns whether the step can run at low priority alongside other steps. This requires that the step has no
-    /// timeouts and that no other step depends on its timing.
-    pub(crate) fn can_run_in_background(self) -> bool {
-        matches!(self, Self::Releases | Self::FuzzBuild) || Suite::Check.steps().contains(&self)
+    pub(crate) fn needs(self) -> &'static [Prerequisite] {
+        match self {
+            Self::System | Self::Spark | Self::Browser | Self::Schemathesis | Self::Faults => &[Prerequisite::Tools],
+            Self::Kubernetes => &[Prerequisite::Tools, Prerequisite::Release],
+            Self::Upgrade => &[Prerequisite::Release],
+            Self::Fuzz => &[Prerequisite::Fuzzer],
+            _others => &[],
+        }
     }
 
-    pub(crate) fn run(self) -> Result<()> {
+    pub(crate) fn run(self, run: &mut Run) -> Result<()> {
+        if self.needs().contains(&Prerequisite::Tools) {
+            program(SETUP, &[]).run()?;
+        }
+        if self.needs().contains(&Prerequisite::Release) {
+            upgrade::build_last_release()?;
+        }
         match self {
             Self::Format => format(),
             Self::Tidy => tidy::check(&Workspace::load()?),
             Self::Licences => program(&tool("cargo-deny")?, &["--locked", "check", "licenses"]).run(),
             Self::Workflows => program(&tool("actionlint")?, &[]).run(),
-            Self::Releases => upgrade::build_releases(),
             Self::Shellcheck => shellcheck::check(&Workspace::load()?),
             Self::Python => python::check(),
             Self::Ui => ui::check(),
@@ -133,16 +186,17 @@ impl Step {
             Self::Clippy => clippy(),
             Self::Docs => docs(),
             Self::Build => test_steps::build(),
-            Self::Tests => test_steps::default_tests(),
+            Self::Tests => test_steps::default_tests(run),
+            Self::Bench => test_steps::bench_tests(run),
             Self::Upgrade => upgrade::test(&[upgrade::last_release()]),
-            Self::Kubernetes => test_steps::kubernetes("workflows"),
-            Self::Faults => test_steps::kubernetes("faults"),
-            Self::System => test_steps::system_tests(),
+            Self::Kubernetes => test_steps::kubernetes(Group::Workflows, run),
+            Self::Simulations => sim::step(run),
+            Self::Faults => test_steps::kubernetes(Group::Faults, run),
+            Self::System => test_steps::system_tests(run),
             Self::Spark => python::test(),
             Self::Browser => ui::test(),
             Self::Schemathesis => python::schemathesis(),
-            Self::FuzzBuild => fuzz::build().map(drop),
-            Self::Fuzz => fuzz::run(),
+            Self::Fuzz => fuzz::run(run.seed),
         }
     }
 }

@@ -1,9 +1,12 @@
 //! `cargo xtask upgrade`: runs orchestrators from an earlier release and from this checkout in one Raft cluster.
 
+use std::fs;
+
 use anyhow::{Context, Result};
 
 use crate::process::program;
 use crate::test_steps;
+use crate::workspace::cache;
 
 /// The commits of all releases, oldest first.
 pub(crate) fn releases() -> Vec<&'static str> {
@@ -16,9 +19,16 @@ pub(crate) fn last_release() -> &'static str {
     releases().pop().expect("there is a release")
 }
 
-/// Builds the release that the upgrade tests need, so that this can overlap with other tests.
-pub(crate) fn build_releases() -> Result<()> {
+/// Builds the programs of the last release, unless they are cached.
+pub(crate) fn build_last_release() -> Result<()> {
     build(last_release(), &[]).map(drop)
+}
+
+/// Returns whether [`build_last_release`] has nothing to do.
+pub(crate) fn is_last_release_built() -> bool {
+    let Ok(Ok(releases)) = cache().map(|cache| fs::read_dir(cache.join("releases"))) else { return false };
+    let mut dirs = releases.flatten().filter(|dir| dir.file_name().to_string_lossy().starts_with(last_release()));
+    dirs.any(|dir| dir.path().join("dragnet").is_file())
 }
 
 /// Tests an upgrade from each commit to the last build of this checkout.

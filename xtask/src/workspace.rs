@@ -37,6 +37,10 @@ pub(crate) struct Dependency {
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Target {
     pub(crate) name: String,
+    /// `lib`, `bin`, `test` and so on.
+    pub(crate) kind: Vec<String>,
+    /// Whether `cargo test` builds the target.
+    pub(crate) test: bool,
     /// The root file of a library, binary, test or build script.
     pub(crate) src_path: PathBuf,
 }
@@ -92,6 +96,12 @@ impl Workspace {
 pub(crate) fn cache() -> Result<PathBuf> {
     let cache = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).or_else(|| Some(env::home_dir()?.join(".cache")));
     Ok(cache.context("failed to find the home directory; set XDG_CACHE_HOME")?.join("dragnet"))
+}
+
+/// Returns the directory of Cargo's output, which contains this program.
+pub(crate) fn target_dir() -> Result<PathBuf> {
+    let program = env::current_exe().context("failed to find the xtask executable")?;
+    program.ancestors().nth(2).map(Path::to_owned).context("the xtask executable is not in a target directory")
 }
 
 /// Returns the path of a program that the setup script installs.

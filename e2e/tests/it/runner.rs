@@ -6,19 +6,20 @@
 //! ```
 //!
 //! Tests run concurrently because they spend most of their time waiting. With `KUBECONFIG` set, there is only one
-//! cluster.
+//! cluster. With `--deadline`, a test starts only if its timeout ends in time. `--retry-deadline` limits only retries.
 
 #![expect(clippy::disallowed_types, reason = "a real cluster does not use tokio's clock")]
 
 use std::collections::{BTreeSet, VecDeque};
 use std::env;
 use std::fs;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, anyhow};
 use serde_json::json;
@@ -53,6 +54,30 @@ const MAX_RETRIED_TESTS: usize = 5;
 /// Number of concurrent tests on a shared cluster. More would only compete for CPU on a 2-core machine.
 const CONCURRENCY: usize = 2;
 
+/// Upper estimates for starting a cluster and installing Dragnet, and for diagnostics and cleanup after a test.
+const START_TIME: Duration = Duration::from_secs(180);
+const CLEANUP_TIME: Duration = Duration::from_secs(30);
+
+/// The time by which tests must end, if any.
+#[derive(Clone, Copy, Debug, Default)]
+struct Deadline(Option<SystemTime>);
+
+impl Deadline {
+    /// Parses seconds since the Unix epoch.
+    fn parse(seconds: Option<String>) -> Self {
+        Self(Some(SystemTime::UNIX_EPOCH + Duration::from_secs(number(seconds))))
+    }
+
+    /// Returns whether the test ends in time if it starts after `delay` and uses its whole timeout.
+    fn allows(self, scenario: &Scenario, delay: Duration) -> bool {
+        self.0.is_none_or(|end| SystemTime::now() + delay + scenario.timeout + CLEANUP_TIME <= end)
+    }
+}
+
+fn number(argument: Option<String>) -> u64 {
+    argument.and_then(|text| text.parse().ok()).expect("a deadline or seed should be a number")
+}
+
 #[derive(Debug)]
 enum Outcome {
     Passed,
@@ -68,6 +93,9 @@ struct HarnessArgs {
     group: Option<String>,
     filters: Vec<String>,
     skip: Vec<String>,
+    shuffle_seed: Option<u64>,
+    deadline: Deadline,
+    retry_deadline: Deadline,
 }
 
 impl HarnessArgs {
@@ -79,6 +107,12 @@ impl HarnessArgs {
                 "--ignored" | "--include-ignored" => args.run_ignored = true,
                 "--group" => args.group = arguments.next(),
                 "--skip" => args.skip.extend(arguments.next()),
+                "--shuffle-seed" => args.shuffle_seed = Some(number(arguments.next())),
+                "--deadline" => {
+                    args.deadline = Deadline::parse(arguments.next());
+                    args.retry_deadline = args.deadline;
+                }
+                "--retry-deadline" => args.retry_deadline = Deadline::parse(arguments.next()),
                 "--test-threads" | "--format" | "--color" => drop(arguments.next()),
                 other if other.starts_with('-') => {} // ignore `--nocapture` and similar flags
                 _filter => args.filters.push(argument),
@@ -105,7 +139,10 @@ pub(crate) fn run(groups: &[(&str, &[Scenario])]) -> ExitCode {
         }
         return ExitCode::SUCCESS;
     }
-    let selected: Vec<&Scenario> = all.iter().copied().filter(|scenario| args.selects(scenario.name)).collect();
+    let mut selected: Vec<&Scenario> = all.iter().copied().filter(|scenario| args.selects(scenario.name)).collect();
+    if let Some(seed) = args.shuffle_seed {
+        selected.sort_by_key(|scenario| BuildHasherDefault::<DefaultHasher>::new().hash_one((seed, scenario.name)));
+    }
     assert_eq!(
         all.iter().map(|scenario| scenario.name).collect::<BTreeSet<_>>().len(),
         all.len(),
@@ -114,12 +151,15 @@ pub(crate) fn run(groups: &[(&str, &[Scenario])]) -> ExitCode {
     println!("\nrunning {} tests", selected.len());
     let started = Instant::now();
     let mut results = if args.run_ignored {
-        run_all(&selected)
+        run_all(&selected, args.deadline)
     } else {
         let ignore = |scenario| finish(scenario, Outcome::Skipped("run by `make e2e`".to_owned()), Duration::ZERO);
         selected.iter().copied().map(ignore).collect()
     };
-    retry_failures(&mut results);
+    retry_failures(&mut results, args.retry_deadline);
+    for scenario in selected.iter().filter(|scenario| !results.iter().any(|result| result.0.name == scenario.name)) {
+        println!("not run before the deadline: {}", scenario.name);
+    }
     report(all.len() - selected.len(), &results, started.elapsed())
 }
 
@@ -127,14 +167,15 @@ pub(crate) fn run(groups: &[(&str, &[Scenario])]) -> ExitCode {
 type TestResult<'a> = (&'a Scenario, Outcome, Duration);
 
 /// Runs a few failed tests again on new clusters. A busy machine occasionally misses a deadline, but a bug fails again.
-fn retry_failures(results: &mut Vec<TestResult<'_>>) {
+fn retry_failures(results: &mut Vec<TestResult<'_>>, deadline: Deadline) {
     let has_failed = |result: &TestResult<'_>| matches!(result.1, Outcome::Failed(_));
     let failed: Vec<_> = results.iter().filter(|result| has_failed(result)).map(|result| result.0).collect();
     if failed.len() > MAX_RETRIED_TESTS {
         return;
     }
-    results.retain(|result| !has_failed(result));
-    for result in run_all(&failed) {
+    // A test that has no time for its retry keeps its failure.
+    for result in run_all(&failed, deadline) {
+        results.retain(|earlier| earlier.0.name != result.0.name);
         if !has_failed(&result) {
             println!("FLAKY: {} passed on retry", result.0.name);
         }
@@ -142,15 +183,17 @@ fn retry_failures(results: &mut Vec<TestResult<'_>>) {
     }
 }
 
-fn run_all<'a>(selected: &[&'a Scenario]) -> Vec<TestResult<'a>> {
+/// Runs the tests that can end before the deadline. The others have no result.
+fn run_all<'a>(selected: &[&'a Scenario], deadline: Deadline) -> Vec<TestResult<'a>> {
+    let selected: Vec<_> = selected.iter().copied().filter(|scenario| deadline.allows(scenario, START_TIME)).collect();
     if selected.is_empty() {
         return Vec::new();
     }
     let (shared, exclusive): (VecDeque<&Scenario>, VecDeque<&Scenario>) =
         selected.iter().partition(|scenario| scenario.cluster == ClusterUse::Shared);
     let clusters = if setup::is_external() || shared.is_empty() || exclusive.is_empty() { 1 } else { 2 };
-    let queues =
-        Queues { shared: Mutex::new(shared), exclusive: Mutex::new(exclusive), clusters: AtomicUsize::new(clusters) };
+    let (shared, exclusive) = (Mutex::new(shared), Mutex::new(exclusive));
+    let queues = Queues { shared, exclusive, clusters: AtomicUsize::new(clusters), deadline };
     thread::scope(|scope| {
         let queues = &queues;
         let threads: Vec<_> =
@@ -165,11 +208,15 @@ struct Queues<'a> {
     exclusive: Mutex<VecDeque<&'a Scenario>>,
     /// Number of clusters that have started or may still start.
     clusters: AtomicUsize,
+    deadline: Deadline,
 }
 
 impl<'a> Queues<'a> {
-    fn pop(queue: &Mutex<VecDeque<&'a Scenario>>) -> Option<&'a Scenario> {
-        queue.lock().expect("the lock should not be poisoned").pop_front()
+    /// Returns the next test that can end before the deadline.
+    fn pop(&self, queue: &Mutex<VecDeque<&'a Scenario>>) -> Option<&'a Scenario> {
+        let mut queue = queue.lock().expect("the lock should not be poisoned");
+        queue.retain(|scenario| self.deadline.allows(scenario, Duration::ZERO));
+        queue.pop_front()
     }
 }
 
@@ -194,24 +241,26 @@ fn run_on_cluster<'a>(number: usize, queues: &Queues<'a>) -> Vec<TestResult<'a>>
     // This cluster did not start. Report the cause as the result of one test, and leave the other tests to another
     // cluster. If no cluster is left, report it for all remaining tests.
     let is_last = queues.clusters.fetch_sub(1, Ordering::Relaxed) == 1;
-    let remaining = std::iter::from_fn(|| Queues::pop(&queues.exclusive).or_else(|| Queues::pop(&queues.shared)));
+    let remaining = std::iter::from_fn(|| queues.pop(&queues.exclusive).or_else(|| queues.pop(&queues.shared)));
     remaining.take(if is_last { usize::MAX } else { 1 }).map(|scenario| not_started(scenario, &cause)).collect()
 }
 
 fn drain_queues<'a>(number: usize, installation: &Installation, queues: &Queues<'a>) -> Vec<TestResult<'a>> {
     let exclusive = || {
         let results =
-            std::iter::from_fn(|| Queues::pop(&queues.exclusive)).map(|scenario| run_one(scenario, installation));
+            std::iter::from_fn(|| queues.pop(&queues.exclusive)).map(|scenario| run_one(scenario, installation));
         results.collect::<Vec<_>>()
     };
     let first = if number == 1 { Vec::new() } else { exclusive() };
-    let shared = run_shared(&queues.shared, installation);
+    let shared = run_shared(queues, installation);
     first.into_iter().chain(shared).chain(exclusive()).collect()
 }
 
-fn run_shared<'a>(queue: &Mutex<VecDeque<&'a Scenario>>, installation: &Installation) -> Vec<TestResult<'a>> {
+fn run_shared<'a>(queues: &Queues<'a>, installation: &Installation) -> Vec<TestResult<'a>> {
     let drain = || {
-        std::iter::from_fn(|| Queues::pop(queue)).map(|scenario| run_one(scenario, installation)).collect::<Vec<_>>()
+        std::iter::from_fn(|| queues.pop(&queues.shared))
+            .map(|scenario| run_one(scenario, installation))
+            .collect::<Vec<_>>()
     };
     thread::scope(|scope| {
         let threads: Vec<_> = (0..CONCURRENCY).map(|_| scope.spawn(drain)).collect();
@@ -300,6 +349,7 @@ fn report(filtered: usize, results: &[TestResult<'_>], duration: Duration) -> Ex
     for (scenario, outcome, _) in results {
         if let Outcome::Failed(error) = outcome {
             println!("failed: {}: {error:#}", scenario.name);
+            println!("to repeat: cargo xtask test e2e {} --ignored", scenario.name);
         }
     }
     let verdict = if failed == 0 { "ok" } else { "FAILED" };

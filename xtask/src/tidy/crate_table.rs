@@ -37,6 +37,9 @@ const EXCLUSIVE: &[(&str, &str)] = &[("rocksdb", "shard")];
 /// program crate.
 const MULTI_CALL_BINARY: &str = "dragnet";
 
+/// Kubernetes client crates. Only the operator needs them, so they must stay out of the multi-call binary.
+const KUBERNETES_CLIENTS: &[&str] = &["kube", "kube-client", "kube-runtime"];
+
 /// The directory of library crates. Every crate outside it is a program.
 const LIBRARY_DIR: &str = "crates";
 
@@ -47,7 +50,7 @@ pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>> {
         members.iter().filter(|member| !is_shared(member)).map(|member| member.name.as_str()).collect();
     let ours: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
 
-    let mut problems = Vec::new();
+    let mut problems: Vec<String> = bundled(&members).into_iter().flat_map(kubernetes_clients).collect();
     for member in members {
         problems.extend(unlisted_dependencies(member));
         problems.extend(forbidden_dependencies(member));
@@ -91,6 +94,33 @@ fn program_dependencies(package: &Package, programs: &[&str]) -> Vec<String> {
         .filter(|_| package.name != MULTI_CALL_BINARY)
         .map(|dependency| {
             format!("{} depends on {}: programs communicate only over the network", package.name, dependency.name)
+        })
+        .collect()
+}
+
+/// Returns the workspace crates that are compiled into the multi-call binary.
+fn bundled<'a>(members: &[&'a Package]) -> Vec<&'a Package> {
+    let (mut bundled, mut pending) = (Vec::<&Package>::new(), vec![MULTI_CALL_BINARY]);
+    while let Some(name) = pending.pop() {
+        if let Some(&member) = members.iter().find(|member| member.name == name)
+            && !bundled.iter().any(|known| known.name == name)
+        {
+            bundled.push(member);
+            pending.extend(normal_dependencies(member).map(|dependency| dependency.name.as_str()));
+        }
+    }
+    bundled
+}
+
+fn kubernetes_clients(package: &Package) -> Vec<String> {
+    let found =
+        normal_dependencies(package).filter(|dependency| KUBERNETES_CLIENTS.contains(&dependency.name.as_str()));
+    found
+        .map(|dependency| {
+            format!(
+                "{} must not depend on {}: {MULTI_CALL_BINARY} would include a Kubernetes client; use kube-core",
+                package.name, dependency.name
+            )
         })
         .collect()
 }
@@ -162,6 +192,23 @@ mod tests {
     fn a_shared_crate_may_not_use_a_program() {
         let problems = problems([package("scan-worker", &[]), package("crates/engine", &["scan-worker"])]);
         assert_eq!(problems, ["engine depends on scan-worker: programs communicate only over the network"]);
+    }
+
+    #[test]
+    fn the_bundle_may_not_include_a_kubernetes_client() {
+        let with_crd_using = |dependency| {
+            problems([
+                package("dragnet", &["cli"]),
+                package("cli", &["crd"]),
+                package("crates/crd", &["k8s-openapi", dependency]),
+                package("operator", &["crd", "kube"]),
+            ])
+        };
+        assert_eq!(with_crd_using("kube-core"), [""; 0]);
+        assert_eq!(
+            with_crd_using("kube"),
+            ["crd must not depend on kube: dragnet would include a Kubernetes client; use kube-core"]
+        );
     }
 
     #[test]

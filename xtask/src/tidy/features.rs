@@ -8,12 +8,17 @@ use std::collections::BTreeSet;
 use anyhow::{Context, Result};
 
 use crate::process::cargo;
+use crate::test_steps;
 use crate::workspace::Workspace;
 
 const BUNDLE: &str = "dragnet";
 
 pub(super) fn check(_workspace: &Workspace) -> Result<Vec<String>> {
-    Ok(missing(&features(&["--package", BUNDLE])?, &features(&["--workspace"])?))
+    let workspace = features(&["--workspace"])?;
+    let mut problems = missing(&features(&["--package", BUNDLE])?, &workspace);
+    let without_bench = features(&test_steps::PACKAGES)?;
+    problems.extend(without_bench.difference(&workspace).map(|package| format!("bench changes features: {package}")));
+    Ok(problems)
 }
 
 /// Lists the normal and build dependencies. Each line names a package and its enabled features.

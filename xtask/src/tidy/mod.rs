@@ -1,13 +1,13 @@
 //! Repository rules that the compiler cannot check. Each check returns one message per violation.
 
 mod architecture;
+mod checkout_path;
 mod code;
 mod crate_table;
 mod features;
 mod layers;
 mod lints;
 mod log_fields;
-mod machine_specific;
 mod orphans;
 mod scripts;
 mod version;
@@ -29,7 +29,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("every crate inherits the workspace's lints", lints::check),
     ("ARCHITECTURE.md lists every crate", architecture::check),
     ("no log field has a reserved name", log_fields::check),
-    ("no file contains a machine-specific path or host", machine_specific::check),
+    ("no program or test contains the checkout's path", checkout_path::check),
     ("charts and their documentation are current", charts::check),
     ("the changelog, charts and examples have the current version", version::check),
     ("shell scripts have valid syntax", scripts::check),

@@ -1,0 +1,74 @@
+//! `cargo xtask test`: builds and runs the tests of one package without recompiling its dependencies.
+//!
+//! Cargo enables features for the selected packages only. Selecting `dragnet` too enables those of the whole workspace,
+//! and naming the targets keeps `dragnet`'s own tests out of the build.
+
+use anyhow::{Context, Result};
+
+use crate::process::{cargo, program};
+use crate::seed::Seed;
+use crate::workspace::{Package, Workspace, tool};
+
+/// Packages whose tests start `dragnet` or `orchestrator`, which Cargo does not build for them.
+const START_OTHER_PROGRAMS: &[&str] = &["e2e", "kv-server", "operator", "scan-worker"];
+
+/// Runs the tests of the package `name` whose names contain `filter`. `ignored` selects those marked `#[ignore]`.
+pub(crate) fn run(name: &str, filter: Option<&str>, ignored: bool) -> Result<()> {
+    let workspace = Workspace::load()?;
+    let package = workspace.members().find(|package| package.name == name);
+    let package = package.with_context(|| format!("there is no package {name}; ARCHITECTURE.md lists them"))?;
+    if START_OTHER_PROGRAMS.contains(&name) {
+        let only_two = ["--bin", "dragnet", "--bin", "orchestrator"];
+        let programs = if name == "e2e" { &["--bins"][..] } else { &only_two };
+        cargo(&[&["build", "--locked"], &crate::test_steps::PACKAGES[..], programs].concat()).run()?;
+    }
+    let mut arguments = selection(package);
+    arguments.extend(filter);
+    let process = match tool("cargo-nextest") {
+        // The Kubernetes tests have their own harness.
+        Ok(nextest) if name != "e2e" => {
+            arguments.extend(ignored.then_some("--run-ignored=only"));
+            program(&nextest, &[&["nextest", "run", "--locked"], &arguments[..]].concat())
+        }
+        _ => {
+            arguments.extend(ignored.then_some(["--", "--ignored"]).into_iter().flatten());
+            cargo(&[&["test", "--locked"], &arguments[..]].concat())
+        }
+    };
+    Seed::current().apply(process).run()
+}
+
+/// Returns the shell command that runs one test with `seed`.
+pub(crate) fn command(seed: Seed, package: &str, test: &str) -> String {
+    seed.command(&format!("test {package} {test}"))
+}
+
+/// Returns Cargo's arguments for the test targets of `package`.
+fn selection(package: &Package) -> Vec<&str> {
+    let mut arguments = vec!["--package", "dragnet", "--package", &package.name];
+    for target in package.targets.iter().filter(|target| target.test) {
+        match target.kind.first().map(String::as_str) {
+            Some("lib") => arguments.push("--lib"),
+            Some("bin") => arguments.extend(["--bin", &target.name]),
+            Some("test") => arguments.extend(["--test", &target.name]),
+            _ => {}
+        }
+    }
+    arguments
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn selects_only_the_test_targets_of_the_package() {
+        let workspace = Workspace::load_separate("../Cargo.toml").unwrap();
+        let package = |name: &str| workspace.members().find(|package| package.name == name).unwrap();
+        assert_eq!(selection(package("operator")).join(" "), "--package dragnet --package operator --lib --test it");
+        // A library, or a target with a common name, would be built for every other package.
+        for target in &package("dragnet").targets {
+            assert!(target.kind != ["lib"] && target.name != "it", "{target:?}");
+        }
+    }
+}

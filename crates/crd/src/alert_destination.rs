@@ -1,7 +1,7 @@
 //! The `AlertDestination` resource: a webhook, Splunk HEC endpoint or Slack channel that receives findings.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use kube::{CustomResource, KubeSchema};
+use kube_derive::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

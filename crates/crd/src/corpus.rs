@@ -1,7 +1,7 @@
 //! The `Corpus` resource: a set of files to scan continuously.
 
 use k8s_openapi::apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::Condition};
-use kube::{CustomResource, KubeSchema};
+use kube_derive::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 
 use crate::{OrchestratorRef, SiteRef, Span, schemas};

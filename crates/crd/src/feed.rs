@@ -1,6 +1,6 @@
 //! The feed that a YaraRuleset can follow instead of listing its rules.
 
-use kube::KubeSchema;
+use kube_derive::KubeSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{LocalRef, Span, schemas};

@@ -1,7 +1,7 @@
 //! Generates the CRDs from the Rust types.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::CustomResourceExt;
+use kube_core::CustomResourceExt;
 
 use crate::{
     AlertDestination, BatchDataset, Corpus, KINDS, Kind, Orchestrator, ScanWorker, Site, YaraRuleset, columns,

@@ -10,6 +10,11 @@
 
 #![expect(unreachable_pub, reason = "the derive generates a public copy of each struct inside a function")]
 
+// The derives generate paths into the `kube` crate, which would bring in its client. This crate provides those paths.
+extern crate self as kube;
+use kube_core as core;
+use kube_derive::KubeSchema;
+
 mod alert_destination;
 mod batch_dataset;
 mod columns;

@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use kube::{
+use kube_core::{
     CustomResourceExt,
-    core::cel::{ValidationErrors, validate_cel},
+    cel::{ValidationErrors, validate_cel},
 };
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;

@@ -1,6 +1,6 @@
 //! Settings of the HTTP proxy for outbound connections.
 
-use kube::KubeSchema;
+use kube_derive::KubeSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::LocalRef;

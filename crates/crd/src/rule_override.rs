@@ -1,6 +1,6 @@
 //! The entries of `spec.overrides` in a `YaraRuleset`.
 
-use kube::KubeSchema;
+use kube_derive::KubeSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Severity;

@@ -1,7 +1,7 @@
 //! The `Site` resource: several Orchestrators behind one address, shared by the tenants of other namespaces.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use kube::{CustomResource, KubeSchema};
+use kube_derive::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 
 use crate::{PodOverrides, Resources, Span, StorageLocation, Web, schemas};

@@ -3,7 +3,7 @@
 mod build;
 mod status;
 
-use kube::{CustomResource, KubeSchema};
+use kube_derive::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 
 use crate::{LocalRef, PodOverrides, Resources, Span, StorageLocation, Volume};

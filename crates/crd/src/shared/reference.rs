@@ -1,6 +1,6 @@
 //! References to other objects.
 
-use kube::KubeSchema;
+use kube_derive::KubeSchema;
 use serde::{Deserialize, Serialize};
 
 /// Reference to an object in the same namespace.

@@ -1,6 +1,6 @@
 //! Object storage locations and credentials.
 
-use kube::KubeSchema;
+use kube_derive::KubeSchema;
 use serde::{Deserialize, Serialize};
 
 use super::LocalRef;

@@ -4,7 +4,7 @@
 use std::{cell::RefCell, collections::BTreeSet};
 
 use crd::{AlertDestination, BatchDataset, Corpus, Orchestrator, ScanWorker, Site, YaraRuleset};
-use kube::{CustomResourceExt, core::cel::Validator};
+use kube_core::{CustomResourceExt, cel::Validator};
 use serde_json::{Value, json};
 use testcluster::{ApiServer, Kubectl};
 

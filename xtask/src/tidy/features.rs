@@ -14,16 +14,20 @@ use crate::workspace::Workspace;
 const BUNDLE: &str = "dragnet";
 
 pub(super) fn check(_workspace: &Workspace) -> Result<Vec<String>> {
-    let workspace = features(&["--workspace"])?;
-    let mut problems = missing(&features(&["--package", BUNDLE])?, &workspace);
-    let without_bench = features(&test_steps::PACKAGES)?;
-    problems.extend(without_bench.difference(&workspace).map(|package| format!("bench changes features: {package}")));
+    let mut problems = Vec::new();
+    // Build dependencies have features of their own, which could hide a difference in the programs' dependencies.
+    for edges in ["normal,build", "normal,no-proc-macro"] {
+        let workspace = features(edges, &["--workspace"])?;
+        problems.extend(missing(&features(edges, &["--package", BUNDLE])?, &workspace));
+        let tested = features(edges, &test_steps::PACKAGES)?;
+        problems.extend(tested.difference(&workspace).map(|package| format!("bench changes features: {package}")));
+    }
     Ok(problems)
 }
 
-/// Lists the normal and build dependencies. Each line names a package and its enabled features.
-fn features(selection: &[&str]) -> Result<BTreeSet<String>> {
-    let tree = ["tree", "--locked", "--edges", "normal,build", "--prefix", "none", "--format", "{p} {f}"];
+/// Lists the dependencies of the given kinds. Each line names a package and its enabled features.
+fn features(edges: &str, selection: &[&str]) -> Result<BTreeSet<String>> {
+    let tree = ["tree", "--locked", "--edges", edges, "--prefix", "none", "--format", "{p} {f}"];
     let output = cargo(&[&tree, selection].concat()).output()?;
     let text = String::from_utf8(output).context("the output of cargo tree is not UTF-8")?;
     // Remove the `(*)` that cargo appends to a package whose dependencies it has already listed.

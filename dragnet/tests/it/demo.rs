@@ -89,7 +89,7 @@ fn demo_reports_a_port_conflict_before_its_first_step() {
     let args = ["up", "--demo", "--port", &port.to_string(), "--dir", dir.path().to_str().unwrap()];
     let output = dragnet(&args).output().unwrap();
     let text = stderr(&output);
-    assert_eq!(output.status.code(), Some(64), "{text}");
+    assert_eq!(output.status.code(), Some(1), "{text}");
     assert!(text.contains(&format!("port {taken} on 127.0.0.1 is in use")) && text.contains("--port"), "{text}");
     assert_eq!(String::from_utf8_lossy(&output.stdout), "");
 }

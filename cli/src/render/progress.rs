@@ -142,7 +142,7 @@ mod tests {
         let (before, after) = (vec![hunt(1, 0); 16], vec![hunt(1, 48); 16]);
         let expected = Progress { files_done: 768, files: 1_600, bytes_done: 48 << 20, bytes: 100 << 20 };
         assert_eq!(Progress::sum(&after), expected);
-        assert!(line(&before, &after).contains("  48.0 MiB/s  "), "{}", line(&before, &after));
+        assert!(line(&before, &after).ends_with("  48.0 MiB/s"), "{}", line(&before, &after));
     }
 
     #[test]
@@ -151,7 +151,7 @@ mod tests {
         let after = [hunt(1, 100), hunt(2, 5), hunt(1, 30)];
         let expected = Progress { files_done: 135, files: 300, bytes_done: 35 << 20, bytes: 200 << 20 };
         assert_eq!(Progress::sum(&after), expected);
-        assert!(line(&before, &after).contains("  25.0 MiB/s  "), "{}", line(&before, &after));
+        assert!(line(&before, &after).ends_with("  25.0 MiB/s"), "{}", line(&before, &after));
     }
 
     #[test]

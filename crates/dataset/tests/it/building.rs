@@ -52,7 +52,8 @@ proptest! {
         shards in prop::collection::vec(1..40_u16, 2),
     ) {
         let runtime = tokio::runtime::Runtime::new().unwrap();
-        let ordered = rows(&pairs);
+        // Without quotes, leading spaces would be padding if every row had them.
+        let ordered: String = pairs.iter().map(|(key, value)| format!("{key},\"{value}\"\n")).collect();
         let reversed: String = ordered.lines().rev().map(|line| format!("{line}\n")).collect();
         let mut digests = Vec::new();
         for (rows, shards) in [(&ordered, shards[0]), (&reversed, shards[1])] {

@@ -28,14 +28,14 @@ pub(super) fn missing<'a>(events: &[&'a str]) -> Vec<&'a str> {
 /// # Panics
 /// Panics if an event is still missing after `MAX_SEEDS` seeds.
 pub(super) fn assert_all_occur(events: &[&'static str]) {
-    assert_all_occur_in(|_| true, events);
+    assert_all_occur_in(1..=MAX_SEEDS, events);
 }
 
-/// Like [`assert_all_occur`], but runs only the seeds that `is_useful` accepts.
-pub(super) fn assert_all_occur_in(is_useful: fn(u64) -> bool, events: &[&'static str]) {
+/// Like [`assert_all_occur`], but runs the given seeds.
+pub(super) fn assert_all_occur_in(seeds: impl Iterator<Item = u64>, events: &[&'static str]) {
     let _repeat = Repeat::Test;
     reset();
-    for seed in (1..=MAX_SEEDS).filter(|seed| is_useful(*seed)) {
+    for seed in seeds {
         eprintln!("seed {seed}: waiting for {:?}", missing(events));
         simulate_until(seed, DURATION, Flaw::None, || missing(events).is_empty());
         if missing(events).is_empty() {

@@ -25,6 +25,8 @@ impl Seed {
     /// Seeds the property tests and simulations of `process`, unless its environment already does.
     pub(crate) fn apply(self, process: Process) -> Process {
         let seed = self.0.to_string();
+        // The seed repeats a failure, so proptest need not save it in the source tree.
+        let process = process.with_default_env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1");
         process.with_default_env("PROPTEST_RNG_SEED", &seed).with_default_env("DRAGNET_SIM_SEED", &seed)
     }
 

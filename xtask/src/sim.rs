@@ -10,8 +10,9 @@ use crate::{summary, test_package, test_steps};
 const SIMULATIONS: &str = "faults_never_lose";
 const MODEL: &str = "state_matches_the_reference_model";
 
-/// The number of seeds in the `simulations` step.
-const STEP_SEEDS: u64 = 40;
+/// The number of seeds in the `simulations` step. The site simulation runs half of them, which interrupts each of the 13
+/// calls of a move in each of 4 ways.
+const STEP_SEEDS: u64 = 104;
 
 /// Simulates `seeds` seeds from `first` on. A single seed reuses the unoptimized build of the tests.
 pub(crate) fn run(first: u64, seeds: u64) -> Result<()> {

@@ -94,20 +94,25 @@ fn logs_of_all_releases_replay_to_the_recorded_receipts() {
         fs::copy(&log, dir.path().join(log.file_name().unwrap())).unwrap();
         let log = LogStore::open(dir.path()).unwrap();
         let mut state = State::default();
-        let (mut last, mut digests) = (0, Vec::new());
+        let (mut last, mut digests, mut backed_up) = (0, Vec::new(), None);
+        // The receipts were recorded with the backup, whose name ends with its index. Merges may follow in the log.
+        let backup = file_with_extension(&release, "backup").display().to_string();
         for entry in log.read_batch(0, u64::MAX).unwrap() {
             last = entry.log_id.index;
             if let openraft::EntryPayload::Normal(entry) = entry.payload {
                 entry.apply(last, &mut state, |_, _| {});
             }
             digests.push(format!("{last} {}\n", Digest::of(&codec::encode(&state).unwrap())));
+            if backup.ends_with(&format!("-{last}.backup")) {
+                backed_up = Some(state.clone());
+            }
         }
         // Members of two releases compare these digests during an upgrade.
         if let Ok(digest) = fs::read_to_string(release.join("digest.txt")) {
             assert!(digests.contains(&digest), "{} had another state at index {digest}", release.display());
         }
         assert_audit_and_failed_rules(&state, &release);
-        assert_receipts(&state, &fs::read_to_string(release.join("receipts.ndjson")).unwrap());
+        assert_receipts(&backed_up.unwrap(), &fs::read_to_string(release.join("receipts.ndjson")).unwrap());
         assert_eq!(Model::from_state(&state).differences(&state), Vec::<String>::new());
 
         let later = tokio::time::Instant::now() + std::time::Duration::from_secs(3600);

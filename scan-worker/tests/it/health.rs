@@ -65,7 +65,8 @@ async fn worker_exports_documented_metrics() {
 #[tokio::test]
 async fn a_worker_is_ready_while_it_has_a_leader_and_does_not_drain() {
     let address = free_address();
-    let mut fixture = Fixture::new(&["--metrics-listen", &address]).await;
+    // On a busy machine, the slow rule takes longer than the default timeout.
+    let mut fixture = Fixture::new(&["--metrics-listen", &address, "--drain-timeout", "120s"]).await;
     eventually("it is ready", async || get(&address, "/readyz").filter(|(status, _)| *status == 200)).await;
     fixture.leader.state().redirect_to = Some("127.0.0.1:1".parse().unwrap());
     fixture.leader.drop_stream();

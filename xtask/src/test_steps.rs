@@ -25,7 +25,8 @@ const METADATA: &str = "target/cargo-metadata.json";
 pub(crate) fn build() -> Result<()> {
     cargo(&[&["build", "--locked", "--bins", "--tests"], &PACKAGES[..]].concat()).run()?;
     let Ok(nextest) = tool("cargo-nextest") else { return Ok(()) };
-    let list = [&["nextest", "list", "--tests", "--list-type", "binaries-only", "--message-format", "json"], &PACKAGES[..]];
+    let list =
+        [&["nextest", "list", "--tests", "--list-type", "binaries-only", "--message-format", "json"], &PACKAGES[..]];
     fs::create_dir_all("target").context("failed to create the target directory")?;
     for (file, process) in
         [(BINARIES, program(&nextest, &list.concat())), (METADATA, cargo(&["metadata", "--format-version=1"]))]

@@ -17,11 +17,10 @@ pub(super) fn check(_workspace: &Workspace) -> Result<Vec<String>> {
     let mut problems = Vec::new();
     // Build dependencies have features of their own, which could hide a difference in the programs' dependencies.
     for edges in ["normal,build", "normal,no-proc-macro"] {
-        let workspace = features(edges, &["--workspace"])?;
-        problems.extend(missing(&features(edges, &["--package", BUNDLE])?, &workspace));
-        let tested = features(edges, &test_steps::PACKAGES)?;
-        problems.extend(tested.difference(&workspace).map(|package| format!("bench changes features: {package}")));
+        problems.extend(missing(&features(edges, &["--package", BUNDLE])?, &features(edges, &["--workspace"])?));
     }
+    let (tested, all) = (features("all", &test_steps::PACKAGES)?, features("all", &["--workspace"])?);
+    problems.extend(tested.difference(&all).map(|package| format!("bench changes features: {package}")));
     Ok(problems)
 }
 

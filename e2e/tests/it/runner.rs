@@ -68,7 +68,7 @@ impl Deadline {
         Self(Some(SystemTime::UNIX_EPOCH + Duration::from_secs(number(seconds))))
     }
 
-    /// Returns whether the test ends in time if it starts after `delay` and uses its whole timeout.
+    /// Returns whether the test ends in time if it starts after `delay` and takes its [`Scenario::timeout`].
     fn allows(self, scenario: &Scenario, delay: Duration) -> bool {
         self.0.is_none_or(|end| SystemTime::now() + delay + scenario.timeout + CLEANUP_TIME <= end)
     }

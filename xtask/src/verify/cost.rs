@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use crate::steps::{Prerequisite, Step};
 
 /// The duration of [`workload`] on the reference machine.
-const REFERENCE: Duration = Duration::from_millis(300);
+const REFERENCE: Duration = Duration::from_millis(400);
 
 /// Allows for noise and a retry.
 const MARGIN: f64 = 1.2;
@@ -25,15 +25,15 @@ struct Cost {
 fn cost_of_step(step: Step) -> Cost {
     let (busy, waiting) = match step {
         Step::Bench => (120.0, 0.0),
-        Step::Upgrade => (60.0, 30.0),
+        Step::Upgrade => (20.0, 20.0),
         Step::System => (600.0, 120.0),
         Step::Spark => (240.0, 0.0),
         Step::Browser => (720.0, 60.0),
         Step::Schemathesis => (240.0, 0.0),
-        Step::Kubernetes => (900.0, 240.0),
+        Step::Kubernetes => (1080.0, 240.0),
         // A cluster and the shortest timeout. The tests' runner starts only those that fit.
         Step::Faults => (180.0, 300.0),
-        Step::Simulations => (420.0, 0.0),
+        Step::Simulations => (300.0, 0.0),
         // Includes compiling Dragnet's own crates.
         Step::Fuzz => (240.0, 130.0),
         _required => (0.0, 0.0),

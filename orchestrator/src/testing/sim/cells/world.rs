@@ -71,6 +71,8 @@ pub(super) struct World {
     objects: Arc<Mutex<Objects>>,
     site_store: Arc<SiteStore>,
     traps: Arc<Traps>,
+    /// Whether each controller takes over moves without waiting for their reports to time out.
+    takes_over_at_once: Mutex<BTreeMap<u64, bool>>,
     _log_dir: TempDir,
 }
 
@@ -97,7 +99,8 @@ impl World {
         }
         let jobs = [0, 1].map(|index| Arc::new(Jobs::new(index, cells[index].cluster.clone(), objects.clone())));
         let (site_store, traps) = (Arc::new(SiteStore::new(rng.fork())), Arc::new(Traps::new(rng.fork())));
-        Arc::new(Self { seed, cells, jobs, objects, site_store, traps, _log_dir: log_dir })
+        let takes_over_at_once = Mutex::default();
+        Arc::new(Self { seed, cells, jobs, objects, site_store, traps, takes_over_at_once, _log_dir: log_dir })
     }
 
     /// Moves tenants under faults, once for each of `traps`. Then heals the faults and waits for convergence.
@@ -112,6 +115,9 @@ impl World {
         abort_tasks(RANDOM_FAULTS);
         self.cells[0].cluster.network.heal();
         self.traps.heal();
+        // Taking over at once is a fault too. Each takeover restarts the copy, so a throttled move may never end.
+        let faulty: Vec<u64> = CONTROLLERS.into_iter().filter(|id| lock(&self.takes_over_at_once)[id]).collect();
+        faulty.into_iter().for_each(|id| self.spawn_controller(id, false, rng.fork()));
         let is_idle = |placement: &Placement| placement.tenants.values().all(|placed| placed.open_move.is_none());
         let has_closed_moves = self.wait_for(CONVERGENCE_TIMEOUT, is_idle).await.is_some();
         assert!(has_closed_moves, "invariant 8: a move stays open: {}", self.describe().await);
@@ -158,9 +164,14 @@ impl World {
     /// Starts or restarts a controller. Some controllers take over a move immediately, so that two controllers run the
     /// same move concurrently.
     pub(super) fn start_controller(&self, id: u64, mut rng: Rng) {
+        self.spawn_controller(id, rng.one_in(2), rng);
+    }
+
+    fn spawn_controller(&self, id: u64, takes_over_at_once: bool, mut rng: Rng) {
         abort_tasks(id);
+        lock(&self.takes_over_at_once).insert(id, takes_over_at_once);
         let mut settings = Settings { revoke_after: Duration::from_millis(1_500), ..Settings::default() };
-        if rng.one_in(2) {
+        if takes_over_at_once {
             settings.takeover_after = Duration::ZERO;
         }
         let controller = Controller::new(self.site(id), format!("{id}-{}", rng.next_u64()), settings);

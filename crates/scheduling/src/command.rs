@@ -19,7 +19,7 @@ use crate::{
 pub const MAX_GRANTS_PER_COMMAND: usize = 4096;
 
 /// The newest command format that this release can read. See [`Command::format`].
-pub const NEWEST_FORMAT: u32 = 12;
+pub const NEWEST_FORMAT: u32 = 13;
 
 /// The log format that introduced recovery from wrong clocks, lost events and changing files.
 pub const RECOVERY_FORMAT: u32 = 12;
@@ -227,6 +227,9 @@ pub enum Command {
     UpdateTriage(UpdateTriage),
     /// Changes the access ledger. Added in log format 12.
     Access(AccessCommand),
+    /// Records that every member supports log format 13, and changes nothing else. Required before importing a tenant
+    /// that uses features of that format.
+    EnableFormat13,
 }
 
 /// The scope of a rescan.
@@ -264,6 +267,7 @@ impl Command {
     /// after all members support the command's format.
     pub fn format(&self) -> u32 {
         match self {
+            Self::EnableFormat13 => 13,
             Self::EnableRecovery | Self::Rewind { .. } => RECOVERY_FORMAT,
             Self::RaiseArchiveFormats { .. } => FORMATS_RESCAN_FORMAT,
             Self::Policy(_) => POLICY_FORMAT,
@@ -405,6 +409,7 @@ impl Command {
             | Self::Compaction(_)
             | Self::EnableScale
             | Self::EnableRecovery
+            | Self::EnableFormat13
             | Self::Rewind { .. }
             | Self::RaiseArchiveFormats { .. }
             | Self::Rescan { .. }
@@ -473,6 +478,7 @@ impl Command {
             | Self::Relist { .. }
             | Self::EnableScale
             | Self::EnableRecovery
+            | Self::EnableFormat13
             | Self::Rewind { .. }
             | Self::RaiseArchiveFormats { .. }
             | Self::SetRulesetState { .. }

@@ -39,7 +39,7 @@ impl Model {
             Command::Alerts(command) => self.apply_alert(stamp, command),
             Command::Feeds(command) => self.apply_feed(stamp, command),
             Command::EnableAlerts => self.enable_alerts(),
-            Command::EnableScale | Command::EnableRecovery => Ok(Vec::new()),
+            Command::EnableScale | Command::EnableRecovery | Command::EnableFormat13 => Ok(Vec::new()),
             Command::Rewind { from, to } => Ok(self.rewind(from, to)),
             Command::Relist { corpus } => self.relist(corpus),
             Command::RaiseArchiveFormats { corpus, version } => self.raise_archive_formats(corpus, version),

@@ -120,6 +120,7 @@ impl State {
             | Command::EnableAlerts
             | Command::EnableScale
             | Command::EnableRecovery
+            | Command::EnableFormat13
             | Command::Rewind { .. }
             | Command::Cell(
                 CellCommand::JoinSite { .. }

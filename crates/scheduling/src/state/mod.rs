@@ -165,7 +165,11 @@ impl State {
             Command::RaiseArchiveFormats { corpus, version } => self.raise_archive_formats(corpus, version),
             Command::SettleIndex { lease, result } => self.settle_index(lease, &result, &mut events),
             Command::Compaction(command) => self.apply_compaction(command, &mut events),
-            Command::EnableTriage | Command::EnableAlerts | Command::EnableScale | Command::EnableRecovery => Ok(()),
+            Command::EnableTriage
+            | Command::EnableAlerts
+            | Command::EnableScale
+            | Command::EnableRecovery
+            | Command::EnableFormat13 => Ok(()),
             Command::SetRulesetState { key, state } => self.set_ruleset_state(&key, state, &mut events),
             Command::OpenSession { worker } => self.open_session(stamp, worker, &mut events),
             Command::EndSessions { sessions } => self.end_sessions(&sessions, &mut events),

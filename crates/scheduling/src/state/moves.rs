@@ -37,6 +37,7 @@ impl State {
             ALERTS_FORMAT => Some(Command::EnableAlerts),
             SCALE_FORMAT => Some(Command::EnableScale),
             RECOVERY_FORMAT => Some(Command::EnableRecovery),
+            13 => Some(Command::EnableFormat13),
             _ => None,
         }
     }

@@ -100,6 +100,7 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         | Command::EnableAlerts
         | Command::EnableScale
         | Command::EnableRecovery
+        | Command::EnableFormat13
         | Command::Rewind { .. } // described by the leader
         | Command::Relist { .. }
         | Command::RaiseArchiveFormats { .. }

@@ -92,6 +92,7 @@ impl Slice {
             | Command::EnableAlerts
             | Command::EnableScale
             | Command::EnableRecovery
+            | Command::EnableFormat13
             | Command::Rewind { .. }
             | Command::Relist { .. }
             | Command::RaiseArchiveFormats { .. }

@@ -42,7 +42,7 @@ pub(crate) struct Scenario {
 pub(crate) enum ClusterUse {
     /// Any cluster, shared with other tests.
     Shared,
-    /// Exclusive use of any cluster, because the test reinstalls or kills the operator.
+    /// Exclusive use of any cluster, because the test reinstalls or kills the operator, or needs the whole CPU.
     Exclusive,
     /// Exclusive use of a local cluster, to crash or partition nodes or to use images that are not in a registry.
     ExclusiveLocal,

@@ -10,7 +10,7 @@ use testcluster::fixtures::{CLUSTER, RULES};
 pub(crate) const SCENARIO: Scenario = Scenario {
     name: "deleted_worker_and_leader_pods_lose_nothing",
     timeout: secs(300),
-    cluster: ClusterUse::Shared,
+    cluster: ClusterUse::Exclusive,
     run,
 };
 

@@ -13,7 +13,7 @@ use testcluster::fixtures::{CLUSTER, orchestrator, s3_connection, secret};
 pub(crate) const SCENARIO: Scenario = Scenario {
     name: "lost_quorum_is_reported_and_restored_from_a_backup",
     timeout: secs(600),
-    cluster: ClusterUse::Shared,
+    cluster: ClusterUse::Exclusive,
     run,
 };
 

@@ -13,7 +13,7 @@ use testcluster::is_ready;
 pub(crate) const SCENARIO: Scenario = Scenario {
     name: "scaling_and_rolling_updates_under_load_lose_nothing",
     timeout: secs(780),
-    cluster: ClusterUse::Shared,
+    cluster: ClusterUse::Exclusive,
     run,
 };
 

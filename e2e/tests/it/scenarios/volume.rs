@@ -12,7 +12,7 @@ use crate::runner::{ClusterUse, Scenario};
 pub(crate) const SCENARIO: Scenario = Scenario {
     name: "volumes_expand_and_a_member_with_a_lost_volume_is_replaced",
     timeout: secs(300),
-    cluster: ClusterUse::Shared,
+    cluster: ClusterUse::Exclusive,
     run,
 };
 

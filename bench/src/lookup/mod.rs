@@ -134,7 +134,7 @@ fn measure_cluster(workload: &Workload, setting: &Setting) -> Result<Times> {
 
 /// Returns the places of each hash in `report`, and checks that it covers every file and member.
 fn places(report: HashReport, total: u32) -> Result<Vec<Vec<String>>> {
-    let HashReport { results, coverage, errors, cursor } = report;
+    let HashReport { results, coverage, errors, cursor, .. } = report;
     ensure!(errors.is_empty() && cursor.is_none(), "the look-up is incomplete: {errors:?}");
     let members = Files::members(total).into();
     let expected = HashCoverage { files: total.into(), members, ..HashCoverage::default() };

@@ -9,31 +9,38 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use clap::ArgGroup;
-use client::look_up::{
-    ExtractedHashes, FilePlace, HashCoverage, HashReport, HashResult, LookUpOptions, MAX_TEXT_BYTES, PathReport,
-    extract_hashes,
+use client::{
+    coverage::Verdict,
+    look_up::{
+        ExtractedHashes, FilePlace, HashReport, HashResult, LookUpOptions, MAX_TEXT_BYTES, PathReport, extract_hashes,
+    },
 };
 use serde_json::json;
-use types::{FileHash, HashKind, MEMBER_SEPARATOR, Name};
+use types::{FileHash, MEMBER_SEPARATOR, Name};
 
 use super::Context;
 use crate::{
-    render::{Out, bytes, count, one_line, plural, utc},
+    render::{
+        Out, bytes, count,
+        coverage::{EXIT_UNKNOWN, check_list, warn},
+        one_line, plural, utc,
+    },
     report::{CheckFailed, UsageError, notify},
 };
-
-const EXIT_INCOMPLETE: u8 = 4;
 
 #[derive(Debug, clap::Args)]
 #[command(
     group(ArgGroup::new("query").required(true).multiple(true)),
     after_help = "\
 Lists every place that has or had the content, including clean files, deleted files and archive members. It uses the \
-stored hashes, and reads no file. MD5 and SHA-1 are stored only for files with findings, unless the corpus has \
---all-hashes, so \"never seen\" says how many files lack that kind of hash.
+stored hashes, and reads no file.
 
-Takes up to 10,000 hashes from any text of up to 4 MiB, such as a report or a CSV file. Exits with 0 whether or not a \
-hash was seen, and with 4 if some files could not be searched.
+Each answer is seen, not seen or unknown. It is unknown if the content may be in files that were not compared, as when \
+a listing failed or files are not hashed yet; a warning then says what to do. Permanent gaps, such as damaged or \
+encrypted archives, are counted beside \"not seen\".
+
+Takes up to 10,000 hashes from any text of up to 4 MiB, such as a report or a CSV file. Exits with 4 if any answer is \
+unknown, or if --path could not search some stored files, and otherwise with 0.
 
 Examples:
   dragnet lookup 44d88612fea8a8f36de82e1278abb02f
@@ -111,30 +118,38 @@ fn read_hashes(path: &Path) -> Result<ExtractedHashes> {
 }
 
 fn print_hashes(report: &HashReport, out: &mut Out) -> Result<()> {
-    let HashReport { results, coverage, errors, .. } = report;
-    let seen = results.iter().filter(|result| result.place_count > 0).count() as u64;
+    let HashReport { results, coverage, gaps, errors, .. } = report;
+    let [seen, not_seen, unknown] = [Verdict::Seen, Verdict::NotSeen, Verdict::Unknown]
+        .map(|verdict| results.iter().filter(|result| result.verdict == verdict).count() as u64);
+    let total = count(results.len() as u64);
     if out.is_json() {
         results.iter().try_for_each(|result| out.value(&json!({ "result": result })))?;
-        let summary = json!({ "hashes": results.len(), "seen": seen, "coverage": coverage, "errors": errors });
+        let summary = json!({
+            "hashes": results.len(), "seen": seen, "not_seen": not_seen, "unknown": unknown, "coverage": coverage,
+            "gaps": gaps, "errors": errors
+        });
         out.value(&json!({ "summary": summary }))?;
     } else {
-        results.iter().flat_map(|result| describe_result(result, coverage)).try_for_each(|line| out.line(line))?;
+        results.iter().flat_map(|result| describe_result(result, report)).try_for_each(|line| out.line(line))?;
         out.flush()?;
         let (files, members) = (plural(coverage.files, "file"), plural(coverage.members, "archive member"));
-        notify(format!("{} of {} seen in {files} and {members}", count(seen), count(results.len() as u64)));
-        if results.iter().any(|result| result.kind != HashKind::Sha256 && result.files_without_kind > 0) {
-            notify("note: `dragnet corpus set NAME --all-hashes` stores the MD5 and SHA-1 of every file");
-        }
+        let [seen, not_seen, unknown] = [seen, not_seen, unknown].map(count);
+        notify(format!("{seen} of {total} seen in {files} and {members}; {not_seen} not seen, {unknown} unknown"));
     }
-    check_complete(errors, coverage.unreadable_files)
+    warn(gaps);
+    if unknown == 0 {
+        return Ok(());
+    }
+    let hashes = if unknown == 1 { "hash" } else { "hashes" };
+    let message = format!("the answer is unknown for {} {hashes}", count(unknown));
+    Err(CheckFailed { exit_code: EXIT_UNKNOWN, message }.into())
 }
 
 /// Formats a hash with its verdict, followed by its places.
-fn describe_result(result: &HashResult, coverage: &HashCoverage) -> Vec<String> {
-    let HashResult { hash, kind, place_count, .. } = result;
-    if *place_count == 0 {
-        let verdict = if result.seen.is_some() { "never seen" } else { "not found" };
-        return vec![format!("{hash}  {verdict}; {}", coverage.describe_gaps(*kind))];
+fn describe_result(result: &HashResult, report: &HashReport) -> Vec<String> {
+    let HashResult { hash, kind, verdict, place_count, .. } = result;
+    if *verdict != Verdict::Seen {
+        return vec![format!("{hash}  {}", report.describe_absence(*kind))];
     }
     let mut lines = vec![format!("{hash}  {}, first seen {}", plural(*place_count, "place"), first_seen(result))];
     lines.extend(describe_places(result).into_iter().map(|line| format!("    {line}")));
@@ -169,11 +184,12 @@ fn describe_place(place: &FilePlace) -> String {
 }
 
 fn print_paths(report: &PathReport, out: &mut Out) -> Result<()> {
-    let PathReport { places, truncated, remaining_files, errors, .. } = report;
+    let PathReport { verdict, gaps, places, truncated, remaining_files, errors, .. } = report;
     if out.is_json() {
         places.iter().try_for_each(|place| out.value(&json!({ "place": place })))?;
         let summary = json!({
-            "places": places.len(), "limited": truncated, "remaining_files": remaining_files, "errors": errors
+            "places": places.len(), "limited": truncated, "remaining_files": remaining_files, "errors": errors,
+            "verdict": verdict, "gaps": gaps
         });
         out.value(&json!({ "summary": summary }))?;
     } else {
@@ -183,51 +199,24 @@ fn print_paths(report: &PathReport, out: &mut Out) -> Result<()> {
         }
         out.flush()?;
         let limit = if *truncated { "; stopped at --max-places" } else { "" };
-        notify(format!("{} found{limit}", plural(places.len() as u64, "file")));
+        let headline = match verdict {
+            Verdict::Seen => format!("{} found{limit}", plural(places.len() as u64, "file")),
+            Verdict::NotSeen | Verdict::Unknown => {
+                format!("{}; 0 files found; archive members are not searched", verdict.text())
+            }
+        };
+        notify(gaps.summarize(headline, None));
     }
-    check_complete(errors, 0)
-}
-
-/// Fails if a part of the corpora could not be searched.
-fn check_complete(errors: &[String], unreadable_files: u64) -> Result<()> {
-    errors.iter().for_each(|error| notify(format!("warning: {}", one_line(error))));
-    if errors.is_empty() && unreadable_files == 0 {
-        return Ok(());
-    }
-    let message = "the look-up is incomplete: some files could not be searched".to_owned();
-    Err(CheckFailed { exit_code: EXIT_INCOMPLETE, message }.into())
+    warn(gaps);
+    check_list(*verdict, gaps)
 }
 
 #[cfg(test)]
 mod tests {
-    use client::look_up::HashCounts;
-    use types::Timestamp;
+    use client::{coverage::Coverage, look_up::HashCoverage};
+    use types::{HashKind, Timestamp};
 
     use super::*;
-
-    fn unseen() -> HashResult {
-        HashResult {
-            hash: "ab".to_owned(),
-            kind: HashKind::Md5,
-            seen: Some(false),
-            first_seen: None,
-            first_seen_is_exact: false,
-            place_count: 0,
-            places: Vec::new(),
-            files_without_kind: 2,
-        }
-    }
-
-    #[test]
-    fn unseen_hash_names_the_gaps() {
-        let files_without = HashCounts { md5: 2, ..HashCounts::default() };
-        let coverage = HashCoverage { files: 5, files_without, ..HashCoverage::default() };
-        assert_eq!(describe_result(&unseen(), &coverage), ["ab  never seen; no MD5 for 2 of 5 files"]);
-        let coverage = HashCoverage { unreadable_files: 1, ..coverage };
-        let expected = ["ab  not found; no MD5 for 2 of 5 files; 1 file not searched"];
-        assert_eq!(describe_result(&HashResult { seen: None, ..unseen() }, &coverage), expected);
-        assert_eq!(check_complete(&[], 1).unwrap_err().downcast::<CheckFailed>().unwrap().exit_code, 4);
-    }
 
     #[test]
     fn seen_hash_lists_its_places() {
@@ -245,13 +234,25 @@ mod tests {
             gone: true,
             segment: 0,
         };
-        let result = HashResult { seen: Some(true), first_seen, place_count: 3, places: vec![place], ..unseen() };
+        let result = HashResult {
+            hash: "ab".to_owned(),
+            kind: HashKind::Md5,
+            verdict: Verdict::Seen,
+            seen: Some(true),
+            first_seen,
+            first_seen_is_exact: false,
+            place_count: 3,
+            places: vec![place],
+            files_without_kind: 0,
+        };
+        let (coverage, gaps) = (HashCoverage::default(), Coverage::default());
+        let report = HashReport { results: Vec::new(), coverage, gaps, errors: Vec::new(), cursor: None };
         let expected = [
             "ab  3 places, first seen 1970-01-01 00:00:01Z or earlier",
             "    mail  /in/a.zip!/b.tar!/c  5 B  1970-01-01 00:00:01Z  (deleted or changed)",
             "    and 2 more",
         ];
-        assert_eq!(describe_result(&result, &HashCoverage::default()), expected);
+        assert_eq!(describe_result(&result, &report), expected);
     }
 
     #[test]

@@ -7,18 +7,17 @@ use authoring::{
     search::{SearchCounts, SearchMatch, SearchPage},
     search_export::{SearchExportFormat, SeenMatches},
 };
-use client::text::error_chain;
+use client::{coverage::Verdict, text::error_chain};
 use protocol::v1;
 use serde_json::json;
 use types::{MEMBER_SEPARATOR, Name};
 
 use super::Context;
 use crate::{
-    render::{Out, bytes, count, escape_control_json, one_line, plural},
-    report::{CheckFailed, UsageError, notify},
+    render::{Out, bytes, count, coverage, escape_control_json, one_line, plural},
+    report::{UsageError, notify},
 };
 
-const EXIT_INCOMPLETE: u8 = 4;
 /// Maximum number of unreadable files to print. This limit does not apply to `--json`.
 const MAX_UNREADABLE_LINES: usize = 20;
 
@@ -28,7 +27,8 @@ The content index rules out most files, and the workers read the others, includi
 without an index is read completely. The index helps if the pattern has at least about 8 characters or 16 binary \
 bytes.
 
-Exits with 4 if a file that may contain the pattern could not be read.
+Exits with 4 if a file that may contain the pattern could not be read, or if nothing was found and a corpus is not \
+fully listed.
 
 Examples:
   dragnet search evil.example.com
@@ -84,7 +84,8 @@ struct Printer {
     seen: SeenMatches,
     /// Number of matches that `--limit` still allows.
     remaining: usize,
-    warnings: BTreeSet<String>,
+    /// The corpora for which the missing content index has been reported.
+    unindexed: BTreeSet<String>,
     unreadable_lines: usize,
     /// Whether a match was omitted because of `--limit`.
     is_truncated: bool,
@@ -101,7 +102,7 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         tenant: ctx.cluster.tenant().to_string(),
         pattern: Some(pattern),
         corpora: corpora.iter().map(ToString::to_string).collect(),
-        cursor: String::new(),
+        ..v1::SearchRequest::default()
     };
     let remaining = limit.and_then(|limit| usize::try_from(limit.get()).ok()).unwrap_or(usize::MAX);
     let mut printer = Printer { export: format.map(Into::into), remaining, ..Printer::default() };
@@ -115,9 +116,9 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
             }
         };
         printer.print_page(&mut page, &mut ctx.out)?;
-        match page.next_cursor {
+        match page.next_cursor.take() {
             Some(cursor) if printer.remaining > 0 => request.cursor = cursor,
-            _ => return printer.finish(page.remaining_files, &mut ctx.out),
+            _ => return printer.finish(&page, &mut ctx.out),
         }
     }
 }
@@ -134,13 +135,12 @@ impl Printer {
         page.items.truncate(self.remaining);
         self.remaining -= page.items.len();
         self.counts.include(&page.counts);
-        let unindexed = page.unindexed_corpus.iter().map(|corpus| {
-            format!("corpus {corpus} has no content index, so every file is read; see `dragnet corpus set --index`")
-        });
-        for warning in unindexed.chain(page.errors.iter().map(|error| one_line(error))) {
-            if self.warnings.insert(warning.clone()) {
-                notify(format!("warning: {warning}"));
-            }
+        if let Some(corpus) = &page.unindexed_corpus
+            && self.unindexed.insert(corpus.clone())
+        {
+            notify(format!(
+                "warning: corpus {corpus} has no content index, so every file is read; see `dragnet corpus set --index`"
+            ));
         }
         if self.export.is_some() {
             self.export(|format| format.page(page), out)?;
@@ -166,14 +166,19 @@ impl Printer {
         Ok(())
     }
 
-    fn finish(self, remaining_files: u64, out: &mut Out) -> Result<()> {
+    fn finish(self, last: &SearchPage, out: &mut Out) -> Result<()> {
+        let (verdict, gaps, remaining_files) = (last.verdict, &last.gaps, last.remaining_files);
         let (counts, is_limited) = (self.counts, self.is_truncated || remaining_files > 0);
         if out.is_json() {
-            let summary = json!({ "counts": counts, "remaining_files": remaining_files, "limited": is_limited });
+            let summary = json!({
+                "counts": counts, "remaining_files": remaining_files, "limited": is_limited, "verdict": verdict,
+                "gaps": gaps
+            });
             out.value(&json!({ "summary": summary }))?;
         } else {
-            notify(format!(
-                "{} of {} matched: {} excluded by the index ({}), {} read ({}), {} unreadable",
+            let absence = if verdict == Verdict::Seen { String::new() } else { format!("{}; ", verdict.text()) };
+            let headline = format!(
+                "{absence}{} of {} matched: {} excluded by the index ({}), {} read ({}), {} unreadable",
                 count(counts.matched_files),
                 plural(counts.files(), "file"),
                 count(counts.excluded_files),
@@ -181,19 +186,16 @@ impl Printer {
                 count(counts.read_files),
                 bytes(counts.read_bytes),
                 count(counts.unreadable_files),
-            ));
+            );
+            notify(gaps.summarize(headline, None));
             if is_limited {
                 let note = format!("stopped at the limit, with {} not searched", plural(remaining_files, "file"));
                 notify(&note);
                 self.export(|format| format.error(note), out)?;
             }
         }
-        if counts.unreadable_files > 0 {
-            let message =
-                format!("the search is incomplete: failed to read {}", plural(counts.unreadable_files, "file"));
-            return Err(CheckFailed { exit_code: EXIT_INCOMPLETE, message }.into());
-        }
-        Ok(())
+        coverage::warn(gaps);
+        coverage::check_list(verdict, gaps)
     }
 }
 

@@ -4,6 +4,7 @@ pub mod archives;
 pub mod awaited_datasets;
 mod bar;
 mod bytes;
+pub mod coverage;
 mod escape;
 pub mod export;
 pub mod findings;

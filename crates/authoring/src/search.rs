@@ -1,5 +1,9 @@
 //! One page of a search, as `dragnet search --json` and the HTTP API return it.
 
+use client::{
+    coverage::{Coverage, Gap, Verdict},
+    search::Searched,
+};
 use protocol::v1;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -10,6 +14,10 @@ use crate::test_report::{self, RuleTestMatch, RuleTestPattern, RuleTestUnscanned
 /// some.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct SearchPage {
+    pub verdict: Verdict,
+    /// The files that may contain the pattern but were not searched. Like `verdict`, it also covers earlier pages.
+    #[schema(value_type = Vec<Gap>)]
+    pub gaps: Coverage,
     /// Every file of this page that contains the pattern, with at most 100 members of each archive.
     pub items: Vec<SearchMatch>,
     /// Up to 200 of the unreadable files. `counts.unreadable_files` has their total number.
@@ -85,8 +93,8 @@ impl SearchCounts {
     }
 }
 
-impl From<v1::SearchResponse> for SearchPage {
-    fn from(response: v1::SearchResponse) -> Self {
+impl From<Searched> for SearchPage {
+    fn from(Searched { page: response, verdict, gaps }: Searched) -> Self {
         let v1::SearchCounts {
             excluded_files,
             read_files,
@@ -96,6 +104,8 @@ impl From<v1::SearchResponse> for SearchPage {
             read_bytes,
         } = response.counts.unwrap_or_default();
         Self {
+            verdict,
+            gaps,
             items: response.matches.into_iter().map(found).collect(),
             unreadable: response.exceptions.into_iter().map(test_report::unscanned).collect(),
             counts: SearchCounts {

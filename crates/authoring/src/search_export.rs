@@ -67,7 +67,10 @@ impl SearchExportFormat {
     pub fn page(self, page: &SearchPage) -> String {
         let unlisted = page.counts.unreadable_files.saturating_sub(page.unreadable.len() as u64);
         let unlisted = (unlisted > 0).then(|| format!("{} could not be read", plural(unlisted, "unlisted file")));
-        let problems = page.errors.iter().cloned().chain(unlisted).map(Row::of_error);
+        // Gaps add up over the pages, so only the last page reports them.
+        let gaps = page.gaps.open_gaps().filter(|gap| page.next_cursor.is_none() && !gap.kind.is_read_failure());
+        let gaps = gaps.map(|gap| Row { corpus: gap.corpus.as_deref(), ..Row::of_error(gap.message.clone()) });
+        let problems = page.errors.iter().cloned().chain(unlisted).map(Row::of_error).chain(gaps);
         let files = page.items.iter().map(Row::of_match).chain(page.unreadable.iter().map(Row::of_unreadable));
         files.map(|row| self.line(&row)).chain(problems.map(|row| self.line(&row))).collect()
     }
@@ -121,6 +124,10 @@ impl<'a> Row<'a> {
 
 #[cfg(test)]
 mod tests {
+    use client::{
+        coverage::{GapKind, Verdict},
+        search::Searched,
+    };
     use protocol::v1;
 
     use super::*;
@@ -132,7 +139,12 @@ mod tests {
     }
 
     fn page(matches: Vec<v1::SampleMatch>) -> SearchPage {
-        v1::SearchResponse { matches, ..Default::default() }.into()
+        with_gaps(v1::SearchResponse { matches, ..Default::default() }, &[])
+    }
+
+    fn with_gaps(page: v1::SearchResponse, kinds: &[GapKind]) -> SearchPage {
+        let gaps = kinds.iter().map(|kind| v1::CoverageGap::new(*kind, "mail", 1)).collect();
+        Searched { page, verdict: Verdict::Seen, gaps: v1::AnswerCoverage { gaps }.into() }.into()
     }
 
     #[test]
@@ -152,13 +164,14 @@ mod tests {
     fn every_gap_becomes_a_row_with_an_error() {
         let unreadable =
             v1::SampleException { path: b"/b".to_vec(), reason: "encrypted".to_owned(), ..Default::default() };
-        let page = SearchPage::from(v1::SearchResponse {
+        let response = v1::SearchResponse {
             matches: vec![v1::SampleMatch { omitted_members: 2, ..found("/a.zip") }],
             exceptions: vec![unreadable],
             counts: Some(v1::SearchCounts { unreadable_files: 4, ..Default::default() }),
             errors: vec!["segment 7 is corrupt".to_owned()],
             ..Default::default()
-        });
+        };
+        let page = with_gaps(response, &[GapKind::NotSearched, GapKind::ListingFailed, GapKind::Symlinks]);
         let text = SearchExportFormat::Ndjson.page(&page);
         let rows: Vec<serde_json::Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         assert!(rows[0].as_object().unwrap().keys().eq(COLUMNS));
@@ -168,6 +181,7 @@ mod tests {
             (Some("/b"), "not fully read: partial (encrypted)"),
             (None, "segment 7 is corrupt"),
             (None, "3 unlisted files could not be read"),
+            (None, "listing failed in corpus mail"),
         ];
         assert_eq!(rows, expected);
     }

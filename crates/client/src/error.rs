@@ -60,6 +60,9 @@ pub enum Error {
     /// No stored file has the requested content. The message says why.
     #[error("{0}")]
     NoSuchFile(String),
+    /// No file was found, but a gap may hide one. The message says what to do.
+    #[error("{0}")]
+    Inconclusive(String),
     /// The cluster's object storage cannot be read directly.
     #[error("cannot access the object storage {url} from here")]
     OpenStorage { url: String, source: OpenError },
@@ -128,7 +131,7 @@ impl Error {
             | Self::OpenStorage { .. } => ErrorKind::Unavailable,
             Self::Unsupported { .. } => ErrorKind::Unsupported,
             Self::InvalidInput(_) => ErrorKind::InvalidInput,
-            Self::Conflict(_) => ErrorKind::Conflict,
+            Self::Conflict(_) | Self::Inconclusive(_) => ErrorKind::Conflict,
             Self::AcceptAfterDisabling { source } => source.kind(),
             Self::NoSuchRuleset(_)
             | Self::NoSuchCorpus(_)

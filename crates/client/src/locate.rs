@@ -8,8 +8,7 @@ use types::{Digest, FileHash};
 
 use crate::{
     Cluster, Error, ErrorKind, Result,
-    look_up::{FilePlace, HashReport, HashResult, LookUpOptions},
-    text::plural,
+    look_up::{FilePlace, HashReport, HashResult, LookUpOptions, absence_error},
 };
 
 /// Maximum number of stored files that [`read_first`] tries to read.
@@ -28,15 +27,8 @@ pub struct Located {
 impl Located {
     fn new(hash: FileHash, mut report: HashReport) -> Result<Self> {
         let Some(result) = report.results.pop().filter(|result| !result.places.is_empty()) else {
-            let gaps = report.coverage.describe_gaps(hash.kind());
-            return Err(Error::NoSuchFile(match report.cursor {
-                None if report.errors.is_empty() => format!("{hash} was never seen; {gaps}"),
-                None => format!("{hash} was not found; {gaps}; look up the hash to see why"),
-                Some(_) => format!(
-                    "{hash} was not found in the first {}; look up the hash to search the rest",
-                    plural(report.coverage.files, "file")
-                ),
-            }));
+            let message = format!("{hash}: {}", report.describe_absence(hash.kind()));
+            return Err(absence_error(message, &report.gaps, Some(hash.kind())));
         };
         let contents: BTreeSet<Digest> = result.places.iter().filter_map(|place| place.sha256).collect();
         match (contents.first(), contents.len()) {
@@ -52,8 +44,8 @@ impl Located {
 }
 
 impl Cluster {
-    /// Finds the places of the content that has `hash`, with a bounded look-up. Fails with [`Error::NoSuchFile`] if it
-    /// finds none.
+    /// Finds the places of the content that has `hash`, with a bounded look-up. If it finds none, fails with
+    /// [`Error::NoSuchFile`], or with [`Error::Inconclusive`] if the verdict is unknown.
     pub fn locate(&self, hash: FileHash) -> BoxFuture<'_, Result<Located>> {
         Box::pin(async move {
             let options = LookUpOptions { max_places: MAX_PLACES, is_bounded: true, ..LookUpOptions::default() };
@@ -106,7 +98,7 @@ mod tests {
     use std::{future::ready, time::Duration};
 
     use super::*;
-    use crate::look_up::HashCoverage;
+    use crate::{coverage::GapKind, look_up::HashCoverage};
 
     /// Reads files that are named `CORPUS/OUTCOME`. Returns the one that was read, or the error.
     async fn first_of(files: &[&str]) -> String {
@@ -142,15 +134,21 @@ mod tests {
     }
 
     #[test]
-    fn unknown_hash_is_never_seen_only_after_a_complete_look_up() {
+    fn absent_hash_is_not_found_only_if_every_gap_is_permanent() {
         let hash = FileHash::Md5([0; 16]);
-        let error = |cursor: Option<String>, errors: Vec<String>| {
+        let error = |kind| {
             let coverage = HashCoverage { files: 9, ..HashCoverage::default() };
-            let report = HashReport { results: Vec::new(), coverage, errors, cursor };
-            Located::new(hash, report).unwrap_err().to_string()
+            let gaps = v1::AnswerCoverage { gaps: vec![v1::CoverageGap::new(kind, "mail", 1)] }.into();
+            let report = HashReport { results: Vec::new(), coverage, gaps, errors: Vec::new(), cursor: None };
+            let error = Located::new(hash, report).unwrap_err();
+            (error.kind(), error.to_string())
         };
-        assert_eq!(error(None, Vec::new()), format!("{hash} was never seen; compared with 9 files"));
-        assert!(error(None, vec!["suspended".to_owned()]).contains("was not found; compared with"));
-        assert!(error(Some("next".to_owned()), Vec::new()).contains("was not found in the first 9 files"));
+        let expected = format!("{hash}: not seen; compared with 9 files; 1 archive not fully opened in corpus mail");
+        assert_eq!(error(GapKind::IncompleteArchives), (ErrorKind::NotFound, expected));
+        let expected = format!(
+            "{hash}: unknown; compared with 9 files; listing not finished in corpus mail; try again once \
+             `dragnet corpus show mail` reports a listing"
+        );
+        assert_eq!(error(GapKind::Unlisted), (ErrorKind::Conflict, expected));
     }
 }

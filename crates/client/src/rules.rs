@@ -86,7 +86,14 @@ impl Cluster {
                 let request = request.clone();
                 async move { client.test(request).await }
             });
-            message("test the rules", response.await)
+            let mut response: v1::TestRulesResponse = message("test the rules", response.await)?;
+            if response.gaps.is_none() {
+                let names: Vec<_> = response.samples.iter().map(|sample| sample.corpus.clone()).collect();
+                let mut gaps = self.listing_gaps(&names, protocol::coverage::Subject::Contents).await?;
+                response.samples.iter().for_each(|sample| gaps.add_sample(sample));
+                response.gaps = Some(gaps);
+            }
+            Ok(response)
         })
     }
 

@@ -16,6 +16,7 @@ mod convert_discovery;
 mod convert_feeds;
 mod convert_file_format;
 mod convert_policy;
+pub mod coverage;
 pub mod dialer;
 mod erased_call;
 pub mod files;

@@ -4,7 +4,7 @@ use std::ops::AddAssign;
 
 use types::{ContentHashes, Digest, FileHash, HashKind};
 
-use crate::{ConvertError, convert::digest, v1};
+use crate::{ConvertError, convert::digest, coverage::Subject, v1};
 
 /// Maximum number of hashes in one look-up.
 pub const MAX_HASHES: usize = 10_000;
@@ -31,6 +31,19 @@ impl Query {
                 _ => Digest::of_parts(hashes.iter().map(FileHash::as_bytes)),
             },
             Self::Path(path) => Digest::of(path),
+        }
+    }
+
+    /// Returns the distinct kinds of the wanted hashes.
+    pub fn kinds(&self) -> Vec<HashKind> {
+        let Self::Hashes(hashes) = self else { return Vec::new() };
+        HashKind::ALL.into_iter().filter(|kind| hashes.iter().any(|hash| hash.kind() == *kind)).collect()
+    }
+
+    pub fn subject(&self) -> Subject {
+        match self {
+            Self::Hashes(_) => Subject::Contents,
+            Self::Path(_) => Subject::Paths,
         }
     }
 }

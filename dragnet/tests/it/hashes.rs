@@ -1,8 +1,10 @@
 //! Tests `dragnet lookup`, `dragnet file`, and hunts with lists of hashes.
 
-use std::{fs, process::Command};
+use std::{fs, io::Write as _, process::Command};
 
 use serde_json::{Value, json};
+use testkit::free_ports;
+use types::Digest;
 
 use crate::{
     cluster::{Cluster, eventually, stderr, stdout},
@@ -54,7 +56,7 @@ fn files_are_found_shown_and_hunted_by_hash() {
     let samples = [("matched", MATCHED), ("clean", CLEAN), ("deleted", DELETED), ("member", MEMBER)];
     let files = cluster.write_dir("files", &samples.map(|(name, sample)| (name, sample.text)));
     assert!(Command::new("zip").args(["-qm", "a.zip", "member"]).current_dir(&files).status().unwrap().success());
-    cluster.ok(&["corpus", "add", "files", files.to_str().unwrap(), "--list-every", "200ms"]);
+    cluster.ok(&["corpus", "add", "files", files.to_str().unwrap(), "--list-every", "200ms", "--no-all-hashes"]);
     let rules = [("words.yar", r#"rule needle { strings: $a = "needle" condition: $a }"#)];
     cluster.ok(&["rules", "push", cluster.write_dir("words", &rules).to_str().unwrap()]);
     cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
@@ -67,6 +69,41 @@ fn files_are_found_shown_and_hunted_by_hash() {
     lists_are_pushed_and_followed(&cluster);
 }
 
+#[test]
+fn new_corpus_is_hashed_without_a_ruleset() {
+    let mut cluster = Cluster::unstarted(free_ports(3));
+    cluster.env = vec![("DRAGNET_RULESET_WAIT", "0")];
+    let port = cluster.port.to_string();
+    cluster.up(&["--port", &port, "--scanners", "1", "--orchestrators", "1", "--web-port", "0"]);
+    let files =
+        cluster.write_dir("files", &[("clean", CLEAN.text), ("member", MEMBER.text), ("large", &"x".repeat(999))]);
+    assert!(Command::new("zip").args(["-qm", "a.zip", "member"]).current_dir(&files).status().unwrap().success());
+    let add = ["corpus", "add", "files", files.to_str().unwrap(), "--list-every", "200ms", "--max-file-size", "500"];
+    assert_eq!(cluster.objects(&add)[0]["all_hashes"], true);
+    let is_at = |hash: &str, name: &str| stdout(&cluster.run(&["lookup", hash])).contains(&format!("/files/{name}"));
+    eventually("the member is hashed", || is_at(MEMBER.hashes[0], "a.zip!/member"));
+    assert_eq!(places(&cluster, &CLEAN.hashes), ["clean"; 3]);
+    let first_seen = || cluster.objects(&["lookup", MEMBER.hashes[1]])[0]["result"]["first_seen"].take();
+    let before = first_seen();
+    assert!(!before.is_null());
+
+    // The new content has the same size and modification time.
+    let file = fs::File::options().write(true).open(files.join("clean")).unwrap();
+    let modified = file.metadata().unwrap().modified().unwrap();
+    (&file).write_all(b"other hay").unwrap();
+    file.set_modified(modified).unwrap();
+    eventually("the rewritten file is hashed", || is_at(&Digest::of(b"other hay").to_string(), "clean"));
+
+    cluster.ok(&["corpus", "set", "files", "--max-file-size", "1000", "--no-all-hashes"]);
+    eventually("the large file is hashed", || is_at(&Digest::of(&[b'x'; 999]).to_string(), "large"));
+    assert_eq!(cluster.objects(&add)[0]["all_hashes"], false, "an existing corpus keeps its setting");
+
+    let rules = [("words.yar", r#"rule straw { strings: $a = "straw" condition: $a }"#)];
+    cluster.ok(&["rules", "push", cluster.write_dir("words", &rules).to_str().unwrap()]);
+    cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
+    assert_eq!(first_seen(), before);
+}
+
 /// Returns the places of each hash that `dragnet lookup` finds, as text.
 fn places(cluster: &Cluster, args: &[&str]) -> Vec<String> {
     let describe = |place: &Value| {
@@ -74,7 +111,9 @@ fn places(cluster: &Cluster, args: &[&str]) -> Vec<String> {
         let member = place["member"][0].as_str().map_or(String::new(), |member| format!("!/{member}"));
         format!("{name}{member}{}", if place["gone"] == true { " gone" } else { "" })
     };
-    let lines = cluster.objects(&[&["lookup"], args].concat());
+    // The exit code is 4 while a hash is unknown.
+    let output = stdout(&cluster.run(&[&["lookup", "--json"], args].concat()));
+    let lines: Vec<Value> = output.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let results = lines.iter().filter_map(|line| line["result"]["places"].as_array());
     results.map(|places| places.iter().map(describe).collect::<Vec<_>>().join(", ")).collect()
 }
@@ -85,8 +124,9 @@ fn weak_hashes_are_stored_for_findings_or_on_request(cluster: &Cluster) {
     assert_eq!(places(cluster, &CLEAN.hashes), ["", "", "clean"]);
     let [md5, ..] = CLEAN.hashes;
     let unseen = cluster.run(&["lookup", md5]);
-    assert!(stdout(&unseen).starts_with(&format!("{md5}  never seen; no MD5 for 3 of 4 files")), "{unseen:?}");
-    assert!(unseen.status.success() && stderr(&unseen).contains("--all-hashes"), "{unseen:?}");
+    let expected = format!("{md5}  unknown; compared with 1 file; no MD5 for 4 files or members in corpus files\n");
+    assert_eq!((unseen.status.code(), stdout(&unseen)), (Some(4), expected));
+    assert!(stderr(&unseen).contains("`dragnet corpus set files --all-hashes`"), "{unseen:?}");
 
     cluster.ok(&["corpus", "set", "files", "--all-hashes"]);
     eventually("the backfill is done", || places(cluster, &CLEAN.hashes) == ["clean"; 3]);

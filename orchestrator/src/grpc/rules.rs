@@ -4,12 +4,15 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
-use protocol::v1::{self, rules_server};
+use protocol::{
+    coverage::Subject,
+    v1::{self, rules_server},
+};
 use scheduling::{AuditAction, State};
 use tonic::{Request, Response, Status};
 use types::{CorpusId, Name, Tenant};
 
-use super::{gate, scan};
+use super::{coverage, gate, scan};
 use crate::{
     auth::admit,
     leader::orders,
@@ -33,6 +36,8 @@ impl rules_server::Rules for Service {
         let seconds = time_limit(time_limit_seconds)?;
         let selection = select(&state, &tenant, corpora, &known_good)?;
         let (samples, suspended) = selection.sample(&state, seconds, seed);
+        let selected = selection.hunted.iter().chain(&selection.known_good).map(|(id, _)| *id);
+        let mut gaps = coverage::of_listings(&self.0, &state, selected, Subject::Contents);
         drop(state); // the test may take a minute
 
         let parsed = self.0.artifacts.parse_and_recompute(&tenant, Bytes::copy_from_slice(&artifact)).await;
@@ -41,8 +46,10 @@ impl rules_server::Rules for Service {
         self.0.audit.record(AuditAction { tenant: Some(tenant.clone()), ..action }).await?;
 
         let (dispatcher, store) = (&self.0.on_demand, &self.0.storage.store);
-        let mut response =
-            rule_test::run(dispatcher, store, &tenant, (engine, artifact), samples, seconds, seed).await?;
+        let rules = rule_test::Rules { engine, artifact, disabled: types::DisabledRules::default() };
+        let mut response = rule_test::run(dispatcher, store, &tenant, rules, samples, seconds, seed).await?;
+        response.samples.iter().for_each(|sample| gaps.add_sample(sample));
+        response.gaps = Some(gaps);
         response.samples.extend(suspended);
         response.samples.sort_by(|a, b| a.corpus.cmp(&b.corpus));
         response.workers = self.0.on_demand.worker_count(&tenant);

@@ -15,7 +15,7 @@ use crate::{
 
 async fn look_up(cluster: &Cluster, query: &Query, cursor: &str) -> Result<v1::LookUpFilesResponse, Status> {
     let (tenant, cursor) = ("default".to_owned(), cursor.to_owned());
-    let request = v1::LookUpFilesRequest { tenant, query: Some(query.into()), corpora: Vec::new(), cursor };
+    let request = v1::LookUpFilesRequest { tenant, query: Some(query.into()), cursor, ..Default::default() };
     let mut client = SearchClient::new(cluster.dialer.channel(cluster.address(0)).unwrap());
     Ok(client.look_up(request).await?.into_inner())
 }
@@ -27,6 +27,15 @@ async fn answer(worker: &mut Worker, query: &Query, (next_segment, next_file): (
     let page = Some(v1::LookUpFilesResponse { places: vec![v1::FilePlace::default()], ..Default::default() });
     worker.finish(Outcome::LookedUp(v1::LookUpFilesReport { page, next_segment, next_file })).await;
     order.segments.iter().map(|it| (it.segment.as_ref().unwrap().ordinal, it.first_file)).collect()
+}
+
+#[tokio::test]
+async fn unlisted_corpus_is_a_gap_and_an_error_for_clients_that_read_no_gaps() {
+    let cluster = Cluster::start(1).await;
+    cluster.put_corpus("files").await;
+    let page = look_up(&cluster, &Query::Path(b"name".to_vec()), "").await.unwrap();
+    assert_eq!(page.gaps.unwrap().gaps, [v1::CoverageGap::new(v1::CoverageGapKind::Unlisted, "files", 0)]);
+    assert_eq!(page.errors, ["corpus files was not searched completely (unlisted); upgrade the client for details"]);
 }
 
 #[tokio::test]

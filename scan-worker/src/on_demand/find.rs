@@ -228,7 +228,7 @@ async fn search_segment(
 }
 
 /// Reads the SHA-256 hashes of the segment with this manifest. Returns `None` if there is no such object.
-pub(super) async fn read_hashes(store: &Store, manifest: Digest) -> Result<Option<Hashes>, String> {
+async fn read_hashes(store: &Store, manifest: Digest) -> Result<Option<Hashes>, String> {
     let key = keys::hashes(&manifest);
     let Some(bytes) = store.get_optional(&key).await.map_err(|error| chain(&error))? else { return Ok(None) };
     let decoded = spawn_blocking(move || Hashes::decode(&bytes)).await.map_err(|error| chain(&error))?;

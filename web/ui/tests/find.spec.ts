@@ -3,7 +3,7 @@ import { rmSync } from "node:fs";
 import { join } from "node:path";
 
 import type { Schemas } from "../src/api/client";
-import { absenceLabel, combineHashes, describeGaps } from "../src/find/combine";
+import { combineHashes } from "../src/find/combine";
 import { searchesFor } from "../src/find/text";
 import { readLists } from "../src/find/upload";
 import { draftInNewRuleset } from "./support/draft";
@@ -17,14 +17,15 @@ test("goes from a pasted report to a deployed rule", async ({ page, cluster, sig
   const tenant = newTenant();
   const [kept, deleted] = [CONTENT.clean("kept"), CONTENT.clean("deleted")];
   const files = { "kept.txt": kept, "deleted.txt": deleted, ...series(3, "notes-#.txt", CONTENT.clean) };
-  const directory = cluster.addCorpus(tenant, "files", files, "--list-every", "1s");
+  const directory = cluster.addCorpus(tenant, "files", files, "--list-every", "1s", "--no-all-hashes");
   cluster.pushRules(tenant, "intrusions");
   cluster.waitForHunts(tenant);
   rmSync(join(directory, "deleted.txt"));
 
   await signIn({ role: "curator", tenant, path: `/find?q=${md5(kept)}` });
   const lookup = page.getByRole("region", { name: "MD5 look-up" });
-  await expect(lookup).toContainText("Never seenNo MD5 for 5 of 5 files.");
+  await expect(lookup).toContainText("UnknownCompared with 0 files.");
+  await expect(page.getByText("dragnet corpus set files --all-hashes")).toBeVisible();
 
   const text = page.getByRole("search").getByRole("textbox");
   const rows = page.getByRole("table", { name: "Hashes" }).getByRole("row");
@@ -33,7 +34,7 @@ test("goes from a pasted report to a deployed rule", async ({ page, cluster, sig
   );
   await expect(async () => {
     await text.press("Enter");
-    const expected = [/Hash/, /Seenkept\.txt.*UTC$/, /Seendeleted\.txtDeleted/, /Never seenNo MD5 for 5 files/];
+    const expected = [/Hash/, /Seenkept\.txt.*UTC$/, /Seendeleted\.txtDeleted/, /UnknownNo MD5 for 5 files/];
     await expect(rows).toHaveText(expected, { timeout: 2000 });
   }).toPass();
   await expect(page.getByText("Not looked up: 1 hexadecimal word")).toBeVisible();
@@ -80,7 +81,7 @@ test("the search box takes a hash, a rule name, a path or 10,000 hashes", async 
   await context.grantPermissions(["clipboard-read", "clipboard-write"]);
   await page.evaluate((text) => navigator.clipboard.writeText(text), hashes.join("\r\n"));
   await page.getByLabel("Quick find").press("ControlOrMeta+v");
-  await expect(page.getByRole("group", { name: "Never seen" })).toContainText("9,999");
+  await expect(page.getByRole("group", { name: "Not seen" })).toContainText("9,999");
   await page.getByRole("button", { name: "Seen", exact: true }).click();
   await page.reload();
   await expect(page.getByRole("table", { name: "Hashes" }).getByRole("rowheader")).toHaveText([md5(IMPLANT)]);
@@ -153,31 +154,28 @@ test("the text decides which searches run", () => {
   expect(searches("two\nlines")).toEqual(["hashes"]);
 });
 
-test("a hash is never seen only after every part of the corpora was searched", () => {
+test("the last response has the verdict and the gaps, and the counts add up", () => {
   const counts = { md5: 2, sha1: 0, sha256: 0 };
-  const part = (cursor: string | null, seen: false | null, unreadable_files = 0): Schemas["HashLookup"] => ({
+  const part = (cursor: string | null, verdict: Schemas["Verdict"], count: number): Schemas["HashLookup"] => ({
     results: [
       {
-        ...{ hash: md5(""), kind: "md5", seen, first_seen: null, first_seen_is_exact: false },
+        ...{ hash: md5(""), kind: "md5", verdict, seen: null, first_seen: null, first_seen_is_exact: false },
         ...{ place_count: 0, places: [], files_without_kind: 2 },
       },
     ],
     coverage: {
       ...{ files: 10, members: 3, files_without: counts, members_without: counts },
-      ...{ incomplete_archives: 1, unknown_contents: 0, unreadable_files },
+      ...{ incomplete_archives: 0, unknown_contents: 0, unreadable_files: 0 },
     },
+    gaps: [{ kind: "too_large", corpus: "files", count, hash_kind: null, permanent: true, message: "", action: null }],
     errors: [],
     ignored: 0,
     cursor,
   });
-  expect(absenceLabel(combineHashes([part("next", null)]))).toBe("Not found yet");
-  expect(absenceLabel(combineHashes([part(null, false)]))).toBe("Never seen");
-  expect(absenceLabel(combineHashes([part("next", null), part(null, null)]))).toBe("Never seen");
-  const failed = { ...part("next", null), errors: ["corpus files is suspended"] };
-  expect(absenceLabel(combineHashes([failed, part(null, null)]))).toBe("Not found");
-  const partial = combineHashes([part("next", null, 1), part(null, null)]);
-  expect(absenceLabel(partial)).toBe("Not found");
-  expect(describeGaps(partial.coverage, "md5")).toBe(
-    "No MD5 for 4 of 20 files; none for 4 of 6 archive members; 1 file not searched; 2 archives not fully listed",
-  );
+  expect(combineHashes([part("next", "unknown", 2), part(null, "not_seen", 4)])).toMatchObject({
+    results: [{ verdict: "not_seen", files_without_kind: 4 }],
+    gaps: [{ count: 4 }],
+    searched: 20,
+    complete: true,
+  });
 });

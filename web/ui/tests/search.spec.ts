@@ -23,7 +23,7 @@ test("turns on the content index and searches with it", async ({ page, cluster, 
   const pattern = page.getByRole("textbox", { name: "Pattern" });
   await pattern.fill("POOL.example.com:3333");
   await pattern.press("Enter");
-  await expect(page.getByText("No file contains this pattern")).toBeVisible();
+  await expect(page.getByText("Not seen", { exact: true })).toBeVisible();
   await page.getByLabel("Ignore case").check();
   await page.getByRole("button", { name: "Search" }).click();
   const matches = page.getByRole("table", { name: "Matches" });

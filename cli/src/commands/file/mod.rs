@@ -8,13 +8,15 @@ use clap::Subcommand;
 use types::FileHash;
 
 use super::Context;
+use crate::{render::coverage::EXIT_UNKNOWN, report::CheckFailed};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Show a file's hashes, places, type, executable headers and archive members
     #[command(after_help = "\
 Works for clean files and archive members too. A worker reads the file in its sandbox, and the read is recorded in the \
-audit log. If no copy can be read, as for a deleted file, prints the stored hashes and places and exits with 1.
+audit log. If no copy can be read, as for a deleted file, prints the stored hashes and places and exits with 1. \
+Exits with 4 if it is unknown whether a file has the hash.
 
 Examples:
   dragnet file show 44d88612fea8a8f36de82e1278abb02f
@@ -60,7 +62,12 @@ Example:
 
 pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
     let (Command::Show { hash } | Command::Strings { hash, .. } | Command::Hex { hash, .. }) = command;
-    let file = ctx.cluster.locate(hash).await?;
+    let file = match ctx.cluster.locate(hash).await {
+        Err(client::Error::Inconclusive(message)) => {
+            return Err(CheckFailed { exit_code: EXIT_UNKNOWN, message }.into());
+        }
+        located => located?,
+    };
     match command {
         Command::Show { .. } => Box::pin(show::run(&file, ctx)).await,
         Command::Strings { all: false, .. } => Box::pin(content::first_strings(&file, ctx)).await,

@@ -4,6 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use anyhow::Result;
 use authoring::test_report::{RuleTest, RuleTestEstimate, RuleTestMatch, RuleTestSample};
+use client::coverage::Coverage;
 use protocol::v1;
 use types::Name;
 
@@ -22,7 +23,8 @@ const MAX_ROWS: usize = 20;
 #[command(after_help = "\
 One worker scans a random sample of each corpus for a few seconds. Nothing is stored, and no hunt starts.
 
-Exits with 3 if a rule matches a file of the known-good corpus, and with 4 if that corpus could not be sampled.
+Exits with 3 if a rule matches a file of the known-good corpus, and with 4 if that corpus could not be sampled or \
+is not fully listed.
 
 Examples:
   dragnet rules test draft.yar                           sample all corpora
@@ -68,7 +70,7 @@ pub(super) async fn run(args: Test, ctx: &mut Context) -> Result<()> {
     }
     // A false positive takes precedence over a print error. The error for a closed standard output exits with 0, which
     // would hide the failed check.
-    report.known_good.as_ref().map_or(Ok(()), check_known_good).and(printed)
+    report.known_good.as_ref().map_or(Ok(()), |sample| check_known_good(sample, &report.gaps)).and(printed)
 }
 
 /// Warns about rules for which the content index excludes too few files. Lists the least selective rule first.
@@ -85,7 +87,7 @@ fn warn_about_index(report: &RuleTest) {
     }
 }
 
-fn check_known_good(sample: &RuleTestSample) -> Result<()> {
+fn check_known_good(sample: &RuleTestSample, gaps: &Coverage) -> Result<()> {
     let RuleTestSample { corpus, sampled_files, unscanned_files, findings, error, .. } = sample;
     let (exit_code, message) = match error {
         _ if *findings > 0 => (EXIT_FALSE_POSITIVES, format!("{} in {corpus}", plural(*findings, "false positive"))),
@@ -93,7 +95,12 @@ fn check_known_good(sample: &RuleTestSample) -> Result<()> {
         None if sampled_files == unscanned_files => {
             (EXIT_UNTESTED, format!("no file of the known-good corpus {corpus} was scanned; see `dragnet corpus list`"))
         }
-        None => return Ok(()),
+        None => {
+            // A sample is valid without its unscanned files, but not without a part of the corpus.
+            let mut unlisted = gaps.open_gaps().filter(|gap| !gap.kind.is_read_failure());
+            let Some(gap) = unlisted.find(|gap| gap.corpus.as_ref() == Some(corpus)) else { return Ok(()) };
+            (EXIT_UNTESTED, format!("the known-good corpus is not fully listed: {}", gap.message))
+        }
     };
     Err(CheckFailed { exit_code, message }.into())
 }
@@ -139,8 +146,10 @@ fn print_samples(report: &RuleTest, out: &mut Out) -> Result<()> {
         let reads = crate::render::receipt::bucket_reads(sample.bucket_requests, sample.bucket_bytes);
         out.line(format!("bucket of {}: {reads}", sample.corpus))?;
     }
-    let mut errors = samples.iter().filter_map(|(sample, _)| Some((&sample.corpus, sample.error.as_ref()?)));
-    errors.try_for_each(|(corpus, error)| out.line(format!("{corpus}: {}", crate::render::one_line(error))))
+    report.gaps.iter().try_for_each(|gap| {
+        let action = gap.action.as_ref().filter(|_| !gap.permanent).map(|action| format!("; {action}"));
+        out.line(crate::render::one_line(&format!("gap: {}{}", gap.message, action.unwrap_or_default())))
+    })
 }
 
 fn print_rules(report: &RuleTest, out: &mut Out) -> Result<()> {

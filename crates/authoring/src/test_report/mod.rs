@@ -35,6 +35,7 @@ impl RuleTest {
             matches,
             false_positives,
             unscanned: response.exceptions.into_iter().map(unscanned).collect(),
+            gaps: response.gaps.unwrap_or_default().into(),
             rules,
             estimate,
             elapsed_seconds: response.elapsed_ms as f64 / 1e3,

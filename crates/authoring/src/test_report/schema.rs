@@ -1,5 +1,6 @@
 //! The report of a rule test, as `dragnet rules test --json` and the HTTP API return it.
 
+use client::coverage::{Coverage, Gap};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -18,6 +19,9 @@ pub struct RuleTest {
     pub false_positives: Vec<RuleTestMatch>,
     /// Up to 200 sampled files that have no result, or only a partial one.
     pub unscanned: Vec<RuleTestUnscanned>,
+    /// The files that could not be sampled, and the sampled files that were not fully scanned.
+    #[schema(value_type = Vec<Gap>)]
+    pub gaps: Coverage,
     /// All rules except private ones, sorted in descending order by false positives, then findings, then scan time.
     pub rules: Vec<RuleTestRule>,
     /// An estimate for the full hunt over `corpora`. Null if a corpus has files but none of them was sampled.

@@ -15,14 +15,18 @@ use protocol::{
     v1::{self, search_client::SearchClient},
 };
 use tokio::time::Instant;
-use types::{FileHash, Name};
+use types::{FileHash, HashKind, Name};
 
 pub use extract::{ExtractedHashes, MAX_TEXT_BYTES, extract_hashes};
 pub use places::FilePlace;
 use places::Found;
 pub use report::{HashCounts, HashCoverage, HashReport, HashResult, PathReport};
 
-use crate::{Cluster, Error, Result, search::PAGE_TIMEOUT};
+use crate::{
+    Cluster, Error, Result,
+    coverage::{Coverage, Progress, Verdict},
+    search::PAGE_TIMEOUT,
+};
 
 /// Time after which a bounded look-up requests no further page.
 const MAX_BOUNDED_TIME: Duration = Duration::from_secs(20);
@@ -78,43 +82,52 @@ impl Cluster {
             let path = corpus::parse_key(path);
             let found = self.look_up(Query::Path(path.clone()), &options, usize::MAX).await?;
             // A part that was not searched may have a newer file at the path.
-            match found.file_at(&path).filter(|place| !place.gone || found.is_complete()) {
-                Some(place) => Ok(place),
-                None if found.is_complete() => {
-                    Err(Error::NoSuchFile(format!("corpus {corpus} has no file at this path")))
-                }
-                None => Err(Error::Conflict(format!(
-                    "only a part of corpus {corpus} could be searched; `dragnet lookup --path` searches the rest"
-                ))),
-            }
+            found.file_at(&path).filter(|place| !place.gone || found.is_complete()).ok_or_else(|| {
+                let gaps = found.progress.coverage();
+                let headline = format!("corpus {corpus} has no stored file at this path");
+                absence_error(gaps.summarize(headline, None), &gaps, None)
+            })
         })
     }
 
     /// Requests pages until the look-up is complete, reaches its bounds, or has more than `wanted` places.
     async fn look_up(&self, query: Query, options: &LookUpOptions, wanted: usize) -> Result<Found> {
-        let query = v1::FileQuery::from(&query);
-        query.parse().map_err(|error| Error::InvalidInput(error.to_string()))?;
+        let (wire, kinds) = (v1::FileQuery::from(&query), query.kinds());
+        wire.parse().map_err(|error| Error::InvalidInput(error.to_string()))?;
+        let progress = Progress::resume(options.cursor.as_deref().unwrap_or_default(), query.digest())?;
         let mut request = v1::LookUpFilesRequest {
             tenant: self.tenant().to_string(),
-            query: Some(query),
+            query: Some(wire),
             corpora: options.corpora.iter().map(Name::to_string).collect(),
-            cursor: options.cursor.clone().unwrap_or_default(),
+            cursor: progress.next.clone(),
+            reads_gaps: true,
         };
         let call = |channel, request: v1::LookUpFilesRequest| async move {
             SearchClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).look_up(request).await
         };
-        let (started, mut found) = (Instant::now(), Found::default());
+        let (started, mut found) = (Instant::now(), Found::new(progress));
         loop {
-            let page =
+            let page: v1::LookUpFilesResponse =
                 self.call_new_service_with_timeout(PAGE_TIMEOUT, "look up the files", request.clone(), call).await?;
-            found.add(page)?;
+            if page.gaps.is_none() && request.cursor.is_empty() {
+                found.progress.gaps = self.listing_gaps(&request.corpora, query.subject()).await?;
+            }
+            found.add(page, &kinds)?;
             let places = found.places.len();
             let is_at_bound =
                 options.is_bounded && (places >= MAX_BOUNDED_PLACES || started.elapsed() >= MAX_BOUNDED_TIME);
-            match found.cursor.clone() {
-                Some(cursor) if !is_at_bound && places <= wanted => request.cursor = cursor,
-                Some(_) | None => return Ok(found),
+            if found.progress.next.is_empty() || is_at_bound || places > wanted {
+                return Ok(found);
             }
+            request.cursor.clone_from(&found.progress.next);
         }
     }
+}
+
+/// Returns the error for a look-up that found nothing. If its verdict is unknown, appends the action to `message`.
+pub(crate) fn absence_error(message: String, gaps: &Coverage, kind: Option<HashKind>) -> Error {
+    if gaps.verdict(false, kind) == Verdict::NotSeen {
+        return Error::NoSuchFile(message);
+    }
+    Error::Inconclusive(format!("{message}; {}", gaps.first_action(kind).unwrap_or("try again")))
 }

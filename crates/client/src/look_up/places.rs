@@ -5,10 +5,10 @@ use std::collections::{HashMap, hash_map::Entry};
 use corpus::display_key;
 use protocol::{ConvertError, v1};
 use serde::Serialize;
-use types::{ContentHashes, Digest, Timestamp};
+use types::{ContentHashes, Digest, HashKind, Timestamp};
 use utoipa::ToSchema;
 
-use crate::{locate, text::serialize_time};
+use crate::{coverage::Progress, locate, text::serialize_time};
 
 /// A stored file, or an archive member inside one. Paths and member names are escaped for display.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -58,8 +58,8 @@ pub(super) struct Found {
     positions: HashMap<Digest, usize>,
     pub(super) coverage: v1::HashCoverage,
     pub(super) errors: Vec<String>,
-    pub(super) remaining_files: u64,
-    pub(super) cursor: Option<String>,
+    /// Also covers the pages of earlier requests, unlike the other fields.
+    pub(super) progress: Progress,
 }
 
 /// All records of one place. There are several if the file was touched or restored, or moved by compaction between two
@@ -75,7 +75,13 @@ pub(super) struct FoundPlace {
 }
 
 impl Found {
-    pub(super) fn add(&mut self, page: v1::LookUpFilesResponse) -> Result<(), ConvertError> {
+    pub(super) fn new(progress: Progress) -> Self {
+        Self { progress, ..Self::default() }
+    }
+
+    /// Adds a page of a look-up for these `kinds` of hashes.
+    pub(super) fn add(&mut self, page: v1::LookUpFilesResponse, kinds: &[HashKind]) -> Result<(), ConvertError> {
+        self.progress.gaps.add_look_up("", &page, kinds);
         for record in page.places {
             let (hashes, first_seen) = (record.hashes()?, record.first_seen_ms.map(Timestamp));
             let key = key_of(&record);
@@ -94,13 +100,13 @@ impl Found {
             }
         }
         self.coverage += page.coverage.unwrap_or_default();
-        (self.remaining_files, self.cursor) = (page.remaining_files, protocol::non_empty(page.cursor));
+        (self.progress.remaining_files, self.progress.next) = (page.remaining_files, page.cursor);
         Ok(())
     }
 
-    /// Returns whether the last page has been added, and no page left anything out.
+    /// Returns whether the last page has been added, and every segment could be read.
     pub(super) fn is_complete(&self) -> bool {
-        self.cursor.is_none() && self.errors.is_empty() && self.coverage.unreadable_files == 0
+        self.progress.next.is_empty() && self.errors.is_empty() && self.coverage.unreadable_files == 0
     }
 
     /// Returns the file that exists at exactly `path`, or else the last one that did.

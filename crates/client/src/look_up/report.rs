@@ -11,7 +11,10 @@ use super::{
     FilePlace, LookUpOptions,
     places::{Found, FoundPlace},
 };
-use crate::text::{count, plural, serialize_time};
+use crate::{
+    coverage::{Coverage, Gap, Verdict},
+    text::{plural, serialize_time},
+};
 
 /// The result of a look-up by hash.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -19,10 +22,13 @@ pub struct HashReport {
     /// One result for each hash, in the order of the request.
     pub results: Vec<HashResult>,
     pub coverage: HashCoverage,
+    /// The files that may have a hash that was not found. Includes the gaps of earlier responses.
+    #[schema(value_type = Vec<Gap>)]
+    pub gaps: Coverage,
     /// The parts of the corpora that could not be searched. Their files count as unreadable.
     pub errors: Vec<String>,
-    /// The `cursor` that continues the look-up, or null if it is complete. A report covers only its own part of the
-    /// corpora, so add up the reports.
+    /// The `cursor` that continues the look-up, or null if it is complete. Places, counts and errors cover only one
+    /// response, so add them up. The last response has the final verdicts.
     #[schema(required)]
     pub cursor: Option<String>,
 }
@@ -35,8 +41,8 @@ pub struct HashResult {
     /// `md5`, `sha1` or `sha256`.
     #[schema(value_type = String)]
     pub kind: HashKind,
-    /// Whether a file has or had the hash. Null instead of false if a part of the corpora was not searched: the request
-    /// or the response has a cursor, or there are `errors`.
+    pub verdict: Verdict,
+    /// Whether a file has or had the hash. Null if the verdict is `unknown`.
     #[schema(required)]
     pub seen: Option<bool>,
     /// The earliest known time at which one of the places was hashed.
@@ -83,6 +89,10 @@ pub struct HashCounts {
 /// The result of a look-up by path.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct PathReport {
+    pub verdict: Verdict,
+    /// The files that may match but were not found. Includes the gaps of earlier responses.
+    #[schema(value_type = Vec<Gap>)]
+    pub gaps: Coverage,
     /// Existing files come before gone ones.
     pub places: Vec<FilePlace>,
     /// Whether more files match than the limit allows. To see them, use a longer text or a higher limit.
@@ -107,14 +117,18 @@ impl HashReport {
         }
         let coverage = HashCoverage::from(found.coverage);
         let is_whole = found.is_complete() && options.cursor.as_deref().is_none_or(str::is_empty);
-        let result = |hash: &FileHash| {
+        let gaps = found.progress.coverage();
+        let positions = hashes.iter().enumerate().filter(|(_, hash)| by_hash.contains_key(*hash));
+        found.progress.found.extend(positions.map(|(position, _)| position));
+        let result = |(position, hash): (usize, &FileHash)| {
             let places = by_hash.get(hash).map(Vec::as_slice).unwrap_or_default();
-            let is_seen = !places.is_empty();
-            let is_dated = is_seen && places.iter().all(|place| place.is_dated);
+            let verdict = gaps.verdict(found.progress.found.contains(&position), Some(hash.kind()));
+            let is_dated = !places.is_empty() && places.iter().all(|place| place.is_dated);
             HashResult {
                 hash: hash.to_string(),
                 kind: hash.kind(),
-                seen: (is_seen || is_whole).then_some(is_seen),
+                verdict,
+                seen: verdict.is_seen(),
                 first_seen: places.iter().filter_map(|place| place.first_seen).min(),
                 first_seen_is_exact: is_dated && is_whole,
                 place_count: places.len() as u64,
@@ -122,8 +136,16 @@ impl HashReport {
                 files_without_kind: coverage.files_without.get(hash.kind()),
             }
         };
-        let results = hashes.iter().map(result).collect();
-        Self { results, coverage, errors: found.errors, cursor: found.cursor }
+        let results = hashes.iter().enumerate().map(result).collect();
+        Self { results, coverage, gaps, errors: found.errors, cursor: found.progress.cursor() }
+    }
+
+    /// Describes the answer for a hash of this kind that was not found: the verdict, the files compared and the gaps.
+    pub fn describe_absence(&self, kind: HashKind) -> String {
+        let HashCoverage { files, files_without, unreadable_files, .. } = self.coverage;
+        let compared = files.saturating_sub(files_without.get(kind)).saturating_sub(unreadable_files);
+        let verdict = self.gaps.verdict(false, Some(kind)).text();
+        self.gaps.summarize(format!("{verdict}; compared with {}", plural(compared, "file")), Some(kind))
     }
 }
 
@@ -131,37 +153,18 @@ impl PathReport {
     pub(super) fn new(mut found: Found, options: &LookUpOptions) -> Self {
         found.places.sort_by_key(FoundPlace::rank);
         let truncated = found.places.len() > options.place_limit();
+        found.progress.found.extend((!found.places.is_empty()).then_some(0));
+        let gaps = found.progress.coverage();
         Self {
+            verdict: gaps.verdict(!found.progress.found.is_empty(), None),
+            gaps,
             places: found.places.iter().take(options.place_limit()).map(FoundPlace::to_place).collect(),
             truncated,
-            remaining_files: found.remaining_files,
+            remaining_files: found.progress.remaining_files,
             errors: found.errors,
             // The cursor would skip the places that were cut off.
-            cursor: found.cursor.filter(|_| !truncated),
+            cursor: found.progress.cursor().filter(|_| !truncated),
         }
-    }
-}
-
-impl HashCoverage {
-    /// Describes the files that may have a hash of this kind although the look-up did not find it. Show this with every
-    /// "never seen".
-    pub fn describe_gaps(&self, kind: HashKind) -> String {
-        let (files, members) = (self.files_without.get(kind), self.members_without.get(kind));
-        let mut gaps = vec![format!("no {kind} for {} of {}", count(files), plural(self.files, "file"))];
-        if members > 0 {
-            gaps.push(format!("none for {} of {}", count(members), plural(self.members, "archive member")));
-        }
-        let others = [
-            (self.unreadable_files, "file", "not searched"),
-            (self.incomplete_archives, "archive", "not fully listed"),
-            (self.unknown_contents, "possible archive", "not opened"),
-        ];
-        let others = others.into_iter().filter(|(number, ..)| *number > 0);
-        gaps.extend(others.map(|(number, noun, state)| format!("{} {state}", plural(number, noun))));
-        if files == 0 && gaps.len() == 1 {
-            return format!("compared with {}", plural(self.files, "file"));
-        }
-        gaps.join("; ")
     }
 }
 

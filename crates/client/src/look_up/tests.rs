@@ -1,9 +1,10 @@
 //! Tests how the pages of a look-up become a report.
 
 use serde_json::json;
-use types::{Digest, HashKind, Timestamp};
+use types::{Digest, Timestamp};
 
 use super::*;
+use crate::coverage::GapKind;
 
 const MD5: FileHash = FileHash::Md5([1; 16]);
 const UNKNOWN: FileHash = FileHash::Md5([2; 16]);
@@ -18,17 +19,22 @@ fn record(path: &[u8], first_seen_ms: Option<u64>, gone: bool) -> v1::FilePlace 
     v1::FilePlace { corpus, path, size: 7, sha256, file_sha256, md5, first_seen_ms, gone, ..Default::default() }
 }
 
-/// Returns pages that each cover 1,000 files, of which 60 have no MD5. The last page has the given cursor.
-fn found(pages: Vec<Vec<v1::FilePlace>>, cursor: &str) -> Found {
+/// Returns pages that each cover 1,000 files, of which 60 were deleted without an MD5. The last page has the cursor
+/// `next`, and the first continues from `previous`.
+fn continued(previous: &str, pages: Vec<Vec<v1::FilePlace>>, next: &str) -> Found {
     let files_without = Some(v1::HashCounts { md5: 60, ..Default::default() });
     let coverage = Some(v1::HashCoverage { files: 1_000, files_without, ..Default::default() });
-    let mut found = Found::default();
+    let deleted = v1::CoverageGap::new(GapKind::DeletedFiles, "files", 60).for_hash(Some(HashKind::Md5));
+    let mut found = Found::new(Progress::resume(previous, sha256()).unwrap());
     for places in pages {
-        found
-            .add(v1::LookUpFilesResponse { places, coverage, cursor: cursor.to_owned(), ..Default::default() })
-            .unwrap();
+        let (gaps, cursor) = (Some(v1::AnswerCoverage { gaps: vec![deleted.clone()] }), next.to_owned());
+        found.add(v1::LookUpFilesResponse { places, coverage, gaps, cursor, ..Default::default() }, &[]).unwrap();
     }
     found
+}
+
+fn found(pages: Vec<Vec<v1::FilePlace>>, next: &str) -> Found {
+    continued("", pages, next)
 }
 
 #[test]
@@ -45,14 +51,19 @@ fn touched_file_is_one_existing_place_with_its_earliest_time() {
     let expected = json!([
         {
             "hash": MD5.to_string(), "kind": "md5", "seen": true, "first_seen": time, "first_seen_is_exact": true,
-            "place_count": 2, "places": [place], "files_without_kind": 120,
+            "place_count": 2, "places": [place], "files_without_kind": 120, "verdict": "seen",
         },
         {
             "hash": UNKNOWN.to_string(), "kind": "md5", "seen": false, "first_seen": null, "first_seen_is_exact": false,
-            "place_count": 0, "places": [], "files_without_kind": 120,
+            "place_count": 0, "places": [], "files_without_kind": 120, "verdict": "not_seen",
         },
     ]);
     assert_eq!(json!(report.results), expected);
+    assert_eq!(
+        report.describe_absence(HashKind::Md5),
+        "not seen; compared with 1,880 files; 120 files deleted before being fully hashed in corpus files"
+    );
+    assert_eq!(report.describe_absence(HashKind::Sha256), "not seen; compared with 2,000 files");
     let file = report.results[0].places[0].stored_file().unwrap();
     assert_eq!((file.path, file.segment), (b"/a\xff".to_vec(), Some(4)));
 }
@@ -65,21 +76,30 @@ fn first_seen_is_inexact_if_a_record_has_no_time() {
 }
 
 #[test]
-fn partial_look_up_never_reports_never_seen() {
-    for (before, after) in [(None, "next"), (Some("previous".to_owned()), "")] {
-        let options = LookUpOptions { cursor: before, ..LookUpOptions::default() };
-        let report =
-            HashReport::new(&[MD5, UNKNOWN], found(vec![vec![record(b"/a", Some(1), false)]], after), &options);
-        let results: Vec<_> = report.results.iter().map(|it| (it.seen, it.first_seen_is_exact)).collect();
-        assert_eq!(results, [(Some(true), false), (None, false)]);
-    }
+fn only_the_last_response_reports_not_seen() {
+    let report = |previous: &str, places, next: &str| {
+        let options = LookUpOptions { cursor: Some(previous.to_owned()), ..LookUpOptions::default() };
+        HashReport::new(&[MD5, UNKNOWN], continued(previous, vec![places], next), &options)
+    };
+    let answers = |report: &HashReport| -> Vec<_> {
+        report.results.iter().map(|it| (it.verdict, it.seen, it.first_seen_is_exact)).collect()
+    };
+    let (seen, unknown) = ((Verdict::Seen, Some(true), false), (Verdict::Unknown, None, false));
+    let first = report("", vec![record(b"/a", Some(1), false)], "next");
+    assert_eq!(answers(&first), [seen, unknown]);
+    let last = report(&first.cursor.unwrap(), Vec::new(), "");
+    assert_eq!(answers(&last), [seen, (Verdict::NotSeen, Some(false), false)]);
+    assert_eq!(last.gaps.iter().map(|gap| gap.count).collect::<Vec<_>>(), [120]);
+    assert_eq!(answers(&report("1.2.3", Vec::new(), "")), [unknown; 2], "a cursor of release 0.4");
 }
 
 #[test]
-fn look_up_with_an_error_never_reports_never_seen() {
-    let mut found = found(vec![Vec::new()], "");
-    found.errors.push("corpus files is suspended".to_owned());
-    assert_eq!(HashReport::new(&[UNKNOWN], found, &LookUpOptions::default()).results[0].seen, None);
+fn error_from_an_earlier_release_makes_the_answer_unknown() {
+    let mut found = Found::default();
+    found.add(v1::LookUpFilesResponse { errors: vec!["suspended".to_owned()], ..Default::default() }, &[]).unwrap();
+    let report = HashReport::new(&[UNKNOWN], found, &LookUpOptions::default());
+    assert_eq!(report.results[0].seen, None);
+    assert_eq!(report.describe_absence(HashKind::Md5), "unknown; compared with 0 files; some files not searched");
 }
 
 #[test]
@@ -98,28 +118,8 @@ fn truncated_path_report_has_no_cursor() {
         let pages = vec![vec![record(b"/gone", None, true), record(b"/here", None, false)]];
         let report = PathReport::new(found(pages, "next"), &LookUpOptions { max_places, ..LookUpOptions::default() });
         let paths: Vec<_> = report.places.into_iter().map(|place| place.path).collect();
-        (paths.join(" "), report.truncated, report.cursor)
+        (paths.join(" "), report.truncated, report.cursor.is_some())
     };
-    assert_eq!(report(1), ("/here".to_owned(), true, None));
-    assert_eq!(report(2), ("/here /gone".to_owned(), false, Some("next".to_owned())));
-}
-
-#[test]
-fn gaps_count_the_files_without_the_kind() {
-    let counts = HashCounts { md5: 120, ..HashCounts::default() };
-    let coverage = HashCoverage { files: 5_000, files_without: counts, ..HashCoverage::default() };
-    assert_eq!(coverage.describe_gaps(HashKind::Sha256), "compared with 5,000 files");
-    let coverage = HashCoverage {
-        members: 200,
-        members_without: counts,
-        incomplete_archives: 1,
-        unknown_contents: 2,
-        unreadable_files: 3,
-        ..coverage
-    };
-    assert_eq!(
-        coverage.describe_gaps(HashKind::Md5),
-        "no MD5 for 120 of 5,000 files; none for 120 of 200 archive members; 3 files not searched; \
-         1 archive not fully listed; 2 possible archives not opened"
-    );
+    assert_eq!(report(1), ("/here".to_owned(), true, false));
+    assert_eq!(report(2), ("/here /gone".to_owned(), false, true));
 }

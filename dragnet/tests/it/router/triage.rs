@@ -36,7 +36,10 @@ fn triage_and_tokens_survive_a_new_version_a_restart_and_a_move() {
     objects(&site, &format!("triage assign ada {id}"));
     let suppression = objects(&site, "suppression add --rule needle --reason reviewed");
     let look_up = |site: &Cluster| objects(site, &format!("lookup {MD5}"))[0]["result"].take();
-    eventually("the file's MD5 is stored", || look_up(&site)["seen"] == true);
+    let args = ["lookup", MD5, "--tenant", "red"];
+    eventually("the file's MD5 is stored", || {
+        site.try_objects(&args).is_some_and(|it| it[0]["result"]["seen"] == true)
+    });
     let seen = look_up(&site);
     let token = objects(&site, "token create export --role analyst").remove(0);
     let secret = token["secret"].as_str().unwrap();
@@ -53,7 +56,6 @@ fn triage_and_tokens_survive_a_new_version_a_restart_and_a_move() {
     let assigned = objects(&site, "findings --assignee ada");
     assert_eq!(assigned[0]["rules"][0]["suppression"]["reason"], "reviewed");
     assert_eq!(objects(&site, "suppression list"), suppression);
-    let args = ["lookup", MD5, "--tenant", "red"];
     let moved = eventually("the new cell has a worker", || site.try_objects(&args));
     assert_eq!(moved[0]["result"], seen);
     assert_eq!(objects(&site, "token list")[0]["id"], token["id"]);

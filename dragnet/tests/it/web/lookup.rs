@@ -28,14 +28,14 @@ struct Setup {
 
 impl Setup {
     fn start() -> Self {
-        let web = Web::start();
+        let web = Web::start_in(vec![("DRAGNET_RULESET_WAIT", "1h")], |_| ());
         let member = member();
         let files = [("match.txt", MATCHING), ("clean.txt", CLEAN), ("deleted.txt", DELETED), ("inner.txt", &member)];
         let dir = web.cluster.write_dir("files", &files).canonicalize().unwrap();
         assert!(Command::new("zip").args(["-qm", "a.zip", "inner.txt"]).current_dir(&dir).status().unwrap().success());
         let [viewer, analyst, curator] = ["viewer", "analyst", "curator"].map(|role| web.login(role, Some("red")));
         let setup = Self { web, dir, viewer, analyst, curator };
-        setup.run(&["corpus", "add", "files", setup.dir.to_str().unwrap(), "--list-every", "200ms"]);
+        setup.run(&["corpus", "add", "files", setup.dir.to_str().unwrap(), "--list-every", "200ms", "--no-all-hashes"]);
         eventually("the files are listed", || setup.find_paths("/files/").len() == 4);
         setup
     }
@@ -107,14 +107,15 @@ fn every_stored_file_can_be_found_and_read() {
 
 fn unhashed_files_open_by_path(setup: &Setup) {
     let (analyst, member) = (&setup.analyst, member());
-    let message = analyst.get(&file(CLEAN, "")).error(404);
-    assert_eq!(message, format!("{} was never seen; no SHA-256 for 4 of 4 files", sha256(CLEAN)));
+    let message = analyst.get(&file(CLEAN, "")).error(409);
+    let expected = format!("{}: unknown; compared with 0 files; no hashes for 4 files yet in corpus", sha256(CLEAN));
+    assert!(message.starts_with(&expected), "{message}");
 
     let at = |name| format!("?corpus=files&path={}", byte_serialize(setup.path(name).as_bytes()).collect::<String>());
     let place = analyst.get(&format!("{T}/lookup/file{}", at("clean.txt"))).ok();
     assert_eq!(pick(&place, &["/size", "/sha256", "/gone"]), json!([CLEAN.len(), null, false]));
     let message = analyst.get(&format!("{T}/lookup/file{}", at("clean"))).error(404);
-    assert_eq!(message, "corpus files has no file at this path");
+    assert_eq!(message, "corpus files has no stored file at this path");
     setup.viewer.get(&format!("{T}/lookup/file{}", at("clean.txt"))).error(403);
 
     let fields = ["/size", "/locations/0/path", "/locations/0/member", "/lookup"];
@@ -169,7 +170,7 @@ fn hashes_are_looked_up(setup: &Setup) {
     let expected = [
         json!([MATCHING_MD5, true, true, 1, 3]),
         json!([MATCHING_SHA1, true, true, 1, 3]),
-        json!([UNKNOWN_MD5, false, false, 0, 3]),
+        json!([UNKNOWN_MD5, null, false, 0, 3]),
     ];
     assert_eq!(results, expected);
     let place = json!({

@@ -1,11 +1,13 @@
 //! Runs one page of a look-up by hash or path. One worker does all of it, because it reads no corpus files.
 
+use std::collections::HashSet;
+
 use protocol::{
     look_up::Query,
     v1::{self, OrderKind, scan_done_report::Result as Report, scan_order::Part},
 };
 use tonic::Status;
-use types::Tenant;
+use types::{ContentHashes, Tenant};
 
 use super::{
     page::Page,
@@ -14,14 +16,18 @@ use super::{
 };
 use crate::{leader::orders, node::Node};
 
-/// Looks up `query` in `page`, which must include gone files.
+/// Looks up `query` in `page`, which must include gone files. Adds the page's gaps to `gaps`.
 pub(super) async fn run(
     node: &Node,
     tenant: &Tenant,
     query: &Query,
     page: &Page,
+    gaps: &mut v1::AnswerCoverage,
 ) -> Result<v1::LookUpFilesResponse, Status> {
-    let Some(corpus) = page.corpus.clone() else { return Ok(skip_suspended(page)) };
+    let Some(corpus) = page.corpus.clone() else {
+        gaps.add(page.suspended_gap());
+        return Ok(skip_suspended(page));
+    };
     let store = &node.storage.store;
     let order = Part::LookUpFiles(v1::LookUpFilesOrder {
         storage_url: store.url().to_owned(),
@@ -36,7 +42,17 @@ pub(super) async fn run(
     let next = (report.next_segment, report.next_file);
     let covered = files_before(&page.segments, next).ok_or_else(|| orders::unexpected_result(&worker))?;
     let (cursor, remaining_files) = page.continue_at(next, covered);
-    Ok(v1::LookUpFilesResponse { cursor, remaining_files, ..report.page.unwrap_or_default() })
+    let response = v1::LookUpFilesResponse { cursor, remaining_files, ..report.page.unwrap_or_default() };
+    gaps.add_look_up(page.name.as_str(), &response, &query.kinds());
+    Ok(response)
+}
+
+/// Returns whether `places` answer every part of `query`, so that no gap can make an answer unknown.
+pub(super) fn finds_everything(query: &Query, places: &[v1::FilePlace]) -> bool {
+    let Query::Hashes(wanted) = query else { return !places.is_empty() };
+    let hashes = places.iter().filter_map(|place| place.hashes().ok().flatten());
+    let found: HashSet<_> = hashes.flat_map(ContentHashes::known).collect();
+    wanted.iter().all(|hash| found.contains(hash))
 }
 
 /// Describes a query for the audit log, without its content.
@@ -53,13 +69,8 @@ fn skip_suspended(page: &Page) -> v1::LookUpFilesResponse {
     let files = page.corpus_files;
     let coverage = Some(v1::HashCoverage { files, unreadable_files: files, ..Default::default() });
     let (cursor, remaining_files) = page.continue_at_next_corpus();
-    v1::LookUpFilesResponse {
-        places: Vec::new(),
-        coverage,
-        cursor,
-        remaining_files,
-        errors: vec![page.suspended_error()],
-    }
+    let errors = vec![page.suspended_error()];
+    v1::LookUpFilesResponse { coverage, cursor, remaining_files, errors, ..Default::default() }
 }
 
 /// Counts the files of `segments` that lie before `next`.

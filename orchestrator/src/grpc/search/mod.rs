@@ -11,6 +11,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use protocol::{
     ConvertError,
+    coverage::Subject,
     v1::{self, search_server},
 };
 use scheduling::{AuditAction, State};
@@ -23,7 +24,7 @@ use self::{
     reports::Reports,
     snapshots::{Corpora, Snapshots},
 };
-use super::gate;
+use super::{coverage, gate};
 use crate::{auth::admit, leader::orders, node::Node};
 
 const MAX_CORPORA: usize = 64;
@@ -41,6 +42,8 @@ struct Scope {
     page: Option<Page>,
     /// The selected corpora, as the audit log names them.
     corpora: String,
+    /// The gaps in the listings of all selected corpora. Only the first page has them.
+    gaps: v1::AnswerCoverage,
 }
 
 impl Service {
@@ -48,27 +51,30 @@ impl Service {
         Self { node, snapshots: Snapshots::default(), read_ahead: ReadAhead::default() }
     }
 
-    /// Finds the page at `cursor`. Consumes the state, which should not be held for the seconds that a page takes.
+    /// Finds the page at `cursor`.
     fn scope(
         &self,
-        (index, state): (u64, State),
+        (index, state): (u64, &State),
         tenant: &Tenant,
         names: &[String],
         cursor: &str,
         gone: GoneFiles,
+        subject: Subject,
     ) -> Result<Scope, Status> {
-        let selected = select(&state, tenant, names)?;
+        let selected = select(state, tenant, names)?;
         let now = Origin { index, epoch: state.tenancy(tenant).map_or(0, |tenancy| tenancy.epoch) };
         let position = Cursor::parse(cursor, now)?;
         let current = selected.keys().filter_map(|id| Some((*id, state.corpus(*id)?.clone()))).collect();
         let snapshot = self.snapshots.get_or_insert(position.origin.index, current);
-        let page = Page::at(&state, &snapshot, position, gone);
+        let page = Page::at(state, &snapshot, position, gone);
+        let listed = selected.keys().copied().filter(|_| cursor.is_empty());
+        let gaps = coverage::of_listings(&self.node, state, listed, subject);
         let corpora = if names.is_empty() {
             "every corpus".to_owned()
         } else {
             selected.values().map(|name| format!("corpus {name}")).collect::<Vec<_>>().join(", ")
         };
-        Ok(Scope { snapshot, page, corpora })
+        Ok(Scope { snapshot, page, corpora, gaps })
     }
 
     /// Audits a query. It may be a secret, so only its digest is recorded. Its pages share one record.
@@ -81,49 +87,71 @@ impl Service {
 #[tonic::async_trait]
 impl search_server::Search for Service {
     async fn find(&self, request: Request<v1::SearchRequest>) -> Result<Response<v1::SearchResponse>, Status> {
-        let (caller, v1::SearchRequest { tenant, pattern, corpora, cursor }) = admit(request)?;
-        let current = gate::read_snapshot(&self.node, &tenant).await?;
+        let (caller, v1::SearchRequest { tenant, pattern, corpora, cursor, reads_gaps }) = admit(request)?;
+        let (index, state) = gate::read_snapshot(&self.node, &tenant).await?;
         let tenant = tenant.parse::<Tenant>().map_err(|error| Status::invalid_argument(error.to_string()))?;
         let pattern = pattern.ok_or_else(ConvertError::missing("pattern"))?;
         pattern.to_rule().map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let Scope { snapshot, page, corpora } = self.scope(current, &tenant, &corpora, &cursor, GoneFiles::Skipped)?;
+        let Scope { snapshot, page, corpora, mut gaps } =
+            self.scope((index, &state), &tenant, &corpora, &cursor, GoneFiles::Skipped, Subject::Contents)?;
+        drop(state); // a page takes seconds
         let action = caller.audit_action("Search/Find").about_cluster(format!("{} in {corpora}", describe(&pattern)));
         self.audit(action, &tenant, Digest::of(pattern.query.as_bytes())).await?;
 
-        let Some(page) = page else { return Ok(Response::new(v1::SearchResponse::default())) };
         let mut reports = self.read_ahead.take(&Key::new(&snapshot, &pattern, &cursor));
-        let Some(corpus) = page.corpus.clone() else { return Ok(Response::new(page.skip_suspended())) };
-        let response = search(&self.node, &tenant, &pattern, corpus, &page, &mut reports).await?;
+        let mut response = match &page {
+            Some(page) => search(&self.node, &tenant, &pattern, page, &mut reports, &mut gaps).await?,
+            None => v1::SearchResponse::default(),
+        };
         self.read_ahead.put(Key::new(&snapshot, &pattern, &response.cursor), reports);
-        Ok(Response::new(response))
+        if !reads_gaps {
+            response.errors.extend(coverage::as_errors(&gaps));
+        }
+        Ok(Response::new(v1::SearchResponse { gaps: Some(gaps), ..response }))
     }
 
     async fn look_up(
         &self,
         request: Request<v1::LookUpFilesRequest>,
     ) -> Result<Response<v1::LookUpFilesResponse>, Status> {
-        let (caller, v1::LookUpFilesRequest { tenant, query, corpora, cursor }) = admit(request)?;
-        let current = gate::read_snapshot(&self.node, &tenant).await?;
+        let (caller, v1::LookUpFilesRequest { tenant, query, corpora, cursor, reads_gaps }) = admit(request)?;
+        let (index, state) = gate::read_snapshot(&self.node, &tenant).await?;
         let tenant = tenant.parse::<Tenant>().map_err(|error| Status::invalid_argument(error.to_string()))?;
         let query = query.unwrap_or_default().parse()?;
-        let Scope { page, corpora, .. } = self.scope(current, &tenant, &corpora, &cursor, GoneFiles::Included)?;
+        let Scope { mut page, corpora, mut gaps, .. } =
+            self.scope((index, &state), &tenant, &corpora, &cursor, GoneFiles::Included, query.subject())?;
+        if let Some(page) = page.as_mut().filter(|_| query.subject() == Subject::Contents) {
+            page.explain_missing_hashes(&state);
+        }
+        drop(state); // a page takes seconds
         let about = format!("{} in {corpora}", look_up::describe(&query));
         self.audit(caller.audit_action("Search/LookUp").about_cluster(about), &tenant, query.digest()).await?;
 
-        let Some(page) = page else { return Ok(Response::new(v1::LookUpFilesResponse::default())) };
-        Box::pin(look_up::run(&self.node, &tenant, &query, &page)).await.map(Response::new)
+        let mut response = match &page {
+            Some(page) => Box::pin(look_up::run(&self.node, &tenant, &query, page, &mut gaps)).await?,
+            None => v1::LookUpFilesResponse::default(),
+        };
+        if !reads_gaps && !look_up::finds_everything(&query, &response.places) {
+            response.errors.extend(coverage::as_errors(&gaps));
+        }
+        Ok(Response::new(v1::LookUpFilesResponse { gaps: Some(gaps), ..response }))
     }
 }
 
-/// Searches one page. `reports` holds the results from beyond the previous page, and keeps those from beyond this one.
+/// Searches one page, and adds its gaps to `gaps`. `reports` holds the results from beyond the previous page, and keeps
+/// those from beyond this one.
 async fn search(
     node: &Node,
     tenant: &Tenant,
     pattern: &v1::SearchPattern,
-    corpus: v1::CorpusRef,
     page: &Page,
     reports: &mut Reports,
+    gaps: &mut v1::AnswerCoverage,
 ) -> Result<v1::SearchResponse, Status> {
+    let Some(corpus) = page.corpus.clone() else {
+        gaps.add(page.suspended_gap());
+        return Ok(page.skip_suspended());
+    };
     let unindexed_corpus = if corpus.index_percent == 0 { page.name.to_string() } else { String::new() };
     let store = &node.storage.store;
     let template = v1::SearchOrder {
@@ -135,7 +163,9 @@ async fn search(
     };
     Box::pin(workers::search(&node.on_demand, tenant, &template, &page.segments, reports)).await?;
     let report = reports.take_page(&page.segments).ok_or_else(|| Status::internal("no worker searched the page"))?;
-    Ok(v1::SearchResponse { unindexed_corpus, ..page.finish(report) })
+    let response = v1::SearchResponse { unindexed_corpus, ..page.finish(report) };
+    gaps.add_search(page.name.as_str(), &response);
+    Ok(response)
 }
 
 /// Returns the named corpora, or all of the tenant's corpora if `names` is empty.

@@ -3,12 +3,17 @@
 //! A search visits corpora in order of ID, and their segments in order of ordinal. Compaction only moves files to
 //! higher ordinals, so it cannot cause a search to skip a file.
 
+use std::collections::BTreeSet;
+
 use protocol::v1;
 use scheduling::{Corpus, State};
 use tonic::Status;
 use types::{CorpusId, Name, SegmentDescriptor, SegmentOrdinal};
 
-use super::{reports::Position, snapshots::Corpora};
+use super::{
+    reports::{Position, start_of},
+    snapshots::Corpora,
+};
 use crate::leader::job;
 
 /// Maximum number of segments that one page can cover. This limit keeps their lists of deleted or changed files within
@@ -106,6 +111,7 @@ impl Page {
             segment: Some(v1::Segment::new(next.ordinal, next.segment)),
             first_file: next.first_file,
             gone: corpus.gone_of(next.ordinal).map(|file| file.0).collect(),
+            ..v1::SearchSegment::default()
         });
         Some(Self {
             id,
@@ -116,6 +122,21 @@ impl Page {
             corpus_files,
             total_files: corpus_files + corpora.map(|(.., files)| files).sum::<u64>(),
         })
+    }
+
+    /// Adds the facts that a worker needs to tell why a file lacks a hash.
+    pub(super) fn explain_missing_hashes(&mut self, state: &State) {
+        let (Some(corpus), Some(reference)) = (state.corpus(self.id), &mut self.corpus) else { return };
+        let level = corpus.spec.identity_level();
+        reference.identity_level = level.0;
+        let hunts: Vec<_> = state.coverage_of(self.id).map(|(_, hunt)| hunt).collect();
+        for segment in &mut self.segments {
+            let ordinal = SegmentOrdinal(start_of(segment).0);
+            let excepted: BTreeSet<_> = hunts.iter().flat_map(|hunt| hunt.excepted_of(ordinal)).collect();
+            segment.excepted = excepted.into_iter().map(Into::into).collect();
+            segment.hashed_without_hunt = corpus.identities.level_of(ordinal).contains(level)
+                && hunts.iter().all(|hunt| hunt.done_version(ordinal).is_none());
+        }
     }
 
     /// Builds the response from a worker's search result. Adds the cursor for the next page and the number of remaining
@@ -139,6 +160,10 @@ impl Page {
             errors: vec![self.suspended_error()],
             ..Default::default()
         }
+    }
+
+    pub(super) fn suspended_gap(&self) -> v1::CoverageGap {
+        v1::CoverageGap::new(v1::CoverageGapKind::Suspended, self.name.as_str(), self.corpus_files)
     }
 
     pub(super) fn suspended_error(&self) -> String {

@@ -159,7 +159,7 @@ pub(super) mod tests {
         let segment = |&(ordinal, first_file): &Position| v1::SearchSegment {
             segment: Some(v1::Segment { ordinal, files: 10, ..Default::default() }),
             first_file,
-            gone: Vec::new(),
+            ..Default::default()
         };
         starts.iter().map(segment).collect()
     }

@@ -118,7 +118,8 @@ mod tests {
     use super::*;
 
     fn segment(ordinal: u32, first_file: u32, gone: Vec<u32>) -> v1::SearchSegment {
-        v1::SearchSegment { segment: Some(v1::Segment { ordinal, files: 10, ..Default::default() }), first_file, gone }
+        let segment = Some(v1::Segment { ordinal, files: 10, ..Default::default() });
+        v1::SearchSegment { segment, first_file, gone, ..Default::default() }
     }
 
     #[test]

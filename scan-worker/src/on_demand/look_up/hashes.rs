@@ -1,22 +1,25 @@
 //! Finds the files and archive members of one segment that have any of the wanted hashes.
 //!
 //! The summary rules out most segments. The identities are decoded only if a prefix matches, and the manifest only if
-//! a whole hash does.
+//! a whole hash does. Both are also read to explain why a file lacks hashes.
 
-use std::{mem, sync::Arc};
+use std::{convert, sync::Arc};
 
-use corpus::{Hashes, Identities, Identity, Manifest, Summary};
+use corpus::{Hashes, Identities, Identity, Summary};
 use protocol::v1;
 use types::{ContentHashes, FileHash, HashKind};
 
 use super::{
     Found, Match,
+    missing::Requirements,
     objects::{Overview, SegmentObjects},
 };
 
 /// Number of leading bits by which a hash is rejected without a search. The bitmap takes 128 KiB, and 10,000 hashes set
 /// 1% of it.
 const BITMAP_BITS: u32 = 20;
+/// The key of a deleted or changed file whose manifest is lost.
+const LOST_KEY: &[u8] = b"[name lost]";
 
 /// The wanted hashes. A look-up tests millions of stored hashes against them.
 pub(super) struct HashFilter {
@@ -91,32 +94,39 @@ fn bit_of(prefix: u32) -> (usize, u64) {
     ((bit / u64::BITS) as usize, 1 << (bit % u64::BITS))
 }
 
-pub(super) async fn search(objects: &mut SegmentObjects<'_>, filter: &Arc<HashFilter>, first_file: u32) -> Found {
+pub(super) async fn search(
+    objects: &mut SegmentObjects<'_>,
+    filter: &Arc<HashFilter>,
+    requirements: &Arc<Requirements>,
+    segment: &v1::SearchSegment,
+) -> Found {
     let overview = objects.overview().await;
-    if let Some(summary) = filter.rule_out(&overview) {
-        return Found { coverage: coverage(summary), ..Found::default() };
+    if let Some(summary) = filter.rule_out(&overview)
+        && let Some(gaps) = requirements.gaps_of_summary(summary, segment)
+    {
+        return Found { coverage: coverage(summary), gaps, ..Found::default() };
     }
+    // If the identities are lost, a backfill will read the files again.
+    let is_finished = segment.hashed_without_hunt && overview.summary.is_some();
     let stored_coverage = overview.summary.as_ref().filter(|_| overview.hashes.is_none()).map(coverage);
-    let filter = Arc::clone(filter);
+    let (filter, required, first_file) = (Arc::clone(filter), Arc::clone(requirements), segment.first_file as usize);
     let select = move |identities: Identities| {
-        let rows = (0..).zip(&identities.files).skip(first_file as usize);
-        Found {
+        let rows = (0..).zip(&identities.files).skip(first_file);
+        let found = Found {
             matches: rows.filter_map(|(ordinal, row)| filter.match_file(ordinal, row.as_ref()?)).collect(),
             coverage: stored_coverage.unwrap_or_else(|| coverage(&Summary::of(&identities))),
-            error: None,
-        }
+            ..Found::default()
+        };
+        (found, required.find_missing(&identities))
     };
-    let found = objects.select_identities(overview, select).await.unwrap_or_default();
-    if found.matches.is_empty() {
-        return found;
-    }
-    objects.select_manifest(move |manifest| add_entries(found, manifest)).await.unwrap_or_default()
-}
-
-fn add_entries(mut found: Found, mut manifest: Manifest) -> Found {
+    let (mut found, missing) = objects.select_identities(overview, select).await.unwrap_or_default();
+    let needs_manifest = !found.matches.is_empty() || missing.iter().any(|it| it.needs_size(segment));
+    let manifest = if needs_manifest { objects.select_manifest(convert::identity).await } else { None };
+    found.gaps = requirements.gaps_of(&missing, segment, manifest.as_ref(), is_finished);
+    found.matches.retain(|_| manifest.is_some() || objects.is_lost_for_good(segment));
     for file in &mut found.matches {
-        let entry = &mut manifest.files[file.ordinal as usize];
-        (file.key, file.size) = (mem::take(&mut entry.key), entry.size);
+        let entry = manifest.as_ref().map(|manifest| &manifest.files[file.ordinal as usize]);
+        (file.key, file.size) = entry.map_or_else(|| (LOST_KEY.to_vec(), 0), |entry| (entry.key.clone(), entry.size));
     }
     found
 }

@@ -4,6 +4,7 @@
 //! identities, and never the corpus itself. A segment that cannot be read is reported, and does not fail the page.
 
 mod hashes;
+mod missing;
 mod objects;
 mod page;
 mod paths;
@@ -22,6 +23,7 @@ use types::{ContentHashes, Timestamp};
 
 use self::{
     hashes::HashFilter,
+    missing::Requirements,
     objects::{Reader, SegmentObjects},
     page::Page,
     paths::PathFilter,
@@ -34,7 +36,7 @@ const CONCURRENT_HASH_SEARCHES: usize = 64;
 const CONCURRENT_PATH_SEARCHES: usize = 16;
 
 enum Filter {
-    Hashes(Arc<HashFilter>),
+    Hashes(Arc<HashFilter>, Arc<Requirements>),
     Path(Arc<PathFilter>),
 }
 
@@ -45,6 +47,10 @@ struct Found {
     matches: Vec<Match>,
     /// The counts of members and missing hashes in the whole segment. They are 0 for a path.
     coverage: v1::HashCoverage,
+    /// The files in the whole segment that lack a wanted hash.
+    gaps: v1::AnswerCoverage,
+    /// Whether the segment has lost an object that will never be repaired. That is not an `error`.
+    is_lost: bool,
     /// The reason why the result may be incomplete.
     error: Option<String>,
 }
@@ -69,8 +75,12 @@ pub(super) async fn execute(store: Store, order: v1::LookUpFilesOrder) -> Result
     let (started, time_limit) = (Instant::now(), Duration::from_millis(time_limit_ms));
     let corpus = Corpus::from_wire(corpus.unwrap_or_default()).map_err(|error| chain(&error))?;
     let root = paths::root_of(&corpus.url);
-    let (filter, concurrency) = match query.unwrap_or_default().parse().map_err(|error| chain(&error))? {
-        Query::Hashes(hashes) => (Filter::Hashes(Arc::new(HashFilter::new(hashes))), CONCURRENT_HASH_SEARCHES),
+    let query = query.unwrap_or_default().parse().map_err(|error| chain(&error))?;
+    let requirements = Arc::new(Requirements::new(&corpus, query.kinds()));
+    let (filter, concurrency) = match query {
+        Query::Hashes(hashes) => {
+            (Filter::Hashes(Arc::new(HashFilter::new(hashes)), requirements), CONCURRENT_HASH_SEARCHES)
+        }
         Query::Path(text) => (Filter::Path(Arc::new(PathFilter::new(&root, &text))), CONCURRENT_PATH_SEARCHES),
     };
     let mut page = Page::new(corpus.key.name.to_string(), root);
@@ -93,8 +103,9 @@ async fn search(reader: &Reader, filter: &Filter, segment: &v1::SearchSegment) -
         Err(error) => return Found { error: Some(chain(&error)), ..Found::default() },
     };
     let found = match filter {
-        Filter::Hashes(filter) => Box::pin(hashes::search(&mut objects, filter, segment.first_file)).await,
+        Filter::Hashes(filter, required) => Box::pin(hashes::search(&mut objects, filter, required, segment)).await,
         Filter::Path(filter) => Box::pin(paths::search(&mut objects, filter, segment.first_file)).await,
     };
-    Found { error: objects.into_error(), ..found }
+    let is_lost = objects.is_lost_for_good(segment);
+    Found { is_lost, error: objects.into_error().filter(|_| !is_lost), ..found }
 }

@@ -7,12 +7,13 @@ use std::{num::NonZero, thread::available_parallelism};
 
 use bytes::Bytes;
 use corpus::{Hashes, Identities, Manifest, Summary};
+use protocol::v1;
 use store::{Store, keys};
 use telemetry::chain;
 use tokio::{sync::Semaphore, task::spawn_blocking};
 use types::{Digest, HashKind, SegmentDescriptor, Tenant};
 
-use crate::on_demand::find::{decode_error, read_hashes};
+use crate::on_demand::find::decode_error;
 
 /// Size of the first read of an identities object. At 12 bytes per hashed file or member, it holds the summary of a
 /// full segment with 1,300 members.
@@ -39,10 +40,33 @@ impl Reader {
 
     async fn decode<T: Send + 'static>(
         &self,
-        work: impl FnOnce() -> Result<T, String> + Send + 'static,
-    ) -> Result<T, String> {
-        let _permit = self.decoders.acquire().await.map_err(|error| chain(&error))?;
-        spawn_blocking(work).await.map_err(|error| chain(&error))?
+        work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let _permit = self.decoders.acquire().await.map_err(|error| Failure::internal(&error))?;
+        spawn_blocking(work).await.map_err(|error| Failure::internal(&error))?
+    }
+}
+
+/// The reason why an object could not be read.
+struct Failure {
+    reason: String,
+    /// Whether the object is missing or corrupt, so that a retry would fail too.
+    is_damage: bool,
+}
+
+impl Failure {
+    fn internal(error: &(dyn std::error::Error + 'static)) -> Self {
+        Self { reason: chain(error), is_damage: false }
+    }
+
+    fn decoding(key: &str, error: &corpus::Error) -> Self {
+        Self { reason: decode_error(key, error), is_damage: !matches!(error, corpus::Error::Format { .. }) }
+    }
+}
+
+impl From<store::Error> for Failure {
+    fn from(error: store::Error) -> Self {
+        Self { reason: error.summary(), is_damage: matches!(error, store::Error::NotFound { .. }) }
     }
 }
 
@@ -61,16 +85,23 @@ pub(super) struct SegmentObjects<'r> {
     reader: &'r Reader,
     manifest: Digest,
     files: u32,
-    first_error: Option<String>,
+    failures: Vec<Failure>,
 }
 
 impl<'r> SegmentObjects<'r> {
     pub(super) fn new(reader: &'r Reader, segment: &SegmentDescriptor) -> Self {
-        Self { reader, manifest: segment.manifest, files: segment.files, first_error: None }
+        Self { reader, manifest: segment.manifest, files: segment.files, failures: Vec::new() }
     }
 
     pub(super) fn into_error(self) -> Option<String> {
-        self.first_error
+        self.failures.into_iter().next().map(|failure| failure.reason)
+    }
+
+    /// Returns whether objects are damaged, and all of the segment's files are gone, so that no repair can follow.
+    pub(super) fn is_lost_for_good(&self, segment: &v1::SearchSegment) -> bool {
+        segment.gone.len() >= self.files as usize
+            && !self.failures.is_empty()
+            && self.failures.iter().all(|failure| failure.is_damage)
     }
 
     pub(super) async fn overview(&mut self) -> Overview {
@@ -119,31 +150,38 @@ impl<'r> SegmentObjects<'r> {
         select: impl FnOnce(Manifest) -> T + Send + 'static,
     ) -> Option<T> {
         let (digest, files, key) = (self.manifest, self.files as usize, keys::manifest(&self.manifest));
-        let bytes = self.reader.store.get(&key).await.map_err(|error| error.summary());
+        let bytes = self.reader.store.get(&key).await.map_err(Failure::from);
         let bytes = self.record(bytes)?;
         let decode = move || match Manifest::decode(&digest, &bytes) {
             Ok(manifest) if manifest.files.len() == files => Ok(select(manifest)),
-            Ok(manifest) => Err(format!("the manifest {key} has {} files, not {files}", manifest.files.len())),
-            Err(error) => Err(decode_error(&key, &error)),
+            Ok(manifest) => {
+                let reason = format!("the manifest {key} has {} files, not {files}", manifest.files.len());
+                Err(Failure { reason, is_damage: true })
+            }
+            Err(error) => Err(Failure::decoding(&key, &error)),
         };
         let selected = self.reader.decode(decode).await;
         self.record(selected)
     }
 
     async fn hashes(&mut self) -> Option<Hashes> {
-        let hashes = read_hashes(&self.reader.store, self.manifest).await;
-        self.record(hashes).flatten()
+        let key = keys::hashes(&self.manifest);
+        let bytes = self.reader.store.get_optional(&key).await.map_err(Failure::from);
+        let bytes = self.record(bytes).flatten()?;
+        let decode = move || Hashes::decode(&bytes).map_err(|error| Failure::decoding(&key, &error));
+        let hashes = self.reader.decode(decode).await;
+        self.record(hashes)
     }
 
     /// Reads the identities object at least to the end of its summary, and returns those bytes and the object's size.
-    async fn read_start(&self) -> Result<Option<(Bytes, u64)>, String> {
+    async fn read_start(&self) -> Result<Option<(Bytes, u64)>, Failure> {
         let (store, key) = (&self.reader.store, self.identities_key());
-        let start = store.get_start(&key, FIRST_READ_BYTES).await.map_err(|error| error.summary())?;
+        let start = store.get_start(&key, FIRST_READ_BYTES).await?;
         let Some((bytes, size)) = start else { return Ok(None) };
         match Summary::encoded_len(&bytes) {
             // Read from the start again, because a scan may have replaced the object since the first read.
             Ok(length) if length > bytes.len() && (length as u64) < size => {
-                store.get_start(&key, length as u64).await.map_err(|error| error.summary())
+                Ok(store.get_start(&key, length as u64).await?)
             }
             Ok(_) | Err(_) => Ok(Some((bytes, size))),
         }
@@ -153,17 +191,13 @@ impl<'r> SegmentObjects<'r> {
         &self,
         (start, size): (Bytes, u64),
         select: impl FnOnce(Identities) -> T + Send + 'static,
-    ) -> Result<T, String> {
+    ) -> Result<T, Failure> {
         let (manifest, key) = (self.manifest, self.identities_key());
         let permits = u32::try_from(size).unwrap_or(u32::MAX).min(MAX_BUFFERED_BYTES);
-        let _permit = self.reader.buffer.acquire_many(permits).await.map_err(|error| chain(&error))?;
-        let bytes = if start.len() as u64 == size {
-            start
-        } else {
-            self.reader.store.get(&key).await.map_err(|error| error.summary())?
-        };
+        let _permit = self.reader.buffer.acquire_many(permits).await.map_err(|error| Failure::internal(&error))?;
+        let bytes = if start.len() as u64 == size { start } else { self.reader.store.get(&key).await? };
         let decode =
-            move || Identities::decode(&manifest, &bytes).map(select).map_err(|error| decode_error(&key, &error));
+            move || Identities::decode(&manifest, &bytes).map(select).map_err(|error| Failure::decoding(&key, &error));
         self.reader.decode(decode).await
     }
 
@@ -171,13 +205,7 @@ impl<'r> SegmentObjects<'r> {
         keys::identities(&self.reader.tenant, &self.manifest)
     }
 
-    fn record<T>(&mut self, result: Result<T, String>) -> Option<T> {
-        match result {
-            Ok(value) => Some(value),
-            Err(error) => {
-                self.first_error.get_or_insert(error);
-                None
-            }
-        }
+    fn record<T>(&mut self, result: Result<T, Failure>) -> Option<T> {
+        result.map_err(|failure| self.failures.push(failure)).ok()
     }
 }

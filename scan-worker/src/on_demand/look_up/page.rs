@@ -1,6 +1,9 @@
 //! Collects the places and counts of one page of a look-up, and tracks where the next page starts.
 
-use protocol::{MAX_MESSAGE_BYTES, v1};
+use protocol::{
+    MAX_MESSAGE_BYTES,
+    v1::{self, CoverageGapKind},
+};
 
 use super::{Found, Match};
 
@@ -22,6 +25,7 @@ pub(super) struct Page {
     /// The approximate encoded size of `places`.
     bytes: usize,
     coverage: v1::HashCoverage,
+    gaps: v1::AnswerCoverage,
     errors: Vec<String>,
     /// The segment and the file at which the next page starts.
     next: (u32, u32),
@@ -37,7 +41,8 @@ impl Page {
     }
 
     /// Adds as many of a segment's matches as fit. The page must not be full.
-    pub(super) fn add(&mut self, segment: &v1::SearchSegment, Found { matches, coverage, error }: Found) {
+    pub(super) fn add(&mut self, segment: &v1::SearchSegment, found: Found) {
+        let Found { matches, coverage, gaps, is_lost, error } = found;
         let (ordinal, files) = segment.segment.as_ref().map_or((0, 0), |segment| (segment.ordinal, segment.files));
         let mut end = files;
         for file in matches {
@@ -53,13 +58,26 @@ impl Page {
             // Unreadable files are not also counted as lacking a hash.
             let known = if error.is_none() { coverage } else { v1::HashCoverage::default() };
             self.coverage += v1::HashCoverage { files: files.into(), ..known };
-        }
-        if let Some(reason) = error {
-            self.coverage.unreadable_files += u64::from(end.saturating_sub(segment.first_file));
-            if self.errors.len() < MAX_ERRORS {
-                self.errors.push(format!("corpus {}, segment {ordinal}: {reason}", self.corpus));
+            if is_lost {
+                self.gaps.add(self.gap(CoverageGapKind::LostRecords, files.into()));
+            } else if error.is_none() {
+                self.gaps.include(gaps);
+                self.gaps.add_counted(self.gap(CoverageGapKind::IncompleteArchives, known.incomplete_archives));
             }
         }
+        if let Some(reason) = error {
+            let files = u64::from(end.saturating_sub(segment.first_file));
+            let error = format!("segment {ordinal}: {reason}");
+            self.coverage.unreadable_files += files;
+            self.gaps.add(self.gap(CoverageGapKind::NotSearched, files).with_detail(&error));
+            if self.errors.len() < MAX_ERRORS {
+                self.errors.push(format!("corpus {}, {error}", self.corpus));
+            }
+        }
+    }
+
+    fn gap(&self, kind: CoverageGapKind, count: u64) -> v1::CoverageGap {
+        v1::CoverageGap::new(kind, &self.corpus, count)
     }
 
     fn add_file(&mut self, file: Match, segment: u32, gone: bool) {
@@ -83,7 +101,9 @@ impl Page {
             if self.bytes >= MAX_PAGE_BYTES {
                 let path = corpus::display_key(&stored.path);
                 self.coverage.incomplete_archives += 1;
-                self.errors.push(format!("{path} has too many matching members to list; look up fewer hashes"));
+                let error = format!("{path} has too many matching members to list; look up fewer hashes");
+                self.gaps.add(self.gap(CoverageGapKind::NotSearched, 1).with_detail(&error));
+                self.errors.push(error);
                 return;
             }
             let mut place = v1::FilePlace { member: member.path, size: member.size, ..stored.clone() };
@@ -99,8 +119,9 @@ impl Page {
     }
 
     pub(super) fn into_report(self) -> v1::LookUpFilesReport {
-        let Self { places, coverage, errors, next: (next_segment, next_file), .. } = self;
-        let page = v1::LookUpFilesResponse { places, coverage: Some(coverage), errors, ..Default::default() };
+        let Self { places, coverage, gaps, errors, next: (next_segment, next_file), .. } = self;
+        let (coverage, gaps) = (Some(coverage), Some(gaps));
+        let page = v1::LookUpFilesResponse { places, coverage, gaps, errors, ..Default::default() };
         v1::LookUpFilesReport { page: Some(page), next_segment, next_file }
     }
 }

@@ -3,7 +3,7 @@
 use corpus::{Contents, FileEntry, Hashes, Identities, Identity, Manifest};
 use store::keys;
 use testbucket::Bucket;
-use types::{Digest, FileHash, HashKind, SegmentOrdinal, Tenant};
+use types::{ArchiveLimits, Digest, Exception, FileHash, FileOrdinal, HashKind, IdentityLevel, SegmentOrdinal, Tenant};
 
 use super::*;
 
@@ -35,14 +35,23 @@ fn paths(page: &v1::LookUpFilesResponse) -> Vec<String> {
     page.places.iter().map(|place| corpus::display_key(&place.path)).collect()
 }
 
+/// Describes each gap by its kind, its count and its kind of hash.
+fn gaps(page: &v1::LookUpFilesResponse) -> Vec<String> {
+    let gaps = page.gaps.iter().flat_map(|coverage| &coverage.gaps);
+    gaps.map(|gap| format!("{} {} {}", gap.kind().name(), gap.count, gap.hash_kind).trim().to_owned()).collect()
+}
+
 struct Fixture {
     bucket: Bucket,
+    corpus: v1::CorpusRef,
     segments: Vec<v1::SearchSegment>,
 }
 
 impl Fixture {
     fn new() -> Self {
-        Self { bucket: Bucket::in_memory(), segments: Vec::new() }
+        let key = Some(v1::Key { tenant: "default".to_owned(), name: "c".to_owned() });
+        let corpus = v1::CorpusRef { key, url: "file:///Data".to_owned(), max_file_bytes: 9, ..Default::default() };
+        Self { bucket: Bucket::in_memory(), corpus, segments: Vec::new() }
     }
 
     /// Adds a segment that has not been scanned, and returns its manifest's digest.
@@ -69,9 +78,7 @@ impl Fixture {
     }
 
     async fn report(&self, query: &Query, time_limit_ms: u64) -> v1::LookUpFilesReport {
-        let key = Some(v1::Key { tenant: "default".to_owned(), name: "c".to_owned() });
-        let corpus = Some(v1::CorpusRef { key, url: "file:///Data".to_owned(), ..Default::default() });
-        let (query, segments) = (Some(query.into()), self.segments.clone());
+        let (corpus, query, segments) = (Some(self.corpus.clone()), Some(query.into()), self.segments.clone());
         let order = v1::LookUpFilesOrder { corpus, query, segments, time_limit_ms, ..Default::default() };
         execute(self.bucket.store(), order).await.unwrap()
     }
@@ -135,8 +142,65 @@ async fn files_without_identities_are_found_by_sha256_and_counted() {
         unreadable_files: 0,
     };
     assert_eq!(found.coverage, Some(coverage));
-    let expected = v1::LookUpFilesResponse { coverage: Some(coverage), ..Default::default() };
-    assert_eq!(fixture.page(&query(HashKind::Md5, &["b"])).await, expected);
+    assert_eq!(gaps(&found), ["incomplete_archives 1", "not_hashed 3"]);
+    let by_md5 = fixture.page(&query(HashKind::Md5, &["b"])).await;
+    assert_eq!((by_md5.places.len(), by_md5.coverage), (0, Some(coverage)));
+    assert_eq!(gaps(&by_md5), ["hash_not_stored 2 md5", "incomplete_archives 1", "not_hashed 3"]);
+}
+
+#[tokio::test]
+async fn file_without_a_hash_is_counted_by_its_cause() {
+    let (mut fixture, absent) = (Fixture::new(), query(HashKind::Sha256, &["absent"]));
+    let digest = fixture.list(&["deleted", "slow", "denied", "waiting"]).await;
+    let exceptions = [(1, Exception::TimedOut), (2, Exception::TimedOut), (2, Exception::Unreadable)];
+    fixture.segments[0].excepted = exceptions.map(|(file, why)| (FileOrdinal(file), why).into()).to_vec();
+    fixture.segments[0].gone = vec![0];
+    fixture.segments[0].hashed_without_hunt = true;
+    let expected = ["deleted_files 1", "scan_failed 1", "unreadable_files 1", "not_hashed 1"];
+    assert_eq!(gaps(&fixture.page(&absent).await), expected);
+
+    let key = keys::identities(&Tenant::default(), &digest);
+    fixture.bucket.store().put(&key, Identities::unknown(4).encode(&digest)).await.unwrap();
+    assert_eq!(gaps(&fixture.page(&absent).await), ["deleted_files 1", "scan_failed 2", "unreadable_files 1"]);
+    fixture.corpus.max_file_bytes = 8;
+    assert_eq!(gaps(&fixture.page(&absent).await), ["deleted_files 1", "too_large 3"]);
+}
+
+#[tokio::test]
+async fn settings_decide_whether_a_missing_hash_or_member_list_is_pending() {
+    let (mut fixture, absent) = (Fixture::new(), query(HashKind::Sha1, &["absent"]));
+    let bare = Identity { hashes: ContentHashes::new(Digest::of(b"a")), contents: Contents::Unknown, first_seen: None };
+    fixture.scan(&["a", "b"], vec![Some(bare), Some(identity("b"))]).await;
+    assert_eq!(gaps(&fixture.page(&absent).await), ["hash_not_stored 1 sha1"]);
+    assert_eq!(fixture.cost(&absent).await, (0, 1));
+
+    fixture.corpus.identity_level = IdentityLevel::ALL_HASHES.0;
+    fixture.corpus.archives = Some(ArchiveLimits::DEFAULT.into());
+    assert_eq!(gaps(&fixture.page(&absent).await), ["not_hashed 1 sha1", "not_unpacked 1"]);
+    fixture.segments[0].gone = vec![0];
+    assert_eq!(gaps(&fixture.page(&absent).await), ["deleted_files 1 sha1", "deleted_files 1"]);
+}
+
+#[tokio::test]
+async fn lost_manifest_is_an_error_only_until_its_files_are_gone() {
+    let mut fixture = Fixture::new();
+    let digest = fixture.scan(&["a", "b"], vec![Some(identity("a")), Some(identity("b"))]).await;
+    fixture.bucket.store().put(&keys::manifest(&digest), "junk".into()).await.unwrap();
+    let (by_hash, by_path) = (query(HashKind::Md5, &["b"]), Query::Path(b"data".to_vec()));
+    fixture.segments[0].gone = vec![1];
+    for query in [&by_hash, &by_path] {
+        let page = fixture.page(query).await;
+        assert_eq!((page.places.len(), page.errors.len()), (0, 1));
+        assert_eq!(gaps(&page), ["not_searched 2"]);
+    }
+
+    fixture.segments[0].gone = vec![0, 1];
+    for (query, expected) in [(&by_hash, vec!["/Data/[name lost]"]), (&by_path, Vec::new())] {
+        let page = fixture.page(query).await;
+        assert_eq!(paths(&page), expected);
+        assert_eq!((page.errors.len(), page.coverage.unwrap().unreadable_files), (0, 0));
+        assert_eq!(gaps(&page), ["lost_records 2"]);
+    }
 }
 
 #[tokio::test]

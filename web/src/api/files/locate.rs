@@ -105,7 +105,8 @@ async fn segment_of(scope: &Scope, id: Option<FindingId>) -> Option<u32> {
     Box::pin(findings::load(scope, &id)).await.ok().map(|loaded| loaded.finding.segment)
 }
 
-/// Asks a worker for the places of some content. Fails with `NotFound` if there are none.
+/// Asks a worker for the places of some content. Fails with `NotFound` if there are none, and with `Conflict` if that
+/// is unknown.
 pub(super) async fn look_up(scope: &Scope, sha256: Digest) -> Result<Located, ApiError> {
     let error = match scope.cluster().locate(FileHash::Sha256(sha256)).await {
         Ok(located) => return Ok(located),

@@ -31,7 +31,7 @@ const MAX_FINDINGS: usize = 200;
     responses(
         (status = 200, description = "The file's findings and locations", body = FileSummary),
         (status = 404, description = "No file is known to have this hash"),
-        (status = 409, description = "The hash has no findings, and no connected worker can look it up"),
+        (status = 409, description = "The hash has no findings, and the look-up was inconclusive or had no worker"),
     )
 )]
 pub(super) async fn get_file(

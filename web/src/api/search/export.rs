@@ -71,7 +71,7 @@ pub(super) async fn export_search(
         tenant: scope.tenant().to_string(),
         pattern: Some(v1::SearchPattern { query: pattern, hex, wide, nocase }),
         corpora: corpora_of(parameters)?,
-        cursor: String::new(),
+        ..v1::SearchRequest::default()
     };
     let ended = scope.ended().boxed();
     let mut export = Export { scope, ended, format, request, seen: SeenMatches::default(), is_finished: false };
@@ -128,8 +128,8 @@ impl Export {
             () = &mut self.ended => return Err(ApiError::unavailable("the session ended or the server stopped")),
             response = search => response?,
         };
-        self.request.cursor.clone_from(&response.cursor);
-        self.is_finished = response.cursor.is_empty();
+        self.request.cursor.clone_from(&response.page.cursor);
+        self.is_finished = response.page.cursor.is_empty();
         let mut page = SearchPage::from(response);
         self.seen.remove_repeats(&mut page);
         Ok(self.format.page(&page))

@@ -57,6 +57,7 @@ async fn search(scope: Scope, Json(request): Json<SearchFiles>) -> Result<Json<S
         pattern: Some(v1::SearchPattern { query, hex, wide, nocase }),
         corpora: corpora.iter().map(ToString::to_string).collect(),
         cursor: cursor.unwrap_or_default(),
+        ..v1::SearchRequest::default()
     };
     Ok(Json(scope.cluster().search(request).await?.into()))
 }

@@ -1162,14 +1162,17 @@ export interface paths {
         get?: never;
         /**
          * Disable a rule or override its severity
-         * @description Replaces the rule's override. It applies at once, also to existing findings. A disabled rule still runs, and its
-         *     findings are suppressed. To save its scan time, remove it.
+         * @description Replaces the rule's override. It applies at once, also to existing findings. A disabled rule runs only if an enabled
+         *     rule depends on it, and its findings are suppressed. Without a namespace, `disabled` and a changed `severity` also
+         *     apply in the files that have an override of their own.
          */
         put: operations["put_rule_override"];
         post?: never;
         /**
          * Remove a rule's override
-         * @description Enables the rule and restores its own severity. Alerts that were held back are not sent.
+         * @description Enables the rule and restores its own severity. Without a namespace, this also undoes the removed settings in the
+         *     files that have an override of their own. An enabled rule is run on all files. Alerts that were held back are not
+         *     sent.
          */
         delete: operations["delete_rule_override"];
         options?: never;
@@ -2230,8 +2233,8 @@ export interface components {
             metadata: components["schemas"]["FindingMetadata"][];
             rule_status: components["schemas"]["RuleStatus"] | null;
             /**
-             * @description Whether a change of the rule has ended the finding. Lists then omit it, and `gone` is false because the file is
-             *     no longer tracked for it.
+             * @description Whether the scan results no longer have the finding, usually after a change of the rule. Lists then omit it
+             *     unless it is `kept`, and `gone` is false because the file is no longer tracked for it.
              */
             superseded: boolean;
             /**
@@ -2286,9 +2289,16 @@ export interface components {
             file_sha256?: string | null;
             /**
              * @description Includes findings in files that have since been deleted or changed.
-             * @default false
+             * @default null
              */
-            gone?: boolean;
+            gone?: boolean | null;
+            /**
+             * @description Includes findings that are new or in progress even if their files are gone, or if they are only `kept`. By
+             *     default, this applies if `gone` is not false and the filter selects only open findings: `suppressed` is false,
+             *     and `state` is `new`, `in_progress` or both.
+             * @default null
+             */
+            inbox?: boolean | null;
             /** @default null */
             min_severity?: components["schemas"]["SeverityLevel"] | null;
             /**
@@ -2430,6 +2440,11 @@ export interface components {
             gone: boolean;
             /** @description 32 hex digits. The ID stays the same across ruleset versions and rescans. */
             id: string;
+            /**
+             * @description Whether the scan results no longer have the finding, which is kept until it is closed because work on it has
+             *     started. `gone` is then false, because the file is no longer tracked for it.
+             */
+            kept: boolean;
             member: components["schemas"]["FindingMember"] | null;
             namespace: string;
             /** @description The path of the stored file. Backslashes, control characters and invalid UTF-8 are escaped. */
@@ -2504,6 +2519,26 @@ export interface components {
             /** @description A message for each ruleset that could not be searched. */
             warnings: string[];
         };
+        /** @description Some files that may have what was asked for. */
+        Gap: {
+            /** @description The action that closes the gap, with commands in backticks. Only a permanent gap may have none. */
+            action: string | null;
+            /** @description Null if the corpus is not known. */
+            corpus: string | null;
+            /**
+             * Format: int64
+             * @description Number of files, archive members or directory entries. 0 if it is not known.
+             */
+            count: number;
+            /** @description `md5` or `sha1` if the gap affects only that kind of hash. */
+            hash_kind: string | null;
+            /** @description The cause, such as `listing_failed` or `incomplete_archives`. Later releases may add others. */
+            kind: string;
+            /** @description A description. It may contain untrusted text. */
+            message: string;
+            /** @description Whether the gap follows from the files themselves or from the corpus's scope. It then allows `not_seen`. */
+            permanent: boolean;
+        };
         /** @description A count for each kind of hash. */
         HashCounts: {
             /** Format: int64 */
@@ -2557,12 +2592,14 @@ export interface components {
         HashReport: {
             coverage: components["schemas"]["HashCoverage"];
             /**
-             * @description The `cursor` that continues the look-up, or null if it is complete. A report covers only its own part of the
-             *     corpora, so add up the reports.
+             * @description The `cursor` that continues the look-up, or null if it is complete. Places, counts and errors cover only one
+             *     response, so add them up. The last response has the final verdicts.
              */
             cursor: string | null;
             /** @description The parts of the corpora that could not be searched. Their files count as unreadable. */
             errors: string[];
+            /** @description The files that may have a hash that was not found. Includes the gaps of earlier responses. */
+            gaps: components["schemas"]["Gap"][];
             /** @description One result for each hash, in the order of the request. */
             results: components["schemas"]["HashResult"][];
         };
@@ -2591,11 +2628,9 @@ export interface components {
             place_count: number;
             /** @description Existing files come before gone ones, and stored files before members. */
             places: components["schemas"]["FilePlace"][];
-            /**
-             * @description Whether a file has or had the hash. Null instead of false if a part of the corpora was not searched: the request
-             *     or the response has a cursor, or there are `errors`.
-             */
+            /** @description Whether a file has or had the hash. Null if the verdict is `unknown`. */
             seen: boolean | null;
+            verdict: components["schemas"]["Verdict"];
         };
         /** @description A known-good file that a rule matched. */
         HeldFile: {
@@ -2703,6 +2738,11 @@ export interface components {
              *     These files are also counted in `outcomes`.
              */
             partial_files: number;
+            /**
+             * Format: int64
+             * @description The number of files in `outcomes.matched` that were not fully scanned. They are also counted in `partial_files`.
+             */
+            partly_scanned: number;
             ruleset: string;
             /**
              * Format: int64
@@ -3223,6 +3263,11 @@ export interface components {
                  *     These files are also counted in `outcomes`.
                  */
                 partial_files: number;
+                /**
+                 * Format: int64
+                 * @description The number of files in `outcomes.matched` that were not fully scanned. They are also counted in `partial_files`.
+                 */
+                partly_scanned: number;
                 ruleset: string;
                 /**
                  * Format: int64
@@ -3273,7 +3318,7 @@ export interface components {
             items: {
                 /** @description The time of that change. */
                 at: components["schemas"]["Time"];
-                /** @description Whether the rule's findings are suppressed. The rule still runs, so rules that depend on it keep working. */
+                /** @description Whether the rule's findings are suppressed. It then runs only if an enabled rule depends on it. */
                 disabled: boolean;
                 /** @description Whether the override belongs to a `YaraRuleset` resource, and can be changed only there. */
                 managed: boolean;
@@ -3335,6 +3380,8 @@ export interface components {
             cursor: string | null;
             /** @description The parts of the corpora that could not be searched. */
             errors: string[];
+            /** @description The files that may match but were not found. Includes the gaps of earlier responses. */
+            gaps: components["schemas"]["Gap"][];
             /** @description Existing files come before gone ones. */
             places: components["schemas"]["FilePlace"][];
             /**
@@ -3344,6 +3391,7 @@ export interface components {
             remaining_files: number;
             /** @description Whether more files match than the limit allows. To see them, use a longer text or a higher limit. */
             truncated: boolean;
+            verdict: components["schemas"]["Verdict"];
         };
         /** @enum {string} */
         PollOutcome: "unchanged" | "updated" | "held" | "rejected";
@@ -3363,7 +3411,7 @@ export interface components {
              */
             adaptive_listing?: boolean | null;
             /**
-             * @description Store MD5 and SHA-1 for all files, not only for those with findings. If omitted, this is off for a new corpus
+             * @description Store MD5 and SHA-1 for all files, not only for those with findings. If omitted, this is on for a new corpus
              *     and an existing corpus keeps its setting.
              */
             all_hashes?: boolean | null;
@@ -3639,6 +3687,12 @@ export interface components {
             in_progress: number;
             /** Format: int64 */
             new: number;
+            /**
+             * Format: int64
+             * @description The findings in the inbox. Unlike the other counts, this excludes suppressed findings, and includes those that
+             *     are kept or whose files are gone.
+             */
+            open: number;
             /** Format: int64 */
             resolved: number;
             /** Format: int64 */
@@ -3662,7 +3716,7 @@ export interface components {
         RuleOverride: {
             /** @description The time of that change. */
             at: components["schemas"]["Time"];
-            /** @description Whether the rule's findings are suppressed. The rule still runs, so rules that depend on it keep working. */
+            /** @description Whether the rule's findings are suppressed. It then runs only if an enabled rule depends on it. */
             disabled: boolean;
             /** @description Whether the override belongs to a `YaraRuleset` resource, and can be changed only there. */
             managed: boolean;
@@ -3700,7 +3754,7 @@ export interface components {
             namespace?: string | null;
             rule: string;
         };
-        /** @description The rules of one name in a ruleset. The counts exclude findings in deleted files. */
+        /** @description The rules of one name in a ruleset. The counts other than `open` exclude findings in deleted files. */
         RuleReport: components["schemas"]["RuleDetails"] & {
             coverage: components["schemas"]["FindingsCoverage"];
             overrides: components["schemas"]["RuleOverride"][];
@@ -3738,6 +3792,8 @@ export interface components {
             estimate: components["schemas"]["RuleTestEstimate"] | null;
             /** @description Up to 200 findings in the known-good corpus. */
             false_positives: components["schemas"]["RuleTestMatch"][];
+            /** @description The files that could not be sampled, and the sampled files that were not fully scanned. */
+            gaps: components["schemas"]["Gap"][];
             known_good: components["schemas"]["RuleTestSample"] | null;
             /**
              * @description Up to 200 findings in `corpora`, divided evenly among the rules. The counts in `corpora` and `rules` are not
@@ -3943,6 +3999,12 @@ export interface components {
             created_at: components["schemas"]["Time"];
             /** @description SHA-256 of the sources. */
             digest: string;
+            /**
+             * Format: int32
+             * @description The number of rule names that are disabled in this version. Disabling or enabling a rule adds a version with the
+             *     same sources.
+             */
+            disabled_rules: number;
             engine: components["schemas"]["Engine"];
             feed: components["schemas"]["FeedRevision"] | null;
             /** Format: int64 */
@@ -4134,6 +4196,8 @@ export interface components {
             counts: components["schemas"]["SearchCounts"];
             /** @description The parts of the corpora that could not be searched. Their files count as unreadable. */
             errors: string[];
+            /** @description The files that may contain the pattern but were not searched. Like `verdict`, it also covers earlier pages. */
+            gaps: components["schemas"]["Gap"][];
             /** @description Every file of this page that contains the pattern, with at most 100 members of each archive. */
             items: components["schemas"]["SearchMatch"][];
             /** @description The `cursor` that requests the next page, or null on the last page. */
@@ -4150,6 +4214,7 @@ export interface components {
             unindexed_corpus: string | null;
             /** @description Up to 200 of the unreadable files. `counts.unreadable_files` has their total number. */
             unreadable: components["schemas"]["RuleTestUnscanned"][];
+            verdict: components["schemas"]["Verdict"];
         };
         /** @description The current user and the user's permissions. */
         Session: {
@@ -4269,6 +4334,8 @@ export interface components {
             rules: components["schemas"]["Facet"];
             /** @description The 10 most severe of the findings. */
             sample: components["schemas"]["FindingSummary"][];
+            /** @description The corpora in which the path pattern covers every file. Empty for the pattern `*`. */
+            whole_corpora: string[];
         };
         /** @description Selects the findings to suppress. Pass either `sha256`, or `rule` with an optional `ruleset` and `path`. */
         SuppressionTarget: {
@@ -4465,6 +4532,11 @@ export interface components {
          * @enum {string}
          */
         UserRole: "viewer" | "analyst" | "curator" | "admin";
+        /**
+         * @description The answer to a look-up or a search. It is `unknown` if nothing was found and a gap is not permanent.
+         * @enum {string}
+         */
+        Verdict: "seen" | "not_seen" | "unknown";
     };
     responses: never;
     parameters: never;
@@ -8233,7 +8305,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The hash has no findings, and no connected worker can look it up */
+            /** @description The hash has no findings, and the look-up was inconclusive or had no worker */
             409: {
                 headers: {
                     [name: string]: unknown;
@@ -8789,6 +8861,12 @@ export interface operations {
                 /** @description Includes findings in files that have since been deleted or changed. */
                 gone?: boolean;
                 /**
+                 * @description Includes findings that are new or in progress even if their files are gone, or if they are only `kept`. By
+                 *     default, this applies if `gone` is not false and the filter selects only open findings: `suppressed` is false,
+                 *     and `state` is `new`, `in_progress` or both.
+                 */
+                inbox?: boolean;
+                /**
                  * @description Selects only suppressed findings, or only the others. The findings of a disabled rule count as suppressed.
                  *     Default: both.
                  */
@@ -8928,6 +9006,12 @@ export interface operations {
                 path?: string;
                 /** @description Includes findings in files that have since been deleted or changed. */
                 gone?: boolean;
+                /**
+                 * @description Includes findings that are new or in progress even if their files are gone, or if they are only `kept`. By
+                 *     default, this applies if `gone` is not false and the filter selects only open findings: `suppressed` is false,
+                 *     and `state` is `new`, `in_progress` or both.
+                 */
+                inbox?: boolean;
                 /**
                  * @description Selects only suppressed findings, or only the others. The findings of a disabled rule count as suppressed.
                  *     Default: both.
@@ -9073,6 +9157,12 @@ export interface operations {
                 /** @description Includes findings in files that have since been deleted or changed. */
                 gone?: boolean;
                 /**
+                 * @description Includes findings that are new or in progress even if their files are gone, or if they are only `kept`. By
+                 *     default, this applies if `gone` is not false and the filter selects only open findings: `suppressed` is false,
+                 *     and `state` is `new`, `in_progress` or both.
+                 */
+                inbox?: boolean;
+                /**
                  * @description Selects only suppressed findings, or only the others. The findings of a disabled rule count as suppressed.
                  *     Default: both.
                  */
@@ -9206,6 +9296,12 @@ export interface operations {
                 path?: string;
                 /** @description Includes findings in files that have since been deleted or changed. */
                 gone?: boolean;
+                /**
+                 * @description Includes findings that are new or in progress even if their files are gone, or if they are only `kept`. By
+                 *     default, this applies if `gone` is not false and the filter selects only open findings: `suppressed` is false,
+                 *     and `state` is `new`, `in_progress` or both.
+                 */
+                inbox?: boolean;
                 /**
                  * @description Selects only suppressed findings, or only the others. The findings of a disabled rule count as suppressed.
                  *     Default: both.

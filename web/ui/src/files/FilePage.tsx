@@ -7,6 +7,8 @@ import { BellOff } from "lucide-react";
 import { useState } from "react";
 
 import { api, type Schemas, unwrap } from "../api/client";
+import { ApiError } from "../api/error";
+import { HashResults } from "../find/HashResults";
 import { useHashLookup } from "../find/lookup";
 import { DatasetValues } from "../findings/DatasetValues";
 import { fileName } from "../findings/FilePath";
@@ -49,6 +51,8 @@ export function FilePage({ sha256 }: { sha256: string }) {
   const location =
     file?.locations.find(({ corpus, path }) => corpus === named?.corpus && path === named?.path) ?? file?.locations[0];
   const source = file && isRecorded(file) ? undefined : named;
+  // The look-up shows why it is unknown whether a file has the hash.
+  const isUnknown = !file && !named && query.error instanceof ApiError && query.error.status === 409;
   const actions = file && (
     <>
       <SuppressButton sha256={file.sha256} />
@@ -61,7 +65,11 @@ export function FilePage({ sha256 }: { sha256: string }) {
       crumbs={[file?.total_findings === 0 ? { label: "Find", to: "/find" } : { label: "Findings", to: "/findings" }]}
       actions={actions}
     >
-      <Query query={query}>{(file) => <FileView file={file} source={source} />}</Query>
+      {isUnknown ? (
+        <HashResults text={sha256} run={0} />
+      ) : (
+        <Query query={query}>{(file) => <FileView file={file} source={source} />}</Query>
+      )}
     </Page>
   );
 }

@@ -5,11 +5,12 @@ import type { ReactNode } from "react";
 import type { Schemas } from "../api/client";
 import { formatCount, plural } from "../lib/format";
 import { useUrlParams } from "../lib/url";
-import { Badge, Card, EmptyState, Link, Segmented, Stat } from "../ui";
-import { absenceLabel, describeGaps, HASH_NAMES, type HashKind, type HashTotals } from "./combine";
+import { Card, EmptyState, Link, Segmented, Stat } from "../ui";
+import { HASH_NAMES, type HashKind, type HashTotals } from "./combine";
 import { FirstSeen, PlaceLink } from "./Places";
 import { setFindParam } from "./query";
 import { useSteps } from "./steps";
+import { VERDICT_NAMES, VerdictBadge } from "./Verdict";
 
 type Result = Schemas["HashResult"];
 
@@ -18,14 +19,16 @@ export const PLACES_PER_ROW = 3;
 
 export function HashList({ totals, action }: { totals: HashTotals; action: ReactNode }) {
   const [params] = useUrlParams();
-  const { results, coverage } = totals;
-  const seen = results.filter((result) => result.seen);
-  const absent = results.filter((result) => !result.seen);
-  const absence = absenceLabel(totals);
-  const all = { value: "", label: "All", rows: [...seen, ...absent] };
-  const views = [all, { value: "seen", label: "Seen", rows: seen }, { value: "absent", label: absence, rows: absent }];
+  const { results, searched } = totals;
+  const viewOf = (value: string, verdict: Result["verdict"]) => ({
+    value,
+    label: VERDICT_NAMES[verdict],
+    rows: results.filter((result) => result.verdict === verdict),
+  });
+  const [seen, unknown, absent] = [viewOf("seen", "seen"), viewOf("unknown", "unknown"), viewOf("absent", "not_seen")];
+  const all = { value: "", label: "All", rows: [...seen.rows, ...unknown.rows, ...absent.rows] };
+  const views = [all, seen, unknown, absent];
   const view = views.find(({ value }) => value === params.get("show")) ?? all;
-  const kinds = [...new Set(results.map(({ kind }) => kind as HashKind))];
   const actions = (
     <>
       <Segmented label="Show" value={view.value} options={views} onChange={(show) => setFindParam("show", show)} />
@@ -35,23 +38,24 @@ export function HashList({ totals, action }: { totals: HashTotals; action: React
   return (
     <>
       <div className="stats">
-        <Stat label="Looked up" value={formatCount(results.length)} hint={`in ${plural(coverage.files, "file")}`} />
-        <Stat label="Seen" value={formatCount(seen.length)} tone={seen.length > 0 ? "warning" : undefined} />
-        <Stat label={absence} value={formatCount(absent.length)} />
-      </div>
-      <ul className="muted" aria-label="Coverage">
-        {kinds.map((kind) => (
-          <li key={kind}>{describeGaps(coverage, kind)}.</li>
+        <Stat label="Looked up" value={formatCount(results.length)} hint={`in ${plural(searched, "file")}`} />
+        {[seen, unknown, absent].map(({ value, label, rows }) => (
+          <Stat
+            key={value}
+            label={label}
+            value={formatCount(rows.length)}
+            tone={value !== "absent" && rows.length > 0 ? "warning" : undefined}
+          />
         ))}
-      </ul>
+      </div>
       <Card title="Hashes" actions={actions} flush>
-        <HashTable key={view.value} results={view.rows} absence={absence} />
+        <HashTable key={view.value} results={view.rows} />
       </Card>
     </>
   );
 }
 
-function HashTable({ results, absence }: { results: Result[]; absence: string }) {
+function HashTable({ results }: { results: Result[] }) {
   const { shown, more } = useSteps(results);
   if (results.length === 0) return <EmptyState title="No hash has this result" />;
   return (
@@ -67,7 +71,7 @@ function HashTable({ results, absence }: { results: Result[]; absence: string })
         </thead>
         <tbody>
           {shown.map((result) => (
-            <HashRow key={result.hash} result={result} absence={absence} />
+            <HashRow key={result.hash} result={result} />
           ))}
         </tbody>
       </table>
@@ -76,8 +80,8 @@ function HashTable({ results, absence }: { results: Result[]; absence: string })
   );
 }
 
-function HashRow({ result, absence }: { result: Result; absence: string }) {
-  const { hash, kind, seen, places, place_count, files_without_kind } = result;
+function HashRow({ result }: { result: Result }) {
+  const { hash, kind, verdict, seen, places, place_count, files_without_kind } = result;
   const page = `/find?q=${hash}`;
   return (
     <tr>
@@ -86,7 +90,9 @@ function HashRow({ result, absence }: { result: Result; absence: string }) {
           {hash}
         </Link>
       </th>
-      <td>{seen ? <Badge tone="warning">Seen</Badge> : <Badge>{absence}</Badge>}</td>
+      <td>
+        <VerdictBadge verdict={verdict} />
+      </td>
       <td className="fill">
         {places.slice(0, PLACES_PER_ROW).map((place, index) => (
           <PlaceLink key={index} place={place} />

@@ -1,9 +1,11 @@
 // Explains why the results of a look-up are incomplete.
 
-import { Button, describe, Notice, Text } from "../ui";
+import type { Schemas } from "../api/client";
+import { Button, describe, Notice } from "../ui";
+import { Gaps } from "./Verdict";
 
 interface LookupStatusProps {
-  totals: { complete: boolean; errors: string[] } | undefined;
+  totals: { complete: boolean; gaps: Schemas["Gap"][] } | undefined;
   error: unknown;
   retry: () => void;
 }
@@ -23,11 +25,7 @@ export function LookupStatus({ totals, error, retry }: LookupStatusProps) {
       ) : (
         totals?.complete === false && <Notice tone="accent">Still searching. The results are incomplete.</Notice>
       )}
-      {totals?.errors.map((message) => (
-        <Notice key={message} tone="warning">
-          <Text value={message} />
-        </Notice>
-      ))}
+      {totals && <Gaps gaps={totals.gaps} />}
     </>
   );
 }

@@ -1,12 +1,11 @@
 // The stored files whose path contains a text.
 
-import { SearchX } from "lucide-react";
-
 import { plural } from "../lib/format";
-import { Card, EmptyState, ErrorState, Loading, Notice } from "../ui";
+import { Card, ErrorState, Loading, Notice } from "../ui";
 import { usePathLookup } from "./lookup";
 import { LookupStatus } from "./LookupStatus";
 import { PlaceTable } from "./Places";
+import { Absence } from "./Verdict";
 
 export function PathResults({ text, run }: { text: string; run: number }) {
   const lookup = usePathLookup(text, run);
@@ -24,12 +23,9 @@ export function PathResults({ text, run }: { text: string; run: number }) {
             )}
             {totals.places.length > 0 && <PlaceTable label="Paths" places={totals.places} />}
             {totals.places.length === 0 && totals.complete && (
-              <EmptyState
-                icon={SearchX}
-                title={`No ${totals.errors.length > 0 ? "searched " : ""}path contains this text`}
-              >
-                The names of archive members are not searched.
-              </EmptyState>
+              <Absence verdict={totals.verdict}>
+                No stored path contains this text. The names of archive members are not searched.
+              </Absence>
             )}
           </>
         ) : error ? (

@@ -49,7 +49,8 @@ export function usePathLookup(path: string, run: number) {
   const pages = query.data?.pages;
   const totals = pages && {
     places: distinctPlaces(pages.flatMap((page) => page.places)),
-    errors: [...new Set(pages.flatMap((page) => page.errors))],
+    verdict: pages.at(-1)?.verdict ?? "unknown",
+    gaps: pages.at(-1)?.gaps ?? [],
     truncated: pages.some((page) => page.truncated),
     complete: !query.hasNextPage,
   };

@@ -1,29 +1,16 @@
 // The progress, the counts and the files of a search.
 
-import { Download, LoaderCircle, Pause, Play, SearchX } from "lucide-react";
+import { Download, LoaderCircle, Pause, Play } from "lucide-react";
 
 import { type Schemas, tenantUrl } from "../api/client";
 import { filePage } from "../files/links";
 import { useWorkerDownload } from "../files/workerDownload";
+import { Absence, Gaps } from "../find/Verdict";
 import { FilePath } from "../findings/FilePath";
 import { outcomeLabel } from "../hunts/outcomes";
 import { formatBytes, formatCount, plural } from "../lib/format";
 import { useTenant } from "../session/tenant";
-import {
-  Badge,
-  Button,
-  Card,
-  CopyButton,
-  EmptyState,
-  ErrorNotice,
-  Link,
-  Loading,
-  Menu,
-  Notice,
-  Progress,
-  Stat,
-  Text,
-} from "../ui";
+import { Badge, Button, Card, CopyButton, ErrorNotice, Link, Loading, Menu, Notice, Progress, Stat, Text } from "../ui";
 import { type SearchRequest, type SearchTotals, useSearch } from "./search";
 
 const MAX_UNREADABLE_ROWS = 200;
@@ -31,7 +18,7 @@ const MAX_UNREADABLE_ROWS = 200;
 export function SearchResults({ request, run }: { request: SearchRequest; run: number }) {
   const { totals, error, running, complete, pause, resume } = useSearch(request, run);
   if (!totals) return error ? <ErrorNotice error={error} /> : <Loading label="Searching" />;
-  const { matches, unreadable, errors, unindexed, searched, remaining, sum } = totals;
+  const { matches, unreadable, verdict, gaps, unindexed, searched, remaining, sum } = totals;
   const unread = sum("unreadable_files");
   return (
     <>
@@ -48,21 +35,12 @@ export function SearchResults({ request, run }: { request: SearchRequest; run: n
         </div>
       )}
       <ErrorNotice error={error} />
-      {errors.map((message) => (
-        <Notice key={message} tone="warning">
-          <Text value={message} />
-        </Notice>
-      ))}
+      <Gaps gaps={gaps} />
       {unindexed.length > 0 && (
         <Notice>Every file is read in corpora without a content index: {unindexed.join(", ")}.</Notice>
       )}
       {matches.length > 0 && <Matches matches={matches} request={request} />}
-      {matches.length === 0 && complete && (
-        <EmptyState
-          icon={SearchX}
-          title={unread > 0 ? "No readable file contains this pattern" : "No file contains this pattern"}
-        />
-      )}
+      {matches.length === 0 && complete && <Absence verdict={verdict}>No searched file contains this pattern.</Absence>}
       {unreadable.length > 0 && <Unreadable files={unreadable.slice(0, MAX_UNREADABLE_ROWS)} total={unread} />}
     </>
   );

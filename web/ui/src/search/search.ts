@@ -53,7 +53,8 @@ function combine(pages: Schemas["SearchPage"][]) {
   return {
     matches: [...matches.values()],
     unreadable: pages.flatMap((page) => page.unreadable),
-    errors: [...new Set(pages.flatMap((page) => page.errors))],
+    verdict: pages.at(-1)?.verdict ?? "unknown",
+    gaps: pages.at(-1)?.gaps ?? [],
     unindexed: [...new Set(pages.flatMap((page) => page.unindexed_corpus ?? []))],
     searched: sum("excluded_files") + sum("read_files") + sum("unreadable_files"),
     remaining: pages.at(-1)?.remaining_files ?? 0,

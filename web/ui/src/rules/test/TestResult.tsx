@@ -4,6 +4,7 @@ import { Shuffle } from "lucide-react";
 import { useMemo } from "react";
 
 import type { Schemas } from "../../api/client";
+import { Gaps } from "../../find/Verdict";
 import { formatBytes, formatCount, formatDuration, formatPercent, plural } from "../../lib/format";
 import { Badge, Button, Notice, Progress, Stat, Text } from "../../ui";
 import { isListRule } from "../hashList";
@@ -44,14 +45,7 @@ export function TestResult({ result, onResample }: { result: Schemas["RuleTest"]
       {listRules > 0 && !byHash && (
         <Notice>Give the hash list its own ruleset. Its hunt then skips the files whose hashes are not listed.</Notice>
       )}
-      {samples.map(
-        ({ corpus, error }) =>
-          error && (
-            <Notice key={corpus} tone="warning" title={`The sample of ${corpus} is incomplete`}>
-              <Text value={error} />
-            </Notice>
-          ),
-      )}
+      <Gaps gaps={result.gaps} />
       {good && <Matches title="False positives" matches={result.false_positives} total={good.findings} />}
       <Matches title="Matches" matches={result.matches} total={sum(corpora, "findings")} />
       <Unscanned files={result.unscanned} total={unscanned} />

@@ -1,0 +1,28 @@
+//! Prints the gaps of an answer, and turns its verdict into an exit code.
+
+use anyhow::Result;
+use client::coverage::{Coverage, GapKind, Verdict};
+
+use super::one_line;
+use crate::report::{CheckFailed, notify};
+
+/// Exit code for an answer that is unknown or incomplete.
+pub const EXIT_UNKNOWN: u8 = 4;
+
+/// Prints each gap that is not permanent, with its action. Omits the files after a limit that the user set.
+pub fn warn(gaps: &Coverage) {
+    for gap in gaps.open_gaps().filter(|gap| gap.kind != GapKind::Unfinished) {
+        notify(format!("warning: {}", one_line(&gap.message)));
+        gap.action.iter().for_each(|action| notify(format!("   help: {}", one_line(action))));
+    }
+}
+
+/// Fails if it is unknown whether any file matches, or if a list of matches omits stored files that could not be read.
+pub fn check_list(verdict: Verdict, gaps: &Coverage) -> Result<()> {
+    let message = match verdict {
+        Verdict::Unknown => "it is unknown whether any file matches",
+        Verdict::Seen if gaps.has_unread_files() => "the list is incomplete: some files could not be searched",
+        Verdict::Seen | Verdict::NotSeen => return Ok(()),
+    };
+    Err(CheckFailed { exit_code: EXIT_UNKNOWN, message: message.to_owned() }.into())
+}

@@ -1,0 +1,96 @@
+//! Describes gaps, and the actions that close them.
+
+use types::HashKind;
+
+use super::GapKind;
+use crate::text::{count, plural};
+
+/// Describes `number` affected files in `corpora`, as in `2 archives not fully opened in corpus mail`.
+pub(super) fn describe(kind: GapKind, number: u64, hash: Option<HashKind>, corpora: &[&str]) -> String {
+    let files = if number == 0 { "some files".to_owned() } else { plural(number, "file") };
+    let either = |one: &str, many: &str| format!("{} {}", count(number), if number == 1 { one } else { many });
+    let without_hash = |files: &str| match hash {
+        Some(hash) => format!("no {hash} for {}", either("file or member", "files or members")),
+        None => format!("no hashes for {files}"),
+    };
+    let cause = match kind {
+        GapKind::Unspecified => format!("{files} not covered"),
+        GapKind::Suspended => "unapproved location".to_owned(),
+        GapKind::ListingFailed => "listing failed".to_owned(),
+        GapKind::Unlisted => "listing not finished".to_owned(),
+        GapKind::UnreadableEntries => either("unreadable directory or file", "unreadable directories or files"),
+        GapKind::QueuedEvents => format!("{} not stored yet", plural(number, "changed file")),
+        GapKind::NotSearched => format!("{files} not searched"),
+        GapKind::PartlyRead => format!("{files} not fully read"),
+        GapKind::UnreadableFiles => format!("{} not fully hashed", plural(number, "unreadable file")),
+        GapKind::NotHashed => format!("{} yet", without_hash(&files)),
+        GapKind::HashNotStored => without_hash(&files),
+        GapKind::NotUnpacked => format!("{} not opened yet", plural(number, "possible archive")),
+        GapKind::Unfinished => format!("{files} not searched yet"),
+        GapKind::IncompleteArchives => format!("{} not fully opened", plural(number, "archive")),
+        GapKind::UnopenedArchives | GapKind::ArchivesOff => {
+            format!("{} not opened", plural(number, "possible archive"))
+        }
+        GapKind::TooLarge => format!("{files} above the size limit"),
+        GapKind::ScanFailed => format!("{files} timed out or crashed before being fully hashed"),
+        GapKind::DeletedFiles => format!("{files} deleted before being fully hashed"),
+        GapKind::LostRecords => format!("lost records of {}", plural(number, "deleted or changed file")),
+        GapKind::Excluded => format!("{files} excluded by patterns"),
+        GapKind::Symlinks => format!("{} not followed", plural(number, "symbolic link")),
+        GapKind::SpecialFiles => format!("{} skipped", plural(number, "special file")),
+        GapKind::Vanished => format!("{} vanished during the last listing", either("entry", "entries")),
+        GapKind::Empty => "no files".to_owned(),
+    };
+    match corpora {
+        [] => cause,
+        [corpus] => format!("{cause} in corpus {corpus}"),
+        _ => format!("{cause} in {} corpora", count(corpora.len() as u64)),
+    }
+}
+
+/// Returns the action that closes a gap in `corpus`, if there is one.
+pub(super) fn action(kind: GapKind, corpus: &str) -> Option<String> {
+    let (show, set) = (format!("`dragnet corpus show {corpus}`"), format!("dragnet corpus set {corpus}"));
+    let exceptions = format!("`dragnet receipt --exceptions --corpus {corpus}`");
+    Some(match kind {
+        GapKind::Unspecified => "upgrade `dragnet` to the cluster's release for details".to_owned(),
+        GapKind::Suspended => {
+            format!("ask a curator to run `dragnet approval add` for the location that {show} prints")
+        }
+        GapKind::ListingFailed => format!("fix the error, and try again once {show} reports none"),
+        GapKind::Unlisted => format!("try again once {show} reports a listing"),
+        GapKind::UnreadableEntries => {
+            format!("let the workers read every directory and file, and try again once {show} counts none")
+        }
+        GapKind::QueuedEvents => format!("try again once {show} reports no queued events"),
+        GapKind::NotSearched => {
+            "fix the error and try again; `dragnet cluster storage` lists damaged objects and their repairs".to_owned()
+        }
+        GapKind::PartlyRead => {
+            format!("fix the files that are listed as not fully read, or exclude them with `{set} --exclude PATTERN`")
+        }
+        GapKind::UnreadableFiles => {
+            format!("fix the files that {exceptions} lists, and run `dragnet hunt rescan RULESET --exceptions`")
+        }
+        GapKind::NotHashed | GapKind::NotUnpacked => {
+            "try again once the workers have read these files, which must be readable; `dragnet status` shows the \
+             workers"
+                .to_owned()
+        }
+        GapKind::HashNotStored => format!("run `{set} --all-hashes`, or look up the SHA-256"),
+        GapKind::Unfinished => {
+            "request the remaining pages, or run `dragnet lookup` or `dragnet search` without a limit".to_owned()
+        }
+        GapKind::IncompleteArchives | GapKind::ScanFailed => format!("see {exceptions} for the reasons"),
+        GapKind::ArchivesOff => format!("run `{set} --archives`"),
+        GapKind::TooLarge => format!("run `{set} --max-file-size SIZE`"),
+        GapKind::Excluded => format!("run `{set} --no-include --no-exclude`"),
+        GapKind::Empty => format!("check that the location in {show} is right, and that its volume is mounted"),
+        GapKind::UnopenedArchives
+        | GapKind::DeletedFiles
+        | GapKind::LostRecords
+        | GapKind::Symlinks
+        | GapKind::SpecialFiles
+        | GapKind::Vanished => return None,
+    })
+}

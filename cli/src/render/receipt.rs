@@ -21,6 +21,13 @@ pub fn text(receipt: &Receipt<'_>) -> String {
         lines.push(format!("  bucket   {}", bucket_reads(receipt.bucket_requests, receipt.bucket_bytes)));
     }
     lines.extend(sum(&receipt.terms(), receipt.stored_files, "stored"));
+    if receipt.partly_scanned > 0 {
+        let files = plural(receipt.partly_scanned, "matched file");
+        lines.push(format!("  not fully scanned: {files}: dragnet receipt --exceptions"));
+    }
+    if let Some(rules) = receipt.disabled_rules {
+        lines.push(format!("  not run: {} (dragnet rules overrides)", plural(rules.into(), "disabled rule")));
+    }
     if receipt.index_excluded > 0 {
         let excluded = plural(receipt.index_excluded, "clean file");
         lines.push(format!("  not read: {excluded}, excluded by the content index"));

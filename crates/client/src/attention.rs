@@ -138,7 +138,7 @@ fn of_hunts(hunts: Vec<v1::Hunt>) -> Vec<AttentionItem> {
         let (ruleset, corpus) = (key_name(hunt.ruleset.as_ref()), key_name(hunt.corpus.as_ref()));
         let outcomes = OutcomeCounts::from(hunt.outcomes.unwrap_or_default());
         // Nothing can be done about a file whose deletion a listing has confirmed.
-        let files = outcomes.excepted() - outcomes.gone + hunt.missing_files;
+        let files = outcomes.excepted() - outcomes.gone + hunt.missing_files + hunt.partly_scanned;
         if files > worst.get(corpus).and_then(|item| item.count).unwrap_or(0) {
             let message = format!(
                 "{} in corpus {corpus} could not be scanned, for example by ruleset {ruleset}",

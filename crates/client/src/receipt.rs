@@ -33,6 +33,8 @@ pub struct Receipt<'a> {
     /// Entries that the listing skipped. They are not counted in `stored_files`.
     pub not_listed: Skipped,
     pub listing_error: Option<&'a str>,
+    /// Number of matched files that were not fully scanned. They do not add to the receipt's total.
+    pub partly_scanned: u64,
     /// Files for which only some rules have a result. These files are already counted under their outcomes, so they do
     /// not add to the receipt's total.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -47,6 +49,9 @@ pub struct Receipt<'a> {
     pub bucket_bytes: u64,
     /// The state of the rescan for newer archive formats, or `None` if no rescan is needed.
     pub formats_rescan: Option<FormatsRescan>,
+    /// Number of disabled rule names, which the hunt does not run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disabled_rules: Option<u32>,
 }
 
 /// The state of the rescan that follows an upgrade to a release that opens more file formats.
@@ -84,9 +89,11 @@ impl<'a> Receipt<'a> {
             missing_files: hunt.missing_files,
             not_listed: hunt.skipped.unwrap_or_default().into(),
             listing_error: Some(hunt.listing_error.as_str()).filter(|error| !error.is_empty()),
+            partly_scanned: hunt.partly_scanned,
             without_some_rules: RuleFailures::from_proto(hunt.gaps.as_ref()),
             archives: hunt.archives.clone().map(Into::into).unwrap_or_default(),
             index_excluded: hunt.index_excluded,
+            disabled_rules: hunt.version.as_ref().map(|it| it.disabled_rules).filter(|rules| *rules > 0),
             bucket_requests: hunt.bucket_requests,
             bucket_bytes: hunt.bucket_bytes,
             formats_rescan: match hunt.formats_rescan() {

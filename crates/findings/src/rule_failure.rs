@@ -9,6 +9,7 @@ pub struct RuleFailureRecord {
     /// Ordinal of the file in its segment.
     pub file: u32,
     pub path: String,
+    /// The rule's name, or `*` for all rules that needed an unavailable dataset.
     pub rule: String,
     /// Digest of the rule's unit.
     pub unit: Digest,

@@ -10,9 +10,9 @@ use types::{
 use crate::{
     ACCESS_FORMAT, ALERTS_FORMAT, APPROVALS_FORMAT, ASSIGNEES_FORMAT, AUTHORS_FORMAT, AccessCommand, AlertCommand,
     ApprovalCommand, BucketReads, CELLS_FORMAT, CellCommand, CompactionCommand, CompactionResult, DELIVERY_FORMAT,
-    FeedCommand, HELD_REVIEW_FORMAT, IDENTITIES_FORMAT, INGEST_FORMAT, IndexReport, IndexResult, NewRange,
-    POLICY_FORMAT, PolicyCommand, Priority, Reasons, RulesetState, SetTriage, Share, TRIAGE_FORMAT, TokenCommand,
-    UpdateTriage,
+    DISABLED_RULES_FORMAT, FeedCommand, HELD_REVIEW_FORMAT, IDENTITIES_FORMAT, INGEST_FORMAT, IndexReport, IndexResult,
+    NewRange, PINS_FORMAT, POLICY_FORMAT, PREDECESSORS_FORMAT, PinFindings, PolicyCommand, Priority, Reasons,
+    RulesetState, SetTriage, Share, TRIAGE_FORMAT, TokenCommand, UpdateTriage,
 };
 
 /// Maximum number of grants per command. The limit ensures that lease IDs are unique within a log entry.
@@ -20,6 +20,9 @@ pub const MAX_GRANTS_PER_COMMAND: usize = 4096;
 
 /// The newest command format that this release can read. See [`Command::format`].
 pub const NEWEST_FORMAT: u32 = 13;
+
+/// The log format that introduced [`ScanDone::partly_scanned`].
+pub const PARTLY_SCANNED_FORMAT: u32 = 13;
 
 /// The log format that introduced recovery from wrong clocks, lost events and changing files.
 pub const RECOVERY_FORMAT: u32 = 12;
@@ -230,6 +233,27 @@ pub enum Command {
     /// Records that every member supports log format 13, and changes nothing else. Required before importing a tenant
     /// that uses features of that format.
     EnableFormat13,
+    /// Gives segments copies of their manifests under new digests, because another corpus shared the objects of the old
+    /// ones. Their results, content indexes and identities are discarded. Their findings stay visible until a scan
+    /// replaces them. Added in log format 13.
+    ReplaceManifests {
+        corpus: CorpusId,
+        /// The new digest of each segment. Dropped segments, and digests that the corpus already has, are ignored.
+        manifests: Vec<(SegmentOrdinal, Digest)>,
+    },
+    /// Records that the manifests of `segments` are lost, and that their files are about to be stored again. Added in
+    /// log format 13.
+    RecordLostManifests {
+        corpus: CorpusId,
+        segments: Vec<SegmentOrdinal>,
+    },
+    /// Pins the objects that hold started findings. Added in log format 13.
+    PinFindings(PinFindings),
+    /// Adds a version to an active ruleset if its current one does not skip exactly the disabled rules. Added in log
+    /// format 13, from which the commands that change a policy or a ruleset do this themselves.
+    SkipDisabledRules {
+        key: RulesetKey,
+    },
 }
 
 /// The scope of a rescan.
@@ -268,9 +292,20 @@ impl Command {
     pub fn format(&self) -> u32 {
         match self {
             Self::EnableFormat13 => 13,
+            Self::ReplaceManifests { .. } | Self::RecordLostManifests { .. } => PREDECESSORS_FORMAT,
+            Self::SettleAttempt { results, .. } if results.iter().any(|it| it.outcome.has_partly_scanned()) => {
+                PARTLY_SCANNED_FORMAT
+            }
+            Self::SettleCompact { outcome, others, .. }
+                if outcome.has_partly_scanned() || others.iter().any(|it| it.outcome.has_partly_scanned()) =>
+            {
+                PARTLY_SCANNED_FORMAT
+            }
+            Self::PinFindings(_) => PINS_FORMAT,
             Self::EnableRecovery | Self::Rewind { .. } => RECOVERY_FORMAT,
             Self::RaiseArchiveFormats { .. } => FORMATS_RESCAN_FORMAT,
             Self::Policy(_) => POLICY_FORMAT,
+            Self::SkipDisabledRules { .. } => DISABLED_RULES_FORMAT,
             Self::Access(_) => ACCESS_FORMAT,
             Self::Tokens(TokenCommand::Create { ingest_only: true, .. }) => INGEST_FORMAT,
             Self::Alerts(AlertCommand::Gone { .. }) => DELIVERY_FORMAT,
@@ -397,6 +432,7 @@ impl Command {
             | Self::Cell(_)
             | Self::SetTriage(_)
             | Self::UpdateTriage(_)
+            | Self::PinFindings(_)
             | Self::Policy(_)
             | Self::Tokens(_)
             | Self::Access(_)
@@ -410,10 +446,13 @@ impl Command {
             | Self::EnableScale
             | Self::EnableRecovery
             | Self::EnableFormat13
+            | Self::SkipDisabledRules { .. }
             | Self::Rewind { .. }
             | Self::RaiseArchiveFormats { .. }
             | Self::Rescan { .. }
             | Self::Repair { .. }
+            | Self::ReplaceManifests { .. }
+            | Self::RecordLostManifests { .. }
             | Self::RescanArchives { .. }
             | Self::SettleCompact { .. }
             | Self::SetShare { .. }
@@ -444,6 +483,7 @@ impl Command {
             Self::Cell(command) => BASE_BYTES + command.estimated_size(),
             Self::SetTriage(command) => BASE_BYTES + command.estimated_size(),
             Self::UpdateTriage(command) => BASE_BYTES + command.estimated_size(),
+            Self::PinFindings(command) => BASE_BYTES + command.estimated_size(),
             Self::Policy(command) => BASE_BYTES + command.estimated_size(),
             Self::Tokens(command) => BASE_BYTES + command.estimated_size(),
             Self::Access(command) => BASE_BYTES + command.estimated_size(),
@@ -473,12 +513,15 @@ impl Command {
             Self::RescanArchives { segments, .. } => {
                 BASE_BYTES + segments.iter().map(|(_, files)| 8 + files.len() * 3).sum::<usize>()
             }
+            Self::ReplaceManifests { manifests, .. } => BASE_BYTES + manifests.len() * 80,
+            Self::RecordLostManifests { segments, .. } => BASE_BYTES + segments.len() * 5,
             Self::DeleteExpired { hunts, versions } => BASE_BYTES + (hunts.len() + versions.len()) * 12,
             Self::SettleIndex { .. }
             | Self::Relist { .. }
             | Self::EnableScale
             | Self::EnableRecovery
             | Self::EnableFormat13
+            | Self::SkipDisabledRules { .. }
             | Self::Rewind { .. }
             | Self::RaiseArchiveFormats { .. }
             | Self::SetRulesetState { .. }
@@ -518,6 +561,10 @@ impl AttemptResult {
         matches!(self, Self::Done(done) if done.index_excluded > 0 || done.index.is_some())
     }
 
+    fn has_partly_scanned(&self) -> bool {
+        matches!(self, Self::Done(done) if !done.partly_scanned.is_empty())
+    }
+
     fn has_reasons(&self) -> bool {
         matches!(self, Self::Done(done) if !done.reasons.is_empty())
     }
@@ -530,7 +577,9 @@ impl AttemptResult {
                 let index = if self.has_index() { 48 } else { 0 };
                 let reads = if self.has_bucket_reads() { 48 } else { 0 };
                 let level = if self.has_identities() { 20 } else { 0 };
-                96 + index + reads + level + done.excepted.len() * 20 + named + done.reasons.estimated_size() + archives
+                let partly_scanned = if self.has_partly_scanned() { 20 + done.partly_scanned.len() * 20 } else { 0 };
+                let files = done.excepted.len() * 20 + partly_scanned;
+                96 + index + reads + level + files + named + done.reasons.estimated_size() + archives
             }
             Self::Failed { reason } | Self::TransientFailure { reason } => 64 + reason.len(),
         }
@@ -653,6 +702,10 @@ pub struct ScanDone {
     pub findings: u32,
     /// Files without a result, sorted and without duplicates.
     pub excepted: Vec<(FileOrdinal, Exception)>,
+    /// The files that count as matched but were not fully scanned, sorted and without duplicates. Each has the outcome
+    /// that it would have without its findings. Added in log format 13.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub partly_scanned: Vec<(FileOrdinal, Exception)>,
     /// Bytes scanned by the engine for this target.
     pub scanned_bytes: u64,
     /// Files on which some rules failed. Added in log format 2.

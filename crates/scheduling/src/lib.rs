@@ -31,6 +31,7 @@ mod compact;
 mod compaction;
 mod corpus;
 mod coverage;
+mod disabled;
 mod discovery;
 mod encoding;
 mod event;
@@ -44,6 +45,7 @@ pub mod model;
 mod paged;
 mod planner;
 mod policy;
+mod predecessors;
 mod reasons;
 mod recheck;
 mod retries;
@@ -59,7 +61,9 @@ mod view;
 #[cfg(test)]
 mod tests;
 
-pub use access::{ACCESS_FORMAT, AccessCommand, Fact, FactKind, Ledger, user_key};
+pub use access::{
+    ACCESS_FORMAT, AccessCommand, EXACT_SUBJECT_FORMAT, Fact, FactKind, Ledger, exact_name, exact_subject, user_key,
+};
 pub use alerts::{
     ALERTS_FORMAT, AlertCommand, Alerts, CapWindow, Cursor, DELIVERY_FORMAT, Destination, HuntKey, HuntTally,
     MAX_DESTINATIONS, Outbox, OutboxEntry, Progress, RuleKey, Tallies,
@@ -77,8 +81,8 @@ pub use cell::{
 };
 pub use command::{
     ARCHIVES_FORMAT, AttemptResult, BUCKET_READS_FORMAT, Command, FORMATS_RESCAN_FORMAT, Grant, ListingResult,
-    MAX_GRANTS_PER_COMMAND, NEWEST_FORMAT, RECOVERY_FORMAT, RescanScope, RulesetResult, SCALE_FORMAT, ScanDone,
-    SegmentGrant, Stamp, Target, Work, YARA_X_FORMAT,
+    MAX_GRANTS_PER_COMMAND, NEWEST_FORMAT, PARTLY_SCANNED_FORMAT, RECOVERY_FORMAT, RescanScope, RulesetResult,
+    SCALE_FORMAT, ScanDone, SegmentGrant, Stamp, Target, Work, YARA_X_FORMAT,
 };
 pub use compaction::{
     Compaction, CompactionCommand, CompactionJob, CompactionResult, MAX_MERGE_SOURCES, MergeInput, MergePlanner,
@@ -86,6 +90,7 @@ pub use compaction::{
 };
 pub use corpus::Corpus;
 pub use coverage::{Coverage, FindingsObject, Hunt};
+pub use disabled::DISABLED_RULES_FORMAT;
 pub use discovery::{
     Discovery, KeyRange, ListedRange, MAX_RANGE_KEY_BYTES, MAX_RANGES, MAX_RANGES_PER_JOB, NewRange, RangeView, Relists,
 };
@@ -98,6 +103,7 @@ pub use index::{IndexReport, IndexResult, IndexState};
 pub use lease::{Lease, Session};
 pub use planner::{Capabilities, FreeSlots, Planner, Reservations, WorkerDatasets, awaited_datasets};
 pub use policy::{MAX_OVERRIDES, MAX_SUPPRESSIONS, POLICY_FORMAT, PolicyChange, PolicyCommand};
+pub use predecessors::{PREDECESSORS_FORMAT, Predecessors};
 pub use reasons::Reasons;
 pub use recheck::{DueRechecks, Rechecks};
 pub use retries::RetryTimers;
@@ -110,5 +116,8 @@ pub use transfer::{
     Chunk, ImportError, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, MAX_STAGE_COMMAND_BYTES, MAX_STAGED_BYTES, ScanAttempt,
     Staging, StateManifest, TenantObject, TenantState,
 };
-pub use triage::{ASSIGNEES_FORMAT, Decision, SetTriage, TRIAGE_FORMAT, Triage, TriageState, UpdateTriage};
+pub use triage::{
+    ASSIGNEES_FORMAT, Decision, MAX_PINS_PER_COMMAND, PINS_FORMAT, Pin, PinFindings, SetTriage, TRIAGE_FORMAT, Triage,
+    TriageState, UpdateTriage,
+};
 pub use view::{Backlog, HuntState, HuntView, PendingWork, Retries, WorkClass, WorkerShare};

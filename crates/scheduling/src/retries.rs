@@ -39,7 +39,8 @@ impl RetryTimers {
         let (mut due, mut timers) = (BTreeSet::from_iter(caught_up), BTreeMap::new());
         for (corpus, _) in state.corpora().filter(|(id, _)| state.is_corpus_writable(*id)) {
             for (ruleset, version, coverage) in state.active_hunts(corpus) {
-                let failed = coverage.excepted().flat_map(|(segment, _)| coverage.plain_exceptions_of(segment));
+                let failed =
+                    coverage.segments_with_unscanned().flat_map(|segment| coverage.plain_exceptions_of(segment));
                 let files = failed.filter(|(_, exception)| TRANSIENT_EXCEPTIONS.contains(exception)).count();
                 let Some(hunt) = coverage.hunt(version).filter(|_| files > 0) else { continue };
                 let (retries, first_retry_at) = (coverage.automatic_retries(), now.plus_ms(wait_ms));

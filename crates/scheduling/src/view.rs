@@ -35,6 +35,8 @@ pub struct HuntView {
     pub stored_bytes: u64,
     /// File counts by outcome. Invariant: `stored_files == outcomes.total() + pending_files`.
     pub outcomes: OutcomeCounts,
+    /// Number of files in `outcomes.matched` that were not fully scanned.
+    pub partly_scanned: u64,
     /// Number of files that were not read because the content index ruled out a match. They are included in
     /// `outcomes.clean`.
     pub index_excluded: u64,
@@ -261,6 +263,7 @@ impl State {
                             stored_files: hunt.stored_files(corpus),
                             stored_bytes: hunt.stored_bytes(corpus),
                             outcomes: hunt.outcomes,
+                            partly_scanned: hunt.partly_scanned,
                             index_excluded: hunt.index_excluded,
                             pending_files: hunt.stored_files(corpus) - hunt.outcomes.total(),
                             missing_files,

@@ -15,7 +15,8 @@ use std::{
 use futures::future::join_all;
 use protocol::v1::{self, cluster_client::ClusterClient};
 use scheduling::{
-    ARCHIVES_FORMAT, BUCKET_READS_FORMAT, IDENTITIES_FORMAT, NEWEST_FORMAT, SCALE_FORMAT, State, YARA_X_FORMAT,
+    ARCHIVES_FORMAT, BUCKET_READS_FORMAT, IDENTITIES_FORMAT, NEWEST_FORMAT, PARTLY_SCANNED_FORMAT, SCALE_FORMAT, State,
+    YARA_X_FORMAT,
 };
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tonic::Status;
@@ -81,6 +82,7 @@ fn oldest_format(others: impl IntoIterator<Item = Option<u32>>) -> u32 {
 fn downgrade_to(format: u32, settle: &mut v1::Settle) {
     for result in &mut settle.results {
         let Some(v1::ruleset_result::Verdict::Done(done)) = &mut result.verdict else { continue };
+        done.partly_scanned.retain(|_| format >= PARTLY_SCANNED_FORMAT);
         if format < BUCKET_READS_FORMAT {
             (done.bucket_requests, done.bucket_bytes) = (0, 0);
         }

@@ -254,6 +254,7 @@ fn version(ruleset: Option<&Ruleset>, version: &Version) -> v1::RulesetVersion {
         engine: version.engine.to_string(),
         author: version.by.clone().unwrap_or_default(),
         units_dropped: ruleset.and_then(|ruleset| units_dropped(ruleset, version)),
+        disabled_rules: ruleset.map_or(0, |it| it.disabled_rules(version.number).len()).try_into().unwrap_or(u32::MAX),
     }
 }
 
@@ -341,6 +342,7 @@ fn hunt(ruleset: Option<&Ruleset>, hunt: HuntView) -> v1::Hunt {
         stored_files: hunt.stored_files,
         stored_bytes: hunt.stored_bytes,
         outcomes: Some(hunt.outcomes.into()),
+        partly_scanned: hunt.partly_scanned,
         pending_files: hunt.pending_files,
         missing_files: hunt.missing_files,
         done_bytes: hunt.done_bytes,
@@ -446,6 +448,7 @@ pub(crate) fn findings(state: &State, storage_url: &str, result_id: ResultId) ->
         findings: object.findings,
         storage_url: storage_url.to_owned(),
         gone: corpus.gone_of(segment).map(|file| file.0).collect(),
+        kept: Vec::new(),
     })
 }
 

@@ -109,6 +109,7 @@ fn ruleset_result(result: v1::RulesetResult) -> Result<RulesetResult, ConvertErr
                 matched: done.matched,
                 findings: done.findings,
                 excepted,
+                partly_scanned: done.partly_scanned.iter().map(TryFrom::try_from).collect::<Result<_, _>>()?,
                 scanned_bytes: done.scanned_bytes,
                 bucket_reads: BucketReads { requests: done.bucket_requests, bytes: done.bucket_bytes },
                 rule_failures: done.gaps.map(rule_failures).unwrap_or_default(),

@@ -6,8 +6,8 @@
 //! ```
 //!
 //! If no rule uses the enrichment variables, only files with findings are looked up, after the scan. An unavailable
-//! dataset never fails a scan. The finding records that it was unavailable, and a file without findings does not count
-//! as clean for rules that use the variables.
+//! dataset never fails a scan. The finding records that it was unavailable, and if rules use the variables, the file
+//! counts as not fully scanned and is retried.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -8,13 +8,14 @@ use types::{Exception, FileOrdinal};
 use super::merge::SegmentContext;
 use crate::origin::Origin;
 
-const LOOKUP_FAILED: &str = "a dataset that the rules need was unavailable; see `dragnet corpus show`";
+pub(super) const LOOKUP_FAILED: &str = "a dataset that the rules need was unavailable; see `dragnet corpus show`";
 
 /// Groups the unreadable files by their error: a failed dataset lookup, or a bucket's read error. Read errors in a
 /// directory are not recorded.
 pub(super) fn unreadable_reasons(
     segment: &SegmentContext<'_>,
     excepted: &BTreeMap<FileOrdinal, Exception>,
+    lacked_dataset: impl Fn(FileOrdinal) -> bool,
 ) -> Vec<v1::FileReason> {
     let read_error = |file: FileOrdinal| match segment.source {
         Origin::Bucket(bucket) => bucket.unreadable_reason(&segment.manifest.files[file.0 as usize]),
@@ -22,7 +23,7 @@ pub(super) fn unreadable_reasons(
     };
     let mut by_reason: BTreeMap<String, Vec<u32>> = BTreeMap::new();
     for (file, _) in excepted.iter().filter(|(_, exception)| **exception == Exception::Unreadable) {
-        let lookup_error = || segment.lookups.is_incomplete(*file).then(|| LOOKUP_FAILED.to_owned());
+        let lookup_error = || lacked_dataset(*file).then(|| LOOKUP_FAILED.to_owned());
         if let Some(reason) = read_error(*file).or_else(lookup_error) {
             by_reason.entry(reason).or_default().push(file.0);
         }

@@ -446,6 +446,42 @@ async fn file_is_not_clean_if_a_dataset_that_the_rules_need_is_unavailable() {
 }
 
 #[tokio::test]
+async fn retry_after_an_outage_replaces_the_findings_of_matched_files() {
+    let kv = Kv::start().await;
+    let fixture = Fixture::new(&["--kv", &kv.flag()]).await;
+    for (name, content) in [("a", "as installed"), ("damaged.zip", "PK\x03\x04\x14\0\0\0")] {
+        kv.set(content.as_bytes(), GOOD);
+        fixture.write(name, content);
+    }
+    let segment = fixture.segment(0).await;
+    let rules = fixture.rules(1, ENRICHMENT_RULES).await;
+    let scan = async |dataset: &str, target| {
+        let archives = Some(types::ArchiveLimits::DEFAULT.into());
+        let corpus = Some(v1::CorpusRef { datasets: vec![dataset.to_owned()], archives, ..fixture.corpus() });
+        let job = v1::ScanJob {
+            corpus,
+            segment: Some(segment.wire.clone()),
+            targets: vec![target],
+            ..v1::ScanJob::default()
+        };
+        let lease = fixture.leader.grant(v1::grant::Job::Scan(job));
+        (lease, Results(fixture.leader.settled(lease).await.results).done(1).clone())
+    };
+    let partly_scanned = |done: &v1::ScanDone| done.partly_scanned.iter().map(|it| it.file).collect::<Vec<_>>();
+
+    let (lease, outage) = scan("unconfigured", target(1, &rules)).await;
+    assert_eq!(fixture.found(1, 1, lease).await, [pair("a", "unknown"), pair("damaged.zip", "unknown")]);
+    assert_eq!((outage.matched, partly_scanned(&outage), outage.gaps.unwrap().files), (2, vec![0, 1], 2));
+    assert!(outage.partly_scanned.iter().all(|it| it.exception() == v1::FileException::Unreadable));
+
+    let retry =
+        v1::ScanTarget { prior_has_gaps: true, archives: outage.archives, ..delta(1, &rules, &rules, Some(lease)) };
+    let (lease, done) = scan("packages", retry).await;
+    assert_eq!(fixture.found(1, 1, lease).await, [pair("a", "good"), pair("damaged.zip", "good")]);
+    assert_eq!((partly_scanned(&done), done.gaps), (vec![segment.ordinal_of("damaged.zip")], None));
+}
+
+#[tokio::test]
 async fn reused_finding_keeps_its_enrichment() {
     let kv = Kv::start().await;
     kv.set(b"evil", GOOD);

@@ -90,7 +90,7 @@ pub(super) async fn list(name: Option<&Name>, corpus: Option<&Name>, ctx: &mut C
 
 fn summarize(totals: &Totals, is_complete: bool, out: &mut Out) -> Result<()> {
     match (totals.excepted, is_complete) {
-        (0, _) if totals.matched_archives > 0 => {}
+        (0, _) if totals.matched + totals.matched_archives > 0 => {}
         (0, true) => out.line("every scanned file has a result")?,
         (0, false) => out.line("no exceptions are recorded, but some rules may have failed on some files")?,
         (files, _) => out.line(format!("{} without a result", plural(files, "file")))?,

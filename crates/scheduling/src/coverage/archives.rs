@@ -71,24 +71,30 @@ impl Coverage {
             }
             Some(rescan) => rescan.files.clone(),
         };
-        // Skip archives that matched but no longer exist. Workers of earlier releases would discard their findings.
+        // Workers do not copy partly scanned files into a new result, except for the archives that they are sent.
+        let partly_scanned = self.partly_scanned_of(segment).map(files);
+        repeated.extend(partly_scanned.filter(|file| !self.is_incomplete_archive(segment, *file)));
+        // Skip files that matched but no longer exist. Workers of earlier releases would discard their findings.
         repeated.retain(|file| excepted.contains(file) || !corpus.is_gone(segment, *file));
         repeated
     }
 
-    /// Returns a segment's exceptions. Incompletely scanned archives are skipped.
+    /// Returns a segment's exceptions and partly scanned files. Incompletely scanned archives are skipped.
     pub(crate) fn plain_exceptions_of(
         &self,
         segment: SegmentOrdinal,
     ) -> impl Iterator<Item = (FileOrdinal, Exception)> {
-        let archives = self.archives_of(segment);
-        self.excepted_of(segment).filter(move |(file, _)| !archives.is_some_and(|it| it.is_incomplete(*file)))
+        self.unscanned_of(segment).filter(move |(file, _)| !self.is_incomplete_archive(segment, *file))
+    }
+
+    fn is_incomplete_archive(&self, segment: SegmentOrdinal, file: FileOrdinal) -> bool {
+        self.archives_of(segment).is_some_and(|archives| archives.is_incomplete(file))
     }
 
     /// Returns the segments that have any exception listed in `kinds`. Exceptions for incompletely scanned archives are
     /// ignored.
     pub(crate) fn segments_with(&self, kinds: &[Exception]) -> impl Iterator<Item = SegmentOrdinal> {
-        let segments = self.excepted.keys().copied();
+        let segments = self.segments_with_unscanned();
         segments.filter(|segment| self.plain_exceptions_of(*segment).any(|(_, exception)| kinds.contains(&exception)))
     }
 

@@ -1,11 +1,14 @@
-//! Updates scan results when segments are merged or dropped.
+//! Updates scan results when segments are merged, dropped or given new manifests.
 //!
 //! Only the hunt for the current ruleset version is updated. The receipts of hunts for older versions do not change.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use roaring::RoaringBitmap;
-use types::{FileOrdinal, LeaseId, RulesetVersion, SegmentArchives, SegmentOrdinal};
+use types::{Exception, FileOrdinal, LeaseId, RulesetVersion, SegmentArchives, SegmentOrdinal};
 
 use super::{Coverage, FindingsObject};
 use crate::{Corpus, MergedResult, Reasons, compaction::Layout};
@@ -40,8 +43,8 @@ impl Coverage {
     /// If the merge omits no files, each total must equal the sum over the source segments.
     pub(crate) fn accepts_merge(&self, layout: &Layout, reported: &MergedResult) -> bool {
         let (mut matched, mut findings, mut rule_failures) = (0, 0, 0);
-        // These two counts cover only the files that the merge keeps. An incomplete archive is never clean, so if it
-        // has no exception, it must have matched.
+        // These two counts cover only the files that the merge keeps. A file that was not fully scanned is never clean,
+        // so if it has no exception, it must have matched.
         let (mut excepted, mut known_matches) = (0, 0);
         for part in layout.parts() {
             let source = part.ordinal();
@@ -53,8 +56,9 @@ impl Coverage {
             let is_kept = |file: &FileOrdinal| part.renumber(*file).is_some();
             let is_excepted = |file: &FileOrdinal| self.excepted.get(&source).is_some_and(|it| it.contains_key(file));
             excepted += self.excepted_of(source).filter(|(file, _)| is_kept(file)).count() as u64;
-            known_matches +=
-                self.incomplete_of(source).filter(|file| is_kept(file) && !is_excepted(file)).count() as u64;
+            let incomplete: BTreeSet<_> =
+                self.incomplete_of(source).chain(self.partly_scanned_of(source).map(|(file, _)| file)).collect();
+            known_matches += incomplete.iter().filter(|file| is_kept(file) && !is_excepted(file)).count() as u64;
         }
         let (files, omitted) = (u64::from(layout.files()), u64::from(layout.omitted()));
         let fits = |reported: u64, sum: u64| (sum.saturating_sub(omitted)..=sum).contains(&reported);
@@ -110,12 +114,16 @@ impl Coverage {
 
     fn copy_exceptions(&mut self, layout: &Layout, merged: SegmentOrdinal) {
         let (mut excepted, mut reasons) = (BTreeMap::new(), Reasons::default());
+        let mut partly_scanned = BTreeMap::new();
         for part in layout.parts() {
-            excepted.extend(self.excepted_of(part.ordinal()).filter_map(|(file, it)| Some((part.renumber(file)?, it))));
+            let renumber = |(file, exception): (FileOrdinal, Exception)| Some((part.renumber(file)?, exception));
+            excepted.extend(self.excepted_of(part.ordinal()).filter_map(renumber));
+            partly_scanned.extend(self.partly_scanned_of(part.ordinal()).filter_map(renumber));
             if let Some(source) = self.reasons_of(part.ordinal()) {
                 reasons.absorb(source, |file| part.renumber(file));
             }
         }
+        self.set_partly_scanned(merged, partly_scanned);
         if !excepted.is_empty() {
             Arc::make_mut(&mut self.excepted).insert(merged, excepted);
         }
@@ -155,6 +163,23 @@ impl Coverage {
         }
     }
 
+    /// Discards the results of `segments`, as a full rescan does for all. Their findings stay visible until a new scan
+    /// replaces them. Returns the number of segments that the current hunt had completed.
+    pub(crate) fn discard_segments(
+        &mut self,
+        segments: &BTreeSet<SegmentOrdinal>,
+        current: RulesetVersion,
+        corpus: &Corpus,
+    ) -> u32 {
+        let scanned: Vec<_> = segments.iter().copied().filter(|it| self.done_version(*it).is_some()).collect();
+        let completed = scanned.iter().filter(|it| !self.is_pending(**it, current)).count();
+        let findings: Vec<_> = scanned.iter().filter_map(|it| Some((*it, *self.findings_of(*it)?))).collect();
+        self.drop_segments(&scanned, current, corpus);
+        Arc::make_mut(&mut self.findings).extend(findings);
+        self.backdated.extend(scanned.iter().filter(|it| **it >= self.first_fresh).map(|it| it.0));
+        u32::try_from(completed).unwrap_or(u32::MAX)
+    }
+
     /// Records the number and size of files removed by the retention policy. The receipts of superseded hunts must
     /// still count these files.
     pub(crate) fn record_expired(&mut self, files: u64, bytes: u64, current: RulesetVersion) {
@@ -170,6 +195,7 @@ impl Coverage {
             done,
             findings,
             excepted,
+            partly_scanned,
             attempts,
             abandoned,
             marked_for_rescan,
@@ -193,6 +219,7 @@ impl Coverage {
         done.retain(|_, segments| !segments.remove(segment.0) || !segments.is_empty());
         remove_shared(findings, segment);
         remove_shared(excepted, segment);
+        remove_shared(partly_scanned, segment);
         remove_shared(reasons, segment);
         remove_shared(archives, segment);
         attempts.remove(segment);

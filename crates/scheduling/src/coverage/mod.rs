@@ -7,6 +7,7 @@
 mod archives;
 mod compaction;
 mod missing;
+mod partly_scanned;
 mod slice;
 mod transfer;
 
@@ -36,6 +37,9 @@ pub struct Coverage {
     findings: Arc<BTreeMap<SegmentOrdinal, FindingsObject>>,
     /// The files that have an exception in each segment's latest result.
     excepted: Arc<BTreeMap<SegmentOrdinal, BTreeMap<FileOrdinal, Exception>>>,
+    /// The [partly scanned](ScanDone::partly_scanned) files of each segment's latest result. Added in log format 13.
+    #[serde(default, skip_serializing_if = "is_empty")]
+    partly_scanned: Arc<BTreeMap<SegmentOrdinal, BTreeMap<FileOrdinal, Exception>>>,
     /// The scan attempts that each segment has had since its last result.
     pub(crate) attempts: AttemptTable,
     /// The segments whose latest scan was abandoned, each with the reason.
@@ -116,6 +120,9 @@ pub struct Hunt {
     /// completes. Once a hunt is superseded, new files no longer reset this time.
     pub caught_up_at: Option<Timestamp>,
     pub outcomes: OutcomeCounts,
+    /// Number of files in `outcomes.matched` that were not fully scanned. Added in log format 13.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub partly_scanned: u64,
     pub segments: u32,
     /// Total size of the done segments.
     pub bytes: u64,
@@ -397,6 +404,7 @@ impl Coverage {
         self.automatic_retries = 0;
         self.reset_at = reset_at;
         self.excepted = Arc::default();
+        self.partly_scanned = Arc::default();
         self.missing.clear();
         self.rule_failures.clear();
         self.reasons = Arc::default();
@@ -478,6 +486,7 @@ impl Coverage {
     /// Adds the result of a scanned segment to the hunt's totals. Subtracts the result instead if `add` is false.
     fn adjust_totals(&mut self, segment: SegmentOrdinal, version: RulesetVersion, corpus: &Corpus, add: bool) {
         let index_excluded = u64::from(self.index_excluded_of(segment));
+        let partly_scanned = self.partly_scanned_of(segment).count() as u64;
         let (Some(hunt), Some(descriptor)) = (self.hunts.get_mut(&version), corpus.segment(segment)) else { return };
         let (matched, findings) = self.findings.get(&segment).map_or((0, 0), |found| (found.files, found.findings));
         let excepted: Vec<_> = self.excepted.get(&segment).into_iter().flat_map(BTreeMap::values).copied().collect();
@@ -495,6 +504,7 @@ impl Coverage {
             hunt.findings += u64::from(findings);
             hunt.rule_failures.files += rule_failures;
             hunt.index_excluded += index_excluded;
+            hunt.partly_scanned += partly_scanned;
         } else {
             hunt.archives.subtract(&archives);
             outcomes.for_each(|(outcome, files)| hunt.outcomes.subtract(outcome, files));
@@ -503,6 +513,7 @@ impl Coverage {
             hunt.findings -= u64::from(findings);
             hunt.rule_failures.subtract(rule_failures);
             hunt.index_excluded -= index_excluded;
+            hunt.partly_scanned -= partly_scanned;
         }
     }
 
@@ -535,6 +546,7 @@ impl Coverage {
         let earlier = earlier.map_or(0, |files| u32::try_from(clean).unwrap_or(u32::MAX).min(*files));
         let index_excluded = done.index_excluded.max(earlier);
         self.set_index_excluded(ordinal, index_excluded);
+        self.set_partly_scanned(ordinal, done.partly_scanned.iter().copied().collect());
         self.move_to(ordinal, version);
         self.backdated.remove(ordinal.0);
         self.outdated.remove(ordinal.0);
@@ -545,6 +557,7 @@ impl Coverage {
 
         let hunt = self.hunts.entry(version).or_default();
         hunt.index_excluded += u64::from(index_excluded);
+        hunt.partly_scanned += done.partly_scanned.len() as u64;
         hunt.outcomes.add(Outcome::Matched, u64::from(matched));
         hunt.outcomes.add(Outcome::Clean, clean);
         for (_, exception) in excepted {

@@ -26,6 +26,7 @@ impl Coverage {
             first_fresh: SegmentOrdinal(first_fresh),
             findings: Arc::new(copy_rows(&self.findings, segments.clone())),
             excepted: Arc::new(copy_rows(&self.excepted, segments.clone())),
+            partly_scanned: Arc::new(copy_rows(&self.partly_scanned, segments.clone())),
             attempts: attempts.into(),
             abandoned: copy_rows(&self.abandoned, segments.clone()),
             hunts: hunts.collect(),

@@ -17,6 +17,7 @@ impl Coverage {
         }
         changed.extend(differing(&self.findings, &earlier.findings));
         changed.extend(differing(&self.excepted, &earlier.excepted));
+        changed.extend(differing(&self.partly_scanned, &earlier.partly_scanned));
         changed
     }
 
@@ -77,7 +78,7 @@ impl Coverage {
             }
             done |= segments;
         }
-        let mut of_results = (self.excepted.keys().chain(self.rule_failures.keys()))
+        let mut of_results = (self.excepted.keys().chain(self.partly_scanned.keys()).chain(self.rule_failures.keys()))
             .chain(self.reasons.keys().chain(self.abandoned.keys()).chain(self.archives.keys()));
         if !self.marked_for_rescan.is_subset(&done)
             || !of_results.all(|segment| done.contains(segment.0))
@@ -98,11 +99,14 @@ impl Coverage {
             matched + excepted.map_or(0, |it| it.len() as u64) + u64::from(self.index_excluded_of(*segment)) <= files
                 && excepted.and_then(BTreeMap::last_key_value).is_none_or(|(file, _)| file.0 < descriptor.files)
                 && self.rule_failures_of(*segment) <= files
+                && self.partly_scanned_of(*segment).count() as u64 <= matched
+                && self.partly_scanned_of(*segment).all(|(file, _)| file.0 < descriptor.files)
         };
         if !self.index_excluded.iter().all(|(segment, _)| done.contains(segment.0) && fits(&segment)) {
             return Err("the index excluded files that are not clean");
         }
-        match self.findings.keys().chain(self.excepted.keys()).chain(self.rule_failures.keys()).all(fits) {
+        let with_unscanned = self.excepted.keys().chain(self.partly_scanned.keys());
+        match self.findings.keys().chain(with_unscanned).chain(self.rule_failures.keys()).all(fits) {
             true => Ok(()),
             false => Err("a result has more files than its segment"),
         }
@@ -126,6 +130,7 @@ impl Coverage {
                 sum.outcomes.add(Outcome::Excepted(exception), 1);
             }
             sum.index_excluded += u64::from(self.index_excluded_of(segment));
+            sum.partly_scanned += self.partly_scanned_of(segment).count() as u64;
             sum.rule_failures.files += self.rule_failures_of(segment);
             self.archives_of(segment).into_iter().for_each(|archives| sum.archives.merge(&archives.totals()));
         }
@@ -138,7 +143,8 @@ fn outcomes(counts: &OutcomeCounts) -> impl Iterator<Item = u64> {
 }
 
 fn totals(hunt: &Hunt) -> impl Iterator<Item = u64> {
-    let others = [u64::from(hunt.segments), hunt.findings, hunt.rule_failures.files, hunt.index_excluded];
+    let others =
+        [u64::from(hunt.segments), hunt.findings, hunt.rule_failures.files, hunt.index_excluded, hunt.partly_scanned];
     outcomes(&hunt.outcomes).chain(others)
 }
 

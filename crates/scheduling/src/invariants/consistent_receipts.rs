@@ -16,6 +16,7 @@ pub(super) fn check(step: &Step<'_>) {
         let files: u64 = corpus.segments().map(|(_, segment)| u64::from(segment.files)).sum();
         assert_eq!(hunt.stored_files, files + expired);
         assert!(hunt.index_excluded <= hunt.outcomes.clean, "the index excluded files that are not clean");
+        assert!(hunt.partly_scanned <= hunt.outcomes.matched, "a partly scanned file has not matched");
         if hunt.version.number != ruleset.current().number {
             continue; // its segments may since have been scanned at a later version
         }

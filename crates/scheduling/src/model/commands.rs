@@ -32,7 +32,12 @@ impl Model {
             Command::Cell(command) => self.apply_cell(stamp, command),
             Command::SetTriage(command) => self.set_triage(command),
             Command::UpdateTriage(command) => self.update_triage(command),
+            Command::PinFindings(command) => self.pin_findings(command),
             Command::Policy(command) => self.apply_policy(command),
+            Command::SkipDisabledRules { key } => {
+                self.skips_disabled_rules = true;
+                self.skip_disabled_rules(key)
+            }
             Command::Tokens(command) => self.apply_token(command),
             Command::Access(command) => self.apply_access(command),
             Command::EnableTriage => self.enable_triage(),
@@ -42,6 +47,8 @@ impl Model {
             Command::EnableScale | Command::EnableRecovery | Command::EnableFormat13 => Ok(Vec::new()),
             Command::Rewind { from, to } => Ok(self.rewind(from, to)),
             Command::Relist { corpus } => self.relist(corpus),
+            Command::ReplaceManifests { corpus, manifests } => self.replace_manifests(corpus, &manifests),
+            Command::RecordLostManifests { corpus, segments } => self.record_lost_manifests(corpus, &segments),
             Command::RaiseArchiveFormats { corpus, version } => self.raise_archive_formats(corpus, version),
             Command::SettleIndex { lease, result } => self.settle_index(lease, result),
             Command::Compaction(CompactionCommand::Settle { lease, result }) => self.settle_merge(lease, result),
@@ -104,6 +111,7 @@ impl Model {
         if events.is_ok() && format >= SCALE_FORMAT {
             (self.triage.is_enabled, self.alerts.is_enabled, self.is_scale_enabled) = (true, true, true);
             self.is_recovery_enabled |= format >= crate::RECOVERY_FORMAT;
+            self.skips_disabled_rules |= format >= crate::DISABLED_RULES_FORMAT;
         }
         let events = events.map(|events| [events, self.update_suspensions()].concat());
         let ended = std::mem::take(&mut self.ended);
@@ -154,6 +162,7 @@ impl Model {
             index: Default::default(),
             archive_formats: 0,
             identities: Default::default(),
+            predecessors: Default::default(),
         };
         self.corpora.insert(id, row);
         Ok(vec![Event::CorpusPut { corpus: id, created: true }])
@@ -200,9 +209,10 @@ impl Model {
         let existing = self.rulesets.iter().find(|(_, row)| row.key == key).map(|(id, _)| *id);
         let id = existing.unwrap_or(RulesetId(self.rulesets_created + 1));
         self.rulesets_created = self.rulesets_created.max(id.0);
+        let disabled = self.rules_to_skip(&key);
         self.rulesets.insert(id, RulesetRow { key, state, corpora });
         let last = self.versions.range(all_versions(id)).next_back().map(|(_, row)| row);
-        let created = last.is_none_or(|row| row.version.digest != digest);
+        let created = last.is_none_or(|row| row.version.digest != digest || row.disabled != disabled);
         if created {
             let carried = count(units.iter().filter(|unit| last.is_some_and(|row| row.units.contains(unit))));
             let number = RulesetVersion(last.map_or(0, |row| row.version.number.0) + 1);
@@ -218,7 +228,7 @@ impl Model {
                 engine,
                 by,
             };
-            self.versions.insert((id, number), VersionRow { version, units });
+            self.versions.insert((id, number), VersionRow { version, units, disabled });
             self.attempts.retain(|(_, ruleset, _), _| *ruleset != id);
         }
         Ok(vec![Event::RulesetPut { ruleset: id, version: self.current(id), created }])
@@ -228,7 +238,8 @@ impl Model {
         let found = self.rulesets.iter_mut().find(|(_, row)| row.key == *key);
         let (id, row) = found.ok_or(Rejection::UnknownRuleset)?;
         row.state = state;
-        Ok(vec![Event::RulesetStateSet { ruleset: *id }])
+        let events = vec![Event::RulesetStateSet { ruleset: *id }];
+        Ok([events, self.skip_disabled_rules(key.clone())?].concat())
     }
 
     fn rescan(&mut self, corpus: CorpusId, ruleset: RulesetId, scope: &RescanScope) -> Vec<Event> {
@@ -252,9 +263,9 @@ impl Model {
                 RescanScope::Missing => row.done.excepted.iter().any(|(file, exception)| {
                     *exception == Exception::Gone && !self.gone.contains(&(corpus, segment, *file))
                 }),
-                RescanScope::Exceptions { kinds, .. } => {
-                    row.done.excepted.iter().any(|(file, it)| kinds.contains(it) && !files.contains(file))
-                }
+                RescanScope::Exceptions { kinds, .. } => super::hunts::unscanned(&row.done)
+                    .iter()
+                    .any(|(file, it)| kinds.contains(it) && !files.contains(file)),
                 RescanScope::Everything { .. } | RescanScope::Incomplete => {
                     !row.done.excepted.is_empty() || row.done.rule_failures.files > 0 || !files.is_empty()
                 }
@@ -570,6 +581,11 @@ impl Model {
         let files = self.segments[&(corpus, segment)].files;
         let ascending = done.excepted.windows(2).all(|pair| pair[0].0 < pair[1].0);
         let inside = done.excepted.iter().all(|(file, _)| file.0 < files);
+        let unscanned = super::hunts::unscanned(done);
+        let are_matches = done.partly_scanned.is_sorted()
+            && unscanned.windows(2).all(|pair| pair[0].0 < pair[1].0)
+            && unscanned.iter().all(|(file, _)| file.0 < files)
+            && count(done.partly_scanned.iter()) <= done.matched;
         if !ascending || !inside {
             Some("excepted files are not ascending ordinals of the segment")
         } else if u128::from(done.matched) + done.excepted.len() as u128 > u128::from(files) {
@@ -580,6 +596,8 @@ impl Model {
             Some("rules without an answer about more files than there are")
         } else if done.matched > done.findings {
             Some("fewer findings than matched files")
+        } else if !are_matches {
+            Some("partly scanned files are not ascending ordinals of matched files")
         } else {
             archives::inconsistency(files, done)
         }

@@ -15,6 +15,7 @@ use super::{
     discovery::DiscoveryRow,
     expiry::expiry_rows,
     indexes::{IndexRows, identity_rows},
+    predecessors::PredecessorRows,
 };
 use crate::{HuntView, State, Work};
 
@@ -137,6 +138,9 @@ impl Model {
             differences.compare_all("triage of finding", findings, rows);
             let rows = self.triage.tenants.get(tenant).into_iter().flat_map(|rows| &rows.history);
             differences.compare_all("triage history", triage.history_rows(), rows.map(|(key, it)| (*key, &**it)));
+            let pins = triage.pins().flat_map(|(pin, findings)| findings.iter().map(move |finding| (finding, pin)));
+            let rows = self.triage.tenants.get(tenant).into_iter().flat_map(|rows| &rows.pins);
+            differences.compare_all("pin of finding", pins, rows);
         }
         let of_tenant = |tenant| state.tokens(tenant).map(move |(digest, token)| ((tenant, digest), token));
         let rows = self.triage.tokens.iter().map(|((tenant, digest), token)| ((tenant, digest), token));
@@ -220,6 +224,11 @@ impl Model {
             differences.compare(format_args!("discovery of {id:?}"), &DiscoveryRow::of(discovery), &row.discovery);
             differences.compare(format_args!("indexes of {id:?}"), &IndexRows::of(corpus), &row.index);
             differences.compare(format_args!("identities of {id:?}"), &identity_rows(corpus), &row.identities);
+            differences.compare(
+                format_args!("predecessors of {id:?}"),
+                &PredecessorRows::of(corpus),
+                &row.predecessors,
+            );
             let pending = row.discovery.ranges.values().filter(|range| range.pending).count();
             differences.compare(format_args!("pending ranges of {id:?}"), &(discovery.pending as usize), &pending);
             let look_up = self.leases_in(id).find(|(_, work)| matches!(work, Work::LookUp { .. })).map(|it| it.0);
@@ -242,9 +251,12 @@ impl Model {
             differences.compare(format_args!("id of {:?}", ruleset.key), &state.ruleset_id(&ruleset.key), &Some(id));
         }
         let versions = state.rulesets().flat_map(|(id, ruleset)| {
-            ruleset.versions.iter().map(move |version| ((id, version.number), version.clone()))
+            ruleset
+                .versions
+                .iter()
+                .map(move |version| ((id, version.number), (version.clone(), ruleset.disabled_rules(version.number))))
         });
-        let rows = self.versions.iter().map(|(key, row)| (*key, row.version.clone()));
+        let rows = self.versions.iter().map(|(key, row)| (*key, (row.version.clone(), row.disabled.clone())));
         differences.compare_all("version", versions, rows);
     }
 
@@ -292,6 +304,11 @@ impl Model {
                         format_args!("outdated {key:?}"),
                         &coverage.outdated().contains(segment.0),
                         &self.outdated.contains(&key),
+                    );
+                    differences.compare(
+                        format_args!("partly scanned files {key:?}"),
+                        &coverage.partly_scanned_of(segment).collect::<Vec<_>>(),
+                        &result.map(|row| row.done.partly_scanned.clone()).unwrap_or_default(),
                     );
                     let excepted: Vec<_> = result.map(|row| row.done.excepted.clone()).unwrap_or_default();
                     let actual = (

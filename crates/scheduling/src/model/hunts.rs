@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use types::{
-    ArchiveTotals, CorpusId, Exception, Outcome, RuleFailures, RulesetId, SegmentDescriptor, SegmentOrdinal, Timestamp,
+    ArchiveTotals, CorpusId, Exception, FileOrdinal, Outcome, RuleFailures, RulesetId, SegmentDescriptor,
+    SegmentOrdinal, Timestamp,
 };
 
 use super::{HuntKey, HuntRow, Model, ResultRow, Totals, Validity, all_hunts, all_segments};
@@ -37,6 +38,7 @@ impl Model {
         }
         let Totals {
             outcomes,
+            partly_scanned,
             bytes: done_bytes,
             scanned_bytes,
             bucket_reads,
@@ -55,6 +57,7 @@ impl Model {
             stored_files: self.files(corpus_id) + hunt.expired_files,
             stored_bytes: self.bytes(corpus_id).saturating_add(hunt.expired_bytes),
             outcomes,
+            partly_scanned,
             pending_files: self.pending_files(key, hunt),
             done_bytes,
             scanned_bytes: self
@@ -199,6 +202,7 @@ impl Totals {
         self.bytes = self.bytes.saturating_add(segment.bytes);
         self.findings += u64::from(done.findings);
         self.rule_failures += done.rule_failures.files;
+        self.partly_scanned += done.partly_scanned.len() as u64;
         self.index_excluded += u64::from(done.index_excluded);
         done.archives.iter().for_each(|archives| self.archives.merge(&archives.totals()));
     }
@@ -214,4 +218,11 @@ pub(super) fn outcomes_of(done: &ScanDone, files: u32) -> impl Iterator<Item = (
     let clean = u64::from(files) - u64::from(done.matched) - done.excepted.len() as u64;
     let done_segments = [(Outcome::Matched, u64::from(done.matched)), (Outcome::Clean, clean)];
     done_segments.into_iter().chain(done.excepted.iter().map(|(_, exception)| (Outcome::Excepted(*exception), 1)))
+}
+
+/// Returns the files that were not fully scanned, whether or not they matched, in ascending order.
+pub(super) fn unscanned(done: &ScanDone) -> Vec<(FileOrdinal, Exception)> {
+    let mut files = [done.excepted.as_slice(), &done.partly_scanned].concat();
+    files.sort_unstable();
+    files
 }

@@ -11,6 +11,7 @@ use super::{
     discovery::DiscoveryRow,
     expiry::expiry_rows,
     indexes::{IndexRows, identity_rows},
+    predecessors::PredecessorRows,
     triage::TriageTables,
 };
 use crate::{Clearance, Corpus, Coverage, Hunt, SCALE_FORMAT, ScanDone, State};
@@ -29,7 +30,8 @@ impl Model {
             for version in &ruleset.versions {
                 let is_current = version.number == ruleset.current().number;
                 let units = if is_current { ruleset.units().to_vec() } else { Vec::new() };
-                model.versions.insert((id, version.number), VersionRow { version: version.clone(), units });
+                let disabled = ruleset.disabled_rules(version.number);
+                model.versions.insert((id, version.number), VersionRow { version: version.clone(), units, disabled });
             }
         }
         for (id, corpus) in state.corpora() {
@@ -91,6 +93,7 @@ impl Model {
         model.prefixes = restricted.collect();
         model.is_scale_enabled = state.format() >= SCALE_FORMAT;
         model.is_recovery_enabled = state.format() >= crate::RECOVERY_FORMAT;
+        model.skips_disabled_rules = state.format() >= crate::DISABLED_RULES_FORMAT;
         model.cell = CellRows::from_state(state);
         model.triage = TriageTables::from_state(state);
         model.alerts = AlertTables::from_state(state);
@@ -120,6 +123,7 @@ fn corpus_row(corpus: &Corpus) -> CorpusRow {
         index: IndexRows::of(corpus),
         archive_formats: corpus.archive_formats,
         identities: identity_rows(corpus),
+        predecessors: PredecessorRows::of(corpus),
     }
 }
 
@@ -138,6 +142,7 @@ fn result_row(coverage: &Coverage, segment: SegmentOrdinal, current: RulesetVers
         matched: found.map_or(0, |found| found.files),
         findings: found.map_or(0, |found| found.findings),
         excepted: coverage.excepted_of(segment).collect(),
+        partly_scanned: coverage.partly_scanned_of(segment).collect(),
         index_excluded: coverage.index_excluded_of(segment),
         archives: coverage.archives_of(segment).cloned(),
         reasons: coverage.reasons_of(segment).cloned().unwrap_or_default(),
@@ -162,7 +167,7 @@ fn hunt_row(hunt: &Hunt, is_current: bool) -> HuntRow {
     if !is_current {
         (before.outcomes, before.bytes) = (hunt.outcomes, hunt.bytes);
         (before.findings, before.rule_failures) = (hunt.findings, hunt.rule_failures.files);
-        before.index_excluded = hunt.index_excluded;
+        (before.index_excluded, before.partly_scanned) = (hunt.index_excluded, hunt.partly_scanned);
     }
     HuntRow {
         caught_up_at: hunt.caught_up_at,

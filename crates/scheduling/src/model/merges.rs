@@ -150,9 +150,10 @@ impl Model {
         let (files, omitted) = (u64::from(merge.files()), u64::from(merge.omitted));
         let is_near = |reported: u64, sum: u64| reported <= sum && sum - reported <= omitted;
         let least_findings = if omitted == 0 { sum.findings } else { reported.matched };
-        // An incomplete archive is never clean, so if it has no exception, it must have matched.
-        let incomplete = sum.archives.iter().flat_map(|archives| archives.incomplete());
-        let least_matched = count(incomplete.filter(|(file, _)| sum.excepted.iter().all(|(it, _)| it != file)));
+        // A file that was not fully scanned is never clean, so if it has no exception, it must have matched.
+        let mut incomplete = super::archives::incomplete(&sum);
+        incomplete.extend(sum.partly_scanned.iter().map(|(file, _)| *file));
+        let least_matched = count(incomplete.iter().filter(|file| sum.excepted.iter().all(|(it, _)| it != *file)));
         is_near(reported.matched.into(), sum.matched.into())
             && reported.matched >= least_matched
             && is_near(reported.rule_failures, sum.rule_failures.files)
@@ -176,6 +177,8 @@ impl Model {
             sum.rule_failures.files += done.rule_failures.files;
             sum.index_excluded += done.index_excluded;
             sum.excepted.extend(done.excepted.iter().filter_map(|(file, it)| Some((renumber(*file)?, *it))));
+            sum.partly_scanned
+                .extend(done.partly_scanned.iter().filter_map(|(file, it)| Some((renumber(*file)?, *it))));
             reasons.absorb(&done.reasons, renumber);
             let Some(own) = &done.archives else { continue };
             archives.files = archives.files.wrapping_add(own.files);

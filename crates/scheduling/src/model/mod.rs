@@ -14,6 +14,7 @@ mod archives;
 mod cells;
 mod commands;
 mod compare;
+mod disabled;
 mod discovery;
 mod expiry;
 mod feeds;
@@ -25,6 +26,7 @@ mod merges;
 mod moves;
 mod outbox;
 mod policy;
+mod predecessors;
 mod ranges;
 mod rewind;
 mod slice;
@@ -36,9 +38,9 @@ use std::{
 };
 
 use types::{
-    ArchiveTotals, CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, FileOrdinal, FindingPolicy, LeaseId,
-    OutcomeCounts, RulesetId, RulesetKey, RulesetVersion, SegmentDescriptor, SegmentOrdinal, SessionId, Skipped,
-    Tenant, Timestamp,
+    ArchiveTotals, CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, DisabledRules, FileOrdinal, FindingPolicy,
+    LeaseId, OutcomeCounts, RulesetId, RulesetKey, RulesetVersion, SegmentDescriptor, SegmentOrdinal, SessionId,
+    Skipped, Tenant, Timestamp,
 };
 
 use crate::{
@@ -65,6 +67,7 @@ pub(crate) struct CorpusRow {
     archive_formats: u32,
     /// The level of each segment that may have an identities object.
     identities: BTreeMap<SegmentOrdinal, u32>,
+    predecessors: predecessors::PredecessorRows,
 }
 
 pub(crate) struct RulesetRow {
@@ -76,6 +79,7 @@ pub(crate) struct RulesetRow {
 struct VersionRow {
     version: Version,
     units: Vec<Digest>,
+    disabled: DisabledRules,
 }
 
 /// A current or past hunt of one ruleset version in one corpus.
@@ -98,6 +102,7 @@ struct HuntRow {
 #[derive(Clone, Default)]
 struct Totals {
     outcomes: OutcomeCounts,
+    partly_scanned: u64,
     bytes: u64,
     scanned_bytes: u64,
     bucket_reads: BucketReads,
@@ -225,6 +230,8 @@ pub struct Model {
     is_scale_enabled: bool,
     /// Whether the model has applied any command that requires Raft log format 12.
     is_recovery_enabled: bool,
+    /// Whether the log has used [`crate::DISABLED_RULES_FORMAT`].
+    skips_disabled_rules: bool,
     cell: cells::CellRows,
     triage: triage::TriageTables,
     alerts: alerts::AlertTables,

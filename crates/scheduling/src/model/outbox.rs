@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use types::{CorpusId, DestinationKey, Exception, FileOrdinal, LeaseId, RulesetId, RulesetVersion};
 
-use super::{Model, SegmentKey, alerts::AlertRows, all_segments};
+use super::{Model, SegmentKey, alerts::AlertRows, all_segments, hunts};
 use crate::{
     Cursor, Event, FindingsObject, OutboxEntry, Rejection, ScanDone,
     alerts::{MAX_OUTBOX_WEIGHT, MAX_REPLACED},
@@ -20,10 +20,10 @@ impl Model {
         }
         let mut history = self.alerts.history.remove(&key).unwrap_or_default();
         let mut before = std::mem::take(&mut history.discarded);
-        before.extend(self.result_row(key).into_iter().flat_map(|row| row.done.excepted.clone()));
+        before.extend(self.result_row(key).into_iter().flat_map(|row| hunts::unscanned(&row.done)));
         let live = self.is_fresh(key);
         let reported: BTreeSet<_> = before.iter().filter(|it| it.1 != Exception::Gone).map(|it| it.0).collect();
-        let mut unscanned = done.excepted.clone();
+        let mut unscanned = hunts::unscanned(done);
         unscanned.retain(|(file, exception)| !reported.contains(file) && (live || *exception != Exception::Gone));
 
         let files = |all: &[(FileOrdinal, Exception)]| all.iter().map(|it| it.0.0).collect::<BTreeSet<_>>();
@@ -57,14 +57,15 @@ impl Model {
     /// Saves the list of files that a hunt could not scan (its exceptions). Call this before a full rescan, which
     /// discards the list.
     pub(super) fn remember_exceptions(&mut self, corpus: CorpusId, ruleset: RulesetId) {
-        if !self.alerts.tenants.contains_key(&self.corpora[&corpus].key.tenant) {
-            return;
-        }
         for key in self.results.range(all_segments(corpus, ruleset)).map(|(key, _)| *key).collect::<Vec<_>>() {
-            let excepted = self.result_row(key).map(|row| row.done.excepted.clone()).unwrap_or_default();
-            if !excepted.is_empty() {
-                self.alerts.history.entry(key).or_default().discarded = excepted;
-            }
+            self.remember_segment_exceptions(key);
+        }
+    }
+
+    pub(super) fn remember_segment_exceptions(&mut self, key: SegmentKey) {
+        let excepted = self.result_row(key).map(|row| hunts::unscanned(&row.done)).unwrap_or_default();
+        if !excepted.is_empty() && self.alerts.tenants.contains_key(&self.corpora[&key.0].key.tenant) {
+            self.alerts.history.entry(key).or_default().discarded = excepted;
         }
     }
 
@@ -73,7 +74,7 @@ impl Model {
         let mut entries = Vec::new();
         for segment @ (corpus, ruleset, _) in self.results.keys().copied() {
             let Some(last) = self.last_result(segment) else { continue };
-            let excepted = self.result_row(segment).into_iter().flat_map(|row| row.done.excepted.clone());
+            let excepted = self.result_row(segment).into_iter().flat_map(|row| hunts::unscanned(&row.done));
             let unscanned = excepted.filter(|it| row.spec.unscanned && it.1 != Exception::Gone).collect();
             let (findings, replay_for) = (self.findings_object(segment), Some(key.name.clone()));
             let entry = OutboxEntry { findings, replay_for, ..self.empty_entry(segment, last.version) };

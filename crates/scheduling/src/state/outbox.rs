@@ -33,7 +33,7 @@ impl State {
     ) {
         let Some(hunt) = self.alerted_hunt(corpus, target.ruleset) else { return };
         let history = hunt.alerts.history(&hunt.key, segment).cloned().unwrap_or_default();
-        let before: BTreeMap<_, _> = hunt.coverage.excepted_of(segment).chain(history.discarded.clone()).collect();
+        let before: BTreeMap<_, _> = hunt.coverage.unscanned_of(segment).chain(history.discarded.clone()).collect();
         let replaced = hunt.coverage.findings_of(segment).copied();
         let object = FindingsObject { version: target.to, lease, files: done.matched, findings: done.findings };
         let findings = (done.findings > 0).then_some(object);
@@ -59,12 +59,22 @@ impl State {
     /// Saves a hunt's exceptions in its alert history, so that they are not reported twice. Call this before a full
     /// rescan discards them.
     pub(super) fn remember_exceptions(&mut self, corpus: CorpusId, ruleset: RulesetId) {
+        self.remember_exceptions_of(corpus, ruleset, &|_| true);
+    }
+
+    /// Like [`Self::remember_exceptions`], for the segments that `is_selected` accepts.
+    pub(super) fn remember_exceptions_of(
+        &mut self,
+        corpus: CorpusId,
+        ruleset: RulesetId,
+        is_selected: &dyn Fn(SegmentOrdinal) -> bool,
+    ) {
         let Some(hunt) = self.alerted_hunt(corpus, ruleset) else { return };
-        let histories = hunt.coverage.excepted().map(|(segment, files)| {
+        let histories = hunt.coverage.segments_with_unscanned().map(|segment| {
             let history = hunt.alerts.history(&hunt.key, segment).cloned().unwrap_or_default();
-            (segment, SegmentHistory { discarded: files.clone(), ..history })
+            (segment, SegmentHistory { discarded: hunt.coverage.unscanned_of(segment).collect(), ..history })
         });
-        let histories: Vec<_> = histories.collect();
+        let histories: Vec<_> = histories.filter(|(segment, _)| is_selected(*segment)).collect();
         let (tenant, key) = (hunt.corpus.key.tenant.clone(), hunt.key);
         let Some(alerts) = self.alerts_mut(&tenant) else { return };
         for (segment, history) in histories {
@@ -160,8 +170,8 @@ impl AlertedHunt<'_> {
         let entries = segments.iter().map(SegmentOrdinal).filter_map(|segment| {
             let findings = coverage.findings_of(segment).copied();
             let version = findings.map(|object| object.version).or_else(|| coverage.done_version(segment))?;
-            let unscanned = coverage.excepted_of(segment).filter(|(_, it)| with_unscanned && *it != Exception::Gone);
-            self.entry(segment, version, findings, unscanned.collect())
+            let unscanned = coverage.unscanned_of(segment).filter(|(_, it)| with_unscanned && *it != Exception::Gone);
+            self.entry(segment, version, findings, sorted(unscanned))
         });
         entries.map(|entry| OutboxEntry { replay_for: Some(destination.clone()), ..entry }).collect()
     }
@@ -172,8 +182,8 @@ impl AlertedHunt<'_> {
     }
 }
 
-/// Returns the files in `done` that could not be scanned and still need an alert. `before` holds the segment's earlier
-/// exceptions.
+/// Returns the files in `done` that were not fully scanned and still need an alert. `before` holds those of the
+/// segment's previous result.
 ///
 /// Deleted files are reported only on the first scan of a newly arrived segment (`live`). Otherwise each retrohunt
 /// would report every file ever deleted.
@@ -185,5 +195,11 @@ fn newly_unscanned(
     let is_new = |(file, exception): &(FileOrdinal, Exception)| {
         (live || *exception != Exception::Gone) && before.get(file).is_none_or(|earlier| *earlier == Exception::Gone)
     };
-    done.excepted.iter().copied().filter(is_new).collect()
+    sorted(done.excepted.iter().chain(&done.partly_scanned).copied().filter(is_new))
+}
+
+fn sorted(files: impl Iterator<Item = (FileOrdinal, Exception)>) -> Vec<(FileOrdinal, Exception)> {
+    let mut files: Vec<_> = files.collect();
+    files.sort_unstable();
+    files
 }

@@ -22,7 +22,7 @@ impl State {
     /// Returns the caught-up hunts whose automatic retry is due, and the scope of that retry.
     ///
     /// `wait_ms` is the delay between catching up and the first retry. It doubles with each consecutive retry. Runs in
-    /// O(hunts), plus O(exceptions) for hunts with unreadable or abandoned files.
+    /// O(hunts), plus O(exceptions) for hunts with unreadable, abandoned or partly scanned files.
     pub fn due_retries(&self, now: Timestamp, wait_ms: u64) -> (Vec<(CorpusId, RulesetId)>, RescanScope) {
         let mut due = Vec::new();
         for (corpus_id, corpus) in self.corpora().filter(|(id, _)| self.is_corpus_writable(*id)) {
@@ -34,7 +34,7 @@ impl State {
                 // The totals alone are not enough: they also count encrypted or damaged archives, which a retry would
                 // not fix.
                 let is_retryable = || {
-                    TRANSIENT_EXCEPTIONS.iter().any(|exception| hunt.outcomes.count(*exception) > 0)
+                    (hunt.partly_scanned > 0 || TRANSIENT_EXCEPTIONS.iter().any(|kind| hunt.outcomes.count(*kind) > 0))
                         && coverage.segments_with(&TRANSIENT_EXCEPTIONS).next().is_some()
                 };
                 let wait = retry_delay_ms(wait_ms, coverage.automatic_retries());

@@ -211,5 +211,15 @@ fn check(segment: &SegmentDescriptor, done: &ScanDone) -> Result<(), &'static st
     if findings < matched {
         return Err("fewer findings than matched files");
     }
+    let partly_scanned = &done.partly_scanned;
+    let could_match = |(file, _): &(FileOrdinal, Exception)| {
+        file.0 < segment.files && excepted.binary_search_by_key(file, |(file, _)| *file).is_err()
+    };
+    if !partly_scanned.is_sorted_by(|a, b| a.0 < b.0)
+        || !partly_scanned.iter().all(could_match)
+        || partly_scanned.len() > *matched as usize
+    {
+        return Err("partly scanned files are not ascending ordinals of matched files");
+    }
     archives::check(segment, done)
 }

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 
 use types::{
     AlertFormat, ArchiveLimits, ArchiveProblem, CorpusId, CorpusKey, CorpusSelection, CorpusSpec, DestinationKey,
-    DestinationSpec, Digest, Engine, Exception, FileOrdinal, LeaseId, ListedArchive, Name, OutcomeCounts, RulesetId,
-    RulesetKey, RulesetVersion, Sealed, SegmentArchives, SegmentDescriptor, SegmentOrdinal, SessionId, Skipped, Tenant,
-    Timestamp, UnpackSettings, Unpacker,
+    DestinationSpec, Digest, Engine, Exception, FileOrdinal, LeaseId, ListedArchive, Name, OutcomeCounts, OverrideSpec,
+    RuleRef, RulesetId, RulesetKey, RulesetVersion, Sealed, SegmentArchives, SegmentDescriptor, SegmentOrdinal,
+    SessionId, Skipped, Tenant, Timestamp, UnpackSettings, Unpacker,
 };
 
 use crate::{
     AlertCommand, AttemptResult, Command, Coverage, Destination, Event, FreeSlots, Grant, HuntView, ListingResult,
-    OutboxEntry, Planner, Priority, Rejection, Reservations, RulesetResult, RulesetState, ScanDone, Stamp, State,
-    Target, TokenCommand, Work,
+    OutboxEntry, Planner, PolicyChange, PolicyCommand, Priority, Rejection, Reservations, RulesetResult, RulesetState,
+    ScanDone, Stamp, State, Target, TokenCommand, Work,
 };
 
 /// Listing interval of test corpora. It is long, so that listings do not interfere.
@@ -442,4 +442,20 @@ pub(super) fn listed_archive(problems: &[ArchiveProblem], limits: ArchiveLimits,
 pub(super) fn found(matched: u32, findings: u32, excepted: &[(u32, Exception)]) -> AttemptResult {
     let excepted = excepted.iter().map(|(file, exception)| (FileOrdinal(*file), *exception)).collect();
     AttemptResult::Done(ScanDone { matched, findings, excepted, scanned_bytes: 1_000, ..ScanDone::default() })
+}
+
+/// Returns the command that makes `rules` the disabled rules of the ruleset `rules`.
+pub(super) fn disable_only(rules: &[&str]) -> Command {
+    let spec = OverrideSpec { disabled: true, severity: None, reason: "noisy".to_owned() };
+    let set = rules.iter().map(|rule| (RuleRef { rule: (*rule).to_owned(), namespace: None }, spec.clone())).collect();
+    let change =
+        PolicyChange::SetOverrides { ruleset: "rules".parse().unwrap(), set, clear: Vec::new(), managed: true };
+    Command::Policy(PolicyCommand { tenant: Tenant::default(), user: "ada".to_owned(), change })
+}
+
+/// Returns a result in which each of `files` matched, but was not fully scanned.
+pub(super) fn partly_scanned(files: &[(u32, Exception)]) -> AttemptResult {
+    let partly_scanned: Vec<_> = files.iter().map(|(file, exception)| (FileOrdinal(*file), *exception)).collect();
+    let matched = u32::try_from(files.len()).unwrap();
+    AttemptResult::Done(ScanDone { matched, findings: matched, partly_scanned, ..ScanDone::default() })
 }

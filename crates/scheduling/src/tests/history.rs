@@ -51,6 +51,8 @@ pub(super) enum Kind {
     SettleJob,
     Expire,
     RaiseFormats,
+    /// Replaces a shared manifest, or records a lost one.
+    RepairManifest,
     /// A command of log format 12. From the first one on, other commands and workers use that format too.
     Format12,
 }
@@ -125,6 +127,7 @@ impl Leader {
             Kind::AllocateNode => Command::AllocateNode,
             Kind::Rescan => rescan(state, rng),
             Kind::RaiseFormats => raise_formats(state, rng),
+            Kind::RepairManifest => repair_manifest(state, rng),
             Kind::Format12 => {
                 self.uses_format_12 = true;
                 state.sessions().for_each(|(session, _)| self.set_capabilities(session));
@@ -163,7 +166,7 @@ impl Leader {
             let identities = self.uses_format_12;
             self.planner.set_capabilities(
                 session,
-                Capabilities { incremental: true, index_format: 1, yara_x: true, identities },
+                Capabilities { incremental: true, index_format: 1, yara_x: true, backfills: identities, identities },
             );
         }
     }
@@ -357,6 +360,18 @@ fn raise_formats(state: &State, rng: &mut Rng) -> Command {
     Command::RaiseArchiveFormats { corpus, version: rng.pick(&[0, current + 1, current + 1, current + 2]) }
 }
 
+fn repair_manifest(state: &State, rng: &mut Rng) -> Command {
+    let known = state.corpora().map(|(id, corpus)| (id, corpus.next_ordinal().0));
+    let known: Vec<_> = known.chain([(CorpusId(u32::MAX), 0)]).collect();
+    let (corpus, next) = rng.pick(&known);
+    let segment = SegmentOrdinal(rng.below_u32(next + 1));
+    if rng.one_in(3) {
+        return Command::RecordLostManifests { corpus, segments: vec![segment] };
+    }
+    let manifest = Digest::of(format!("{corpus} {segment} {}", rng.below_u32(3)).as_bytes());
+    Command::ReplaceManifests { corpus, manifests: vec![(segment, manifest)] }
+}
+
 fn set_share(rng: &mut Rng) -> Command {
     let tenant = rng.pick(&["a", "b"]).parse().unwrap();
     let weight = rng.pick(&[0, 1, 100, 100, 250, 10_000, 10_001]);
@@ -432,6 +447,9 @@ fn settle_scan(state: &State, rng: &mut Rng) -> Option<Command> {
             let is_opened = state.coverage(*corpus, *ruleset)?.opens_archives() != rng.one_in(20);
             done.archives = is_opened.then(|| random_archives(files, done, rng));
             report_index(done, files, rng);
+            if state.format() >= crate::PARTLY_SCANNED_FORMAT && done.matched > 0 && rng.one_in(2) {
+                done.partly_scanned = vec![(FileOrdinal(rng.below_u32(files + 1)), rng.pick(&Exception::ALL))];
+            }
         }
         let result = RulesetResult { ruleset: *ruleset, to: *to, outcome };
         match rng.below_u32(24) {

@@ -17,8 +17,8 @@ use types::{Digest, Engine, FindingPolicy, Name, Tenant, Timestamp};
 use crate::{
     ALERTS_FORMAT, ASSIGNEES_FORMAT, AUTHORS_FORMAT, Alerts, Approval, BUCKET_READS_FORMAT, CELLS_FORMAT, Clearance,
     Corpus, Coverage, DELIVERY_FORMAT, FORMATS_RESCAN_FORMAT, HELD_REVIEW_FORMAT, HeldReview, HuntView,
-    IDENTITIES_FORMAT, INGEST_FORMAT, POLICY_FORMAT, Ruleset, SCALE_FORMAT, Share, State, TRIAGE_FORMAT, Triage,
-    YARA_X_FORMAT, feed::Feeds, token::Tokens,
+    IDENTITIES_FORMAT, INGEST_FORMAT, PARTLY_SCANNED_FORMAT, PINS_FORMAT, POLICY_FORMAT, PREDECESSORS_FORMAT, Pin,
+    Ruleset, SCALE_FORMAT, Share, State, TRIAGE_FORMAT, Triage, YARA_X_FORMAT, feed::Feeds, token::Tokens,
 };
 pub use chunks::{Chunk, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, StateManifest};
 pub use objects::{ScanAttempt, TenantObject};
@@ -157,7 +157,15 @@ impl Contents {
     pub(crate) fn required_format(&self) -> u32 {
         let mut versions = self.rulesets.iter().flat_map(|ruleset| &ruleset.versions);
         let mut hunts = self.corpora.iter().flat_map(|corpus| corpus.hunts.values());
-        if self.uses_yara_x() {
+        if self.rulesets.iter().any(|ruleset| !ruleset.disabled.is_empty()) {
+            crate::DISABLED_RULES_FORMAT
+        } else if self.pins().next().is_some() {
+            PINS_FORMAT
+        } else if hunts.clone().any(|hunt| hunt.coverage.has_partly_scanned()) {
+            PARTLY_SCANNED_FORMAT
+        } else if self.corpora.iter().any(|it| !it.corpus.predecessors.is_empty()) {
+            PREDECESSORS_FORMAT
+        } else if self.uses_yara_x() {
             YARA_X_FORMAT
         } else if self.policy.is_some() {
             POLICY_FORMAT
@@ -187,6 +195,10 @@ impl Contents {
         } else {
             CELLS_FORMAT
         }
+    }
+
+    pub(crate) fn pins(&self) -> impl Iterator<Item = &Pin> {
+        self.triage.iter().flat_map(|triage| triage.pins()).map(|(pin, _)| pin)
     }
 
     fn reviews(&self) -> impl Iterator<Item = &HeldReview> {

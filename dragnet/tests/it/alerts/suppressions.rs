@@ -21,14 +21,71 @@ fn suppressed_findings_are_kept_but_do_not_alert() {
     fixture.wait_receipt("hook", [6, 0, 0, 0]);
 
     let suppression = add_policy(&fixture);
-    renamed_folder_sends_no_alert(&fixture, &suppression);
+    policy_applies_to_existing_findings(&fixture, &suppression);
+    renamed_folder_sends_no_alert(&fixture);
     triage_survives_a_moved_rule(&fixture);
     assert_eq!(receiver.values("/hook", "/id").len(), 6);
 
     fixture.ok(&format!("suppression remove {suppression}"));
-    assert_eq!(fixture.ok("rules enable words thread"), "enabled thread in words\n");
     assert_eq!(fixture.finding_ids("--suppressed true"), BTreeSet::new());
-    fixture.wait_receipt("hook", [6, 0, 4, 0]);
+    fixture.wait_receipt("hook", [6, 0, 2, 0]);
+}
+
+#[test]
+fn disabled_rule_keeps_its_findings_and_catches_up_when_enabled() {
+    let (fixture, receiver) = (Fixture::start(), Receiver::start());
+    fixture.ok(&format!("alerts add hook --url {}/hook", receiver.origin()));
+    fixture.cluster.write_dir("words", &[("a.yar", NEEDLE), ("b.yar", THREAD)]);
+    fixture.ok("rules push words");
+    fixture.add_files("early", 1, "needle thread");
+    fixture.wait_scanned(1);
+    fixture.wait_receipt("hook", [2, 0, 0, 0]);
+    let before = fixture.finding_ids("--rule thread");
+    let caught_up = || {
+        fixture.ok("hunt watch --until-caught-up --timeout 60s");
+        fixture.objects("receipt").remove(0)
+    };
+
+    fixture.ok("rules disable words thread --reason noisy");
+    let receipt = caught_up();
+    assert_eq!(json!([receipt["version"], receipt["scanned_bytes"], receipt["disabled_rules"]]), json!([2, 0, 1]));
+
+    // The rule is edited and moves to another file.
+    fixture.write("words/a.yar", &[NEEDLE, &THREAD.replace("low", "high")].join("\n"));
+    fs::remove_file(fixture.cluster.dir.path().join("words/b.yar")).unwrap();
+    fixture.ok("rules push words");
+    fixture.add_files("late", 1, "needle thread");
+    fixture.wait_scanned(2);
+    assert_eq!(fixture.finding_ids("--rule thread"), before);
+    fixture.wait_receipt("hook", [3, 0, 0, 0]);
+
+    assert_eq!(fixture.ok("rules enable words thread"), "enabled thread in words\n");
+    assert_eq!(caught_up()["findings"], 4);
+    assert!(fixture.finding_ids("--rule thread --suppressed false").is_superset(&before));
+    fixture.wait_receipt("hook", [4, 0, 0, 0]);
+}
+
+#[test]
+fn silenced_match_does_not_hide_an_archive_that_was_not_fully_scanned() {
+    let (fixture, receiver) = (Fixture::start(), Receiver::start());
+    fixture.ok(&format!("alerts add hook --url {}/hook --unscanned", receiver.origin()));
+    fixture.push("words", &[NEEDLE, THREAD]);
+    fixture.ok("suppression add --rule needle --reason noisy");
+    fixture.ok("rules disable words thread --reason noisy");
+    fixture.add_files("suppressed", 1, "PK\x03\x04\x14\0\0\0 needle");
+    fixture.add_files("disabled", 1, "PK\x03\x04\x14\0\0\0 thread");
+    fixture.wait_scanned(2);
+    fixture.wait_receipt("hook", [2, 0, 1, 0]);
+    assert_eq!(receiver.values("/hook", "/type"), ["dragnet.unscanned_file".to_owned()].into());
+    let receipt = fixture.objects("receipt").remove(0);
+    assert_eq!([&receipt["matched"], &receipt["partly_scanned"], &receipt["unreadable"]], [1, 1, 1]);
+
+    // Neither a rescan nor the match of an enabled rule repeats the alerts.
+    fixture.ok("hunt rescan words --exceptions");
+    fixture.ok("rules enable words thread");
+    fixture.wait_scanned(2);
+    fixture.wait_receipt("hook", [3, 0, 1, 0]);
+    assert_eq!(fixture.objects("receipt")[0]["partly_scanned"], 2);
 }
 
 /// Returns the findings that `options` select, in the order of the output.
@@ -46,7 +103,11 @@ fn add_policy(fixture: &Fixture) -> String {
     let preview = fixture.objects(&format!("{add} --dry-run")).remove(0);
     assert_eq!(preview["rules"], json!([{ "ruleset": "words", "rule": "needle", "findings": 2 }]));
     assert_eq!(fixture.objects("suppression list").len(), 0);
-    fixture.fails("suppression add --path * --reason all", "every rule in every path");
+    for path in ["*", "file:///"] {
+        fixture.fails(&format!("suppression add --path {path} --reason all"), "every rule in every path");
+    }
+    let whole = fixture.objects("suppression add --path **/files/** --dry-run").remove(0);
+    assert_eq!([&preview["whole_corpora"], &whole["whole_corpora"]], [&json!([]), &json!(["files"])]);
 
     let added = fixture.objects(&format!("{add} --reason reviewed\x1b --expires 30d")).remove(0);
     fixture.ok("rules disable words thread --reason noisy");
@@ -55,13 +116,16 @@ fn add_policy(fixture: &Fixture) -> String {
     text(&added["id"])
 }
 
-fn renamed_folder_sends_no_alert(fixture: &Fixture, suppression: &str) {
+fn renamed_folder_sends_no_alert(fixture: &Fixture) {
     let files = fixture.cluster.dir.path().join("files");
     fs::rename(files.join("vendor"), files.join("vendor-2")).unwrap();
     fixture.wait_scanned(5);
-    eventually("the old paths are gone", || fixture.finding_ids("").len() == 6);
-    fixture.wait_receipt("hook", [6, 0, 4, 0]);
+    eventually("the old paths are gone", || fixture.finding_ids("").len() == 4);
+    fixture.wait_receipt("hook", [6, 0, 2, 0]);
+}
 
+fn policy_applies_to_existing_findings(fixture: &Fixture, suppression: &str) {
+    fixture.ok("hunt watch --until-caught-up --timeout 60s");
     let suppressed = findings(fixture, "--suppressed true --sort severity");
     let reasons: Value =
         suppressed.iter().map(|it| json!([it["suppression"]["id"], it["suppression"]["reason"]])).collect();
@@ -90,7 +154,7 @@ fn triage_survives_a_moved_rule(fixture: &Fixture) {
     fixture.ok("rules push words");
     fixture.ok("hunt watch --until-caught-up --timeout 60s");
 
-    assert_eq!((fixture.finding_ids(""), fixture.finding_ids("--suppressed true").len()), (before, 4));
+    assert_eq!((fixture.finding_ids(""), fixture.finding_ids("--suppressed true").len()), (before, 2));
     let [moved] = findings(fixture, "--assignee ada").try_into().unwrap();
     let fields = json!([moved["id"], moved["namespace"], moved["triage"]["state"], moved["severity_level"]]);
     assert_eq!(fields, json!([id, "a", "false_positive", "critical"]));

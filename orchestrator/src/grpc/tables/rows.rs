@@ -147,6 +147,7 @@ pub(super) const TABLES: &[Table] = &[
             "index_excluded#",
             "bucket_requests#",
             "bucket_bytes#",
+            "partly_scanned#",
         ],
         rows: hunts,
     },
@@ -408,6 +409,7 @@ fn hunts(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
             integer(hunt.index_excluded),
             integer(hunt.bucket_reads.requests),
             integer(hunt.bucket_reads.bytes),
+            integer(hunt.partly_scanned),
         ])?;
     }
     ControlFlow::Continue(())

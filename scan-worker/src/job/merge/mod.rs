@@ -1,6 +1,7 @@
 //! Builds one ruleset's findings and counts for a segment. Merges new scanner results with the findings of the previous
 //! ruleset version. Does no I/O.
 
+mod incomplete;
 mod moves;
 mod prior;
 
@@ -9,10 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use corpus::{Hashes, Manifest};
 use findings::{Finding, Match, RuleFailureRecord};
 use protocol::v1;
-use scanner::wire::{Hit, PatternMatch, RuleFailure, metadata_as_json};
+use scanner::wire::{Hit, PatternMatch, metadata_as_json};
 use types::{
-    ArchiveReport, Digest, Engine, Exception, FileOrdinal, RuleFailures, SegmentArchives, SegmentOrdinal, Timestamp,
-    UnpackSettings,
+    ArchiveReport, Digest, Engine, Exception, FileOrdinal, SegmentArchives, SegmentOrdinal, Timestamp, UnpackSettings,
 };
 
 use super::{lookups::LookupResults, request::Target};
@@ -20,6 +20,7 @@ use crate::{
     origin::{Copied, Origin},
     pool::{AnalyzedRules, FileOutcome, FileResult, TargetRules},
 };
+use incomplete::Incomplete;
 use prior::{Rescan, is_reusable};
 
 /// Context shared by all findings of a segment.
@@ -90,8 +91,7 @@ pub fn merge(
     // Every file with a result, and its report if it was opened as an archive.
     let mut completed = BTreeMap::new();
     let mut rows = Vec::new();
-    let mut failures = Vec::new();
-    let mut incomplete = BTreeMap::new();
+    let mut incomplete = Incomplete::default();
     let mut scanned_bytes = 0;
     let engine = parts.delta.engine;
     for FileResult { file, pass_targets, outcome } in results {
@@ -125,12 +125,11 @@ pub fn merge(
                     .filter_map(|hit| with_owning_unit(program, hit))
                     .collect();
                 for failure in rule_failures.extract_if(.., |failure| failure.part == part) {
-                    incomplete.entry(*file).or_insert(failure.exception);
-                    failures.push(rule_failure(segment, *file, failure));
+                    incomplete.add_failure(segment, *file, failure);
                 }
-                // A rule that needs a dataset's value may have missed the file. Unreadable files are retried.
+                // A rule that needs a dataset's value may have missed the file, or matched it wrongly.
                 if program.uses_enrichment && segment.lookups.is_incomplete(*file) {
-                    incomplete.entry(*file).or_insert(Exception::Unreadable);
+                    incomplete.add_failed_lookup(segment, *file, program);
                 }
                 match hashes.map(|hashes| hashes.sha256).or(segment.hashes.get(*file)) {
                     Some(sha256) => {
@@ -162,18 +161,18 @@ pub fn merge(
     for failure in
         prior_failures.into_iter().filter(|failure| is_reusable(target, &parts.delta, failure.unit, failure.file))
     {
-        incomplete.entry(FileOrdinal(failure.file)).or_insert(Exception::TimedOut);
-        failures.push(failure);
+        incomplete.reuse(failure);
     }
     if parts.delta.adds_units() {
         for (file, report) in segment.excluded_archives {
             completed.entry(*file).or_insert_with(|| Some(report.clone()));
         }
     }
-    let failed_files: BTreeSet<_> = failures.iter().map(|failure| FileOrdinal(failure.file)).collect();
+    incomplete.defer_problems(&mut completed);
+    let failed_files = incomplete.failed_files();
     let archives = segment.unpack.map(|settings| archives(target, &parts.delta, &completed, &failed_files, settings));
-    for (file, archive) in archives.iter().flat_map(SegmentArchives::incomplete) {
-        incomplete.extend(archive.problems.first().map(|problem| (file, problem.exception())));
+    if let Some(archives) = &archives {
+        incomplete.add_archives(archives);
     }
     let rescan = Rescan { segment, target, parts, excepted: &excepted, incomplete: &incomplete };
     let carried = rescan.carry_over(prior, &mut rows);
@@ -181,20 +180,13 @@ pub fn merge(
     moves::separate_ids(&mut rows);
     let matched: BTreeSet<_> =
         rows.iter().map(|row| row.file).filter(|file| !excepted.contains_key(&FileOrdinal(*file))).collect();
-    // An incompletely scanned file is still `matched` if it has a finding. Otherwise it cannot be called clean.
-    incomplete.retain(|file, _| !matched.contains(&file.0) && !excepted.contains_key(file));
-    excepted.append(&mut incomplete);
-    let mut summary = RuleFailures { files: failed_files.len() as u64, ..RuleFailures::default() };
-    summary.add_rules(failures.iter().map(|failure| (failure.rule.as_str(), failure.reason.as_str())));
+    let (failures, unscanned) = incomplete.finish(segment, &matched, excepted);
     let done = v1::ScanDone {
         matched: u32::try_from(matched.len()).expect("a segment's file count fits in u32"),
         findings: u32::try_from(rows.len()).unwrap_or(u32::MAX),
-        reasons: super::reasons::unreadable_reasons(segment, &excepted),
-        excepted: excepted.into_iter().map(Into::into).collect(),
         scanned_bytes,
-        gaps: (!summary.is_empty()).then(|| summary.into()),
         archives: archives.map(Into::into),
-        ..v1::ScanDone::default()
+        ..unscanned
     };
     Ok(Merged { rows, rule_failures: failures, done })
 }
@@ -215,12 +207,6 @@ fn archives(
         archives.record(*file, report.as_ref(), failed_files.contains(file), settings);
     }
     archives
-}
-
-fn rule_failure(segment: &SegmentContext<'_>, file: FileOrdinal, failure: RuleFailure) -> RuleFailureRecord {
-    let RuleFailure { part: _, unit, rule, reason, exception: _ } = failure;
-    let path = String::from_utf8_lossy(&segment.source.path_of(&segment.manifest.files[file.0 as usize])).into_owned();
-    RuleFailureRecord { file: file.0, path, rule, unit, reason }
 }
 
 /// Pairs a hit with the unit that owns its rule. Returns `None` for rules included only as dependencies.

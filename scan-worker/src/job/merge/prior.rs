@@ -10,6 +10,7 @@ use types::{Digest, Exception, FileOrdinal};
 
 use super::{
     SegmentContext,
+    incomplete::Incomplete,
     moves::{identity, predecessors},
 };
 use crate::{
@@ -24,8 +25,7 @@ pub(super) struct Rescan<'a> {
     pub(super) parts: &'a TargetRules,
     /// The files that have no result.
     pub(super) excepted: &'a BTreeMap<FileOrdinal, Exception>,
-    /// The files on which a rule failed, and the archives that were not scanned completely.
-    pub(super) incomplete: &'a BTreeMap<FileOrdinal, Exception>,
+    pub(super) incomplete: &'a Incomplete,
 }
 
 impl Rescan<'_> {
@@ -55,7 +55,14 @@ impl Rescan<'_> {
 
     /// Returns whether the new version has the finding's rule in the same namespace, changed or not.
     fn has_rule(&self, row: &Finding) -> bool {
-        self.parts.delta.reused_units.binary_search(&row.unit).is_ok() || self.current_unit(row).is_some()
+        self.parts.delta.reused_units.binary_search(&row.unit).is_ok()
+            || self.current_unit(row).is_some()
+            || self.is_disabled(row)
+    }
+
+    /// Returns whether the new version has the finding's rule but does not run it. The rule may have changed or moved.
+    fn is_disabled(&self, row: &Finding) -> bool {
+        self.target.disables(row) && self.parts.delta.disabled_rules.contains(&row.rule)
     }
 
     /// Returns the unit that owns the finding's rule, if it is among the loaded ones.
@@ -66,14 +73,14 @@ impl Rescan<'_> {
     fn keeps(&self, row: &Finding) -> bool {
         let file = FileOrdinal(row.file);
         let is_other_content = self.segment.hashes.get(file).is_some_and(|sha256| sha256 != row.sha256);
-        if is_other_content || self.segment.gone.contains(&file) {
+        if is_other_content || self.segment.gone.contains(&file) || self.is_disabled(row) {
             return true;
         }
         let is_reused = is_reusable(self.target, &self.parts.delta, row.unit, row.file);
         match self.excepted.get(&file) {
             Some(Exception::Gone) => true,
             Some(_) => is_reused || self.target.kept.contains_key(&file) || self.current_unit(row).is_some(),
-            None => is_reused || (self.incomplete.contains_key(&file) && self.current_unit(row) == Some(row.unit)),
+            None => is_reused || (self.incomplete.may_hide(row) && self.current_unit(row) == Some(row.unit)),
         }
     }
 }

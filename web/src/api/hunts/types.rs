@@ -50,6 +50,8 @@ pub(crate) struct Hunt {
     /// The number of partly scanned files: files on which some rules failed, plus archives that were not fully scanned.
     /// These files are also counted in `outcomes`.
     pub(crate) partial_files: u64,
+    /// The number of files in `outcomes.matched` that were not fully scanned. They are also counted in `partial_files`.
+    pub(crate) partly_scanned: u64,
     pub(crate) skipped: SkippedEntries,
     /// Counts of the archives that the hunt scanned. Null if the corpus does not open archives.
     #[schema(required)]

@@ -92,6 +92,7 @@ fn convert(hunt: &v1::Hunt, receipt: &Receipt<'_>, measured: Measurement, eta: O
         bucket_bytes: receipt.bucket_bytes,
         findings: receipt.findings,
         partial_files: partial_files(receipt),
+        partly_scanned: receipt.partly_scanned,
         skipped: hunt.skipped.unwrap_or_default().into(),
         archives: archives.enabled.then_some(HuntArchives {
             files: archives.files,

@@ -6,7 +6,7 @@ import { useState } from "react";
 import { formatBytes, formatCount, formatDuration, formatPercent, plural } from "../lib/format";
 import { useUrlParams } from "../lib/url";
 import { Button, Card, ConfirmDialog, EmptyState, LinkButton, Notice, Page, Query, Stat, Text, Time } from "../ui";
-import { isPart, PartCard } from "./PartCard";
+import { isPart, PartCard, partToShow } from "./PartCard";
 import { progress, receiptParts } from "./outcomes";
 import { type Hunt, useLiveHunts, useRescan } from "./queries";
 import { Receipt } from "./Receipt";
@@ -79,7 +79,7 @@ function Actions({ hunt }: { hunt: Hunt }) {
 function Details({ hunt }: { hunt: Hunt }) {
   const [params, update] = useUrlParams();
   const wanted = params.get("outcome") ?? "";
-  const part = isPart(wanted) ? wanted : receiptParts(hunt)[0]?.outcome;
+  const part = isPart(wanted) ? partToShow(hunt, wanted) : receiptParts(hunt)[0]?.outcome;
   const select = (outcome: string) => update({ outcome }, { replace: true });
   return (
     <>

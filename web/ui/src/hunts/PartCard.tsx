@@ -13,10 +13,17 @@ import { type Hunt, useRescan } from "./queries";
 /** An outcome, or the files that have one although some rules or archive members were not scanned. */
 type Part = Outcome | "partial";
 
-const PARTIAL = "Some rules failed on these files, or they are archives that were not fully scanned.";
+const PARTIAL =
+  "Some rules failed or lacked a dataset on these files, or they are archives that were not fully scanned.";
 
 export function isPart(value: string): value is Part {
   return value === "partial" || Object.hasOwn(OUTCOMES, value);
+}
+
+/** An alert links to the outcome of its unscanned file, but a file that also matched is listed as partly scanned. */
+export function partToShow(hunt: Hunt, wanted: Part): Part {
+  const isEmpty = wanted !== "partial" && hunt.outcomes[wanted] === 0;
+  return isEmpty && wanted !== "clean" && wanted !== "pending" && hunt.partly_scanned > 0 ? "partial" : wanted;
 }
 
 export function PartCard({ hunt, part }: { hunt: Hunt; part: Part }) {

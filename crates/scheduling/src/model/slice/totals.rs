@@ -26,6 +26,7 @@ struct CorpusSums {
 #[derive(Debug, Default, PartialEq)]
 struct HuntSums {
     outcomes: OutcomeCounts,
+    partly_scanned: u64,
     missing_files: u64,
     done_bytes: u64,
     findings: u64,
@@ -80,6 +81,7 @@ impl HuntSums {
         for exception in Exception::ALL {
             self.outcomes.add(Outcome::Excepted(exception), hunt.outcomes.count(exception));
         }
+        self.partly_scanned += hunt.partly_scanned;
         self.missing_files += hunt.missing_files;
         self.done_bytes = self.done_bytes.saturating_add(hunt.done_bytes);
         self.findings += hunt.findings;

@@ -4,16 +4,17 @@
 //! histories never change some field, at any depth. A new field is therefore either tested or reported as untested.
 
 use testkit::Rng;
-use types::{ArchiveLimits, Engine, Skipped};
+use types::{ArchiveLimits, Digest, Engine, Exception, LeaseId, RulesetVersion, SegmentOrdinal, Skipped, Tenant};
 
 use super::{
     debug_tree::{FieldValues, canonical, items},
     harness::{join, name, random_kind, random_restriction},
 };
 use crate::{
-    AccessCommand, ApprovalCommand, AttemptResult, Author, CellCommand, Command, FeedCommand, ListingResult, State,
+    AccessCommand, ApprovalCommand, AttemptResult, Author, CellCommand, Command, FeedCommand, ListingResult, Pin,
+    PinFindings, SetTriage, State, TriageState,
     tests::{
-        harness::{Scenario, create_token, put_destination, spec_with_header},
+        harness::{Scenario, create_token, disable_only, partly_scanned, put_destination, spec_with_header},
         history::{Kind, Leader},
     },
 };
@@ -51,7 +52,17 @@ const LEASE_FIELDS: [&str; 7] = [
 #[test]
 fn snapshots_backups_and_moves_keep_all_tenant_state() {
     let mut values = FieldValues::new();
-    for (seed, mut source) in (0..HISTORIES).map(random_cell).chain([rescanning_cell(), restricted_cell()]).enumerate()
+    for (seed, mut source) in (0..HISTORIES)
+        .map(random_cell)
+        .chain([
+            rescanning_cell(),
+            pinning_cell(),
+            repaired_cell(),
+            partly_scanned_cell(),
+            restricted_cell(),
+            cell_with_disabled_rules(),
+        ])
+        .enumerate()
     {
         let mut target = Scenario::cell("target");
         assert_eq!(reread(&source.state), source.state, "a snapshot lost state; seed {seed}");
@@ -131,6 +142,25 @@ fn rescanning_cell() -> Scenario {
     scenario
 }
 
+/// Returns a cell with a file that matched, but was not fully scanned.
+fn partly_scanned_cell() -> Scenario {
+    let (mut scenario, ..) = Scenario::with_segments(1);
+    scenario.scan_next(&partly_scanned(&[(3, Exception::Unreadable)]));
+    scenario.accept(join("source"));
+    scenario
+}
+
+/// Returns a cell with a replaced manifest, and with lost manifests from before and after its last listing.
+fn repaired_cell() -> Scenario {
+    let (mut scenario, corpus, _) = Scenario::with_segments(3);
+    scenario.accept(Command::ReplaceManifests { corpus, manifests: vec![(SegmentOrdinal(0), Digest::of(b"own"))] });
+    scenario.accept(Command::RecordLostManifests { corpus, segments: vec![SegmentOrdinal(1)] });
+    scenario.list(corpus, &[1]);
+    scenario.accept(Command::RecordLostManifests { corpus, segments: vec![SegmentOrdinal(2)] });
+    scenario.accept(join("source"));
+    scenario
+}
+
 /// Returns a cell with an ingest-only token, a destination that has a header and is gone, and a ledger.
 fn restricted_cell() -> Scenario {
     let (mut scenario, ..) = Scenario::with_segments(1);
@@ -138,6 +168,32 @@ fn restricted_cell() -> Scenario {
     scenario.accept(put_destination("hook", spec_with_header(), true));
     scenario.accept(scenario.report_gone("hook"));
     scenario.accept(Command::Access(AccessCommand::MarkImported));
+    scenario.accept(join("source"));
+    scenario
+}
+
+/// Returns a cell whose ruleset has skipped different rules in different versions.
+fn cell_with_disabled_rules() -> Scenario {
+    let (mut scenario, ..) = Scenario::with_segments(1);
+    for command in [Command::EnableFormat13, disable_only(&["a"]), disable_only(&["b"]), join("source")] {
+        scenario.accept(command);
+    }
+    scenario
+}
+
+/// Returns a cell with two started findings in different pinned objects.
+fn pinning_cell() -> Scenario {
+    let (mut scenario, tenant, user) = (Scenario::new(), Tenant::default(), "ada".to_owned());
+    let (findings, state) = (vec![1, 2], TriageState::InProgress);
+    scenario.accept(Command::SetTriage(SetTriage { tenant: tenant.clone(), findings, state, note: None, user }));
+    let pin = |number: u32| Pin {
+        corpus: name(&number.to_string()),
+        segment: SegmentOrdinal(number),
+        ruleset: name(&number.to_string()),
+        version: RulesetVersion(number),
+        lease: LeaseId { index: number.into(), slot: 0 },
+    };
+    scenario.accept(Command::PinFindings(PinFindings { tenant, findings: vec![(1, pin(1)), (2, pin(2))] }));
     scenario.accept(join("source"));
     scenario
 }

@@ -90,6 +90,7 @@ fn incomplete_archive_is_matched_or_excepted() {
     let merged = mixed_segment();
     assert_eq!((merged.done.matched, merged.done.findings, totals(&merged)), (2, 3, (4, 9, 3)));
     assert_eq!(exceptions(&merged), [(2, Exception::Unreadable), (3, Exception::TooLarge)]);
+    assert_eq!(merged.done.partly_scanned, [v1::ExceptedFile::from((FileOrdinal(1), Exception::Unreadable))]);
     assert!(merged.rows.iter().all(|row| (row.size, row.sha256) == (10, NEW)), "rows describe the stored file");
 }
 

@@ -1,6 +1,7 @@
 use std::sync::{Arc, OnceLock};
 
 use corpus::{FileEntry, Hashes, Manifest, Source};
+use scanner::wire::RuleFailure;
 use types::{ContentHashes, LeaseId, Member, RulesetId, RulesetKey, RulesetVersion, Tenant};
 
 use super::*;
@@ -43,6 +44,7 @@ fn target(excepted: &[u32]) -> Target {
         excepted: excepted.iter().copied().map(FileOrdinal).collect(),
         kept: BTreeMap::new(),
         archives: SegmentArchives::default(),
+        disabled: rules::Disabled::default(),
     }
 }
 
@@ -206,6 +208,7 @@ fn failed_rule_is_reported_and_other_findings_are_kept() {
     );
     let summary = done.gaps.clone().unwrap();
     assert_eq!((summary.files, summary.rules.len(), summary.rules[0].why.as_str()), (3, 1, "slow"));
+    assert_eq!(done.partly_scanned, [v1::ExceptedFile::from((FileOrdinal(0), Exception::TimedOut))]);
     let excepted = [(FileOrdinal(1), Exception::TimedOut), (FileOrdinal(2), Exception::Crashed)];
     assert_eq!((done.matched, done.excepted), (1, excepted.into_iter().map(Into::into).collect()));
 }

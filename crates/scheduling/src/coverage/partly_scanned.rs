@@ -1,0 +1,42 @@
+//! Tracks the files that count as matched although they were not fully scanned.
+//!
+//! Such a file is retried and alerted like a file with an exception. Only the receipt's sum treats it differently.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use roaring::RoaringBitmap;
+use types::{Exception, FileOrdinal, SegmentOrdinal};
+
+use super::Coverage;
+
+impl Coverage {
+    /// Returns a segment's matched files that were not fully scanned, each with the outcome that it would have without
+    /// its findings.
+    pub fn partly_scanned_of(&self, segment: SegmentOrdinal) -> impl Iterator<Item = (FileOrdinal, Exception)> {
+        self.partly_scanned.get(&segment).into_iter().flatten().map(|(file, exception)| (*file, *exception))
+    }
+
+    /// Returns a segment's exceptions, followed by its [partly scanned](Self::partly_scanned_of) files.
+    pub(crate) fn unscanned_of(&self, segment: SegmentOrdinal) -> impl Iterator<Item = (FileOrdinal, Exception)> {
+        self.excepted_of(segment).chain(self.partly_scanned_of(segment))
+    }
+
+    /// Returns the segments that have [unscanned](Self::unscanned_of) files, in ascending order.
+    pub(crate) fn segments_with_unscanned(&self) -> impl Iterator<Item = SegmentOrdinal> + use<> {
+        let segments = self.excepted.keys().chain(self.partly_scanned.keys());
+        segments.map(|segment| segment.0).collect::<RoaringBitmap>().into_iter().map(SegmentOrdinal)
+    }
+
+    /// Returns whether any result or receipt has partly scanned files, which requires Raft log format 13.
+    pub(crate) fn has_partly_scanned(&self) -> bool {
+        !self.partly_scanned.is_empty() || self.hunts.values().any(|hunt| hunt.partly_scanned > 0)
+    }
+
+    pub(super) fn set_partly_scanned(&mut self, segment: SegmentOrdinal, files: BTreeMap<FileOrdinal, Exception>) {
+        if !files.is_empty() {
+            Arc::make_mut(&mut self.partly_scanned).insert(segment, files);
+        } else if self.partly_scanned.contains_key(&segment) {
+            Arc::make_mut(&mut self.partly_scanned).remove(&segment);
+        }
+    }
+}

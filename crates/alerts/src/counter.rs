@@ -85,11 +85,15 @@ async fn count_more(context: &Context, shared: &Shared) -> Result<bool, ReadErro
         let is_ahead = |count: &Count| count.is_valid_for(destination) && count.next > destination.cursor;
         let count = known.filter(is_ahead).unwrap_or_else(|| Count::at_cursor(destination));
         let plan = ReadPlan::new(&shared.key, &destination.spec, outbox, count.next, &matcher)?;
-        Some((plan.with_predecessors(state, context.host.replacements()), count))
+        Some((plan.with_predecessors(state, context.host.replacements()), count, destination.created_at))
     });
-    let Some((plan, mut count)) = next else { return Ok(false) };
+    let Some((plan, mut count, created_at)) = next else { return Ok(false) };
     count.next = plan.end;
-    let mut add = |items: Vec<Item>| count.due = count.due.saturating_add(items.iter().map(Item::alerts).sum());
+    let mut add = |items: Vec<Item>| {
+        let alerted = shared.alerted();
+        let due = items.iter().filter(|item| !alerted.expects_repeat(item, created_at));
+        count.due = count.due.saturating_add(due.map(Item::alerts).sum());
+    };
     context.counter_reader.read(plan, &mut add).await?;
     let mut observed = shared.observed();
     if observed.recounts == recounts {

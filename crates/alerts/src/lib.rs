@@ -8,6 +8,7 @@
 //! The leader runs one task for each destination. `policy`, `ledger` and `backoff` make the decisions and do no I/O.
 //! `docs/design/alerts.md` describes the guarantees.
 
+mod alerted;
 mod backoff;
 mod counter;
 mod endpoint;

@@ -15,6 +15,8 @@ const HOUR_MS: u64 = 60 * 60 * 1000;
 pub(crate) enum Verdict {
     Send,
     HoldBack,
+    /// No alert is due, because a changed file has the same matches as before.
+    Repeat,
 }
 
 /// A destination's settings for holding back alerts instead of sending them individually.

@@ -8,7 +8,7 @@ use scheduling::{Cursor, Destination, Outbox, State};
 use tokio::sync::watch;
 use types::DestinationKey;
 
-use crate::{Failure, Host, counter::Count, matchers::MatcherCache, reader::Reader};
+use crate::{Failure, Host, alerted::Alerted, counter::Count, matchers::MatcherCache, reader::Reader};
 
 /// The services that all destinations use.
 pub(crate) struct Context {
@@ -34,6 +34,7 @@ pub(crate) struct Shared {
     pub(crate) signal: watch::Sender<Signal>,
     pub(crate) matcher: MatcherCache,
     observed: Mutex<Observed>,
+    alerted: Mutex<Alerted>,
 }
 
 /// The values that a destination's tasks watch. A change in any of them may mean that there is new work.
@@ -66,11 +67,16 @@ impl Shared {
             signal: watch::Sender::default(),
             matcher: MatcherCache::default(),
             observed: Mutex::default(),
+            alerted: Mutex::default(),
         }
     }
 
     pub(crate) fn observed(&self) -> MutexGuard<'_, Observed> {
         self.observed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn alerted(&self) -> MutexGuard<'_, Alerted> {
+        self.alerted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the destination and its outbox. Returns `None` if the destination was deleted or this cell does not

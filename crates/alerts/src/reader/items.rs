@@ -15,6 +15,8 @@ use outbound::Url;
 use scheduling::{Cursor, HuntKey, OutboxEntry};
 use types::AlertFilter;
 
+use crate::alerted::Previous;
+
 /// An alert that is due, with its position in the outbox.
 pub(crate) struct Item {
     pub(crate) position: Cursor,
@@ -37,6 +39,15 @@ pub(crate) struct Candidate {
     pub(crate) hunt: Arc<HuntKey>,
     /// The ID of the alert's finding, or `None` if the alert is about an unscanned file.
     pub(crate) finding: Option<FindingId>,
+    /// The finding with the same matches in the file's previous version, unless it is suppressed.
+    pub(crate) previous: Option<Previous>,
+}
+
+impl Candidate {
+    /// Returns whether no alert is due, because the previous finding has alerted or is the same finding.
+    pub(crate) fn is_repeat(&self, previous_has_alerted: bool) -> bool {
+        self.previous.is_some_and(|previous| previous_has_alerted || self.finding == Some(previous.id))
+    }
 }
 
 impl Item {
@@ -79,7 +90,7 @@ pub(super) fn of_findings(
         .filter(|(offset, (id, finding))| *offset >= from.offset && !known.contains(id) && is_selected(finding))
         .map(|(offset, (id, finding))| {
             let alert = Arc::new(Alert { at: entry.at, subject: Subject::Finding { finding, discovery } });
-            let candidate = Candidate { alert, hunt: Arc::clone(&hunt), finding: Some(id) };
+            let candidate = Candidate { alert, hunt: Arc::clone(&hunt), finding: Some(id), previous: None };
             Item { position: Cursor { offset, ..from }, content: Content::Alert(candidate) }
         })
         .collect()
@@ -107,7 +118,10 @@ pub(super) fn of_unscanned(entry: &OutboxEntry, manifest: Option<&Manifest>, key
             exception,
         };
         let alert = Arc::new(Alert { at: entry.at, subject: Subject::Unscanned { file, discovery } });
-        Item { position, content: Content::Alert(Candidate { alert, hunt: Arc::clone(&hunt), finding: None }) }
+        Item {
+            position,
+            content: Content::Alert(Candidate { alert, hunt: Arc::clone(&hunt), finding: None, previous: None }),
+        }
     });
     items.collect()
 }

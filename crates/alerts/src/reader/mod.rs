@@ -70,7 +70,7 @@ impl Reader {
         if let Some(object) = entry.findings.filter(|object| from.offset < object.findings) {
             items = self.read_findings(plan, entry, object, from).await?;
             if let Some(predecessors) = plan.predecessors.get(&entry.sequence) {
-                self.drop_repeats(plan, entry, predecessors, &mut items).await?;
+                self.mark_repeats(plan, entry, predecessors, &mut items).await?;
             }
         }
         if plan.unscanned && !entry.unscanned.is_empty() {

@@ -1,7 +1,7 @@
-//! Drops the alerts of a changed file whose matches are the same as in its previous version.
+//! Marks the alerts of a changed file whose matches are the same as in its previous version.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashSet},
+    collections::{BTreeSet, HashMap},
     sync::Arc,
 };
 
@@ -9,20 +9,20 @@ use findings::{Finding, Matcher};
 use formats::Subject;
 use futures::future::try_join_all;
 use scheduling::{FindingsObject, OutboxEntry};
-use types::{Digest, FileOrdinal, SegmentOrdinal};
+use types::{Digest, FileOrdinal};
 
 use super::{Content, Item, ReadError, ReadPlan, Reader, decode_findings, findings_key, weight};
-use crate::replacements::Predecessors;
+use crate::{alerted::Previous, replacements::Predecessors};
 
 impl Reader {
-    pub(super) async fn drop_repeats(
+    pub(super) async fn mark_repeats(
         &self,
         plan: &ReadPlan,
         entry: &OutboxEntry,
         predecessors: &Predecessors,
-        items: &mut Vec<Item>,
+        items: &mut [Item],
     ) -> Result<(), ReadError> {
-        let mut wanted: BTreeMap<SegmentOrdinal, BTreeSet<u32>> = BTreeMap::new();
+        let mut wanted = predecessors.lost_files();
         for (segment, file) in items.iter().filter_map(|item| predecessors.of(FileOrdinal(finding(item)?.file))) {
             wanted.entry(segment).or_default().insert(file.0);
         }
@@ -32,9 +32,19 @@ impl Reader {
             let key = findings_key(plan, entry, segment, object);
             reads.push(Box::pin(self.read_fingerprints(key, object, files, Arc::clone(&plan.matcher))));
         }
-        let reported: HashSet<_> = try_join_all(reads).await?.into_iter().flatten().collect();
-        if !reported.is_empty() {
-            items.retain(|item| finding(item).is_none_or(|finding| !reported.contains(&fingerprint(finding))));
+        let mut earlier: HashMap<Digest, Vec<Previous>> = HashMap::new();
+        for (digest, previous) in try_join_all(reads).await?.into_iter().flatten() {
+            earlier.entry(digest).or_default().push(previous);
+        }
+        if earlier.is_empty() {
+            return Ok(());
+        }
+        for item in items {
+            let versions = finding(item).and_then(|finding| earlier.get(&fingerprint(finding)));
+            if let (Some(versions), Content::Alert(candidate)) = (versions, &mut item.content) {
+                let same = versions.iter().find(|previous| candidate.finding == Some(previous.id));
+                candidate.previous = same.or(versions.last()).copied();
+            }
         }
         Ok(())
     }
@@ -46,7 +56,7 @@ impl Reader {
         object: &FindingsObject,
         files: BTreeSet<u32>,
         matcher: Arc<Matcher>,
-    ) -> Result<Vec<Digest>, ReadError> {
+    ) -> Result<Vec<(Digest, Previous)>, ReadError> {
         let _permit = self.budget.acquire_many(weight(object)).await;
         let fingerprints = move |bytes| Ok(reported_fingerprints(&decode_findings(bytes)?, &files, &matcher));
         // If the old findings are lost, the alerts are sent again.
@@ -54,12 +64,12 @@ impl Reader {
     }
 }
 
-/// Returns the fingerprints of the findings of `files`, except for suppressed findings, which sent no alert.
+/// Returns the fingerprints of the findings of `files`, except for suppressed findings.
 ///
 /// A file that is suppressed by its hash must alert once it is modified, even if the matches stay the same.
-fn reported_fingerprints(rows: &[Finding], files: &BTreeSet<u32>, matcher: &Matcher) -> Vec<Digest> {
+fn reported_fingerprints(rows: &[Finding], files: &BTreeSet<u32>, matcher: &Matcher) -> Vec<(Digest, Previous)> {
     let is_reported = |row: &&Finding| files.contains(&row.file) && matcher.verdict(row).suppression.is_none();
-    rows.iter().filter(is_reported).map(fingerprint).collect()
+    rows.iter().filter(is_reported).map(|row| (fingerprint(row), Previous::of(row))).collect()
 }
 
 fn finding(item: &Item) -> Option<&Finding> {

@@ -13,6 +13,7 @@ use formats::Alert;
 use scheduling::Tallies;
 
 use crate::{
+    alerted::Outcomes,
     ledger::{Key, Ledger, Outcome},
     notices::{Notice, OutboxProgress},
     policy::{self, Policy, Verdict},
@@ -27,6 +28,14 @@ pub(crate) struct Round {
     /// For each queued alert, whether its finding is suppressed or triaged as a false positive. The length of this list
     /// is the number of alerts in the round.
     silenced: Vec<bool>,
+    /// Whether the previous versions of changed files had alerted before the round.
+    previous: Outcomes,
+}
+
+/// The state of one pass over the alerts of a round.
+struct Pass {
+    tallies: Tallies,
+    outcomes: Outcomes,
 }
 
 /// The notices and alerts to send, in order.
@@ -58,7 +67,11 @@ impl Round {
     ) -> Self {
         tallies.windows.retain(|_, window| window.held_back > 0 || !policy::has_ended(window, progress.at));
         let notices = notices.into_iter().map(|notice| (Key::Notice(notice.alert.id(tenant)), notice)).collect();
-        Self { policy, tallies, notices, silenced }
+        Self { policy, tallies, notices, silenced, previous: Outcomes::new() }
+    }
+
+    pub(crate) fn with_previous(self, previous: Outcomes) -> Self {
+        Self { previous, ..self }
     }
 
     pub(crate) fn notice_keys(&self) -> Vec<Key> {
@@ -68,11 +81,11 @@ impl Round {
     /// Ends the round before the first alert that must wait for a notice. The notice reports that the alert's rule
     /// exceeded its hourly cap, and is sent in the next round.
     pub(crate) fn end_before_next_notice(&mut self, window: &[Item]) {
-        let mut tallies = self.tallies.clone();
+        let mut pass = self.start_pass();
         let must_wait = |(index, item): (usize, &Item)| {
             let needs_notice =
-                matches!(&item.content, Content::Alert(it) if self.policy.needs_notice_before(&tallies, it));
-            self.decide(&mut tallies, index, item);
+                matches!(&item.content, Content::Alert(it) if self.policy.needs_notice_before(&pass.tallies, it));
+            self.decide(&mut pass, index, item, None);
             needs_notice && index > 0
         };
         if let Some(length) = window.iter().enumerate().position(must_wait) {
@@ -83,10 +96,10 @@ impl Round {
     pub(crate) fn outgoing(&self, window: &[Item]) -> Outgoing {
         let notices = self.notices.iter().map(|(key, notice)| (*key, Arc::clone(&notice.alert)));
         let (mut keys, mut alerts): (Vec<_>, Vec<_>) = notices.unzip();
-        let mut tallies = self.tallies.clone();
+        let mut pass = self.start_pass();
         for (index, item) in window.iter().enumerate().take(self.silenced.len()) {
             if let Content::Alert(candidate) = &item.content
-                && self.decide(&mut tallies, index, item) == Verdict::Send
+                && self.decide(&mut pass, index, item, None) == Verdict::Send
             {
                 keys.push(Key::Alert(item.position));
                 alerts.push(Arc::clone(&candidate.alert));
@@ -95,37 +108,56 @@ impl Round {
         Outgoing { keys, alerts }
     }
 
-    pub(crate) fn settle(&self, window: &[Item], ledger: &Ledger) -> RoundResult {
+    /// Returns the round's result, and whether each of the completed findings has alerted.
+    pub(crate) fn settle(&self, window: &[Item], ledger: &Ledger) -> (RoundResult, Outcomes) {
         let mut settled = RoundResult::default();
-        let mut tallies = self.tallies.clone();
+        let mut pass = self.start_pass();
         for (index, item) in window.iter().enumerate().take(self.silenced.len()) {
-            match (&item.content, ledger.outcome(Key::Alert(item.position)), self.decide(&mut tallies, index, item)) {
+            let outcome = ledger.outcome(Key::Alert(item.position));
+            match (&item.content, outcome, self.decide(&mut pass, index, item, outcome)) {
                 (Content::Lost { alerts, .. }, ..) => settled.failed += alerts,
                 (_, Some(Outcome::Delivered), _) => settled.delivered += 1,
                 (_, Some(Outcome::Failed), _) => settled.failed += 1,
                 (_, None, Verdict::HoldBack) => settled.held_back += 1,
+                (_, None, Verdict::Repeat) => {}
                 (_, None, Verdict::Send) => break,
             }
             settled.items += 1;
         }
-        settled.tallies = Some(self.tallies_after(&window[..settled.items], ledger)).filter(|it| *it != self.tallies);
-        settled
+        let Pass { tallies, outcomes } = self.pass_over(&window[..settled.items], ledger);
+        settled.tallies = Some(tallies).filter(|it| *it != self.tallies);
+        (settled, outcomes)
     }
 
-    fn tallies_after(&self, handled: &[Item], ledger: &Ledger) -> Tallies {
-        let mut tallies = self.tallies.clone();
+    fn start_pass(&self) -> Pass {
+        Pass { tallies: self.tallies.clone(), outcomes: Outcomes::new() }
+    }
+
+    fn pass_over(&self, handled: &[Item], ledger: &Ledger) -> Pass {
+        let mut pass = self.start_pass();
         let sent = self.notices.iter().filter(|(key, _)| ledger.outcome(*key).is_some());
-        sent.for_each(|(_, notice)| notice.record(&mut tallies));
+        sent.for_each(|(_, notice)| notice.record(&mut pass.tallies));
         for (index, item) in handled.iter().enumerate() {
-            self.decide(&mut tallies, index, item);
+            self.decide(&mut pass, index, item, ledger.outcome(Key::Alert(item.position)));
         }
-        tallies
+        pass
     }
 
-    fn decide(&self, tallies: &mut Tallies, index: usize, item: &Item) -> Verdict {
-        match &item.content {
-            Content::Alert(candidate) if !self.silenced[index] => self.policy.decide(tallies, candidate),
-            Content::Alert(_) | Content::Lost { .. } => Verdict::HoldBack,
-        }
+    /// Decides the fate of an item. An alert without an `outcome` is expected to be delivered if it is sent.
+    fn decide(&self, pass: &mut Pass, index: usize, item: &Item, outcome: Option<Outcome>) -> Verdict {
+        let Content::Alert(candidate) = &item.content else { return Verdict::HoldBack };
+        let previous = candidate.previous.and_then(|it| pass.outcomes.get(&it.id).or(self.previous.get(&it.id)));
+        let previous_has_alerted = previous.copied().unwrap_or_default();
+        let (verdict, has_alerted) = if candidate.is_repeat(previous_has_alerted) {
+            (Verdict::Repeat, previous_has_alerted)
+        } else if self.silenced[index] {
+            (Verdict::HoldBack, false)
+        } else {
+            let verdict = self.policy.decide(&mut pass.tallies, candidate);
+            (verdict, verdict == Verdict::Send)
+        };
+        let has_alerted = outcome.map_or(has_alerted, |outcome| outcome == Outcome::Delivered);
+        pass.outcomes.extend(candidate.finding.map(|id| (id, has_alerted)));
+        verdict
     }
 }

@@ -38,7 +38,7 @@ impl Delivery {
         let hunt = Arc::new(HuntKey { ruleset: "rules".parse().unwrap(), corpus: "files".parse().unwrap() });
         for _ in 0..count {
             let alert = Arc::new(Alert::finding(Timestamp(minute * MINUTE), finding(rule), discovery));
-            let content = Content::Alert(Candidate { alert, hunt: Arc::clone(&hunt), finding: None });
+            let content = Content::Alert(Candidate { alert, hunt: Arc::clone(&hunt), finding: None, previous: None });
             self.queue.push(Item { position: Cursor::at(self.next_sequence), content });
             self.next_sequence += 1;
         }
@@ -61,7 +61,7 @@ impl Delivery {
         let mut ledger = Ledger::new(Limits { batch_size: 1, concurrency: 1 });
         ledger.record(&[(keys, Reply::Accepted)]);
 
-        let settled = round.settle(&self.queue, &ledger);
+        let (settled, _) = round.settle(&self.queue, &ledger);
         self.queue.drain(..settled.items);
         self.counts = (self.counts.0 + settled.delivered, self.counts.1 + settled.held_back);
         if let Some(tallies) = settled.tallies {

@@ -105,9 +105,11 @@ impl<'a> Sender<'a> {
         let suppressed = matchers::suppressed(&self.matcher, self.queue.window()).await;
         let now = self.context.host.now();
         let round = self.context.host.read(|state| self.plan(state, &destination, now, &suppressed));
-        let round = self.prepare(round, destination.cursor);
+        let previous = self.shared.alerted().previous_outcomes(self.queue.window(), &destination);
+        let round = self.prepare(round.with_previous(previous), destination.cursor);
         let failure = self.send(&destination, round.outgoing(self.queue.window())).await.err();
-        let settled = round.settle(self.queue.window(), &self.ledger);
+        let (settled, outcomes) = round.settle(self.queue.window(), &self.ledger);
+        self.shared.alerted().extend(outcomes);
         let read_error = read_error.filter(|_| self.queue.window().is_empty());
         let committed = self.commit(&destination, settled).await;
         match (failure.or(read_error.map(|error| Attempt::unavailable(error.to_string()))), committed) {

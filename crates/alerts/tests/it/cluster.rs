@@ -174,6 +174,14 @@ impl Cluster {
             .apply(Command::SettleListing { lease, result: ListingResult::Done { skipped: Skipped::default() } });
     }
 
+    /// Records that the first file of `segment` is a changed version of the first file of the segment before it.
+    pub(crate) fn replace(&self, segment: u32) {
+        let state = self.member.state.lock().unwrap();
+        let manifest = state.corpus(self.corpus).unwrap().segment(SegmentOrdinal(segment)).unwrap().manifest;
+        let files = [(FileOrdinal(0), (SegmentOrdinal(segment - 1), FileOrdinal(0)))].into();
+        self.member.replacements.record(&state, self.corpus, manifest, files);
+    }
+
     /// Commits a result in which `rules[n]` matches file `n`, and the `timed_out` files have no result.
     pub(crate) async fn scan(&self, segment: u32, rules: &[&str], timed_out: &[u32]) -> Scanned {
         let (segment, target) = (SegmentOrdinal(segment), self.target(SegmentOrdinal(segment)));
@@ -231,7 +239,7 @@ fn finding(version: u32, segment: u32, file: u32, rule: &str) -> Finding {
         matches: vec![Match { pattern: "$a".to_owned(), offset: 0, length: 7, data: b"payload".into(), xor_key: None }],
         matches_truncated: false,
         found_in: version,
-        first_found: None,
+        first_found: Some(findings::now()),
         enrichment: Vec::new(),
         severity_override: None,
     }

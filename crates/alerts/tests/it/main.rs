@@ -2,6 +2,7 @@
 
 #![cfg(test)]
 
+mod changes;
 mod cluster;
 mod failures;
 mod host;

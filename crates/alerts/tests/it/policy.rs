@@ -12,19 +12,19 @@ use crate::{
     receiver::{Behavior, Receiver},
 };
 
-fn change(cluster: &Cluster, change: PolicyChange) {
+pub(crate) fn change(cluster: &Cluster, change: PolicyChange) {
     cluster.member.apply(Command::Policy(PolicyCommand { tenant: Tenant::default(), user: "bob".to_owned(), change }));
 }
 
-fn target(rule: &str, path: &str) -> SuppressionTarget {
+pub(crate) fn target(rule: &str, path: &str) -> SuppressionTarget {
     SuppressionTarget::Rule { ruleset: None, rule: rule.to_owned(), path: path.to_owned() }
 }
 
-fn suppress(cluster: &Cluster, target: SuppressionTarget, expires_at: Option<Timestamp>) {
+pub(crate) fn suppress(cluster: &Cluster, target: SuppressionTarget, expires_at: Option<Timestamp>) {
     change(cluster, PolicyChange::Suppress { target, reason: "vendor files".to_owned(), expires_at });
 }
 
-fn override_rule(cluster: &Cluster, rule: &str, disabled: bool, severity: Option<Severity>) {
+pub(crate) fn override_rule(cluster: &Cluster, rule: &str, disabled: bool, severity: Option<Severity>) {
     let rule = RuleRef { rule: rule.to_owned(), namespace: None };
     let set = vec![(rule, OverrideSpec { disabled, severity, reason: "noisy".to_owned() })];
     let ruleset = "rules".parse().unwrap();

@@ -1,0 +1,78 @@
+//! Remembers which findings have alerted one destination. A changed file is exempt from a new alert only if its
+//! previous version is among them.
+//!
+//! This is kept only in the leader's memory. A finding that is not remembered counts as not alerted, unless the
+//! destination's receipt proves otherwise, so a loss can repeat an alert but never hide one.
+
+use std::collections::HashMap;
+
+use findings::{Finding, FindingId};
+use scheduling::Destination;
+use types::Timestamp;
+
+use crate::reader::{Content, Item};
+
+/// The number of findings in each of the two generations of [`Alerted`], which together take about 5 MB.
+const GENERATION_SIZE: usize = 100_000;
+
+/// Whether each of some findings has alerted. A skipped repeat of a finding that has alerted counts as alerted too.
+pub(crate) type Outcomes = HashMap<FindingId, bool>;
+
+/// A finding in the previous version of a file, with the same matches as the current one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Previous {
+    pub(crate) id: FindingId,
+    pub(crate) first_found: Option<Timestamp>,
+}
+
+impl Previous {
+    pub(crate) fn of(finding: &Finding) -> Self {
+        Self { id: finding.id(), first_found: finding.first_found }
+    }
+
+    fn is_newer_than(self, time: Timestamp) -> bool {
+        self.first_found.is_some_and(|found| found > time)
+    }
+}
+
+/// The outcomes of a destination's most recent findings.
+#[derive(Default)]
+pub(crate) struct Alerted {
+    newer: Outcomes,
+    older: Outcomes,
+}
+
+impl Alerted {
+    pub(crate) fn extend(&mut self, outcomes: Outcomes) {
+        if self.newer.len() + outcomes.len() > GENERATION_SIZE {
+            self.older = std::mem::take(&mut self.newer);
+        }
+        self.newer.extend(outcomes);
+    }
+
+    /// Returns whether the previous findings of `items` have alerted.
+    pub(crate) fn previous_outcomes(&self, items: &[Item], destination: &Destination) -> Outcomes {
+        let Destination { spec, held_back, failed, updated_at, .. } = destination;
+        // A finding's tags and severity can change, so the filter may have skipped a finding that it selects now.
+        let is_complete =
+            (*held_back, *failed) == (0, 0) && spec.filter.tags.is_empty() && spec.filter.min_severity.is_none();
+        let has_alerted = |it: Previous| self.get(it.id).unwrap_or(is_complete && it.is_newer_than(*updated_at));
+        let previous = items.iter().filter_map(|item| match &item.content {
+            Content::Alert(candidate) => candidate.previous,
+            Content::Lost { .. } => None,
+        });
+        previous.map(|previous| (previous.id, has_alerted(previous))).collect()
+    }
+
+    /// Predicts whether a pending item will be skipped as a repeat, for a destination that was added at `created_at`.
+    /// The previous finding may be pending too, and is then expected to alert.
+    pub(crate) fn expects_repeat(&self, item: &Item, created_at: Timestamp) -> bool {
+        let Content::Alert(candidate) = &item.content else { return false };
+        let has_alerted = |it: Previous| self.get(it.id).unwrap_or_else(|| it.is_newer_than(created_at));
+        candidate.previous.is_some_and(|previous| candidate.is_repeat(has_alerted(previous)))
+    }
+
+    fn get(&self, id: FindingId) -> Option<bool> {
+        self.newer.get(&id).or_else(|| self.older.get(&id)).copied()
+    }
+}

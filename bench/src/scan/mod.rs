@@ -84,7 +84,7 @@ pub(crate) struct Args {
 /// A benchmark that `--only` can select.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 enum Benchmark {
-    /// The example rules against `yara`, and a rescan after changing one rule
+    /// The example rules against `yara`, a first scan with and without all hashes, and a rescan after changing one rule
     FewRules,
     /// Many rules on this machine's programs and libraries
     Ordinary,
@@ -169,6 +169,7 @@ fn few_rules(files: &[PathBuf], rounds: u32, cores: NonZeroUsize) -> Result<Vec<
 
     let mut rows = bench.large_files(files, examples)?;
     rows.extend(bench.small_files(examples)?);
+    rows.push(bench.all_hashes(&files[0], examples)?);
     rows.push(bench.changed_rule("rescan after changing 1 of 1,000 rules", files, None)?);
     let with_examples = "rescan after changing 1 of 1,000 rules (example and generated)";
     rows.push(bench.changed_rule(with_examples, files, Some(examples))?);
@@ -238,6 +239,24 @@ impl Bench {
             Better::Higher,
         );
         Ok(vec![row.with_ratio_at_least(3.0)])
+    }
+
+    /// Compares the CPU time of a first scan of `dir` with and without the MD5 and SHA-1 of every file.
+    fn all_hashes(&self, dir: &Path, rules: &Path) -> Result<Row> {
+        let first_scan = |setting: &str| -> Result<f64> {
+            // A new cluster has no stored hashes.
+            let cluster = Cluster::start(self.cores, &[])?;
+            let corpus = cluster.add_bucket("first", &dir.to_string_lossy(), &[setting])?;
+            let Sweep { receipt, cpu, .. } = cluster.sweep("first", rules, &corpus)?;
+            Ok(cpu.total().seconds() / (as_f64(receipt.stored_bytes) / f64::from(1 << 30)))
+        };
+        let (mut with, mut without) = (Vec::new(), Vec::new());
+        for _ in 0..self.rounds {
+            with.push(first_scan("--all-hashes")?);
+            without.push(first_scan("--no-all-hashes")?);
+        }
+        let label = "first scan: CPU time (peer: --no-all-hashes)";
+        Ok(Row::against_peer(label, "s/GiB", median(&with), median(&without), Better::Lower))
     }
 
     /// Compares the incremental rescan after a one-rule change with the first full scan. A non-incremental tool would

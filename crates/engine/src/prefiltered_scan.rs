@@ -3,15 +3,11 @@
 use std::{fs::File, time::Duration};
 
 use prefilter::{Locator, Prefilter, Search};
-use types::{Engine, FileKind};
+use types::{FileHash, FileKind};
 
 use crate::{
-    FalseNegative, FileVars, Hit, Program, Reporting, RuleFailure, ScanError, Scanner, UnitCost, bytes,
-    confirm::{Confirmation, Run, split_failed},
-    cost::Costs,
-    deadline::Deadline,
-    groups::Group,
-    scan::Hits,
+    FalseNegative, FileVars, Hit, Program, Reporting, RuleFailure, ScanError, Scanner, TimeLimit, UnitCost, bytes,
+    confirm::Confirmation, cost::Costs, deadline::Deadline, groups::Group, scan::Hits,
 };
 
 /// Scans files sequentially with one program and its prefilter.
@@ -72,6 +68,11 @@ impl<'p> ProgramScanner<'p> {
         std::mem::take(&mut self.rule_failures)
     }
 
+    /// Returns the hashes of the last file that the prefilter computed, so that the caller need not compute them again.
+    pub fn take_hashes(&mut self) -> Vec<FileHash> {
+        self.search.as_mut().map(Search::take_hashes).unwrap_or_default()
+    }
+
     /// Returns the cost of each unit since the last call. Costs are not recorded if the prefilter is off.
     pub fn take_costs(&mut self) -> Vec<UnitCost> {
         self.program.unit_costs(self.costs.take())
@@ -79,24 +80,36 @@ impl<'p> ProgramScanner<'p> {
 
     /// Scans bytes in memory; see [`Scanner::scan_mem`].
     ///
-    /// The timeout covers all work on the file. A unit that times out or fails does not affect the results of other
-    /// units; see [`ProgramScanner::take_rule_failures`].
+    /// A unit that times out or fails does not affect the results of other units; see
+    /// [`ProgramScanner::take_rule_failures`]. Isolating a slow unit takes extra time; see [`TimeLimit::new`].
     pub fn scan_mem(&mut self, bytes: &[u8], vars: &FileVars, timeout: Duration) -> Result<Vec<Hit>, ScanError> {
-        let self_check = self.is_self_check_due(timeout, || bytes.len() as u64);
-        self.scan(bytes, vars, Deadline::after(timeout), self_check)
+        self.scan_mem_within(bytes, vars, &TimeLimit::new(timeout))
     }
 
-    /// Scans an open file; see [`Scanner::scan_mem`].
+    /// Like [`Self::scan_mem`], with a limit that a file can share with its archive members.
+    pub fn scan_mem_within(&mut self, bytes: &[u8], vars: &FileVars, limit: &TimeLimit) -> Result<Vec<Hit>, ScanError> {
+        let deadline = limit.without_overtime();
+        let self_check = self.is_self_check_due(deadline, || bytes.len() as u64);
+        self.scan(bytes, vars, limit, deadline, self_check)
+    }
+
+    /// Scans an open file; see [`Self::scan_mem`].
     pub fn scan_fd(&mut self, file: &File, vars: &FileVars, timeout: Duration) -> Result<Vec<Hit>, ScanError> {
-        let deadline = Deadline::after(timeout);
-        let self_check = self.is_self_check_due(timeout, || bytes::size_of(file).unwrap_or(u64::MAX));
+        self.scan_fd_within(file, vars, &TimeLimit::new(timeout))
+    }
+
+    /// Scans an open file; see [`Self::scan_mem_within`].
+    pub fn scan_fd_within(&mut self, file: &File, vars: &FileVars, limit: &TimeLimit) -> Result<Vec<Hit>, ScanError> {
+        let deadline = limit.without_overtime();
+        let self_check = self.is_self_check_due(deadline, || bytes::size_of(file).unwrap_or(u64::MAX));
         // A file that passes `may_match` is read twice, which is likely if the last file had candidates.
         let is_likely = !self.candidates.is_empty();
+        self.take_hashes();
         self.candidates.clear();
         self.rule_failures.clear();
         let mut buffer = std::mem::take(&mut self.buffer);
         let result = if self_check || is_likely || self.may_match(file, &mut buffer, deadline)? {
-            bytes::with_contents(file, &mut buffer, |bytes| self.scan(bytes, vars, deadline, self_check))?
+            bytes::with_contents(file, &mut buffer, |bytes| self.scan(bytes, vars, limit, deadline, self_check))?
         } else {
             self.program.self_check.record_scan(deadline.elapsed());
             Ok(Vec::new())
@@ -105,9 +118,10 @@ impl<'p> ProgramScanner<'p> {
         result
     }
 
-    fn is_self_check_due(&self, timeout: Duration, file_size: impl FnOnce() -> u64) -> bool {
+    fn is_self_check_due(&self, deadline: Deadline, file_size: impl FnOnce() -> u64) -> bool {
         let Program { self_check, full, .. } = self.program;
-        self_check.is_due(full.remaining_cost(), file_size) && full.compiles_within(timeout)
+        self_check.is_due(full.remaining_cost(), file_size)
+            && deadline.remaining().is_ok_and(|remaining| full.compiles_within(remaining))
     }
 
     /// Returns `false` if a fast search for literals shows that no unit can match the file. If the program has few
@@ -121,17 +135,19 @@ impl<'p> ProgramScanner<'p> {
         })
     }
 
+    /// Scans with the candidates within `limit`, and runs any self-check before `deadline`.
     fn scan(
         &mut self,
         bytes: &[u8],
         vars: &FileVars,
+        limit: &TimeLimit,
         deadline: Deadline,
         self_check: bool,
     ) -> Result<Vec<Hit>, ScanError> {
         self.rule_failures.clear();
         self.costs.next_file();
         let program = self.program;
-        let found = self.scan_prefiltered(bytes, vars, deadline);
+        let found = self.scan_candidates(bytes, vars, limit);
         let scan_time = deadline.elapsed();
         program.self_check.record_scan(scan_time);
         let mut found = found?;
@@ -147,60 +163,36 @@ impl<'p> ProgramScanner<'p> {
                 self.false_negatives.extend(program.false_negatives(&all, &found));
                 found = all;
             }
-            program.self_check.record_check(deadline.elapsed() - scan_time);
+            let check_time = deadline.elapsed() - scan_time;
+            program.self_check.record_check(check_time);
+            limit.add_rule_time(check_time);
         }
         Ok(found)
     }
 
-    fn scan_prefiltered(&mut self, bytes: &[u8], vars: &FileVars, deadline: Deadline) -> Result<Vec<Hit>, ScanError> {
+    /// Scans with the units that pass the prefilter, or with all units if it is off.
+    fn scan_candidates(&mut self, bytes: &[u8], vars: &FileVars, limit: &TimeLimit) -> Result<Vec<Hit>, ScanError> {
+        self.take_hashes();
         self.candidates.clear();
-        let Self { program, reporting, search, locator, candidates, rule_failures, costs, .. } = self;
-        let (Some(search), Some(prefilter)) = (search, &program.prefilter) else {
-            return self.scan_full_or_split(bytes, vars, deadline);
+        let (program, reporting) = (self.program, self.reporting);
+        let Self { search, locator, full, candidates, rule_failures, costs, .. } = self;
+        let all: Vec<usize>;
+        let units = if let (Some(search), Some(prefilter)) = (search, &program.prefilter) {
+            if prefilter.small_set(FileKind::detect(bytes)).is_none_or(|fast| fast.may_match(bytes)) {
+                search.candidates(bytes, vars.texts(), candidates);
+            }
+            &candidates[..]
+        } else {
+            all = (0..program.units()).collect();
+            &all[..]
         };
-        if prefilter.small_set(FileKind::detect(bytes)).is_none_or(|fast| fast.may_match(bytes)) {
-            search.candidates(bytes, vars.texts(), candidates);
-        }
-        if candidates.is_empty() {
+        if units.is_empty() {
             return Ok(Vec::new());
         }
-        let (libyara, yara_x): (Vec<usize>, Vec<usize>) =
-            candidates.iter().partition(|unit| program.engine_of(**unit) == Engine::Libyara);
-        let mut hits = Hits::new(*reporting);
-        let mut confirmation =
-            Confirmation { program, reporting: *reporting, costs, rule_failures, bytes, vars, deadline };
-        if !libyara.is_empty() {
-            let runs = confirmation.plan(&libyara, locator.get_or_insert_default())?;
-            confirmation.run(runs, yara_x.is_empty(), &mut hits)?;
-        }
-        if !yara_x.is_empty() {
-            confirmation.run_yara_x(program.yara_x_groups(yara_x, false), &mut hits);
-        }
-        Ok(hits.into_sorted())
-    }
-
-    /// Scans with the programs that contain all units. If a scan fails, retries in smaller groups to isolate the
-    /// failing unit.
-    fn scan_full_or_split(&mut self, bytes: &[u8], vars: &FileVars, deadline: Deadline) -> Result<Vec<Hit>, ScanError> {
-        let (program, reporting) = (self.program, self.reporting);
-        let for_all = if program.units() == 1 { deadline } else { deadline.half()? };
-        let (mut hits, runs) = match self.scan_full_libyara(bytes, vars, for_all) {
-            Ok(hits) => (hits, Vec::new()),
-            Err(ScanError::Unreadable) => return Err(ScanError::Unreadable),
-            Err(error) => {
-                deadline.remaining()?;
-                let units: Vec<_> =
-                    (0..program.units()).filter(|unit| program.engine_of(*unit) == Engine::Libyara).collect();
-                (Hits::new(reporting), split_failed(&units, &error).map(Run::unguided).collect())
-            }
-        };
-        let Self { rule_failures, costs, .. } = self;
-        let mut confirmation = Confirmation { program, reporting, costs, rule_failures, bytes, vars, deadline };
-        confirmation.run(runs, program.yara_x_units.is_empty(), &mut hits)?;
-        if !program.yara_x_units.is_empty() {
-            confirmation.run_yara_x(program.yara_x_groups(program.yara_x_units.to_vec(), true), &mut hits);
-        }
-        Ok(hits.into_sorted())
+        let hits = Hits::new(reporting);
+        let confirmation =
+            Confirmation { program, reporting, costs, locator, full, rule_failures, bytes, vars, limit, hits };
+        Ok(confirmation.scan(units)?.into_sorted())
     }
 
     /// Scans with the programs that contain all units. Fails if any unit fails.

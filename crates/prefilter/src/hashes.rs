@@ -25,6 +25,11 @@ impl<'f> FileHashes<'f> {
             HashKind::Sha256 => FileHash::Sha256(Digest::of(self.file)),
         })
     }
+
+    /// Returns the hashes that have been computed.
+    pub(crate) fn computed(&self) -> Vec<FileHash> {
+        self.computed.iter().filter_map(OnceCell::get).copied().collect()
+    }
 }
 
 /// An index from hashes to the units that [test only hashes](Precondition::tests_only_hashes).
@@ -77,6 +82,6 @@ mod tests {
         let (file, mut units) = (FileHashes::new(b"abc"), Vec::new());
         triggers.append_units(&file, &mut units);
         assert_eq!(units, [4, 7]);
-        assert_eq!(file.computed.map(|hash| hash.get().is_some()), [false, true, false]);
+        assert_eq!(file.computed(), ["a9993e364706816aba3e25717850c26c9cd0d89d".parse::<FileHash>().unwrap()]);
     }
 }

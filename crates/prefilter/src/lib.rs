@@ -47,7 +47,7 @@ use std::{
 };
 
 use rules::Units;
-use types::FileKind;
+use types::{FileHash, FileKind};
 
 use bit_set::BitSet;
 pub use byte_set::ByteSet;
@@ -171,6 +171,7 @@ impl Prefilter {
             present: bits(),
             single_searches: Vec::new(),
             triggered: BitSet::new(self.catalog.units()),
+            last_hashes: Vec::new(),
         }
     }
 }
@@ -186,12 +187,18 @@ pub struct Search<'s> {
     present: BitSet,
     single_searches: Vec<(u32, usize)>,
     triggered: BitSet,
+    last_hashes: Vec<FileHash>,
 }
 
 impl Search<'_> {
+    /// Returns the hashes that [`Self::candidates`] had to compute for the last file, and forgets them.
+    pub fn take_hashes(&mut self) -> Vec<FileHash> {
+        std::mem::take(&mut self.last_hashes)
+    }
+
     /// Replaces the contents of `units` with the units that may match the file, in ascending order.
     pub fn candidates(&mut self, file: &[u8], texts: TextVariables<'_>, units: &mut Vec<usize>) {
-        let Self { prefilter, simd, scratch, found, probed, present, single_searches, triggered } = self;
+        let Self { prefilter, simd, scratch, found, probed, present, single_searches, triggered, last_hashes } = self;
         single_searches.clear();
         units.clear();
         [&mut *found, &mut *probed, &mut *present, &mut *triggered].into_iter().for_each(BitSet::clear);
@@ -233,6 +240,7 @@ impl Search<'_> {
         let passed = triggered.members().iter().chain(&current.untriggered).filter(may_match);
         units.extend(passed.map(|unit| catalog.position(*unit as usize)));
         catalog.by_hash.append_units(&hashes, units);
+        *last_hashes = hashes.computed();
         units.sort_unstable();
         // A unit may list several hashes of the file.
         units.dedup();

@@ -1,16 +1,15 @@
 //! Scans one file and its archive members, after reading or memory-mapping the file. Also hashes and indexes the file
 //! if requested.
 
-use std::{fs::File, os::unix::fs::FileExt, time::Duration};
+use std::fs::File;
 
 use content_index::Builder;
-use engine::{FileVars, ProgramScanner, ScanError};
-use sha2::{Digest as _, Sha256};
+use engine::{FileVars, ProgramScanner, ScanError, TimeLimit};
 use tokio::time::Instant;
-use types::{ContentHashes, Digest};
+use types::{ContentHashes, FileHash};
 
 use super::{
-    hashes::Hasher,
+    hashes::{Hasher, sha256, sha256_of_file},
     members::{Container, Results},
     signature::Indexer,
 };
@@ -21,7 +20,6 @@ use crate::{
 
 /// Largest file that is read instead of mapped. Up to this size, one `read` into a warm buffer is faster.
 const MAX_READ_BYTES: u64 = 64 << 10;
-const HASH_CHUNK_BYTES: usize = 256 << 10;
 /// Maximum size of a buffer that is reused for the next file. Larger buffers are freed. It fits every file that
 /// [`engine::with_contents`] reads instead of mapping.
 const MAX_RETAINED_BUFFER_BYTES: usize = 4 << 20;
@@ -32,7 +30,7 @@ pub(super) struct FileScan<'a> {
     pub(super) request: &'a FileToScan,
     pub(super) owner: &'a str,
     pub(super) passwords: &'a Passwords,
-    pub(super) timeout: Duration,
+    pub(super) limit: &'a TimeLimit,
 }
 
 impl FileScan<'_> {
@@ -46,7 +44,7 @@ impl FileScan<'_> {
         if buffer.len() > MAX_RETAINED_BUFFER_BYTES {
             *buffer = Vec::new();
         }
-        let (path, size, deadline) = (&self.request.path[..], self.request.size, Instant::now() + self.timeout);
+        let (path, size, deadline) = (&self.request.path[..], self.request.size, Instant::now() + self.limit.timeout());
         let indexer = self.request.index_percent.map(|percent| Indexer { builder, percent, path, size, deadline });
         // If probing fails, fall through to the read path, which reports the error.
         let is_large = size > MAX_READ_BYTES && matches!(content::has_wrong_size(self.file, size), Ok(false));
@@ -75,19 +73,21 @@ impl FileScan<'_> {
             // Detecting archives needs the whole content, so the scan shares it.
             return engine::with_contents(self.file, buffer, |bytes| self.scan_content(scanner, bytes, size, indexer))?;
         }
-        let hasher = Hasher::new(self.request.all_hashes, self.timeout);
-        let hits = scanner.scan_fd(self.file, &self.vars(size), self.timeout)?;
-        let results = results(scanner, hits);
+        let hasher = Hasher::new(self.request.all_hashes, self.limit);
+        let hits = scanner.scan_fd_within(self.file, &self.vars(size), self.limit)?;
+        let (results, mut known) = (results(scanner, hits), scanner.take_hashes());
         // The scan's result stands even if the file cannot be indexed.
-        let index =
-            |indexer: Indexer<'_>| engine::with_contents(self.file, buffer, |bytes| indexer.run(bytes, None)).ok()?;
-        let (known_hash, signature) = indexer.and_then(index).unzip();
+        let index = |indexer: Indexer<'_>| {
+            engine::with_contents(self.file, buffer, |bytes| indexer.run(bytes, &known, None)).ok()?
+        };
+        let (indexed_hash, signature) = indexer.and_then(index).unzip();
+        known.extend(indexed_hash.map(FileHash::Sha256));
         let is_matched = !results.hits.is_empty();
         let hashes = if self.request.all_hashes.applies(is_matched) {
-            engine::with_contents(self.file, buffer, |bytes| self.hashes(hasher, bytes, known_hash, is_matched))?
+            engine::with_contents(self.file, buffer, |bytes| self.hashes(hasher, bytes, &known, is_matched))?
         } else if self.request.hash.applies(is_matched) {
-            let sha256 = known_hash.map_or_else(|| hash_file(self.file, buffer), Ok);
-            Some(ContentHashes::new(Digest::from_bytes(sha256.map_err(|_| ScanError::Unreadable)?)))
+            let sha256 = indexed_hash.map_or_else(|| sha256_of_file(self.file, buffer), Ok);
+            Some(ContentHashes::new(sha256.map_err(|_| ScanError::Unreadable)?))
         } else {
             None
         };
@@ -102,14 +102,15 @@ impl FileScan<'_> {
         size: u64,
         indexer: Option<Indexer<'_>>,
     ) -> Result<ScanOutcome, ScanError> {
-        let hasher = Hasher::new(self.request.all_hashes, self.timeout);
+        let hasher = Hasher::new(self.request.all_hashes, self.limit);
         let container = self.container(hasher);
-        let hits = scanner.scan_mem(bytes, &self.vars(size), self.timeout)?;
-        let mut results = results(scanner, hits);
+        let hits = scanner.scan_mem_within(bytes, &self.vars(size), self.limit)?;
+        let (mut results, mut known) = (results(scanner, hits), scanner.take_hashes());
         let unpacked = container.and_then(|container| container.scan_members(scanner, bytes, &mut results));
         let is_archive = self.request.unpack.is_some().then_some(unpacked.is_some());
-        let (known_hash, signature) = indexer.and_then(|indexer| indexer.run(bytes, is_archive)).unzip();
-        let hashes = self.hashes(hasher, bytes, known_hash, !results.hits.is_empty());
+        let (indexed_hash, signature) = indexer.and_then(|indexer| indexer.run(bytes, &known, is_archive)).unzip();
+        known.extend(indexed_hash.map(FileHash::Sha256));
+        let hashes = self.hashes(hasher, bytes, &known, !results.hits.is_empty());
         Ok(scanned(size, hashes, results, unpacked, signature))
     }
 
@@ -121,19 +122,17 @@ impl FileScan<'_> {
         }
     }
 
-    /// Prepares to scan the file's archive members, with a timeout that starts now. Returns `None` if unpacking is
-    /// disabled.
-    fn container(&self, hasher: Hasher) -> Option<Container<'_>> {
-        let Self { request, owner, passwords, timeout, file: _ } = self;
+    /// Prepares to scan the file's archive members. Returns `None` if unpacking is disabled.
+    fn container<'c>(&'c self, hasher: Hasher<'c>) -> Option<Container<'c>> {
+        let Self { request, owner, passwords, limit, file: _ } = self;
         let unpack = request.unpack.as_ref()?;
-        Some(Container { path: &request.path, owner, unpack, passwords, hasher, deadline: Instant::now() + *timeout })
+        Some(Container { path: &request.path, owner, unpack, passwords, hasher, limit })
     }
 
-    /// Computes the requested hashes of the file. `known` is its SHA-256, if indexing has computed that already.
-    fn hashes(&self, hasher: Hasher, bytes: &[u8], known: Option<[u8; 32]>, is_matched: bool) -> Option<ContentHashes> {
+    /// Computes the requested hashes of the file. `known` has those that scanning or indexing computed.
+    fn hashes(&self, hasher: Hasher<'_>, bytes: &[u8], known: &[FileHash], is_matched: bool) -> Option<ContentHashes> {
         let is_requested = self.request.hash.applies(is_matched) || self.request.all_hashes.applies(is_matched);
-        is_requested
-            .then(|| hasher.hashes(bytes, known.map_or_else(|| Digest::of(bytes), Digest::from_bytes), is_matched))
+        is_requested.then(|| hasher.hashes(bytes, sha256(bytes, known), known, is_matched))
     }
 }
 
@@ -157,22 +156,5 @@ pub(super) fn failed(error: ScanError) -> ScanOutcome {
         ScanError::TimedOut | ScanError::TooManyMatches => ScanOutcome::TimedOut,
         ScanError::Unreadable => ScanOutcome::Unreadable,
         ScanError::Engine { message } => ScanOutcome::Failed { message },
-    }
-}
-
-fn hash_file(file: &File, buffer: &mut Vec<u8>) -> std::io::Result<[u8; 32]> {
-    buffer.resize(HASH_CHUNK_BYTES.max(buffer.len()), 0);
-    let mut hasher = Sha256::new();
-    let mut offset = 0;
-    loop {
-        match file.read_at(&mut buffer[..HASH_CHUNK_BYTES], offset) {
-            Ok(0) => return Ok(hasher.finalize().into()),
-            Ok(read) => {
-                hasher.update(&buffer[..read]);
-                offset += read as u64;
-            }
-            Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
     }
 }

@@ -1,48 +1,99 @@
-//! Computes the optional hashes of files and members, and lists the members of an archive.
+//! Computes the hashes of files and members, and lists the members of an archive.
+//!
+//! SHA-1 and SHA-256 come from AWS-LC. On CPUs without SHA instructions, its assembly is 2 to 3 times as fast as the
+//! crates `sha1` and `sha2`. Hashing with it makes no system calls.
 
-use std::time::Duration;
+use std::{fs::File, io, os::unix::fs::FileExt as _};
 
+use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
 use corpus::{MemberBudget, MemberIdentity};
+use engine::TimeLimit;
 use md5::{Digest as _, Md5};
-use sha1::Sha1;
 use tokio::time::Instant;
-use types::{ContentHashes, Digest};
+use types::{ContentHashes, Digest, FileHash};
 
 use crate::wire::HashPolicy;
 
-/// Number of bytes hashed between checks of the deadline.
+/// Number of bytes hashed between checks of the deadline, or per read.
 const CHUNK_BYTES: usize = 256 << 10;
+
+/// Returns the SHA-256 of `content`. It is computed only if it is not among the `known` hashes of that content.
+pub(super) fn sha256(content: &[u8], known: &[FileHash]) -> Digest {
+    let known = known.iter().find_map(|hash| if let FileHash::Sha256(digest) = hash { Some(*digest) } else { None });
+    known.unwrap_or_else(|| {
+        let mut context = Context::new(&SHA256);
+        context.update(content);
+        Digest::from_bytes(finish(context))
+    })
+}
+
+/// Returns the SHA-256 of a file, without mapping it. `buffer` is reusable scratch space.
+pub(super) fn sha256_of_file(file: &File, buffer: &mut Vec<u8>) -> io::Result<Digest> {
+    buffer.resize(CHUNK_BYTES.max(buffer.len()), 0);
+    let (mut context, mut offset) = (Context::new(&SHA256), 0);
+    loop {
+        match file.read_at(&mut buffer[..CHUNK_BYTES], offset) {
+            Ok(0) => return Ok(Digest::from_bytes(finish(context))),
+            Ok(read) => {
+                context.update(&buffer[..read]);
+                offset += read as u64;
+            }
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+fn finish<const BYTES: usize>(context: Context) -> [u8; BYTES] {
+    context.finish().as_ref().try_into().expect("the array has the algorithm's output length")
+}
 
 /// Adds MD5 and SHA-1 to the SHA-256 of a file and its members, as the request asks.
 #[derive(Clone, Copy)]
-pub(super) struct Hasher {
+pub(super) struct Hasher<'a> {
     policy: HashPolicy,
     deadline: Instant,
+    limit: &'a TimeLimit,
 }
 
-impl Hasher {
+impl<'a> Hasher<'a> {
     /// Creates the hasher for a scan that starts now.
     ///
-    /// Hashing may exceed `timeout` by half of the margin in [`supervision::Limits::for_file_timeout`]. It is then
-    /// abandoned, because a scanner that counts as hung loses the file's findings.
-    pub(super) fn new(policy: HashPolicy, timeout: Duration) -> Self {
+    /// Hashing may exceed the timeout by half of the margin in [`supervision::Limits::for_file_timeout`]. It is then
+    /// abandoned, because a scanner that counts as hung loses the file's findings. It continues during overtime.
+    pub(super) fn new(policy: HashPolicy, limit: &'a TimeLimit) -> Self {
+        let timeout = limit.timeout();
         let hung_after = supervision::Limits::for_file_timeout(timeout).progress_timeout;
-        Self { policy, deadline: Instant::now() + (timeout + hung_after) / 2 }
+        Self { policy, deadline: Instant::now() + (timeout + hung_after) / 2, limit }
     }
 
-    pub(super) fn hashes(self, content: &[u8], sha256: Digest, is_matched: bool) -> ContentHashes {
+    /// Returns the requested hashes of `content`, and computes only those that are not `known`.
+    pub(super) fn hashes(self, content: &[u8], sha256: Digest, known: &[FileHash], is_matched: bool) -> ContentHashes {
+        let mut hashes = ContentHashes::new(sha256);
         if !self.policy.applies(is_matched) {
-            return ContentHashes::new(sha256);
+            return hashes;
         }
-        let (mut md5, mut sha1) = (Md5::new(), Sha1::new());
+        for hash in known {
+            match *hash {
+                FileHash::Md5(md5) => hashes.md5 = Some(md5),
+                FileHash::Sha1(sha1) => hashes.sha1 = Some(sha1),
+                FileHash::Sha256(_) => {}
+            }
+        }
+        let mut md5 = hashes.md5.is_none().then(Md5::new);
+        let mut sha1 = hashes.sha1.is_none().then(|| Context::new(&SHA1_FOR_LEGACY_USE_ONLY));
         for chunk in content.chunks(CHUNK_BYTES) {
-            if Instant::now() >= self.deadline {
+            if Instant::now() >= self.deadline && self.limit.is_expired() {
                 return ContentHashes::new(sha256);
             }
-            md5.update(chunk);
-            sha1.update(chunk);
+            md5.iter_mut().for_each(|md5| md5.update(chunk));
+            sha1.iter_mut().for_each(|sha1| sha1.update(chunk));
         }
-        ContentHashes { sha256, md5: Some(md5.finalize().into()), sha1: Some(sha1.finalize().into()) }
+        ContentHashes {
+            sha256,
+            md5: md5.map(|md5| md5.finalize().into()).or(hashes.md5),
+            sha1: sha1.map(finish).or(hashes.sha1),
+        }
     }
 }
 
@@ -76,16 +127,30 @@ impl MemberList {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]
     fn hashes_span_chunks_and_are_abandoned_at_the_deadline() {
         let (content, sha256) = (vec![b'a'; 1_000_000], Digest::from_bytes([0; 32]));
-        let hasher = Hasher::new(HashPolicy::Always, Duration::from_secs(600));
-        let known: Vec<_> = hasher.hashes(&content, sha256, false).known().map(|hash| hash.to_string()).collect();
+        let (ample, passed) = (TimeLimit::new(Duration::from_secs(600)), TimeLimit::new(Duration::ZERO));
+        let hasher = Hasher::new(HashPolicy::Always, &ample);
+        let known: Vec<_> = hasher.hashes(&content, sha256, &[], false).known().map(|hash| hash.to_string()).collect();
         assert_eq!(known[..2], ["7707d6ae4e027c70eea2a935c2296f21", "34aa973cd4c4daa4f61eeb2bdbad27316534016f"]);
-        let expired = Hasher { deadline: Instant::now(), ..hasher };
-        assert_eq!(expired.hashes(&content, sha256, true), ContentHashes::new(sha256));
+        let expired = Hasher { deadline: Instant::now(), limit: &passed, ..hasher };
+        assert_eq!(expired.hashes(&content, sha256, &[], true), ContentHashes::new(sha256));
+    }
+
+    #[test]
+    fn known_hashes_are_not_computed_again() {
+        let limit = TimeLimit::new(Duration::from_secs(600));
+        let (digest, hasher) = (Digest::from_bytes([1; 32]), Hasher::new(HashPolicy::Always, &limit));
+        let known = [FileHash::Md5([2; 16]), FileHash::Sha256(digest)];
+        assert_eq!([sha256(b"abc", &known), sha256(b"abc", &known[..1])], [digest, Digest::of(b"abc")]);
+        let sha1: FileHash = "a9993e364706816aba3e25717850c26c9cd0d89d".parse().unwrap();
+        let hashes: Vec<_> = hasher.hashes(b"abc", digest, &known, false).known().collect();
+        assert_eq!(hashes, [known[0], sha1, known[1]]);
     }
 
     #[test]

@@ -2,29 +2,29 @@
 
 use std::{
     borrow::Cow,
-    cell::LazyCell,
+    cell::OnceCell,
     collections::BTreeSet,
     ops::ControlFlow::{self, Break, Continue},
 };
 
 use corpus::MemberBudget;
-use engine::{FileVars, ProgramScanner, ScanError};
-use tokio::time::Instant;
-use types::{ArchiveProblem, ArchiveReport, Digest, InnerArchive, MEMBER_SEPARATOR, Member, Unopened, member_path};
+use engine::{FileVars, ProgramScanner, ScanError, TimeLimit};
+use types::{
+    ArchiveProblem, ArchiveReport, Digest, FileHash, InnerArchive, MEMBER_SEPARATOR, Member, Unopened, member_path,
+};
 
 use super::{
     estimated_hit_size,
-    hashes::{Hasher, MemberList},
+    hashes::{self, Hasher, MemberList},
 };
 use crate::{
-    Passwords,
+    Passwords, SharedBudget,
     wire::{Hit, MAX_MEMBER_HASHES, RuleFailure, Unpack, Unpacked},
 };
 
-/// Total size of hits that one archive may report in full. After this limit is reached, each new hit keeps only its
-/// first pattern match.
+/// Budget for the hits that one archive may report in full. A hit that does not fit keeps only its first pattern match.
 const DETAILED_HIT_BYTES: usize = 8 << 20;
-/// Size limit for all hits in one archive. Unpacking stops at this limit, which allows about 50,000 findings.
+/// Budget for all hits in one archive, enough for about 50,000 findings. A hit that does not fit is dropped.
 ///
 /// The limit leaves room in the scanner's reply for member hashes and lists, and for the other files in the batch.
 const MAX_HIT_BYTES: usize = 32 << 20;
@@ -35,9 +35,9 @@ pub(super) struct Container<'a> {
     pub(super) owner: &'a str,
     pub(super) unpack: &'a Unpack,
     pub(super) passwords: &'a Passwords,
-    pub(super) hasher: Hasher,
-    /// The deadline for scanning the top-level file and all its members.
-    pub(super) deadline: Instant,
+    pub(super) hasher: Hasher<'a>,
+    /// The limit for scanning the top-level file and all its members.
+    pub(super) limit: &'a TimeLimit,
 }
 
 /// The results collected so far for a top-level file and its members.
@@ -59,11 +59,13 @@ impl Container<'_> {
             limits: self.unpack.limits,
             max_member_bytes: self.unpack.max_member_bytes,
             passwords: self.passwords.as_slice(),
-            is_expired: &|| Instant::now() >= self.deadline,
+            is_expired: &|| self.limit.is_expired(),
         };
         let (hashes, failures, open_archives) = Default::default();
         let list = MemberList::new(MemberBudget::SCAN);
-        let mut scan = MemberScan { container: self, results, hit_bytes: 0, hashes, list, failures, open_archives };
+        let (detail_budget, hit_budget) = (SharedBudget::new(DETAILED_HIT_BYTES), SharedBudget::new(MAX_HIT_BYTES));
+        let mut scan =
+            MemberScan { container: self, results, detail_budget, hit_budget, hashes, list, failures, open_archives };
         let mut report = archive::unpack(bytes, &file_name(self.path), &options, &mut |path, content, is_archive| {
             scan.visit(scanner, path, content, is_archive)
         })?;
@@ -79,11 +81,11 @@ impl Container<'_> {
 struct MemberScan<'a> {
     container: &'a Container<'a>,
     results: &'a mut Results,
-    /// Estimated size of the members' hits.
-    hit_bytes: usize,
+    detail_budget: SharedBudget,
+    hit_budget: SharedBudget,
     hashes: BTreeSet<Digest>,
     list: MemberList,
-    /// The members on which the engine failed.
+    /// The members on which the engine failed, or whose hits were dropped.
     failures: ArchiveReport,
     /// The nested archives that are being unpacked, outermost first, each with its path.
     open_archives: Vec<(Vec<String>, InnerArchive)>,
@@ -97,28 +99,30 @@ impl MemberScan<'_> {
         content: &[u8],
         is_archive: bool,
     ) -> ControlFlow<ArchiveProblem> {
-        let Container { owner, unpack, hasher, deadline, .. } = self.container;
-        let sha256 = LazyCell::new(|| Digest::of(content));
+        let Container { owner, unpack, hasher, limit, .. } = self.container;
+        let computed = OnceCell::new();
+        let sha256 = |known: &[FileHash]| *computed.get_or_init(|| hashes::sha256(content, known));
         if unpack.hash_members && self.hashes.len() < MAX_MEMBER_HASHES {
-            self.hashes.insert(*sha256);
+            self.hashes.insert(sha256(&[]));
         }
 
         let size = content.len() as u64;
         self.open_archives.retain(|(outer, _)| outer.len() < path.len() && path.starts_with(outer));
         let enclosing = self.open_archives.len();
         if is_archive {
-            self.open_archives.push((path.to_vec(), InnerArchive { depth: path.len(), size, sha256: *sha256 }));
+            self.open_archives.push((path.to_vec(), InnerArchive { depth: path.len(), size, sha256: sha256(&[]) }));
         }
         let mut vars = FileVars::new(&member_path(self.container.path, path), size).with_owner(owner);
         if !unpack.member_enrichment.is_empty()
-            && let Some(enrichment) = unpack.member_enrichment.get(&*sha256)
+            && let Some(enrichment) = unpack.member_enrichment.get(&sha256(&[]))
         {
             vars = vars.with_enrichment(enrichment.into());
         }
-        let scanned = scanner.scan_mem(content, &vars, deadline.saturating_duration_since(Instant::now()));
+        let scanned = scanner.scan_mem_within(content, &vars, limit);
+        let known = scanner.take_hashes();
         let is_matched = scanned.as_ref().is_ok_and(|hits| !hits.is_empty());
         if unpack.list_members.applies(is_matched) {
-            self.list.add(path, size, is_matched, || hasher.hashes(content, *sha256, is_matched));
+            self.list.add(path, size, is_matched, || hasher.hashes(content, sha256(&known), &known, is_matched));
         }
         let hits = match scanned {
             Ok(hits) => hits,
@@ -131,29 +135,30 @@ impl MemberScan<'_> {
         };
         if !hits.is_empty() {
             let inner_archives = self.open_archives[..enclosing].iter().map(|(_, archive)| *archive).collect();
-            let member = Member { path: path.to_vec(), size, sha256: *sha256, inner_archives };
-            hits.into_iter().try_for_each(|hit| self.add_hit(Hit { member: Some(Box::new(member.clone())), ..hit }))?;
+            let member = Member { path: path.to_vec(), size, sha256: sha256(&known), inner_archives };
+            hits.into_iter().for_each(|hit| self.add_hit(Hit { member: Some(Box::new(member.clone())), ..hit }, path));
         }
         let failures = scanner.take_rule_failures();
         // The archive as a whole ran out of time, so do not blame the rules that happened to be running.
-        if !failures.is_empty() && Instant::now() >= *deadline {
+        if !failures.is_empty() && limit.is_expired() {
             return Break(ArchiveProblem::TimeLimit);
         }
         failures.into_iter().for_each(|failure| self.add_rule_failure(failure.into(), path));
         Continue(())
     }
 
-    fn add_hit(&mut self, mut hit: Hit) -> ControlFlow<ArchiveProblem> {
-        if self.hit_bytes > DETAILED_HIT_BYTES && hit.matches.len() > 1 {
+    fn add_hit(&mut self, mut hit: Hit, path: &[String]) {
+        if hit.matches.len() > 1 && !self.detail_budget.take(&hit.namespace, &hit.rule, estimated_hit_size(&hit)) {
             hit.matches.truncate(1);
+            hit.matches.shrink_to_fit();
             hit.truncated = true;
         }
-        self.hit_bytes += estimated_hit_size(&hit);
-        if self.hit_bytes > MAX_HIT_BYTES {
-            return Break(ArchiveProblem::FindingsLimit);
+        if self.hit_budget.take(&hit.namespace, &hit.rule, estimated_hit_size(&hit)) {
+            self.results.hits.push(hit);
+        } else {
+            let detail = format!("the rule {} matches too many members", hit.rule);
+            self.failures.add(Unopened { problem: ArchiveProblem::FindingsLimit, member: path.to_vec(), detail });
         }
-        self.results.hits.push(hit);
-        Continue(())
     }
 
     fn add_rule_failure(&mut self, failure: RuleFailure, path: &[String]) {

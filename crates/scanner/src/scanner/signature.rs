@@ -2,9 +2,9 @@
 
 use content_index::Builder;
 use tokio::time::Instant;
-use types::Digest;
+use types::{Digest, FileHash};
 
-use super::members::file_name;
+use super::{hashes::sha256, members::file_name};
 
 /// The request to index one file.
 pub(super) struct Indexer<'a> {
@@ -20,15 +20,16 @@ pub(super) struct Indexer<'a> {
 impl Indexer<'_> {
     /// Returns the SHA-256 of `content` and its encoded signature, or `None` if the file cannot be indexed.
     ///
-    /// `is_archive` is the result of unpacking the file, or `None` if unpacking is disabled.
-    pub(super) fn run(self, content: &[u8], is_archive: Option<bool>) -> Option<([u8; 32], Vec<u8>)> {
+    /// `is_archive` is the result of unpacking the file, or `None` if unpacking is disabled. `known` has the hashes
+    /// that the scan computed.
+    pub(super) fn run(self, content: &[u8], known: &[FileHash], is_archive: Option<bool>) -> Option<(Digest, Vec<u8>)> {
         let is_expired = || Instant::now() >= self.deadline;
         if content.len() as u64 != self.size || is_expired() {
             return None;
         }
-        let sha256 = Digest::of(content);
+        let sha256 = sha256(content, known);
         let is_archive = is_archive.unwrap_or_else(|| archive::is_archive(content, &file_name(self.path)));
         let signature = self.builder.build(content, &sha256, is_archive, self.percent, &is_expired)?;
-        Some((*sha256.as_bytes(), signature.encode()))
+        Some((sha256, signature.encode()))
     }
 }

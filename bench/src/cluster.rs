@@ -129,6 +129,8 @@ impl Cluster {
         let mut orchestrator = Command::new(programs.join("orchestrator"));
         orchestrator.arg("--dir").arg(dir.path().join("node"));
         orchestrator.args(["--listen", &address, "--storage", &storage, "--bootstrap"]);
+        // Hashing a corpus that has no ruleset yet would disturb the measurements.
+        orchestrator.args(["--ruleset-wait", "24h"]);
         orchestrator.envs(environment.iter().cloned());
         let keyring = dir.path().join("keyring");
         outbound::Keyring::create(&keyring)?;

@@ -132,6 +132,11 @@ pub struct Args {
     #[arg(value_parser = parse::duration_or_secs)]
     retry_failed_after: Duration,
 
+    /// How long a new corpus waits for a ruleset before its files are hashed without one. A later scan reads them again
+    #[arg(long, env = "DRAGNET_RULESET_WAIT", value_name = "DURATION", default_value = "10s")]
+    #[arg(value_parser = parse::duration_or_secs)]
+    ruleset_wait: Duration,
+
     /// Objects per second that the leader reads from object storage to detect loss or corruption. 0 verifies only
     /// objects that a worker or client failed to read
     #[arg(long, env = "DRAGNET_VERIFY_OBJECTS_PER_S", default_value_t = 5)]
@@ -239,6 +244,7 @@ pub(crate) struct Config {
     pub(crate) worker_start_timeout: Duration,
     /// Initial delay before failed files are retried. `None` disables automatic retries.
     pub(crate) retry_failed_after: Option<Duration>,
+    pub(crate) ruleset_wait: Duration,
     /// Objects per second that the leader verifies in the background.
     pub(crate) verify_objects_per_s: u32,
     /// Time between scheduled consistency checks. `None` disables them.
@@ -300,6 +306,7 @@ impl Config {
             external_autoscaler,
             worker_start_timeout,
             retry_failed_after,
+            ruleset_wait,
             verify_objects_per_s,
             check_interval,
             retention,
@@ -362,6 +369,7 @@ impl Config {
             external_autoscaler,
             worker_start_timeout,
             retry_failed_after: Some(retry_failed_after).filter(|delay| !delay.is_zero()),
+            ruleset_wait,
             verify_objects_per_s,
             check_interval: (!check_interval.is_zero()).then(|| check_interval.max(MIN_INTERVAL)),
             retention: Some(retention).filter(|period| !period.is_zero()),

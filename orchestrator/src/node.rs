@@ -18,7 +18,7 @@ use crate::{
     config::Config,
     feeds::Feeds,
     leader::{self, Driver, dataset_warnings::DatasetWarnings, on_demand::Dispatcher},
-    maintenance::{BackupRunner, ConsistencyCheck, LedgerKeeper, Rescans, Retention},
+    maintenance::{BackupRunner, ConsistencyCheck, LedgerKeeper, Pins, Rescans, Retention},
     metrics::Metrics,
     proposer::{Proposer, actions::ActionPreparer, corpus_locks::CorpusLocks},
     raft::Term,
@@ -62,6 +62,7 @@ pub(crate) struct Node {
 
     pub(crate) backups: BackupRunner,
     pub(crate) consistency_check: ConsistencyCheck,
+    pub(crate) pins: Arc<Pins>,
     pub(crate) rescans: Arc<Rescans>,
     pub(crate) retention: Retention,
 
@@ -90,6 +91,7 @@ impl Node {
         let tasks = TaskTracker::new();
 
         let driver_config = leader::Config {
+            ruleset_wait: config.ruleset_wait,
             session_ttl: config.session_ttl,
             heartbeat: config.session_ttl / 3,
             storage_url: config.storage_url.clone(),
@@ -107,6 +109,7 @@ impl Node {
         let cell = Arc::new(Cell::new(replica.clone(), proposer.clone(), log_versions.clone(), store.clone()));
         let storage = Arc::new(Storage::new(replica.clone(), store, &config.dir));
         let rescans = Arc::new(Rescans::new(replica.clone(), proposer.clone(), log_versions.clone()));
+        let pins = Arc::new(Pins::new(replica.clone(), proposer.clone(), storage.store.clone()));
         let (has_certificates, backup_url) = (authenticator.accepts_certificates(), config.backup_default_url.clone());
         let keyring = Keyring::new(config.keyring.clone());
         let replacements = handle.replacements.clone();
@@ -146,6 +149,7 @@ impl Node {
                 audit.clone(),
                 storage.clone(),
                 cell.deletions.clone(),
+                pins.clone(),
                 metrics.clone(),
             ),
             feeds,
@@ -158,6 +162,7 @@ impl Node {
             audit,
             storage,
             cell,
+            pins,
             rescans,
             metrics,
             stop,

@@ -61,10 +61,10 @@ spec:
                 nullable: true
                 type: boolean
               allHashes:
-                default: false
                 description: |-
                   Whether MD5 and SHA-1 are stored for all files, so that look-ups by those hashes are complete. Files with
-                  findings always have them.
+                  findings always have them. If omitted, this is on for a new corpus, and an existing corpus keeps its setting.
+                nullable: true
                 type: boolean
               archives:
                 description: |-

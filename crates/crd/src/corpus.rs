@@ -78,9 +78,9 @@ pub struct CorpusSpec {
     #[serde(default = "default_enabled")]
     pub compaction: bool,
     /// Whether MD5 and SHA-1 are stored for all files, so that look-ups by those hashes are complete. Files with
-    /// findings always have them.
-    #[serde(default)]
-    pub all_hashes: bool,
+    /// findings always have them. If omitted, this is on for a new corpus, and an existing corpus keeps its setting.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub all_hashes: Option<bool>,
     /// Names of the BatchDatasets in which scanned files are looked up. The datasets must be in this namespace, or in
     /// the Site's namespace if `siteRef` is set. If several datasets contain a file, rules see the values from the
     /// first such dataset in this list.

@@ -79,7 +79,7 @@ mod tests {
             events: Some(EventSource::Webhook),
             index: Some(IndexSpec::DEFAULT),
             no_compaction: true,
-            all_hashes: true,
+            all_hashes: false,
             ..CorpusSpec::new(String::new())
         };
         let before = CorpusSpec {
@@ -97,11 +97,13 @@ mod tests {
     }
 
     #[test]
-    fn both_requests_set_all_hashes() {
-        let on = put(v1::PutCorpusRequest { all_hashes: Some(true), ..Default::default() }, None);
+    fn all_hashes_is_on_unless_a_request_turns_it_off() {
+        let on = put(v1::PutCorpusRequest::default(), None);
         assert!(v1::CorpusFeatures::from(&on).all_hashes);
+        let off = put(v1::PutCorpusRequest { all_hashes: Some(false), ..Default::default() }, None);
+        assert!(!off.all_hashes);
         let patch = CorpusPatch::try_from(v1::UpdateCorpusRequest { all_hashes: Some(false), ..Default::default() });
-        assert_eq!(patch.unwrap().apply(on), Ok(CorpusSpec::new(String::new())));
+        assert_eq!(patch.unwrap().apply(on), Ok(off));
     }
 
     #[test]

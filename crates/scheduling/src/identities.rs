@@ -8,12 +8,14 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
-use types::{IdentityLevel, SegmentOrdinal};
+use types::{CorpusId, IdentityLevel, SegmentOrdinal};
 
-use crate::Corpus;
+use crate::{Command, Corpus, State};
 
 /// The log format that introduced identities objects.
 pub const IDENTITIES_FORMAT: u32 = 12;
+/// Maximum number of segments in one command that repeats their backfill. At 5 bytes each, it takes 250 kB.
+const MAX_REPEATED: usize = 50_000;
 
 /// The segments that may have an identities object, by level. The bitmaps are disjoint and non-empty.
 ///
@@ -91,5 +93,26 @@ impl Corpus {
     pub(crate) fn is_identified(&self) -> bool {
         let identified = self.identities.bitmaps_containing(self.spec.identity_level());
         identified.map(RoaringBitmap::len).sum::<u64>() == u64::from(self.segment_count())
+    }
+}
+
+impl State {
+    /// Returns the commands that repeat a corpus's backfill after its size or archive limits have changed. The jobs read
+    /// only the files that the change affects.
+    ///
+    /// Returns none if the corpus has an active hunt, whose rescans read those files.
+    pub fn backfills_for_new_limits(&self, id: CorpusId) -> Vec<Command> {
+        let Some(corpus) = self.corpus(id).filter(|_| self.active_hunts(id).next().is_none()) else {
+            return Vec::new();
+        };
+        let segments: Vec<_> =
+            corpus.identities.containing(IdentityLevel::WRITTEN).iter().map(SegmentOrdinal).collect();
+        let repeat = |segments: &[SegmentOrdinal]| Command::Repair {
+            corpus: id,
+            rescan: Vec::new(),
+            list_now: false,
+            lost_identities: segments.to_vec(),
+        };
+        segments.chunks(MAX_REPEATED).map(repeat).collect()
     }
 }

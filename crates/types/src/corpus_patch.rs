@@ -51,6 +51,7 @@ impl CorpusSpec {
             listing_interval_ms: DEFAULT_LISTING_INTERVAL_MS,
             archives: Some(ArchiveLimits::DEFAULT),
             adaptive_listing: true,
+            all_hashes: true,
             ..Self::default()
         }
     }
@@ -157,6 +158,7 @@ mod tests {
             listing_interval_ms: Some(0),
             archives: depth(0),
             adaptive_listing: Some(true),
+            all_hashes: Some(true),
             ..CorpusPatch::default()
         };
         assert_eq!(patch.apply(CorpusSpec::default()), Ok(CorpusSpec::new(String::new())));

@@ -119,6 +119,7 @@ impl Change {
     ) -> Result<CorpusSpec, Status> {
         let log_versions = &self.node.log_versions;
         let requests_archives = matches!(patch.archives, Some(ArchivePatch::On(_)));
+        let uses_default_hashes = before.is_none() && patch.all_hashes.is_none();
         let mut spec = patch.apply(base).map_err(Status::invalid_argument)?;
         if let Some(queue @ EventSource::Sqs { .. }) = &spec.events
             && before.is_none_or(|before| before.events != spec.events)
@@ -131,7 +132,10 @@ impl Change {
             tracing::warn!(corpus = %self.key, "new corpus does not open archives: a member runs an older release");
             spec.archives = None;
         }
-        if spec.all_hashes {
+        if uses_default_hashes && !log_versions.is_readable(IDENTITIES_FORMAT).await {
+            tracing::warn!(corpus = %self.key, "new corpus does not store all hashes: a member may run an older release");
+            spec.all_hashes = false;
+        } else if spec.all_hashes {
             log_versions.require_format(IDENTITIES_FORMAT).await.map_err(|it| explain("store all hashes", it))?;
         }
         if spec.events.is_some() || spec.index.is_some() || spec.no_compaction {

@@ -5,6 +5,7 @@ use scheduling::{
     Clearance, Command, CompactionCommand, CompactionResult, IndexResult, ListingResult, RangeView, Ruleset, State,
     Target, Work,
 };
+use store::keys;
 use types::{CorpusId, LeaseId, RulesetVersion, SegmentOrdinal, Tenant};
 
 use super::identities;
@@ -71,6 +72,16 @@ pub(super) fn tenant_of(state: &State, lease: LeaseId) -> Option<&Tenant> {
     state.corpus(state.lease(lease)?.work.corpus()).map(|corpus| &corpus.key.tenant)
 }
 
+/// Returns the jobs that are reading the files of a corpus, each with its segment.
+pub(crate) fn readers(state: &State, id: CorpusId) -> impl Iterator<Item = (LeaseId, SegmentOrdinal)> {
+    state.leases().filter_map(move |(lease, it)| match it.work {
+        Work::Scan { corpus, segment, .. } | Work::Index { corpus, segment } => {
+            (corpus == id).then_some((lease, segment))
+        }
+        Work::List { .. } | Work::ListRange { .. } | Work::LookUp { .. } | Work::Compact { .. } => None,
+    })
+}
+
 /// Returns whether a worker restricted to `tenant` may work on the lease. `None` means unrestricted.
 pub(super) fn is_allowed_for(state: &State, lease: LeaseId, tenant: Option<&Tenant>) -> bool {
     tenant.is_none() || tenant_of(state, lease) == tenant
@@ -85,17 +96,32 @@ fn scan(state: &State, id: CorpusId, segment: SegmentOrdinal, targets: &[Target]
         gone: corpus.gone_of(segment).map(|file| file.0).collect(),
         index_format: corpus.index.format_of(segment).unwrap_or(0),
         identity_level: corpus.identities.level_of(segment).0,
+        predecessors: predecessors(state, id, segment, targets),
     })
 }
 
 fn index(state: &State, id: CorpusId, ordinal: SegmentOrdinal) -> Option<v1::IndexJob> {
-    let v1::ScanJob { mut corpus, segment, gone, identity_level, .. } = scan(state, id, ordinal, &[])?;
-    // A backfill starts from the hashes that a scan stored. Without them, it would claim a level for an empty object.
-    if state.coverage_of(id).all(|(_, coverage)| coverage.done_version(ordinal).is_none()) {
-        corpus.as_mut()?.identity_level = 0;
-    }
+    let v1::ScanJob { corpus, segment, gone, identity_level, predecessors, .. } = scan(state, id, ordinal, &[])?;
     let findings_keys = identities::findings_keys(state, id, ordinal);
-    Some(v1::IndexJob { corpus, segment, gone, findings_keys, skip_content_index: false, identity_level })
+    Some(v1::IndexJob { corpus, segment, gone, findings_keys, skip_content_index: false, identity_level, predecessors })
+}
+
+/// Returns the records that a segment's files may have had before a repair, if there are any.
+fn predecessors(state: &State, id: CorpusId, segment: SegmentOrdinal, targets: &[Target]) -> Option<v1::Predecessors> {
+    let corpus = state.corpus(id)?;
+    let lost = corpus.predecessors.lost_before(segment);
+    let manifests = lost.iter().filter_map(|it| Some(corpus.segment(*it)?.manifest));
+    let manifests = manifests.chain(corpus.predecessors.shared_manifest(segment));
+    let manifests: Vec<_> = manifests.map(|digest| digest.as_bytes().to_vec()).collect();
+    let mut findings_keys = Vec::new();
+    for target in targets.iter().filter(|target| target.from.is_none()) {
+        let (ruleset, coverage) = (state.ruleset(target.ruleset)?, state.coverage(id, target.ruleset)?);
+        let objects = lost.iter().filter_map(|it| Some((*it, coverage.findings_of(*it)?)));
+        findings_keys.extend(
+            objects.map(|(it, found)| keys::findings(&ruleset.key, found.version, &corpus.key, it, found.lease)),
+        );
+    }
+    (!manifests.is_empty()).then_some(v1::Predecessors { manifests, findings_keys })
 }
 
 fn scan_target(state: &State, corpus: CorpusId, segment: SegmentOrdinal, target: &Target) -> Option<v1::ScanTarget> {
@@ -103,10 +129,17 @@ fn scan_target(state: &State, corpus: CorpusId, segment: SegmentOrdinal, target:
     let coverage = state.coverage(corpus, target.ruleset)?;
     let prior = coverage.findings_of(segment);
     let repeated = coverage.files_to_repeat(segment, target, state.corpus(corpus)?);
+    let from = target.from.and_then(|from| version_ref(ruleset, from));
+    let disabled = ruleset.disabled_rules(target.to);
+    let disabled_before = target.from.map(|from| ruleset.disabled_rules(from)).unwrap_or_default();
+    let (from, from_before_enabling) = if disabled_before.is_subset(&disabled) { (from, None) } else { (None, from) };
     Some(v1::ScanTarget {
         ruleset_id: target.ruleset.0,
         ruleset: Some((&ruleset.key).into()),
-        from: target.from.and_then(|from| version_ref(ruleset, from)),
+        from,
+        from_before_enabling,
+        disabled: v1::RuleRef::entries_of(&disabled),
+        disabled_before: v1::RuleRef::entries_of(&disabled_before),
         to: version_ref(ruleset, target.to),
         prior: prior.map(|object| v1::FindingsRef { version: object.version.0, lease: Some(object.lease.into()) }),
         prior_has_gaps: coverage.rule_failures_of(segment) > 0,
@@ -147,6 +180,7 @@ pub(crate) fn corpus_ref(state: &State, id: CorpusId) -> Option<v1::CorpusRef> {
         archives: corpus.spec.archives.map(Into::into),
         index_percent: corpus.spec.index.map_or(0, |index| index.percent.into()),
         backoff: None,
+        created_at_ms: corpus.created_at.0,
         identity_level: 0, // only scan and index jobs write identities
     })
 }

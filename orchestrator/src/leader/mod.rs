@@ -30,6 +30,7 @@ mod sessions;
 mod state;
 #[cfg(test)]
 mod tests;
+mod unverified;
 pub(crate) mod watches;
 mod wire;
 mod work_stealing;
@@ -73,6 +74,8 @@ const TICK: Duration = Duration::from_millis(100);
 /// Configuration of the leader's event loop (the driver).
 #[derive(Clone, Debug)]
 pub struct Config {
+    /// Time for which a new corpus waits for a ruleset before its files are hashed without one.
+    pub ruleset_wait: Duration,
     pub session_ttl: Duration,
     pub heartbeat: Duration,
     pub storage_url: String,
@@ -314,6 +317,7 @@ impl Driver {
                 Arc::clone(&self.metrics),
                 Arc::clone(&self.replacements),
             )
+            .configured(&self.config)
         };
         self.leader_state = term.map(leader_state);
     }

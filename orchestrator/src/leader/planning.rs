@@ -5,8 +5,9 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use protocol::v1;
 use scheduling::{
-    ArchiveRescans, Capabilities, Command, DueRechecks, Event, FORMATS_RESCAN_FORMAT, Grant, IndexResult,
-    ListingResult, Planner, Rechecks, RescanScope, Reservations, SCALE_FORMAT, State, Work, WorkerDatasets,
+    ArchiveRescans, Capabilities, Command, DISABLED_RULES_FORMAT, DueRechecks, Event, FORMATS_RESCAN_FORMAT, Grant,
+    IndexResult, ListingResult, Planner, Rechecks, RescanScope, Reservations, SCALE_FORMAT, State, Work,
+    WorkerDatasets,
 };
 use types::{ARCHIVE_FORMATS_VERSION, CorpusId, Exception, LeaseId, SessionId, Tenant, Timestamp, Unpacker};
 
@@ -25,13 +26,29 @@ pub(super) struct Planning {
     format: Arc<NegotiatedVersion>,
     /// Whether the planner should run again, because it may now be able to assign more jobs.
     replan: bool,
+    /// Whether all rulesets are known to skip their disabled rules. Only an imported or resumed tenant can change that.
+    skips_disabled_rules: bool,
 }
 
 impl Planning {
     pub(super) fn new(state: &State, format: Arc<NegotiatedVersion>) -> Self {
         let (reservations, rechecks, archive_rescans, identities) = Default::default();
         let planner = Planner::from_state(state);
-        Self { planner, reservations, rechecks, archive_rescans, identities, format, replan: true }
+        Self {
+            planner,
+            reservations,
+            rechecks,
+            archive_rescans,
+            identities,
+            format,
+            replan: true,
+            skips_disabled_rules: false,
+        }
+    }
+
+    /// See [`Planner::set_ruleset_wait`].
+    pub(super) fn set_ruleset_wait(&mut self, wait_ms: u64) {
+        self.planner.set_ruleset_wait(wait_ms);
     }
 
     /// Makes the next call to `plan` run the planner.
@@ -47,8 +64,17 @@ impl Planning {
         unpacker: Option<Unpacker>,
         capabilities: v1::Capabilities,
     ) {
-        let v1::Capabilities { incremental, index_format, yara_x, identities, watches: _ } = capabilities;
-        self.planner.set_capabilities(session, Capabilities { incremental, index_format, yara_x, identities });
+        let v1::Capabilities {
+            incremental,
+            index_format,
+            yara_x,
+            identities,
+            backfills,
+            watches: _,
+            scoped_manifests: _,
+        } = capabilities;
+        self.planner
+            .set_capabilities(session, Capabilities { incremental, index_format, yara_x, identities, backfills });
         self.identities.attach(session, capabilities);
         self.planner.dedicate(session, tenant.clone());
         self.planner.set_archive_formats(session, unpacker.map_or(0, |it| it.formats_version));
@@ -76,14 +102,24 @@ impl Planning {
         self.archive_rescans.take_due(state)
     }
 
+    /// Returns the commands for rules that were disabled before every member could skip them.
+    pub(super) fn skip_disabled_rules(&mut self, state: &State) -> Vec<Command> {
+        if self.skips_disabled_rules || !self.format.supports(state, DISABLED_RULES_FORMAT) {
+            return Vec::new();
+        }
+        let commands = state.skips_due();
+        self.skips_disabled_rules = commands.is_empty() && state.format() >= DISABLED_RULES_FORMAT;
+        commands
+    }
+
     /// Returns the command that lets jobs write identities, if it is due. Put it before the grants of [`Self::plan`].
     pub(super) fn enable_identities(&mut self, state: &State) -> Option<Command> {
         self.identities.enable_format(state, &self.format)
     }
 
-    /// Returns whether the index job under `lease` only has to write identities.
-    pub(super) fn skips_content_index(&self, state: &State, lease: LeaseId) -> bool {
-        self.identities.skips_content_index(state, lease)
+    /// Removes the parts of the index `job` under `lease` that its worker cannot add.
+    pub(super) fn restrict_index_job(&self, state: &State, lease: LeaseId, job: &mut v1::IndexJob) {
+        self.identities.restrict(state, lease, job);
     }
 
     /// Returns commands that move corpora to newer archive formats. Call this before [`Self::plan`], and put the
@@ -164,6 +200,11 @@ impl Planning {
         awaits_datasets || self.planner.lacks_engine_for(state, lease) || self.planner.lacks_formats_for(state, lease)
     }
 
+    /// Returns whether every member can read `command`.
+    pub(super) fn is_readable(&self, state: &State, command: &Command) -> bool {
+        self.format.supports(state, command.format())
+    }
+
     /// Returns whether every member can read the log commands for key ranges, look-ups, compaction and content indexes.
     pub(super) fn supports_scale(&self, state: &State) -> bool {
         self.format.supports(state, SCALE_FORMAT)
@@ -188,6 +229,7 @@ impl Planning {
         if let Command::SettleIndex { result: IndexResult::Failed { reason }, .. } = command {
             command = job::release(state, lease, reason);
         }
+        self.identities.discard_outdated_level(state, &mut command);
         self.planner.observe(state, lease, &command);
         if let Command::AppendSegments { gone, .. } = &mut command {
             self.rechecks.defer_recent(state, lease, gone);
@@ -228,9 +270,8 @@ impl Planning {
         self.planner.on_event(state, event);
         self.rechecks.on_event(state, event);
         self.archive_rescans.on_event(state, event);
-        if let Event::SessionEnded { session } = event {
-            self.identities.remove(*session);
-        }
+        self.identities.on_event(state, event);
+        self.skips_disabled_rules &= !matches!(event, Event::TenancyChanged { .. });
     }
 }
 
@@ -259,6 +300,41 @@ mod tests {
         sessions.add_credits(SESSION, jobs);
         assert_eq!(sessions.expired(Instant::now(), Duration::from_secs(1)), []);
         (state, sessions, stream)
+    }
+
+    #[test]
+    fn rule_disabled_before_the_upgrade_is_skipped_and_older_workers_rescan_when_it_is_enabled() {
+        use scheduling::{PolicyChange, PolicyCommand, SegmentGrant};
+        use types::{OverrideSpec, RuleRef, RulesetId, SegmentOrdinal};
+
+        use crate::testing::fixtures;
+
+        let rule = RuleRef { rule: "slow".to_owned(), namespace: None };
+        let set_overrides = |set| {
+            let ruleset = "things".parse().unwrap();
+            let change = PolicyChange::SetOverrides { ruleset, set, clear: Vec::new(), managed: true };
+            Command::Policy(PolicyCommand { tenant: Tenant::default(), user: "ada".to_owned(), change })
+        };
+        let (mut state, format) = (state_with(&[("default", 1)]), Arc::<NegotiatedVersion>::default());
+        let spec = OverrideSpec { disabled: true, severity: None, reason: "slow".to_owned() };
+        fixtures::commit(&mut state, 100, set_overrides(vec![(rule.clone(), spec)]));
+        let mut planning = Planning::new(&state, Arc::clone(&format));
+        assert_eq!(planning.skip_disabled_rules(&state), []);
+        format.set(DISABLED_RULES_FORMAT);
+        let [skip] = planning.skip_disabled_rules(&state).try_into().unwrap();
+        fixtures::commit(&mut state, 101, skip);
+        assert_eq!(planning.skip_disabled_rules(&state), []);
+
+        let segment = SegmentOrdinal(0);
+        fixtures::scan_segment(&mut state, 102, segment, None);
+        fixtures::commit(&mut state, 104, set_overrides(Vec::new()));
+        let grant = SegmentGrant { session: SESSION, corpus: CorpusId(1), segment, rulesets: vec![RulesetId(1)] };
+        fixtures::commit(&mut state, 105, Command::GrantSegments { grants: vec![grant] });
+        let job = job::grant(&state, LeaseId { index: 105, slot: 0 }).unwrap().job;
+        let Some(v1::grant::Job::Scan(mut job)) = job else { panic!("expected a scan") };
+        let v1::ScanTarget { from, from_before_enabling, disabled, disabled_before, .. } = job.targets.remove(0);
+        assert_eq!((from, from_before_enabling.map(|version| version.number)), (None, Some(2)));
+        assert_eq!((disabled, disabled_before), (Vec::new(), vec![v1::RuleRef::from(&rule)]));
     }
 
     #[test]

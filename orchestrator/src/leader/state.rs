@@ -22,6 +22,7 @@ use super::{
     planning::Planning,
     proposal::{Batch, Origin, Proposal},
     sessions::Sessions,
+    unverified::Check,
     wire::{self, refusal},
     work_stealing::StealCoordinator,
 };
@@ -66,6 +67,12 @@ impl LeaderState {
         let (work_stealing, stalled_moves, queue) = Default::default();
         let (events, changed) = (view.read(Events::new), ChangedFiles::new(replacements));
         Self { term, sessions, planning, events, changed, work_stealing, stalled_moves, queue, metrics }
+    }
+
+    /// Applies the settings that the planner needs.
+    pub(crate) fn configured(mut self, config: &Config) -> Self {
+        self.planning.set_ruleset_wait(u64::try_from(config.ruleset_wait.as_millis()).unwrap_or(u64::MAX));
+        self
     }
 
     pub(crate) fn enqueue_caller(
@@ -178,6 +185,11 @@ impl LeaderState {
             capabilities.incremental,
         );
         self.metrics.sessions.set_feature(attached.session, WorkerFeature::YaraX, capabilities.yara_x);
+        self.metrics.sessions.set_feature(
+            attached.session,
+            WorkerFeature::ScopedManifests,
+            capabilities.scoped_manifests,
+        );
         self.events.watches.attach(attached.session, tenant.clone(), capabilities.watches);
         self.planning.attach(attached.session, tenant, hello.unpacker.map(Into::into), capabilities);
         self.set_datasets(attached.session, hello.datasets);
@@ -234,7 +246,11 @@ impl LeaderState {
             mut message => {
                 if let worker_message::Message::AppendSegments(append) = &mut message {
                     let now = view.time();
-                    view.read(|state| self.changed.record(state, from.session, append, now));
+                    let lost = view.read(|state| {
+                        let lost = self.changed.record(state, from.session, append, now);
+                        lost.filter(|command| self.planning.is_readable(state, command))
+                    });
+                    self.queue.extend(lost.map(|command| (command, Origin::Driver)));
                 }
                 if let Some(request) = wire::request(message) {
                     self.add_credits(from.session, request.credits);
@@ -321,8 +337,8 @@ impl LeaderState {
         view.read(|state| self.work_stealing.tick(state, now, &mut self.sessions));
     }
 
-    /// Queues commands to recheck missing files by listing or scanning them. Also queues any archive rescans that are
-    /// due.
+    /// Queues commands to recheck missing files by listing or scanning them. Also queues the archive rescans and the
+    /// versions for disabled rules that are due.
     pub(crate) fn recheck(&mut self, view: &StateView) {
         let now = view.time();
         if let Some(command) = view.read(|state| self.planning.recheck(state, now)) {
@@ -330,12 +346,21 @@ impl LeaderState {
         }
         let rescans = view.read(|state| self.planning.archive_rescans(state));
         self.queue.extend(rescans.into_iter().map(|command| (command, Origin::Driver)));
+        let skips = view.read(|state| self.planning.skip_disabled_rules(state));
+        self.queue.extend(skips.into_iter().map(|command| (command, Origin::Driver)));
     }
 
-    /// Queues look-ups for the changed files whose backoff has ended. Corpora without events wait for their next
-    /// listing instead.
+    /// Queues look-ups for the changed files whose backoff has ended, and for the unverified files whose jobs have
+    /// ended. Corpora without events wait for their next listing instead.
     pub(crate) fn look_up_postponed(&mut self, view: &StateView) {
-        for (corpus, keys) in self.changed.backoff.take_due(view.time()) {
+        let mut due = self.changed.backoff.take_due(view.time());
+        for (corpus, check) in view.read(|state| self.changed.unverified.take_due(state)) {
+            match check {
+                Check::LookUp(keys) => due.push((corpus, keys)),
+                Check::List => self.events.record_loss(corpus),
+            }
+        }
+        for (corpus, keys) in due {
             if view.read(|state| state.corpus(corpus).is_some_and(|corpus| corpus.spec.events.is_some())) {
                 let (reply, _) = oneshot::channel();
                 self.enqueue_changes(view, corpus, Changes { keys, relist: false }, Sender::Caller(reply));
@@ -415,11 +440,12 @@ impl LeaderState {
             for event in &events {
                 self.on_event(view, event);
             }
+            let moves_tenants = matches!(origin, Origin::Caller { .. }) && view.read(|state| state.site().is_some());
+            if moves_tenants || events.iter().any(|event| matches!(event, Event::RulesetPut { .. })) {
+                self.revoke_ended_leases(&events);
+            }
             match origin {
                 Origin::Caller { reply, .. } => {
-                    if view.read(|state| state.site().is_some()) {
-                        self.revoke_ended_leases(&events);
-                    }
                     drop(reply.send(Ok(events))); // the caller may have disconnected
                 }
                 Origin::Relist { corpus, keys, sender } => match refusal(&events).is_empty() {
@@ -445,8 +471,8 @@ impl LeaderState {
         }
     }
 
-    /// Asks workers to cancel the jobs whose leases were ended by a client's command. If a worker misses the message,
-    /// it finishes the job and its result is rejected.
+    /// Asks workers to cancel the jobs whose leases were ended by a client's command or a new ruleset version. If a
+    /// worker misses the message, it finishes the job and its result is rejected.
     fn revoke_ended_leases(&mut self, events: &[Event]) {
         for event in events {
             if let Event::LeaseEnded { lease, session } = event {
@@ -503,7 +529,7 @@ impl LeaderState {
                 job.corpus.as_mut()?.backoff = backoff(false);
                 self.events.start_look_up(state, corpus, lease, job);
             }
-            v1::grant::Job::Index(job) => job.skip_content_index = self.planning.skips_content_index(state, lease),
+            v1::grant::Job::Index(job) => self.planning.restrict_index_job(state, lease, job),
             v1::grant::Job::Scan(_) | v1::grant::Job::Compact(_) => {}
         }
         Some(message)

@@ -22,8 +22,13 @@ fn leader_without_a_fresh_quorum_expires_no_session() {
     folder.save(&SnapshotMeta::default(), &snapshot::pack(&state_with(&[])).unwrap()).unwrap();
     let view = Machine::open(folder).unwrap().view();
     let session_ttl = Duration::from_secs(10);
-    let config =
-        Config { session_ttl, heartbeat: session_ttl / 5, storage_url: String::new(), storage_marker: String::new() };
+    let config = Config {
+        ruleset_wait: Duration::ZERO,
+        session_ttl,
+        heartbeat: session_ttl / 5,
+        storage_url: String::new(),
+        storage_marker: String::new(),
+    };
 
     Runtime::new(1).block_on(async move {
         let mut leader_state = LeaderState::new(term(), &view, Arc::default(), Arc::default(), Arc::default());

@@ -81,6 +81,7 @@ impl Rescans {
         let (index, mut state) = self.replica.view.clone_state();
         let corpus = changed_corpus(&state.apply(Stamp { index, at: state.now(), first_slot: 0 }, put.clone()))?;
         let mut rescans = ArchiveRescans::due_by_limits(&state, corpus);
+        rescans.extend(state.backfills_for_new_limits(corpus));
         if is_size_raised {
             rescans.extend(too_large_rescan(&state, corpus));
         }

@@ -133,6 +133,7 @@ async fn archives_stay_off_until_every_member_can_read_their_format() {
     let address = cluster.address(away).parse().unwrap();
     older.spawn(serve_older_member(address, node_id, scheduling::ARCHIVES_FORMAT - 1, stop.clone()));
     assert_eq!(put(&cluster, "files", None).await.unwrap(), None);
+    assert!(!cluster.corpora().await[0].features.as_ref().unwrap().all_hashes, "the default falls back");
     cluster.put_ruleset("rules", TEXT).await;
     let ledger = Arc::default();
     let _worker = worker(&cluster, &ledger, 1, ArchiveProblem::Encrypted);

@@ -1,5 +1,6 @@
 //! Tests event settings, hints, watches and range listings, with a worker that each test drives step by step.
 
+use futures::TryStreamExt as _;
 use protocol::{
     Channel,
     client::channel,
@@ -9,6 +10,7 @@ use protocol::{
         worker_message::Message,
     },
 };
+use store::{Store, keys};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
@@ -37,7 +39,7 @@ impl Worker {
                 watches: true,
                 index_format: 1,
                 yara_x: true,
-                identities: false,
+                ..Default::default()
             }),
         )
         .await
@@ -191,6 +193,71 @@ async fn webhook_is_answered_after_its_look_up_which_avoids_running_ranges() {
     let (_, metrics) = cluster.get(0, "/metrics").await.unwrap();
     assert!(metrics.contains(r#"_files_from_events{tenant="default",corpus="files"} 1"#), "{metrics}");
     testkit::metrics::assert_documented("orchestrator", &metrics);
+}
+
+#[tokio::test]
+async fn unverified_files_are_looked_up_after_the_scan_of_their_segment() {
+    let (cluster, channel) = start().await;
+    put(&channel, with_events("file:///in", EventSourceKind::Webhook, "")).await.unwrap();
+    cluster.put_ruleset("rules", "rule a { condition: true }").await;
+    let mut worker = Worker::connect(&cluster, "one").await;
+    let (lease, Job::List(_)) = worker.next_job().await else { panic!() };
+    let segments = vec![v1::Segment { ordinal: 0, manifest: vec![1; 32], files: 1, bytes: 1 }];
+    worker
+        .send(Message::AppendSegments(v1::AppendSegments { request: 2, lease, segments, ..Default::default() }))
+        .await;
+    let (scan, Job::Scan(job)) = worker.next_job().await else { panic!() };
+    let request =
+        v1::ListSegmentsRequest { corpus_id: job.corpus.unwrap().id, scanned_of: vec![0], ..Default::default() };
+    let pages = ScanClient::new(channel).list_segments(request).await.unwrap().into_inner();
+    let pages: Vec<_> = pages.try_collect().await.unwrap();
+    assert_eq!(pages.last().unwrap().being_read, [0]);
+
+    let unverified = vec![v1::UnverifiedFiles { segment: 0, keys: vec![b"a".to_vec()] }];
+    let changes = Some(v1::FileChanges { unverified, ..Default::default() });
+    worker.send(Message::AppendSegments(v1::AppendSegments { request: 3, lease, changes, ..Default::default() })).await;
+    worker.settle(lease, Listed::Done(v1::Skipped::default())).await;
+    worker.send(Message::Settle(v1::Settle { request: 4, lease: scan, ..Default::default() })).await;
+    loop {
+        match worker.next_job().await {
+            (_, Job::LookUp(look_up)) => return assert_eq!(look_up.keys, [b"a"]),
+            (lease, Job::List(_)) => worker.settle(lease, Listed::Done(v1::Skipped::default())).await,
+            _ => {} // the scan is granted again
+        }
+    }
+}
+
+#[tokio::test]
+async fn segments_that_an_older_worker_shares_between_corpora_get_their_own_manifests() {
+    let (cluster, channel) = start().await;
+    let (segment, manifest) = crate::cell::segment();
+    let (shared, bytes) = manifest.encode();
+    Store::open(&cluster.storage_url()).unwrap().put(&keys::manifest(&shared), bytes).await.unwrap();
+    let (mut worker, mut corpora) = (Worker::connect_with(&cluster, "old", None).await, Vec::new());
+    for name in ["red", "blue"] {
+        let request = v1::PutCorpusRequest {
+            key: Some(key(name)),
+            url: format!("s3://{name}"),
+            listing_interval_ms: 3_600_000,
+            ..Default::default()
+        };
+        corpora.push(put(&channel, request).await.unwrap().id);
+        let (lease, Job::List(_)) = worker.next_job().await else { panic!() };
+        let append = v1::AppendSegments { request: 2, lease, segments: vec![segment.clone()], ..Default::default() };
+        worker.send(Message::AppendSegments(append)).await;
+        worker.settle(lease, Listed::Done(v1::Skipped::default())).await;
+    }
+    let mut digests = Vec::new();
+    for corpus_id in corpora {
+        let replaced = async || {
+            let request = v1::ListSegmentsRequest { corpus_id, ..Default::default() };
+            let mut pages = ScanClient::new(channel.clone()).list_segments(request).await.unwrap().into_inner();
+            pages.message().await.unwrap().unwrap().segments[0].manifest().ok().filter(|digest| *digest != shared)
+        };
+        digests.push(eventually("the manifest is replaced", replaced).await);
+    }
+    assert_ne!(digests[0], digests[1]);
+    cluster.check_replicas_agree().await;
 }
 
 #[tokio::test]

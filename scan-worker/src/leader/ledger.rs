@@ -69,6 +69,8 @@ impl Ledger {
                 index_format: content_index::FORMAT,
                 yara_x: true,
                 identities: true,
+                scoped_manifests: true,
+                backfills: true,
             }),
         })
     }

@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::fs::MetadataExt as _};
 
-use corpus::{Contents, Identities, Identity};
+use corpus::{Contents, Hashes, Identities, Identity};
 use protocol::v1::{self, settle_job};
 use store::keys;
 use types::{Digest, FileOrdinal, RulesetKey, RulesetVersion, SegmentOrdinal, Tenant};
@@ -146,7 +146,7 @@ async fn backfill_adds_what_the_level_needs_and_keeps_the_hash_of_a_deleted_file
         findings_keys: vec![findings_key.clone()],
         skip_content_index: true,
         identity_level,
-        gone: Vec::new(),
+        ..Default::default()
     };
 
     let plain = v1::CorpusRef { identity_level: 1, ..fixture.corpus() };
@@ -163,9 +163,71 @@ async fn backfill_adds_what_the_level_needs_and_keeps_the_hash_of_a_deleted_file
     let corpus =
         job(&fixture, &segment, ALL_HASHES, Vec::new()).corpus.map(|it| v1::CorpusRef { index_percent: 4, ..it });
     let done = run_index(&fixture, v1::IndexJob { skip_content_index: false, ..index_job(corpus, 1) }).await;
-    assert_eq!((done.format, done.identity_level), (::content_index::FORMAT, Some(ALL_HASHES)));
+    assert_eq!((done.format, done.identity_level), (::content_index::FORMAT, Some(1)), "a file is absent");
     assert_eq!(fully_hashed(&fixture, &segment).await, ["marked", "zip", "zip/abc", "zip/text"]);
     assert_eq!(identity(&fixture, &segment, "clean").await, clean);
+}
+
+/// Runs a backfill for a corpus that wants all hashes, and returns the level that it reports.
+async fn backfill(fixture: &Fixture, segment: &Segment, gone: &[&str]) -> Option<u32> {
+    let job = v1::IndexJob {
+        corpus: job(fixture, segment, ALL_HASHES, Vec::new()).corpus,
+        segment: Some(segment.wire.clone()),
+        gone: gone.iter().map(|name| segment.ordinal_of(name)).collect(),
+        skip_content_index: true,
+        ..Default::default()
+    };
+    run_index(fixture, job).await.identity_level
+}
+
+async fn stored_hash(fixture: &Fixture, segment: &Segment, name: &str) -> Option<Digest> {
+    let bytes = fixture.store.get(&keys::hashes(&segment.manifest.descriptor().manifest)).await.unwrap();
+    Hashes::decode(&bytes).unwrap().get(FileOrdinal(segment.ordinal_of(name)))
+}
+
+#[tokio::test]
+async fn backfill_hashes_unscanned_files_and_repeats_only_those_that_were_absent() {
+    let (fixture, segment) = with_files().await;
+    let away = fixture.dir.path().join("away");
+    fs::rename(fixture.path("clean"), &away).unwrap();
+    assert_eq!(backfill(&fixture, &segment, &[]).await, Some(0));
+    assert_eq!(stored_hash(&fixture, &segment, "clean").await, None);
+    assert_eq!(backfill(&fixture, &segment, &["clean"]).await, Some(ALL_HASHES), "a deleted file is not awaited");
+    let marked = identity(&fixture, &segment, "marked").await;
+    assert!(marked.first_seen.is_some());
+
+    // The level would stay low if the job read the other files again.
+    fs::rename(&away, fixture.path("clean")).unwrap();
+    fs::rename(fixture.path("zip"), &away).unwrap();
+    assert_eq!(backfill(&fixture, &segment, &[]).await, Some(ALL_HASHES));
+    assert_eq!(fully_hashed(&fixture, &segment).await, ["clean", "marked", "zip", "zip/abc", "zip/text"]);
+    assert_eq!(stored_hash(&fixture, &segment, "clean").await, Some(Digest::of(b"abc")));
+    assert_eq!(stored_hash(&fixture, &segment, "marked").await, Some(Digest::of(b"find me")));
+
+    fs::rename(&away, fixture.path("zip")).unwrap();
+    let targets = vec![target(1, &fixture.rules(1, MARKER_RULE).await)];
+    let (_, results) = run(&fixture, job(&fixture, &segment, ALL_HASHES, targets)).await;
+    assert_eq!(results.done(1).matched, 2);
+    assert_eq!(identity(&fixture, &segment, "marked").await, marked);
+}
+
+#[tokio::test]
+async fn scan_leaves_an_absent_file_to_a_backfill() {
+    let (fixture, segment) = with_files().await;
+    let away = fixture.dir.path().join("away");
+    fs::rename(fixture.path("clean"), &away).unwrap();
+    let targets = vec![target(1, &fixture.rules(1, MARKER_RULE).await)];
+    let (_, results) = run(&fixture, job(&fixture, &segment, ALL_HASHES, targets)).await;
+    assert_eq!(results.done(1).identity_level, Some(1));
+
+    fs::rename(&away, fixture.path("clean")).unwrap();
+    let scanned = |files| vec![v1::SegmentFiles { ordinal: 0, files }];
+    fixture.leader.state().scanned = scanned(Vec::new());
+    backfill(&fixture, &segment, &[]).await;
+    assert_eq!(stored_hash(&fixture, &segment, "clean").await, None, "a result may describe other content");
+    fixture.leader.state().scanned = scanned(vec![segment.ordinal_of("clean")]);
+    assert_eq!(backfill(&fixture, &segment, &[]).await, Some(ALL_HASHES));
+    assert_eq!(stored_hash(&fixture, &segment, "clean").await, Some(Digest::of(b"abc")));
 }
 
 #[tokio::test]

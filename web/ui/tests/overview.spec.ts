@@ -40,6 +40,8 @@ test("adds and removes a corpus", async ({ page, cluster, signIn }) => {
   await dialog.getByRole("button", { name: "Add corpus" }).click();
   const row = page.getByRole("table", { name: "Corpora" }).getByRole("row", { name: "b-case-files" });
   await expect(row.getByRole("cell", { name: "2", exact: true })).toBeVisible();
+  const corpus = await page.request.get(`/api/v1/tenants/${tenant}/corpora/b-case-files`);
+  expect(await corpus.json()).toMatchObject({ all_hashes: true });
 
   await row.getByRole("button", { name: "Remove b-case-files" }).click();
   await dialog.getByRole("button", { name: "Remove corpus" }).click();

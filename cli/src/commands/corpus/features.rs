@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use protocol::v1;
 use serde::Serialize;
-use types::{EventSource, IndexSpec};
+use types::{EventSource, IndexSpec, Name};
 
 use crate::{
     parse,
@@ -64,11 +64,11 @@ pub(super) struct FeatureArgs {
     #[arg(long, conflicts_with = "compaction")]
     no_compaction: bool,
     /// Store the MD5 and SHA-1 of every file and archive member, for `dragnet lookup` and lists of hashes. Existing
-    /// files are read once more, in the background
+    /// files are read once more, in the background. This is the default for a new corpus
     #[arg(long)]
     all_hashes: bool,
-    /// Store MD5 and SHA-1 only for files with findings, and keep those already stored. This is the default for a new
-    /// corpus
+    /// Store MD5 and SHA-1 only for files with findings, and keep those already stored. This saves CPU time in
+    /// each file's first scan
     #[arg(long, conflicts_with = "all_hashes")]
     no_all_hashes: bool,
 }
@@ -115,6 +115,17 @@ impl FeatureArgs {
             bail!("the corpus was saved, but the cluster's release does not support --all-hashes; upgrade the cluster");
         }
         Ok(())
+    }
+
+    /// Returns a warning if a new corpus did not get the default of storing all hashes.
+    pub(super) fn hashes_warning(&self, name: &Name, response: &v1::PutCorpusResponse) -> Option<String> {
+        let is_off = response.features.as_ref().is_some_and(|features| !features.all_hashes);
+        (response.created && is_off && !self.no_all_hashes).then(|| {
+            format!(
+                "warning: only files with findings get an MD5 and a SHA-1, because a member may run an older release; \
+                 after the upgrade, run `dragnet corpus set {name} --all-hashes`"
+            )
+        })
     }
 
     /// Returns the corpus's settings from the cluster's response. Fails if the user enabled a feature that the

@@ -48,8 +48,9 @@ pub enum Command {
     },
     /// Remove a corpus and end its hunts; its files are not deleted
     #[command(after_help = "\
-Its findings and receipts are no longer shown. If you add it again, all its files are rescanned. In Kubernetes, \
-delete the Corpus resource instead, or the operator recreates the corpus.
+Its findings and receipts are no longer shown, but findings that someone works on stay in the inbox until they are \
+closed. If you add it again, all its files are rescanned. In Kubernetes, delete the Corpus resource instead, or the \
+operator recreates the corpus.
 
 Example:
   dragnet corpus remove programs")]
@@ -212,7 +213,7 @@ async fn add(args: Add, ctx: &mut Context) -> Result<()> {
     };
     let response = ctx.cluster.put_corpus(request).await?;
     let (limits, settings) = (archives.confirmed(&response)?, features.confirmed(&response)?);
-    if let Some(warning) = archives.warning(&name, &response) {
+    for warning in archives.warning(&name, &response).into_iter().chain(features.hashes_warning(&name, &response)) {
         notify(warning);
     }
     let warnings = report_dataset_warnings(&name, response.dataset_notes, ctx).await?;

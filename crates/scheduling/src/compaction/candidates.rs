@@ -51,6 +51,8 @@ impl State {
     fn idle_segments(&self, id: CorpusId, corpus: &Corpus, segments: RoaringBitmap, now: Timestamp) -> RoaringBitmap {
         let mut idle = segments - &corpus.leased - self.segments_with_alert_history(corpus);
         idle -= self.segments_with_missing(id);
+        // The merge would discard the job's work, including the first-seen times of the files that it hashes.
+        idle -= &corpus.index.running;
         for (segment, _) in corpus.compaction.backoffs.iter().filter(|(_, backoff)| backoff.until > now) {
             idle.remove(segment.0);
         }

@@ -8,14 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use roaring::RoaringBitmap;
 use types::{CorpusId, SegmentOrdinal, SessionId};
 
-use super::{Capabilities, FreeSlots, capabilities::Fleet, due::Round};
-use crate::{Corpus, Grant, IDENTITIES_FORMAT, MAX_GRANTS_PER_COMMAND, State, Work};
+use super::{Capabilities, FreeSlots, capabilities::Fleet, due::Round, early_retries::EarlyRetries};
+use crate::{Corpus, Grant, IDENTITIES_FORMAT, MAX_GRANTS_PER_COMMAND, Work};
 
 /// Maximum number of unindexed segments to examine per worker and corpus in one plan.
 const MAX_EXAMINED: usize = 4096;
-/// Number of consecutive failures after which a segment's identities are no longer backfilled. With the backoff, they
-/// take at least 9 hours. A new leader, or a change of the corpus's settings, allows another attempt.
-const MAX_IDENTITY_FAILURES: u32 = 16;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Backfill {
@@ -23,8 +20,9 @@ pub(super) struct Backfill {
     last: Option<CorpusId>,
     /// Grants of index jobs that have been planned but may not be in the replicated state yet.
     planned: Vec<Grant>,
-    /// The segments for which this leader has planned the last attempt.
-    last_attempts: BTreeMap<CorpusId, RoaringBitmap>,
+    pub(super) early_retries: EarlyRetries,
+    /// See [`super::Planner::set_ruleset_wait`].
+    pub(super) ruleset_wait_ms: u64,
 }
 
 impl Backfill {
@@ -48,18 +46,17 @@ impl Backfill {
         // The corpora that may still have a job, by kind of worker. Idle workers do not each examine every corpus.
         let mut remaining = BTreeMap::new();
         for &FreeSlots { session, slots } in free {
-            let worker =
-                Capabilities { identities: has_identities && fleet.of(session).identities, ..fleet.of(session) };
-            let is_capable = worker.index_format > 0 || worker.identities;
+            let worker = Capabilities { backfills: has_identities && fleet.of(session).backfills, ..fleet.of(session) };
+            let is_capable = worker.index_format > 0 || worker.backfills;
             if !is_capable || grants.len() >= MAX_GRANTS_PER_COMMAND || !self.is_idle(round, session, slots, grants) {
                 continue;
             }
             let candidates: &mut Vec<_> =
-                remaining.entry((worker.index_format, worker.identities)).or_insert_with(|| corpora.clone());
+                remaining.entry((worker.index_format, worker.backfills)).or_insert_with(|| corpora.clone());
             candidates.sort_by_key(|(id, _)| (Some(*id) <= self.last, *id));
             let mut complete = BTreeSet::new();
             let work = candidates.iter().find_map(|&(id, corpus)| {
-                let work = next_job(round, (id, corpus), self.missing(state, (id, corpus), worker), grants);
+                let work = next_job(round, (id, corpus), self.missing(round, (id, corpus), worker), grants);
                 if work.is_none() {
                     complete.insert(id);
                 }
@@ -67,55 +64,52 @@ impl Backfill {
             });
             candidates.retain(|(id, _)| !complete.contains(id));
             if let Some(work) = work {
-                self.on_planned(state, Grant { session, work: work.clone() });
+                self.on_planned(Grant { session, work: work.clone() });
                 grants.push(Grant { session, work });
             }
         }
     }
 
-    /// Allows another attempt for the segments of a corpus whose backfill was given up.
-    pub(super) fn retry(&mut self, corpus: CorpusId) {
-        self.last_attempts.remove(&corpus);
-    }
-
-    fn on_planned(&mut self, state: &State, grant: Grant) {
-        if let Work::Index { corpus, segment } = grant.work
-            && state.corpus(corpus).is_some_and(|it| it.index.backoff_of(segment).attempt() >= MAX_IDENTITY_FAILURES)
-        {
-            self.last_attempts.entry(corpus).or_default().insert(segment.0);
+    fn on_planned(&mut self, grant: Grant) {
+        if let Work::Index { corpus, segment } = grant.work {
+            self.early_retries.on_planned(corpus, segment);
         }
         self.last = Some(grant.work.corpus());
         self.planned.push(grant);
     }
 
-    /// Returns the segments to which an index job of `worker` would add a content index or identities.
-    fn missing(&self, state: &State, (id, corpus): (CorpusId, &Corpus), worker: Capabilities) -> RoaringBitmap {
-        // While listings fail, the files are probably unreachable, and jobs would only use up their attempts.
-        let mut missing = match worker.identities && corpus.listing.failed == 0 {
-            true => self.unidentified(state, id, corpus),
+    /// Returns the segments to which an index job of `worker` would add a content index or identities, except for those
+    /// that are backing off.
+    fn missing(&self, round: Round<'_>, (id, corpus): (CorpusId, &Corpus), worker: Capabilities) -> RoaringBitmap {
+        // While listings fail, the files are probably unreachable, and jobs would only lengthen their backoff.
+        let mut missing = match worker.backfills && corpus.listing.failed == 0 {
+            true => self.unidentified(round, id, corpus),
             false => RoaringBitmap::new(),
         };
         if worker.index_format > 0 && corpus.spec.index.is_some() {
             missing |= corpus.live() - corpus.index.at_least(worker.index_format);
         }
+        for (segment, backoff) in corpus.index.backoffs.iter() {
+            if backoff.until > round.now && !self.early_retries.allows(id, *segment) {
+                missing.remove(segment.0);
+            }
+        }
         missing
     }
 
-    /// Returns the segments whose identities can be backfilled. A backfill starts from the hashes that a scan stored.
-    fn unidentified(&self, state: &State, id: CorpusId, corpus: &Corpus) -> RoaringBitmap {
+    /// Returns the segments whose identities are incomplete, and that no scan is expected to complete.
+    fn unidentified(&self, Round { state, now, .. }: Round<'_>, id: CorpusId, corpus: &Corpus) -> RoaringBitmap {
         let mut segments = corpus.unidentified();
-        for segment in self.last_attempts.get(&id).into_iter().flatten() {
-            if corpus.index.backoff_of(SegmentOrdinal(segment)).failures >= MAX_IDENTITY_FAILURES {
-                segments.remove(segment);
-            }
-        }
         if segments.is_empty() {
             return segments;
         }
         for (_, version, coverage) in state.active_hunts(id) {
             segments -= coverage.pending(version, corpus);
         }
-        segments & state.coverage_of(id).fold(RoaringBitmap::new(), |all, (_, coverage)| all | coverage.scanned())
+        if now < corpus.created_at.plus_ms(self.ruleset_wait_ms) {
+            segments &= state.coverage_of(id).fold(RoaringBitmap::new(), |all, (_, coverage)| all | coverage.scanned());
+        }
+        segments - state.segments_with_missing(id)
     }
 
     /// Returns whether a session is live, has a slot left, and has no index job.
@@ -137,11 +131,8 @@ fn next_job(
     missing: RoaringBitmap,
     grants: &[Grant],
 ) -> Option<Work> {
-    let Round { state, reservations, now, .. } = round;
+    let Round { state, reservations, .. } = round;
     let mut missing = missing - &corpus.index.running - &corpus.leased;
-    for (segment, _) in corpus.index.backoffs.iter().filter(|(_, backoff)| backoff.until > now) {
-        missing.remove(segment.0);
-    }
     if missing.is_empty() || is_at_quota(round, corpus, grants) {
         return None;
     }

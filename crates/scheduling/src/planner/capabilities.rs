@@ -16,8 +16,10 @@ pub struct Capabilities {
     pub index_format: u32,
     /// Whether the worker can read and run ruleset versions whose engine is YARA-X.
     pub yara_x: bool,
-    /// Whether the worker maintains identities objects in scans, index jobs and compactions.
+    /// Whether the worker maintains identities objects in scans and compactions.
     pub identities: bool,
+    /// Whether the worker completes identities objects in index jobs, also for files that were never scanned.
+    pub backfills: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -49,7 +51,7 @@ impl Fleet {
             Work::Compact { .. } => {
                 self.of(session).incremental && (corpus.identities.is_empty() || self.of(session).identities)
             }
-            Work::Index { .. } => self.of(session).index_format > 0 || self.of(session).identities,
+            Work::Index { .. } => self.of(session).index_format > 0 || self.of(session).backfills,
         }
     }
 }

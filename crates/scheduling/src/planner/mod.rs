@@ -11,6 +11,7 @@ mod capabilities;
 mod datasets;
 mod dedicated;
 mod due;
+mod early_retries;
 mod fair_share;
 mod listings;
 mod reachability;
@@ -245,6 +246,12 @@ impl Planner {
         self.fleet.format = format;
     }
 
+    /// Sets the time for which a new corpus waits for a ruleset before its files are hashed without one. A scan would read
+    /// them again. Default: 0.
+    pub fn set_ruleset_wait(&mut self, wait_ms: u64) {
+        self.backfill.ruleset_wait_ms = wait_ms;
+    }
+
     /// Records the optional features of a session's worker. By default it has none.
     pub fn set_capabilities(&mut self, session: SessionId, capabilities: Capabilities) {
         self.fleet.sessions.insert(session, capabilities);
@@ -281,9 +288,7 @@ impl Planner {
             self.selectivity.prune(state);
             self.archive_formats.requested.clear(); // a request may have been rejected while its tenant was fenced
         }
-        if let Event::CorpusPut { corpus, .. } | Event::CorpusDeleted { corpus } = event {
-            self.backfill.retry(*corpus);
-        }
+        self.backfill.early_retries.on_event(state, event);
         match event {
             Event::LeaseEnded { lease, .. } => self.on_lease_ended(state, *lease),
             Event::ListingSettled { corpus } => {

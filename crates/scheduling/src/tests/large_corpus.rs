@@ -24,7 +24,7 @@ impl Scenario {
             let session = self.session(worker);
             self.planner.set_capabilities(
                 session,
-                Capabilities { incremental: true, index_format: 1, yara_x: true, identities: false },
+                Capabilities { incremental: true, index_format: 1, yara_x: true, ..Capabilities::default() },
             );
         }
     }

@@ -76,6 +76,9 @@ impl Contents {
             entry.add_objects(corpora.get(&entry.corpus.key).copied(), &mut objects);
         }
         self.add_alert_objects(earlier.and_then(|it| it.alerts.as_deref()), &mut objects);
+        let earlier_triage = earlier.and_then(|it| it.triage.as_deref());
+        let pins = self.pins().filter(|pin| !earlier_triage.is_some_and(|triage| triage.has_pin(pin)));
+        objects.extend(pins.map(|pin| TenantObject::Findings(pin.attempt(&self.tenant))));
         objects.sort_unstable();
         objects.dedup();
         objects
@@ -143,14 +146,15 @@ impl TenantCorpus {
             {
                 objects.push(TenantObject::Index(format, segment.manifest));
             }
-            if is_new || changed.contains(ordinal.0) {
+            // A backfill adds hashes too.
+            let level = corpus.identities.get(ordinal);
+            let is_changed = is_new
+                || changed.contains(ordinal.0)
+                || earlier.and_then(|it| it.corpus.identities.get(ordinal)) != level;
+            if is_changed {
                 objects.extend([TenantObject::Hashes(segment.manifest), TenantObject::Ctimes(segment.manifest)]);
             }
-            if let Some(level) = corpus.identities.get(ordinal)
-                && (is_new
-                    || changed.contains(ordinal.0)
-                    || earlier.and_then(|it| it.corpus.identities.get(ordinal)) != Some(level))
-            {
+            if is_changed && level.is_some() {
                 objects.push(TenantObject::Identities(corpus.key.tenant.clone(), segment.manifest));
             }
         }

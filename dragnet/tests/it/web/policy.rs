@@ -67,8 +67,8 @@ fn analyst_silences_assigns_and_inspects_findings() {
     check_roles(&web, &id);
 
     let corpus = format!("{T}/corpora/files");
-    assert_eq!(analyst.get(&corpus).ok()["all_hashes"], false);
-    assert_eq!(web.admin().patch(&corpus, &json!({"all_hashes": true})).ok()["all_hashes"], true);
+    assert_eq!(analyst.get(&corpus).ok()["all_hashes"], true);
+    assert_eq!(web.admin().patch(&corpus, &json!({"all_hashes": false})).ok()["all_hashes"], false);
     let saved = save(&analyst, "iocs", &format!("{}\n{}\n", Digest::of(b"hay"), Digest::of(b"")), 0);
     let skipped = "parts of the hash list main.yar are skipped: line 2 (the hash of an empty file)";
     assert_eq!(rows(&saved["warnings"], &["/message"]), json!([[skipped]]));
@@ -92,6 +92,8 @@ fn check_suppressions(client: &Client) {
     let preview = || client.post(&format!("{path}/preview"), &target).ok();
     let before = preview();
     assert_eq!(pick(&before, &["/findings", "/already_suppressed", "/rules/distinct"]), json!([2, 0, 2]));
+    let whole = client.post(&format!("{path}/preview"), &json!({"rule": "hay", "path": "/"})).ok();
+    assert_eq!([&before["whole_corpora"], &whole["whole_corpora"]], [&json!([]), &json!(["files"])]);
     assert_eq!(rows(&before["sample"], &["/rule", "/suppression"]), json!([["needle", null], ["hay", null]]));
 
     let add = |expiry: &str| client.post(&path, &json!({"target": target, "reason": "=vendor", "expires_at": expiry}));
@@ -126,6 +128,11 @@ fn check_overrides(client: &Client) {
     client.put(&path("hay"), &json!({"reason": "no effect"})).error(400);
     client.put(&path("hay?namespce=main"), &disable).error(400);
     client.put(&path("hya"), &disable).ok();
+    client.put(&path("needle?namespace=main"), &json!({"severity": "low", "reason": "common"})).ok();
+    client.put(&path("needle"), &disable).ok();
+    assert_eq!(total(client, "suppressed=true"), 2, "the rule is also disabled where it has its own severity");
+    assert_eq!(client.delete(&path("needle")).status, 204);
+    assert_eq!(total(client, "suppressed=true"), 0);
     client.put(&path("needle?namespace=main"), &disable).ok();
     let raised = client.put(&path("hay"), &json!({"severity": "critical", "reason": " campaign "})).ok();
     assert_eq!(pick(&raised, &["/reason", "/user", "/managed"]), json!(["campaign", "analyst", false]));

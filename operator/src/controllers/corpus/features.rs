@@ -17,7 +17,7 @@ pub(super) fn apply(spec: &CorpusSpec, request: &mut v1::PutCorpusRequest) {
     request.events = Some(v1::EventSource { kind: kind.into(), queue_url: queue_of(spec).unwrap_or("").to_owned() });
     request.index_percent = Some(spec.index.as_ref().map_or(0, |index| index.percent.unsigned_abs()));
     request.no_compaction = Some(!spec.compaction);
-    request.all_hashes = Some(spec.all_hashes);
+    request.all_hashes = spec.all_hashes;
 }
 
 fn queue_of(spec: &CorpusSpec) -> Option<&str> {
@@ -34,7 +34,7 @@ pub(super) fn is_same(wanted: &v1::PutCorpusRequest, existing: Option<&v1::Corpu
         events: wanted.events.clone().filter(|events| events.kind() != v1::EventSourceKind::Unspecified),
         index_percent: wanted.index_percent.unwrap_or_default(),
         no_compaction: existing.is_some() && wanted.no_compaction.unwrap_or_default(),
-        all_hashes: wanted.all_hashes.unwrap_or_default(),
+        all_hashes: wanted.all_hashes.unwrap_or(existing.is_some_and(|features| features.all_hashes)),
     };
     wanted == existing.cloned().unwrap_or_default()
 }
@@ -44,7 +44,7 @@ pub(super) fn check_supported(spec: &CorpusSpec, stored: Option<&v1::CorpusFeatu
     if stored.is_none() && (spec.events.is_some() || spec.index.is_some()) {
         return Err("spec.events and spec.index need a newer release of the Orchestrator; upgrade it, or remove them");
     }
-    if spec.all_hashes && !stored.is_some_and(|features| features.all_hashes) {
+    if spec.all_hashes == Some(true) && !stored.is_some_and(|features| features.all_hashes) {
         return Err("spec.allHashes needs a newer release of the Orchestrator; upgrade it, or remove the field");
     }
     Ok(())
@@ -106,7 +106,9 @@ mod tests {
         let features = |all_hashes| v1::CorpusFeatures { adaptive_listing: true, all_hashes, ..Default::default() };
         let (with, without) = (features(true), features(false));
         let clusters = [Some(&with), Some(&without), None];
-        let (on, off) = (json!({"allHashes": true}), json!({}));
+        let (on, off) = (json!({"allHashes": true}), json!({"allHashes": false}));
+        assert_eq!(request(json!({})).all_hashes, None, "the orchestrator keeps the setting, or applies its default");
+        assert_eq!(clusters.map(|it| is_same(&request(json!({})), it)), [true; 3]);
         assert_eq!(clusters.map(|it| is_same(&request(on.clone()), it)), [true, false, false]);
         assert_eq!(clusters.map(|it| is_same(&request(off.clone()), it)), [false, true, true]);
         let too_old = Err("spec.allHashes needs a newer release of the Orchestrator; upgrade it, or remove the field");

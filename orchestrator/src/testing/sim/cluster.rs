@@ -194,6 +194,7 @@ impl Cluster {
         let config = raft::config("simulation", RETAINED_ENTRIES).unwrap();
         let raft = Raft::new(openraft::Raft::new(id, config, connector, host.disk.open(), machine).await.unwrap());
         let driver_config = leader::Config {
+            ruleset_wait: Duration::from_secs(10),
             session_ttl: Duration::from_secs(6),
             heartbeat: Duration::from_millis(1_200),
             storage_url: String::new(),

@@ -32,6 +32,8 @@ impl Workload for Shared {
             index_format: is_new.into(),
             yara_x: is_new,
             identities: is_new,
+            scoped_manifests: is_new,
+            backfills: is_new,
         }
     }
 }

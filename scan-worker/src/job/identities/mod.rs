@@ -4,13 +4,14 @@
 //! something. Both keep a result only if it describes the content of the file's stored SHA-256.
 
 mod backfill;
+mod first_hashes;
 mod scan;
 
 use std::{mem, sync::Arc};
 
 use corpus::{Contents, Hashes, Identities, Identity};
 use tokio::task::spawn_blocking;
-use types::{ContentHashes, IdentityLevel};
+use types::{ContentHashes, Exception, IdentityLevel};
 
 use crate::{
     identities::{Error, StoredIdentities},
@@ -68,6 +69,11 @@ fn is_incomplete(identity: Option<&Identity>, all_hashes: bool, settings: Option
     let members_lack_hashes = || contents.members().iter().any(|member| !member.hashes.is_complete());
     let lacks_members = |settings| contents.all_members(settings).is_none() || (all_hashes && members_lack_hashes());
     (all_hashes && !hashes.is_complete()) || settings.is_some_and(lacks_members)
+}
+
+/// Returns whether a file was absent or unreadable. Unlike other failures, that can end without a change to the file.
+fn is_away(outcome: &FileOutcome) -> bool {
+    matches!(outcome, FileOutcome::Excepted(Exception::Gone | Exception::Unreadable))
 }
 
 /// Returns the identities of the files in `results` whose content has the SHA-256 in `hashes`, without first-seen

@@ -7,12 +7,12 @@ use protocol::v1::ruleset_result::Verdict;
 use tracing::warn;
 use types::{ContentHashes, Digest, FileOrdinal, IdentityLevel};
 
-use super::{IdentityUpdate, SegmentIdentities, is_incomplete, take_rows};
+use super::{IdentityUpdate, SegmentIdentities, is_away, is_incomplete, take_rows};
 use crate::{
     identities::{Error, StoredIdentities},
-    job::{Runner, ScanJob, prepare::PreparedTarget, scan::ScannedSegment},
+    job::{Runner, ScanJob, prepare::PreparedTarget, scan::ScannedSegment, verdict::transient_failure},
     leader::cluster_time,
-    pool::SegmentFiles,
+    pool::{FileOutcome, FileResult, SegmentFiles},
 };
 
 impl Runner {
@@ -52,13 +52,14 @@ impl Runner {
             let unread = Identity { hashes: ContentHashes::new(sha256), first_seen, contents: Contents::Unknown };
             rows.files[file.0 as usize].get_or_insert(unread).first_seen = first_seen;
         }
+        let inherited = Box::pin(self.inherit_first_seen(job, &mut rows)).await;
+        inherited.map_err(|error| transient_failure(job, "failed to load earlier first-seen times", &error))?;
         Ok(Some(IdentityUpdate { stored, rows, hashes: hashes.clone(), level }))
     }
 
     /// Returns the hashed files that have no identity yet and that no earlier scan of the corpus has seen.
     ///
-    /// A hash that was stored `before` does not prove such a scan: a failed attempt or another tenant may have stored
-    /// it.
+    /// A hash that was stored `before` does not prove such a scan: a failed attempt may have stored it.
     async fn first_seen_files(
         &self,
         job: &ScanJob,
@@ -98,13 +99,23 @@ impl SegmentIdentities {
         }
     }
 
-    /// Returns the corpus's level, unless the scan skipped a file that a backfill would read.
+    /// Returns the corpus's level, unless the scan skipped or missed a file that a backfill would read.
     fn reached_level(&self, job: &ScanJob, ScannedSegment { files, result, .. }: &ScannedSegment) -> IdentityLevel {
         let (wanted, settings) = (job.corpus.identity_level, files.unpack_fingerprint());
-        let attempted: BTreeSet<_> = result.results.iter().map(|result| result.file).collect();
-        let mut skipped = files.ordinals().filter(|file| files.is_opened(*file) && !attempted.contains(file));
+        let is_read = |FileResult { file, outcome, .. }: &&FileResult| match outcome {
+            // The scanner omits MD5 and SHA-1 if the rules have used up the file's time.
+            FileOutcome::Scanned { hashes, .. } => {
+                !files.fully_hashed.contains(file) || hashes.is_some_and(|hashes| hashes.is_complete())
+            }
+            FileOutcome::Excepted(_) => !is_away(outcome),
+        };
+        let read: BTreeSet<_> = result.results.iter().filter(is_read).map(|result| result.file).collect();
+        let mut others = files.ordinals().filter(|file| files.is_opened(*file) && !read.contains(file));
         let all_hashes = wanted.contains(IdentityLevel::ALL_HASHES);
-        let has_gaps = skipped.any(|file| is_incomplete(self.known.get(file), all_hashes, settings));
-        if has_gaps { IdentityLevel::WRITTEN } else { wanted }
+        match others.any(|file| is_incomplete(self.known.get(file), all_hashes, settings)) {
+            false => wanted,
+            true if wanted == IdentityLevel::WRITTEN => IdentityLevel::NONE,
+            true => IdentityLevel::WRITTEN,
+        }
     }
 }

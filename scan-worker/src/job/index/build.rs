@@ -35,11 +35,11 @@ impl Runner {
     async fn index_segment(
         &self,
         lease: LeaseId,
-        v1::IndexJob { corpus, segment, gone, findings_keys, skip_content_index, identity_level }: v1::IndexJob,
+        v1::IndexJob { corpus, segment, gone, findings_keys, skip_content_index, identity_level, predecessors }: v1::IndexJob,
         meter: &Meter,
         cancel: &CancellationToken,
     ) -> Result<Option<v1::IndexDone>, String> {
-        let job = v1::ScanJob { corpus, segment, gone, identity_level, ..v1::ScanJob::default() };
+        let job = v1::ScanJob { corpus, segment, gone, identity_level, predecessors, ..v1::ScanJob::default() };
         let job = ScanJob::from_wire(lease, job).map_err(|error| chain(&error))?;
         let mut files = self.open_for_indexing(&job).await?;
         files.index_percent = job.corpus.index_percent.filter(|_| !skip_content_index);
@@ -58,8 +58,8 @@ impl Runner {
             done.format = FORMAT;
         }
         if let Some(backfill) = backfill {
-            let update = backfill.into_update(&files, &mut result.results);
-            done.identity_level = Some(Box::pin(update.write()).await.map_err(|error| chain(&error))?.0);
+            let level = Box::pin(self.finish_backfill(&job, backfill, &files, &mut result.results)).await?;
+            done.identity_level = Some(level.0);
         }
         Ok(Some(done))
     }
@@ -74,8 +74,6 @@ impl Runner {
     }
 
     /// Runs a pass without rules. Returns `None` if the job was cancelled.
-    ///
-    /// Its hashes never enter the hashes object, which must identify the content that rules scanned.
     async fn read_files(
         &self,
         job: &ScanJob,

@@ -176,7 +176,7 @@ pub(crate) struct PutCorpus {
     /// Merge small segments in the background. If omitted, a new corpus has compaction enabled and an existing corpus
     /// keeps its setting.
     pub(crate) compaction: Option<bool>,
-    /// Store MD5 and SHA-1 for all files, not only for those with findings. If omitted, this is off for a new corpus
+    /// Store MD5 and SHA-1 for all files, not only for those with findings. If omitted, this is on for a new corpus
     /// and an existing corpus keeps its setting.
     pub(crate) all_hashes: Option<bool>,
 }

@@ -16,7 +16,7 @@ export function AddCorpusDialog({ onClose }: { onClose: () => void }) {
   const [include, setInclude] = useState("");
   const [exclude, setExclude] = useState("");
   const [indexed, setIndexed] = useState(false);
-  const [allHashes, setAllHashes] = useState(false);
+  const [allHashes, setAllHashes] = useState(true);
   const name = typedName ?? suggestName(url.split("/").findLast(Boolean) ?? "");
 
   const add = useMutation({
@@ -27,7 +27,8 @@ export function AddCorpusDialog({ onClose }: { onClose: () => void }) {
         include: lines(include),
         exclude: lines(exclude),
         index_percent: indexed ? 4 : undefined,
-        all_hashes: allHashes || undefined,
+        // Unlike `true`, the default also works while the cluster has members of older releases.
+        all_hashes: allHashes ? undefined : false,
       };
       return unwrap(api.PUT("/tenants/{tenant}/corpora/{name}", { params: { path: { tenant, name } }, body }));
     },

@@ -42,7 +42,8 @@ export default async function setup() {
       buildDataset(dir),
     ];
     up = spawn(DRAGNET, ["up", "--json", "--orchestrators", "3", "--scanners", "2", ...flags], {
-      env: environment(dir),
+      // Files stay unhashed until a test pushes rules.
+      env: { ...environment(dir), DRAGNET_RULESET_WAIT: "1h" },
       stdio: ["ignore", "pipe", "pipe"],
     });
     up.stderr?.pipe(process.stderr);

@@ -5,8 +5,8 @@ use types::{CorpusId, IdentityLevel, SegmentOrdinal, Tenant};
 use super::merges::settle;
 use crate::{
     AttemptResult, Backlog, Capabilities, Command, CompactionResult, HuntState, IDENTITIES_FORMAT, IndexResult,
-    Planner, ScanDone, TenantObject, Work,
-    tests::harness::{Job, Scenario, clean, failed},
+    ScanDone, TenantObject, Work,
+    tests::harness::{Job, Scenario, failed},
 };
 
 const DAY_MS: u64 = 24 * 3_600_000;
@@ -16,9 +16,10 @@ fn connect(scenario: &mut Scenario) {
     scenario.upgrade_workers(&["old"]);
     scenario.planner.set_format(IDENTITIES_FORMAT);
     let session = scenario.session("new");
-    scenario
-        .planner
-        .set_capabilities(session, Capabilities { incremental: true, identities: true, ..Capabilities::default() });
+    scenario.planner.set_capabilities(
+        session,
+        Capabilities { incremental: true, identities: true, backfills: true, ..Capabilities::default() },
+    );
 }
 
 /// Returns a corpus that has no content index and is not listed again, with one segment for each scan's report.
@@ -101,44 +102,78 @@ fn backfill_waits_for_format_12_and_uses_only_idle_slots() {
     assert_eq!(scenario.planned("new", 9), [index(corpus, 0)]);
 }
 
-#[test]
-fn backfill_skips_unscanned_and_abandoned_segments() {
+/// Returns a corpus that has these segments and no ruleset, and is not listed again.
+fn unscanned(segments: &[u32]) -> (Scenario, CorpusId) {
     let mut scenario = Scenario::new();
-    let corpus = scenario.put_corpus("files");
-    scenario.list(corpus, &[10]);
+    let corpus = scenario.put_corpus_listed_every("files", u64::MAX);
+    scenario.list(corpus, segments);
     scenario.accept(Command::EnableRecovery);
+    scenario.planner.set_ruleset_wait(10_000);
     connect(&mut scenario);
-    assert_eq!(scenario.planned("new", 9), []);
-    let rules = scenario.push("rules", &["a"]);
-    (0..3).for_each(|_| scenario.scan_first((corpus, rules), 0, &failed()));
-    assert_eq!(scenario.planned("new", 9), []);
-    scenario.push("rules", &["b"]);
-    scenario.scan_next(&clean());
-    assert_eq!(scenario.planned("new", 9), [index(corpus, 0)]);
+    (scenario, corpus)
 }
 
 #[test]
-fn backfill_gives_up_on_a_segment_that_cannot_reach_the_level() {
+fn files_are_hashed_without_a_ruleset_unless_one_follows_soon() {
+    let (mut scenario, corpus) = unscanned(&[10]);
+    assert_eq!(scenario.planned("new", 9), []);
+    scenario.wait_ms(10_000);
+    assert_eq!((scenario.planned("old", 9), scenario.planned("new", 9)), (vec![], vec![index(corpus, 0)]));
+
+    let rules = scenario.push("rules", &["a"]);
+    assert!(!scenario.planned("new", 9).contains(&index(corpus, 0)), "the scan hashes the files");
+    (0..3).for_each(|_| scenario.scan_first((corpus, rules), 0, &failed()));
+    assert_eq!(scenario.planned("new", 9), [index(corpus, 0)], "the segment is abandoned");
+}
+
+#[test]
+fn segment_is_not_merged_while_it_is_hashed() {
+    let (mut scenario, corpus) = unscanned(&[10, 10]);
+    scenario.wait_ms(10_000);
+    let job = scenario.grant_to("new").unwrap();
+    let candidates = |it: &Scenario| it.state.compaction_candidates(corpus, it.state.now(), true);
+    assert_eq!((&job.work, candidates(&scenario)), (&index(corpus, 0), None));
+    finish(&mut scenario, &job, 1);
+    assert_eq!(candidates(&scenario), Some(vec![SegmentOrdinal(0), SegmentOrdinal(1)]));
+}
+
+#[test]
+fn new_limits_repeat_the_backfill_unless_a_hunt_rescans() {
+    let (mut scenario, corpus) = unscanned(&[10]);
+    scenario.wait_ms(10_000);
+    let job = scenario.grant_to("new").unwrap();
+    finish(&mut scenario, &job, 1);
+    let lost_identities = vec![SegmentOrdinal(0)];
+    let repeat = Command::Repair { corpus, rescan: Vec::new(), list_now: false, lost_identities };
+    assert_eq!(scenario.state.backfills_for_new_limits(corpus), [repeat]);
+    scenario.push("rules", &["a"]);
+    assert_eq!(scenario.state.backfills_for_new_limits(corpus), []);
+}
+
+#[test]
+fn incomplete_backfill_backs_off_until_the_files_may_be_back() {
     let (mut scenario, corpus) = scanned(&[Some(1)]);
     scenario.respecify(corpus, |spec| spec.all_hashes = true);
-    let exhaust = |scenario: &mut Scenario| {
-        let mut attempts = 0;
-        while attempts < 99
-            && let Some(job) = scenario.grant_to("new")
-        {
-            finish(scenario, &job, 1);
-            assert_eq!(scenario.planned("new", 9), [], "it backs off");
-            scenario.wait_ms(DAY_MS);
-            attempts += 1;
-        }
-        attempts
+    let miss = |scenario: &mut Scenario| {
+        let job = scenario.grant_to("new").unwrap();
+        assert_eq!(job.work, index(corpus, 0));
+        finish(scenario, &job, 1);
+        assert_eq!(scenario.planned("new", 9), [], "it backs off");
     };
-    assert_eq!(exhaust(&mut scenario), 16);
-    scenario.planner = Planner::from_state(&scenario.state);
-    connect(&mut scenario);
-    assert_eq!(exhaust(&mut scenario), 1, "a new leader tries once more");
+    for _ in 0..20 {
+        scenario.wait_ms(DAY_MS);
+        miss(&mut scenario);
+    }
     scenario.respecify(corpus, |spec| spec.max_file_bytes += 1);
-    assert_eq!(scenario.planned("new", 9), [index(corpus, 0)]);
+    miss(&mut scenario);
+    let list = |scenario: &mut Scenario| {
+        let listing = scenario.start_listing(corpus);
+        scenario.finish_listing(&listing);
+    };
+    list(&mut scenario);
+    miss(&mut scenario);
+    list(&mut scenario);
+    assert_eq!(scenario.planned("new", 9), [], "the listing found nothing new");
 }
 
 #[test]
@@ -170,5 +205,5 @@ fn lost_object_is_backfilled_and_copied_again_in_a_move() {
     let job = scenario.grant_to("new").unwrap();
     assert_eq!((levels(&scenario, corpus), &job.work), (vec![Some(1), Some(0)], &index(corpus, 1)));
     finish(&mut scenario, &job, 1);
-    assert_eq!(scenario.state.export(&tenant).objects_since(&damaged), objects[1..]);
+    assert_eq!(scenario.state.export(&tenant).objects_since(&damaged).last(), objects.last());
 }

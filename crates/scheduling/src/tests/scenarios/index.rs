@@ -67,7 +67,7 @@ fn lost_or_outdated_index_is_built_again() {
     let session = scenario.session("b");
     scenario.planner.set_capabilities(
         session,
-        Capabilities { incremental: true, index_format: 2, yara_x: true, identities: false },
+        Capabilities { incremental: true, index_format: 2, yara_x: true, ..Capabilities::default() },
     );
     assert_eq!(scenario.planned("a", 1), []);
     let job = scenario.grant_to("b").unwrap();

@@ -12,7 +12,7 @@ use types::{
     Skipped, Timestamp,
 };
 
-use crate::{Compaction, Discovery, IdentityLevels, IndexState, compaction::Expiry};
+use crate::{Compaction, Discovery, IdentityLevels, IndexState, Predecessors, compaction::Expiry};
 
 /// A corpus: its segments and listing status.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -59,6 +59,9 @@ pub struct Corpus {
     /// Tracks which segments have an identities object. Added in log format 12.
     #[serde(default, skip_serializing_if = "IdentityLevels::is_empty")]
     pub identities: IdentityLevels,
+    /// The manifests that were replaced or lost. Added in log format 13.
+    #[serde(default, skip_serializing_if = "Predecessors::is_empty")]
+    pub predecessors: Predecessors,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -112,6 +115,7 @@ impl Corpus {
             index: IndexState::default(),
             archive_formats: 0,
             identities: IdentityLevels::default(),
+            predecessors: Predecessors::default(),
         }
     }
 
@@ -209,6 +213,23 @@ impl Corpus {
         true
     }
 
+    /// Gives a segment another manifest with the same files, and returns whether it did. Does nothing if the segment is
+    /// not live or the corpus already has that manifest.
+    pub(crate) fn replace_manifest(&mut self, segment: SegmentOrdinal, manifest: Digest) -> bool {
+        if self.segment(segment).is_none() || self.has_manifest(&manifest) {
+            return false;
+        }
+        let position = self.live_before(segment);
+        let old = std::mem::replace(&mut Arc::make_mut(&mut self.segments)[position].manifest, manifest);
+        let manifests = Arc::make_mut(&mut self.manifests);
+        manifests.remove(&old);
+        manifests.insert(manifest);
+        Arc::make_mut(&mut self.predecessors.shared).insert(segment, old);
+        self.index.forget(segment);
+        self.identities.forget(segment);
+        true
+    }
+
     pub(crate) fn mark_gone(&mut self, segment: SegmentOrdinal, file: FileOrdinal) {
         let exists = self.segment(segment).is_some_and(|descriptor| file.0 < descriptor.files);
         if exists && self.gone.entry(segment).or_default().insert(file.0) {
@@ -253,6 +274,7 @@ impl Corpus {
             self.discovery.forget(*ordinal);
             self.index.forget(*ordinal);
             self.identities.forget(*ordinal);
+            self.predecessors.forget(*ordinal);
         }
     }
 }
@@ -315,6 +337,9 @@ impl Corpus {
         }
         if !self.identities.is_within(&self.live()) {
             return Err("its identity levels do not match its segments");
+        }
+        if !self.predecessors.is_within(self) {
+            return Err("its lost or shared manifests do not match its segments");
         }
         self.discovery.check_exported(next)
     }

@@ -1,4 +1,4 @@
-//! Invariant: segments are immutable, and a dropped segment never reappears. A merge changes no receipt and queues no
+//! Invariant: the files of a segment never change, and a dropped segment never reappears. A merge changes no receipt and queues no
 //! alert.
 
 use types::CorpusId;
@@ -11,7 +11,8 @@ pub(super) fn check(step: &Step<'_>) {
         let Some(after) = step.after.corpus(id) else { continue };
         assert!(before.dropped().is_subset(after.dropped()), "a dropped ordinal of corpus {id:?} was reused");
         for (ordinal, segment) in before.segments() {
-            let is_kept = after.segment(ordinal) == Some(segment);
+            let is_kept = after.segment(ordinal) == Some(segment)
+                || after.predecessors.shared_manifest(ordinal) == Some(segment.manifest);
             assert!(is_kept || after.dropped().contains(ordinal.0), "segment {ordinal} changed");
         }
     }

@@ -125,5 +125,7 @@ impl Model {
         row.discovery.catalogued.remove(&segment);
         row.index.forget(segment);
         row.identities.remove(&segment);
+        row.predecessors.shared.remove(&segment);
+        row.predecessors.lost.remove(&segment);
     }
 }

@@ -134,6 +134,9 @@ impl CorpusRow {
             self.discovery.cost_ms = cost_ms;
         }
         self.due_at = if self.discovery.relist { now } else { now.plus_ms(self.interval_ms()) };
+        for (_, end) in self.predecessors.lost.values_mut() {
+            end.get_or_insert(self.next_ordinal);
+        }
         self.discovery.relist = false;
         (self.skipped, self.last_done_at, self.failed, self.last_error) = (skipped, Some(now), 0, None);
         true

@@ -180,6 +180,8 @@ impl Corpus {
             self.discovery.cost_ms = cost_ms;
         }
         let interval_ms = if std::mem::take(&mut self.discovery.relist) { 0 } else { self.listing_interval_ms() };
+        let next = self.next_ordinal();
+        self.predecessors.end_listing(next);
         self.listing.complete(skipped, now, interval_ms);
         true
     }

@@ -7,7 +7,7 @@ use roaring::RoaringBitmap;
 use types::{CorpusId, SegmentOrdinal};
 
 use super::State;
-use crate::{Compaction, Corpus, Discovery, IndexReport, Work, model::Slice};
+use crate::{Compaction, Corpus, Discovery, IndexReport, Work, model::Slice, predecessors::Successors};
 
 impl State {
     /// Returns a valid copy of the state that has only the segments in `slice`.
@@ -68,6 +68,13 @@ fn slice_corpus(id: CorpusId, whole: &Corpus, slice: Slice) -> Corpus {
         let backoff = whole.compaction.backoffs.get(&segment).map(|it| (position, *it));
         Arc::make_mut(&mut corpus.compaction.backoffs).extend(backoff);
         whole.gone_of(segment).for_each(|file| corpus.mark_gone(position, file));
+        Arc::make_mut(&mut corpus.predecessors.shared)
+            .extend(whole.predecessors.shared_manifest(segment).map(|it| (position, it)));
+        if let Some(&Successors { first, end }) = whole.predecessors.lost.get(&segment) {
+            let renumber = |ordinal: SegmentOrdinal| SegmentOrdinal(slice.count_before(id, ordinal.0));
+            let successors = Successors { first: renumber(first), end: end.map(renumber) };
+            Arc::make_mut(&mut corpus.predecessors.lost).insert(position, successors);
+        }
         if let Some(format) = whole.index.format_of(segment) {
             corpus.index.record(position, IndexReport::Written { format });
         }

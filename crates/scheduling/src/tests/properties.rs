@@ -75,12 +75,14 @@ pub(super) fn steps_with_format_12() -> impl Strategy<Value = Vec<(Kind, u64)>> 
     })
 }
 
-/// Like [`steps_with_format_12`], but half of the histories also raise archive formats, which discards many results.
+/// Like [`steps_with_format_12`], but half of the histories also raise archive formats and repair manifests, which
+/// discards many results.
 pub(super) fn steps_with_raises() -> impl Strategy<Value = Vec<(Kind, u64)>> {
     (steps_with_format_12(), any::<bool>()).prop_map(|(steps, raises)| {
-        let replace = |(kind, seed): (Kind, u64)| match raises && seed % 32 == 1 {
-            true => (Kind::RaiseFormats, seed),
-            false => (kind, seed),
+        let replace = |(kind, seed): (Kind, u64)| match seed % 32 {
+            1 if raises => (Kind::RaiseFormats, seed),
+            3 | 5 if raises => (Kind::RepairManifest, seed),
+            _ => (kind, seed),
         };
         steps.into_iter().map(replace).collect()
     })

@@ -1,13 +1,14 @@
 //! Remembers which stored files replaced earlier versions, so that a changed file does not repeat its alerts.
 //!
-//! This is kept only in the leader's memory. If it is lost, a file repeats its alerts once.
+//! This is kept only in the leader's memory. If it is lost, a file repeats its alerts once. The replacements of
+//! lost manifests are in the replicated state instead.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     sync::{Arc, Mutex, PoisonError},
 };
 
-use scheduling::{FindingsObject, State};
+use scheduling::{FindingsObject, OutboxEntry, State};
 use types::{CorpusId, Digest, FileOrdinal, RulesetId, SegmentOrdinal};
 
 /// Maximum number of files and findings objects to remember, which take about 30 MB. The oldest are forgotten first.
@@ -33,7 +34,9 @@ struct Replaced {
 
 /// The earlier versions of one segment's files, with one ruleset's findings for them.
 pub(crate) struct Predecessors {
-    replaced: Arc<Replaced>,
+    replaced: Option<Arc<Replaced>>,
+    /// The segments with a lost manifest, each with its number of files. Any of those may be an earlier version.
+    lost: Vec<(SegmentOrdinal, u32)>,
     objects: BTreeMap<SegmentOrdinal, FindingsObject>,
 }
 
@@ -64,14 +67,25 @@ impl Replacements {
         }
     }
 
-    pub(crate) fn find(&self, state: &State, hunt: (CorpusId, RulesetId), manifest: Digest) -> Option<Predecessors> {
-        let (corpus, ruleset) = hunt;
+    pub(crate) fn find(
+        &self,
+        state: &State,
+        (id, ruleset): (CorpusId, RulesetId),
+        entry: &OutboxEntry,
+    ) -> Option<Predecessors> {
+        let (corpus, coverage) = (state.corpus(id)?, state.coverage(id, ruleset)?);
         let segments = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (replaced, coverage) = (segments.by_manifest.get(&(corpus, manifest))?, state.coverage(corpus, ruleset)?);
-        let objects = old_segments(&replaced.files).into_iter().filter_map(|segment| {
-            Some((segment, *coverage.findings_of(segment).or(replaced.objects.get(&(ruleset, segment)))?))
+        let replaced = segments.by_manifest.get(&(id, entry.manifest)).cloned();
+        // Later results of the segment are compared with its own earlier ones.
+        let lost = if entry.live { corpus.predecessors.lost_before(entry.segment) } else { Vec::new() };
+        let old = replaced.iter().flat_map(|it| old_segments(&it.files)).chain(lost.iter().copied());
+        let objects = old.filter_map(|segment| {
+            let listed = || replaced.as_ref()?.objects.get(&(ruleset, segment));
+            Some((segment, *coverage.findings_of(segment).or_else(listed)?))
         });
-        Some(Predecessors { objects: objects.collect(), replaced: Arc::clone(replaced) })
+        let objects: BTreeMap<_, _> = objects.collect();
+        let lost = lost.into_iter().filter_map(|segment| Some((segment, corpus.segment(segment)?.files))).collect();
+        (!objects.is_empty()).then_some(Predecessors { replaced, lost, objects })
     }
 }
 
@@ -85,7 +99,12 @@ impl Replaced {
 impl Predecessors {
     /// Returns the position of a file's earlier version, if its segment has findings.
     pub(crate) fn of(&self, file: FileOrdinal) -> Option<(SegmentOrdinal, FileOrdinal)> {
-        self.replaced.files.get(&file).copied().filter(|(segment, _)| self.objects.contains_key(segment))
+        self.replaced.as_ref()?.files.get(&file).copied().filter(|(segment, _)| self.objects.contains_key(segment))
+    }
+
+    /// Returns every file of the segments whose manifest is lost.
+    pub(crate) fn lost_files(&self) -> BTreeMap<SegmentOrdinal, BTreeSet<u32>> {
+        self.lost.iter().map(|(segment, files)| (*segment, (0..*files).collect())).collect()
     }
 
     pub(crate) fn object(&self, segment: SegmentOrdinal) -> Option<&FindingsObject> {

@@ -47,7 +47,7 @@ pub use identities::{Contents, Identities, Identity, MemberBudget, MemberIdentit
 pub use index::{Change, Diff, FileIndex, TouchedFile};
 pub use key::{display_key, is_deceptive, parse_key};
 pub use local::pseudo_fs::is_pseudo_fs;
-pub use manifest::Manifest;
+pub use manifest::{Manifest, ManifestScope};
 pub use packer::Packer;
 pub use reconcile::{Differences, reconcile};
 pub use smallest::{Selection, Smallest};

@@ -84,7 +84,10 @@ impl Runner {
 
     /// Writes one ruleset's findings and rule failures, and returns the verdict to report to the leader.
     pub(super) async fn write_output(&self, job: &ScanJob, target: &Target, merged: Merged) -> Verdict {
-        let Merged { rows, rule_failures, done } = merged;
+        let Merged { mut rows, rule_failures, done } = merged;
+        if let Err(error) = Box::pin(self.inherit_findings(job, target, &mut rows)).await {
+            return transient_failure(job, "failed to load the findings of lost segments", &error);
+        }
         let (failures, findings) =
             tokio::join!(self.put_rule_failures(job, target, &rule_failures), self.put_findings(job, target, rows));
         failures.and(findings).err().unwrap_or(Verdict::Done(done))

@@ -1,9 +1,10 @@
 //! Decides whether a listing stores the new version of a changed file, and reports those decisions to the leader.
 //!
-//! The leader uses the reports to back off files that keep changing, and to avoid repeating their alerts.
+//! The leader uses the reports to back off files that keep changing, to avoid repeating their alerts, and to have
+//! files checked again that may have changed during a scan.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     sync::Mutex,
 };
 
@@ -13,7 +14,8 @@ use types::{Digest, FileOrdinal, SegmentOrdinal};
 
 use super::lock;
 
-/// Maximum total length of the stored keys that one job reports. Files beyond it are not backed off.
+/// Maximum total length of the stored keys that one job reports, and of the unverified ones. Stored files beyond it are
+/// not backed off.
 const MAX_REPORTED_BYTES: usize = 1 << 20;
 
 /// The position of a stored file.
@@ -48,6 +50,9 @@ struct Unreported {
     stored: Vec<Vec<u8>>,
     stored_bytes: usize,
     postponed: Vec<v1::FileVersion>,
+    lost: BTreeSet<u32>,
+    unverified: Vec<v1::UnverifiedFiles>,
+    unverified_bytes: usize,
 }
 
 impl Changes {
@@ -81,6 +86,21 @@ impl Changes {
         Decision::Replace
     }
 
+    /// Records that the job's new segments may hold the files of these `segments`, whose manifests are lost.
+    pub(super) fn record_lost(&self, segments: impl Iterator<Item = SegmentOrdinal>) {
+        lock(&self.unreported).lost.extend(segments.map(|segment| segment.0));
+    }
+
+    /// Records files that must be checked again once the jobs that read their `segment` have ended.
+    pub(super) fn record_unverified(&self, segment: SegmentOrdinal, mut keys: Vec<Vec<u8>>) {
+        let mut unreported = lock(&self.unreported);
+        unreported.unverified_bytes += keys.iter().map(Vec::len).sum::<usize>();
+        if unreported.unverified_bytes > MAX_REPORTED_BYTES {
+            keys = Vec::new();
+        }
+        unreported.unverified.push(v1::UnverifiedFiles { segment: segment.0, keys });
+    }
+
     /// Returns the old versions of the files in a new segment, or `None` if all its files are new.
     pub(super) fn replacements(&self, digest: &Digest, manifest: &Manifest) -> Option<v1::Replacements> {
         let unreported = lock(&self.unreported);
@@ -96,9 +116,14 @@ impl Changes {
 
     /// Returns the decisions since the last call, together with `replacements`. Returns `None` if there are neither.
     pub(super) fn take_report(&self, replacements: Vec<v1::Replacements>) -> Option<v1::FileChanges> {
-        let Unreported { stored, postponed, .. } = &mut *lock(&self.unreported);
-        let report =
-            v1::FileChanges { replacements, stored: std::mem::take(stored), postponed: std::mem::take(postponed) };
+        let Unreported { stored, postponed, lost, unverified, .. } = &mut *lock(&self.unreported);
+        let report = v1::FileChanges {
+            replacements,
+            stored: std::mem::take(stored),
+            postponed: std::mem::take(postponed),
+            lost_segments: std::mem::take(lost).into_iter().collect(),
+            unverified: std::mem::take(unverified),
+        };
         (report != v1::FileChanges::default()).then_some(report)
     }
 }

@@ -1,7 +1,8 @@
 //! Repairs segments whose manifest is missing or corrupt.
 //!
 //! If the segment's files are unchanged, the manifest is rebuilt and the segment's results stay valid. Otherwise the
-//! listing creates new segments for the files that still exist. It reports every file of the old segment as gone.
+//! listing creates new segments for the files that still exist. It reports every file of the old segment as gone. The
+//! leader records the loss, so that the new segments inherit first-seen times and repeat no alerts.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -74,7 +75,7 @@ impl Lister {
                 continue;
             }
             files.sort_unstable_by_key(|entry| entry.file);
-            let manifest = rebuild::from_entries(descriptor, &files).filter(|_| !has_unknown_keys);
+            let manifest = rebuild::from_entries(descriptor, &files, job.corpus.scope).filter(|_| !has_unknown_keys);
             warn!(corpus = %job.corpus.key, segment = ordinal.0, rebuilt = manifest.is_some(), "a manifest was lost");
             if let Some(manifest) = manifest {
                 self.put_segment(&descriptor.manifest, manifest.encode().1, None).await?;
@@ -84,6 +85,7 @@ impl Lister {
                 gone.insert(ordinal, files.iter().map(|entry| entry.file).collect());
             }
         }
+        job.changes.record_lost(gone.keys().copied());
         known.retain(|entry| !gone.contains_key(&entry.segment));
         Ok(gone.into_iter().collect())
     }
@@ -109,7 +111,7 @@ impl Lister {
         let (store, runtime, stop) = (self.store.clone(), Handle::current(), cancel.child_token());
         let _stop = stop.clone().drop_guard();
         let walk = move || {
-            let mut rebuilder = Rebuilder::new(index.lost.values().copied());
+            let mut rebuilder = Rebuilder::new(index.lost.values().copied(), corpus.scope);
             let (mut diff, mut rebuilt) = (index.files.diff(), 0);
             let origin = buckets.open(&corpus.key.tenant, &corpus.url, &corpus.approved_urls)?;
             let mut listing = origin.exclude(excluded_dirs, store.url()).list();

@@ -1,6 +1,6 @@
 //! Packs new files into segments, together with their change times.
 
-use corpus::{CatalogEntry, Ctime, Ctimes, FileEntry, ListedFile, Manifest, Packer};
+use corpus::{CatalogEntry, Ctime, Ctimes, FileEntry, ListedFile, Manifest, ManifestScope, Packer};
 use types::{FileOrdinal, SegmentOrdinal};
 
 /// A new segment.
@@ -15,19 +15,21 @@ pub(super) struct NewSegment {
 #[derive(Debug)]
 pub(super) struct SegmentPacker {
     packer: Packer,
+    scope: ManifestScope,
     /// Change times of the files in the packer.
     ctimes: Vec<i64>,
 }
 
 impl SegmentPacker {
     /// Creates a packer for a corpus that already has `stored` segments.
-    pub(super) fn after(stored: usize) -> Self {
-        Self { packer: Packer::with_existing_segments(stored), ctimes: Vec::new() }
+    pub(super) fn after(stored: usize, scope: ManifestScope) -> Self {
+        Self { packer: Packer::with_existing_segments(stored), scope, ctimes: Vec::new() }
     }
 
     /// Adds a file. If the file does not fit in the current segment, returns the full segment and starts a new segment.
     pub(super) fn push(&mut self, entry: FileEntry, ctime: Option<Ctime>) -> Option<NewSegment> {
-        let full = self.packer.push(entry).map(|manifest| NewSegment::new(manifest, std::mem::take(&mut self.ctimes)));
+        let full = self.packer.push(entry);
+        let full = full.map(|manifest| NewSegment::new(manifest, std::mem::take(&mut self.ctimes), self.scope));
         self.ctimes.extend(ctime.map(|ctime| ctime.ns));
         full
     }
@@ -40,7 +42,7 @@ impl SegmentPacker {
     }
 
     pub(super) fn finish(self) -> Option<NewSegment> {
-        self.packer.finish().map(|manifest| NewSegment::new(manifest, self.ctimes))
+        self.packer.finish().map(|manifest| NewSegment::new(manifest, self.ctimes, self.scope))
     }
 }
 
@@ -54,12 +56,9 @@ impl NewSegment {
         })
     }
 
-    fn new(mut manifest: Manifest, ctimes: Vec<i64>) -> Self {
+    fn new(mut manifest: Manifest, ctimes: Vec<i64>, scope: ManifestScope) -> Self {
         let ctimes = (!ctimes.is_empty()).then(|| ctimes.into_iter().collect::<Ctimes>());
-        // Make the manifest's digest depend on the change times, because hashes are stored under that digest. Otherwise
-        // a file that was rewritten with the same etag would inherit a stale hash. That hash could even come from
-        // another corpus on the same directory.
-        manifest.discriminator = ctimes.as_ref().map_or(0, Ctimes::fingerprint);
+        manifest.discriminator = scope.discriminator(ctimes.as_ref());
         Self { manifest, ctimes }
     }
 }

@@ -47,6 +47,8 @@ impl Lister {
         let Differences { mut kept, mut new, changed, mut gone, mut touched } = differences;
         if job.confirm_only {
             (new, touched) = (Vec::new(), BTreeMap::new());
+        } else {
+            job.changes.record_lost(stored.lost.iter().copied());
         }
         for (file, old) in changed {
             let decision = job.changes.decide(&file.entry.key, &file.entry.etag, (old.segment, old.file));
@@ -57,7 +59,7 @@ impl Lister {
             new.extend((decision == Decision::Replace).then_some(file));
         }
         new.sort_by(|a, b| a.entry.key.cmp(&b.entry.key));
-        let rewritten = self.find_rewrites(job, origin, &stored.segments, touched).await?;
+        let rewritten = self.find_rewrites(job, origin, touched).await?;
         let verified: HashMap<_, _> =
             rewritten.verified.iter().map(|(segment, touched)| ((*segment, touched.file), touched.ctime.ns)).collect();
         let mut replaced = HashSet::new();
@@ -91,12 +93,12 @@ impl Lister {
         entries: &mut Vec<CatalogEntry>,
     ) -> Result<(), Error> {
         entries.reserve_exact(files.len());
-        let segments = SegmentPacker::after(next as usize).pack(files);
+        let segments = SegmentPacker::after(next as usize, job.corpus.scope).pack(files);
         let mut ignored = self.append_segments(job, segments, next, entries).await?;
         // The leader ignores a segment that equals an earlier one, which happens when deleted files are restored. Give
         // such segments a new digest and append them again.
-        let [a, b, c, d, ..] = *Digest::of(job.lease.to_string().as_bytes()).as_bytes();
-        ignored.iter_mut().for_each(|segment| segment.manifest.discriminator = u32::from_le_bytes([a, b, c, d]));
+        let discriminator = job.corpus.scope.salted(job.lease.to_string().as_bytes());
+        ignored.iter_mut().for_each(|segment| segment.manifest.discriminator = discriminator);
         if self.append_segments(job, ignored, next, entries).await?.is_empty() { Ok(()) } else { Err(Error::NotStored) }
     }
 

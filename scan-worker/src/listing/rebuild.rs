@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use corpus::{CatalogEntry, Ctimes, FileEntry, Manifest};
+use corpus::{CatalogEntry, Ctimes, FileEntry, Manifest, ManifestScope};
 use types::{Digest, MAX_SEGMENT_FILES, SegmentDescriptor};
 
 /// Maximum number of distinct segment sizes (file counts) to search for. This bounds the work per listed file.
@@ -24,6 +24,7 @@ pub(super) struct Rebuilder {
     window: VecDeque<Candidate>,
     bytes: u64,
     budget: usize,
+    scope: ManifestScope,
 }
 
 /// A file in the sliding window.
@@ -35,14 +36,14 @@ struct Candidate {
 }
 
 impl Rebuilder {
-    pub(super) fn new(lost: impl IntoIterator<Item = SegmentDescriptor>) -> Self {
+    pub(super) fn new(lost: impl IntoIterator<Item = SegmentDescriptor>, scope: ManifestScope) -> Self {
         let mut wanted: BTreeMap<usize, BTreeMap<u64, Vec<Digest>>> = BTreeMap::new();
         for SegmentDescriptor { manifest, files, bytes } in lost {
             if files > 0 && (wanted.len() < MAX_LENGTHS || wanted.contains_key(&(files as usize))) {
                 wanted.entry(files as usize).or_default().entry(bytes).or_default().push(manifest);
             }
         }
-        Self { wanted, window: VecDeque::new(), bytes: 0, budget: INITIAL_BUDGET }
+        Self { wanted, window: VecDeque::new(), bytes: 0, budget: INITIAL_BUDGET, scope }
     }
 
     /// Adds the next listed file. The caller must skip files that belong to a readable manifest.
@@ -65,9 +66,8 @@ impl Rebuilder {
             let ctimes: Option<Ctimes> = self.window.range(first..).map(|file| file.ctime_ns).collect();
             let files = self.window.range(first..).map(|file| file.entry.clone()).collect();
             let mut manifest = Manifest { files, discriminator: 0 };
-            // Manifests of buckets and of earlier releases do not depend on change times.
-            let is_match = ctimes.iter().map(Ctimes::fingerprint).chain([0]).any(|fingerprint| {
-                manifest.discriminator = fingerprint;
+            let is_match = discriminators(self.scope, ctimes.as_ref()).any(|discriminator| {
+                manifest.discriminator = discriminator;
                 digests.contains(&manifest.descriptor().manifest)
             });
             if is_match {
@@ -83,17 +83,28 @@ impl Rebuilder {
 
 /// Rebuilds a manifest from catalog entries sorted by file ordinal. Returns `None` if an entry is missing, or if the
 /// result does not have the digest in `descriptor`.
-pub(super) fn from_entries(descriptor: &SegmentDescriptor, entries: &[CatalogEntry]) -> Option<Manifest> {
+pub(super) fn from_entries(
+    descriptor: &SegmentDescriptor,
+    entries: &[CatalogEntry],
+    scope: ManifestScope,
+) -> Option<Manifest> {
     if entries.is_empty() || entries.len() != descriptor.files as usize {
         return None;
     }
     let ctimes: Option<Ctimes> = entries.iter().map(|entry| entry.ctime_ns).collect();
     let mut manifest = Manifest { files: entries.iter().map(CatalogEntry::to_file_entry).collect(), discriminator: 0 };
-    let is_match = ctimes.iter().map(Ctimes::fingerprint).chain([0]).any(|discriminator| {
+    let is_match = discriminators(scope, ctimes.as_ref()).any(|discriminator| {
         manifest.discriminator = discriminator;
         manifest.descriptor().manifest == descriptor.manifest
     });
     is_match.then_some(manifest)
+}
+
+/// Returns the discriminators that a manifest of files with these change times may have. Those of earlier releases do
+/// not depend on the corpus, and some do not depend on change times.
+fn discriminators(scope: ManifestScope, ctimes: Option<&Ctimes>) -> impl Iterator<Item = u32> {
+    let with_ctimes = ctimes.map(|ctimes| [scope.discriminator(Some(ctimes)), ctimes.fingerprint()]);
+    with_ctimes.into_iter().flatten().chain([scope.discriminator(None), scope.copy_discriminator(), 0])
 }
 
 #[cfg(test)]
@@ -106,7 +117,9 @@ mod tests {
     }
 
     fn rebuilt(lost: &[&str], listed: &str) -> Vec<Manifest> {
-        let mut rebuilder = Rebuilder::new(lost.iter().map(|names| manifest(names).descriptor()));
+        let key = types::CorpusKey { tenant: types::Tenant::default(), name: "files".parse().unwrap() };
+        let scope = ManifestScope::new(&key, "file:///files", types::Timestamp(1));
+        let mut rebuilder = Rebuilder::new(lost.iter().map(|names| manifest(names).descriptor()), scope);
         manifest(listed).files.into_iter().filter_map(|entry| rebuilder.push(entry, Some(5))).collect()
     }
 

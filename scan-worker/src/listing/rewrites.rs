@@ -3,10 +3,11 @@
 //! Such a file has a new change time (ctime), but so may a file with unchanged content. To tell them apart, the file is
 //! hashed and compared with the SHA-256 from its scan. If the hashes match, only the recorded ctime is updated.
 //!
-//! Files with neither a scan result nor a hash are skipped, because their scan will read the current content anyway.
+//! Files with neither a scan result nor a hash are skipped, because their scan will read the current content anyway. If
+//! a job is reading their segment, it may have read them already, so the leader has them looked up again after it.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io::{self, Read as _},
     time::Duration,
 };
@@ -47,13 +48,11 @@ pub(super) struct Rewritten {
 }
 
 impl Lister {
-    /// Checks which files in `touched` have new content. `touched` holds the files with a new change time (ctime), and
-    /// `segments` describes their segments.
+    /// Checks which files in `touched` have new content. `touched` holds the files with a new change time (ctime).
     pub(super) async fn find_rewrites(
         &self,
         job: &Job<'_>,
         origin: &Origin,
-        segments: &BTreeMap<SegmentOrdinal, SegmentDescriptor>,
         touched: BTreeMap<SegmentOrdinal, Vec<TouchedFile>>,
     ) -> Result<Rewritten, Error> {
         let check = Check {
@@ -64,7 +63,7 @@ impl Lister {
             origin,
             cancel: job.cancel,
         };
-        Box::pin(check.run(segments, touched)).await
+        Box::pin(check.run(touched)).await
     }
 }
 
@@ -83,42 +82,64 @@ enum Content {
     Unreadable,
     /// The file was deleted or its etag changed after the walk. The next listing will detect that change.
     Gone,
+    /// A running job may have read the file, but has not stored its hash yet.
+    Unknown,
+}
+
+/// The leader's record of a segment that has touched files.
+struct Status {
+    ordinal: SegmentOrdinal,
+    descriptor: SegmentDescriptor,
+    /// The files that have no result, ascending. `None` if the segment was never scanned.
+    without_result: Option<Vec<u32>>,
+    is_being_read: bool,
+}
+
+impl Status {
+    fn has_result(&self, file: FileOrdinal) -> bool {
+        self.without_result.as_ref().is_some_and(|files| files.binary_search(&file.0).is_err())
+    }
 }
 
 impl Check<'_> {
-    async fn run(
-        &self,
-        segments: &BTreeMap<SegmentOrdinal, SegmentDescriptor>,
-        mut touched: BTreeMap<SegmentOrdinal, Vec<TouchedFile>>,
-    ) -> Result<Rewritten, Error> {
+    async fn run(&self, mut touched: BTreeMap<SegmentOrdinal, Vec<TouchedFile>>) -> Result<Rewritten, Error> {
         let mut rewritten = Rewritten::default();
         if touched.is_empty() {
             return Ok(rewritten);
         }
-        // Query the leader before reading any hashes, because a scan writes its hashes before it commits.
-        let scanned = self.scanned(touched.keys().map(|segment| segment.0).collect()).await?;
+        // Query the leader before reading any hashes, because a job writes its hashes before it commits.
+        let statuses = self.statuses(touched.keys().map(|segment| segment.0).collect()).await?;
         let backfill_until = Instant::now() + BACKFILL_PER_LISTING;
-        for v1::SegmentFiles { ordinal, files: without_result } in scanned {
-            let segment = SegmentOrdinal(ordinal);
-            let mut files = touched.remove(&segment).unwrap_or_default();
-            let Some(descriptor) = segments.get(&segment) else { continue };
-            let has_result = |touched: &TouchedFile| without_result.binary_search(&touched.file.0).is_err();
-            if !files.iter().all(has_result) {
-                // A scan counts a file as gone if it differs from its hash. Only this check can confirm that.
-                let hashes = self.hashes(descriptor.manifest).await?;
-                files.retain(|touched| has_result(touched) || hashes.get(touched.file).is_some());
-            }
-            if !files.is_empty() {
-                self.segment(segment, descriptor, files, backfill_until, &mut rewritten).await?;
-            }
+        for status in statuses {
+            let Some(files) = touched.remove(&status.ordinal) else { continue };
+            self.segment(&status, files, backfill_until, &mut rewritten).await?;
         }
         Ok(rewritten)
     }
 
-    async fn scanned(&self, segments: Vec<u32>) -> Result<Vec<v1::SegmentFiles>, Error> {
-        let request = v1::ListSegmentsRequest { scanned_of: segments, ..index::empty_request(self.corpus.id) };
+    /// Fetches the status of `segments`. It includes their manifests' digests, because a cached one may have been
+    /// replaced.
+    async fn statuses(&self, segments: Vec<u32>) -> Result<Vec<Status>, Error> {
+        let (corpus_id, scanned_of) = (self.corpus.id.0, segments.clone());
+        let request = v1::ListSegmentsRequest {
+            corpus_id,
+            ordinals: segments,
+            scanned_of,
+            omit_gone: true,
+            ..Default::default()
+        };
         let pages = self.leader.call(LIST_SEGMENTS_TIMEOUT, |channel| index::pages(channel, request.clone())).await?;
-        Ok(pages.into_iter().flat_map(|page| page.scanned).collect())
+        let scanned: BTreeMap<_, _> = pages.iter().flat_map(|page| &page.scanned).map(|it| (it.ordinal, it)).collect();
+        let being_read: BTreeSet<_> = pages.iter().flat_map(|page| &page.being_read).collect();
+        let status = |segment: &v1::Segment| -> Result<Status, Error> {
+            Ok(Status {
+                ordinal: SegmentOrdinal(segment.ordinal),
+                descriptor: segment.descriptor()?,
+                without_result: scanned.get(&segment.ordinal).map(|it| it.files.clone()),
+                is_being_read: being_read.contains(&segment.ordinal),
+            })
+        };
+        pages.iter().flat_map(|page| &page.segments).map(status).collect()
     }
 
     async fn hashes(&self, manifest: Digest) -> Result<Hashes, Error> {
@@ -128,13 +149,12 @@ impl Check<'_> {
 
     async fn segment(
         &self,
-        segment: SegmentOrdinal,
-        descriptor: &SegmentDescriptor,
+        status: &Status,
         files: Vec<TouchedFile>,
         backfill_until: Instant,
         rewritten: &mut Rewritten,
     ) -> Result<(), Error> {
-        let (digest, count) = (descriptor.manifest, descriptor.files as usize);
+        let (segment, digest, count) = (status.ordinal, status.descriptor.manifest, status.descriptor.files as usize);
         // Do not cache the stored change times, because another worker may have verified the files already.
         let stored = self.store.get_optional(&keys::ctimes(&digest)).await?;
         let stored = stored.and_then(|bytes| Ctimes::decode(&bytes).ok()).filter(|ctimes| ctimes.files() == count);
@@ -147,8 +167,8 @@ impl Check<'_> {
             suspects.retain(|touched| stored.get(touched.file).is_some());
         }
 
-        let mut gone = Vec::new();
-        for (touched, entry, content) in self.compare(digest, suspects, &stored).await? {
+        let (mut gone, mut unverified) = (Vec::new(), Vec::new());
+        for (touched, entry, content) in self.compare(status, suspects, &stored).await? {
             match content {
                 Content::Same => same.push(touched),
                 Content::Different => {
@@ -160,7 +180,11 @@ impl Check<'_> {
                 }
                 Content::Unreadable => rewritten.unreadable += 1,
                 Content::Gone => {}
+                Content::Unknown => unverified.push(entry.key),
             }
+        }
+        if !unverified.is_empty() {
+            self.changes.record_unverified(segment, unverified);
         }
         if !gone.is_empty() {
             gone.sort_unstable();
@@ -178,15 +202,24 @@ impl Check<'_> {
 
     async fn compare(
         &self,
-        digest: Digest,
-        suspects: Vec<TouchedFile>,
+        status: &Status,
+        mut suspects: Vec<TouchedFile>,
         ctimes: &Ctimes,
     ) -> Result<Vec<(TouchedFile, FileEntry, Content)>, Error> {
         if suspects.is_empty() {
             return Ok(Vec::new());
         }
-        let manifest = self.store.get_optional(&keys::manifest(&digest)).await?;
+        let digest = status.descriptor.manifest;
         let hashes = self.hashes(digest).await?;
+        // A file with a hash is checked even if it has no result, because scans and look-ups rely on that hash.
+        let unread = suspects.iter().map(|touched| touched.file);
+        let unread: BTreeSet<_> =
+            unread.filter(|file| !status.has_result(*file) && hashes.get(*file).is_none()).collect();
+        suspects.retain(|touched| status.is_being_read || !unread.contains(&touched.file));
+        if suspects.is_empty() {
+            return Ok(Vec::new());
+        }
+        let manifest = self.store.get_optional(&keys::manifest(&digest)).await?;
         let (origin, cancel, ctimes) = (self.origin.clone(), self.cancel.clone(), ctimes.clone());
         let max_bytes = self.corpus.max_file_bytes;
         let compare = move || {
@@ -202,6 +235,7 @@ impl Check<'_> {
                 let Some(entry) = manifest.files.get(touched.file.0 as usize) else { continue };
                 let content = match (hashes.get(touched.file), ctimes.get(touched.file)) {
                     (Some(expected), _) => compare_file(&origin, entry, expected, max_bytes)?,
+                    (None, _) if unread.contains(&touched.file) => Content::Unknown,
                     // The file was touched after its scan, and there is no hash to show that its content is unchanged.
                     (None, Some(_)) => Content::Different,
                     // An earlier release stored neither a hash nor a change time, so there is no sign of a change.

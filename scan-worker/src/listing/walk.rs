@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use corpus::{Change, GlobFilter, TouchedFile};
+use corpus::{Change, GlobFilter, ManifestScope, TouchedFile};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use types::{FileOrdinal, Mount, SegmentOrdinal, Skipped};
@@ -38,6 +38,7 @@ pub(super) struct Walked {
 #[derive(Debug)]
 pub(super) struct Scope {
     pub(super) patterns: GlobFilter,
+    pub(super) manifests: ManifestScope,
     /// Mounts recorded by the last complete listing.
     pub(super) mounts: Vec<Mount>,
     /// If set, the walk reports only which known files were deleted or changed. New content is left for the next
@@ -57,12 +58,12 @@ pub(super) fn walk(
     segments: &mpsc::Sender<NewSegment>,
     stop: &CancellationToken,
 ) -> Result<WalkEnd, origin::Error> {
-    let Scope { patterns, mounts, confirm_only, changes, max_files } = scope;
+    let Scope { patterns, manifests, mounts, confirm_only, changes, max_files } = scope;
     let mut listing = origin.list();
     listing.track_mounts(mounts);
     listing.limit_directories(max_files);
     let mut diff = index.files.diff();
-    let mut packer = SegmentPacker::after(index.next as usize);
+    let mut packer = SegmentPacker::after(index.next as usize, manifests);
     let (mut walked, mut filtered) = (0, 0);
     while let Some(entry) = listing.next() {
         if stop.is_cancelled() {

@@ -67,12 +67,16 @@ impl Lister {
         if !self.refresh_index(corpus, index, max_files, cancel).await? {
             return Ok(Outcome::Split);
         }
+        if !confirm_only {
+            job.changes.record_lost(index.lost.keys().copied());
+        }
         let origin = self.open_origin(job).await?;
         let stored = Arc::clone(&index.manifests);
         let (segments, found) = mpsc::channel(SEGMENT_QUEUE_CAPACITY);
         let mounts = if corpus.mounts.is_empty() { index.mounts.clone() } else { corpus.mounts.clone() };
         let changes = Arc::clone(&job.changes);
-        let scope = Scope { patterns: corpus.patterns.clone(), mounts, confirm_only, changes, max_files };
+        let (patterns, manifests) = (corpus.patterns.clone(), corpus.scope);
+        let scope = Scope { patterns, manifests, mounts, confirm_only, changes, max_files };
         let (owned_index, source, stop) = (std::mem::take(index), origin.clone(), cancel.child_token());
         // Stop the walk on every exit path.
         let _stop = stop.clone().drop_guard();
@@ -90,11 +94,12 @@ impl Lister {
             WalkEnd::Stopped => return Err(Error::Dropped),
         };
 
-        let rewritten = self.find_rewrites(job, &origin, &index.segments, touched).await?;
+        let rewritten = self.find_rewrites(job, &origin, touched).await?;
         for (segment, touched) in rewritten.verified {
             index.files.record_verified(segment, touched.file, touched.ctime.ns);
         }
-        self.publish_segments(job, pack(rewritten.files, index.next as usize), &stored, &mut summary).await?;
+        let packer = SegmentPacker::after(index.next as usize, corpus.scope);
+        self.publish_segments(job, queue(packer.pack(rewritten.files)), &stored, &mut summary).await?;
         gone.extend(rewritten.gone);
         if !confirm_only && mounts.is_ok() {
             // Mark all files of lost manifests as gone. Those that still exist were just stored in new segments.
@@ -166,10 +171,8 @@ fn encode(mut manifest: Manifest, stored: &HashSet<Digest>) -> (Manifest, Segmen
     (manifest, descriptor, bytes)
 }
 
-/// Packs rewritten files into segments for [`Lister::publish_segments`]. `stored` is the corpus's current number of
-/// segments.
-fn pack(files: Vec<corpus::ListedFile>, stored: usize) -> mpsc::Receiver<NewSegment> {
-    let segments = SegmentPacker::after(stored).pack(files);
+/// Queues segments for [`Lister::publish_segments`].
+fn queue(segments: Vec<NewSegment>) -> mpsc::Receiver<NewSegment> {
     let (sender, receiver) = mpsc::channel(segments.len().max(1));
     for segment in segments {
         sender.try_send(segment).expect("the channel has capacity for all segments");

@@ -134,13 +134,16 @@ impl SegmentFiles {
         self.source.copy_current(&entries, self.max_file_bytes)
     }
 
-    /// Returns whether the file's change time has moved since a listing verified it. The file may then have been
-    /// rewritten, even though its etag is unchanged.
-    pub(super) fn is_touched(&self, file: FileOrdinal, open: &File) -> bool {
-        let Some(verified) = self.ctimes.as_ref().and_then(|ctimes| ctimes.get(file)) else { return false };
-        !open
-            .metadata()
-            .is_ok_and(|it| it.ctime().wrapping_mul(1_000_000_000).wrapping_add(it.ctime_nsec()) == verified)
+    /// Returns the change time of an open file, or `None` if the segment has no recorded change times.
+    pub(super) fn ctime(&self, open: &File) -> Option<i64> {
+        let metadata = self.ctimes.as_ref().and_then(|_| open.metadata().ok())?;
+        Some(metadata.ctime().wrapping_mul(1_000_000_000).wrapping_add(metadata.ctime_nsec()))
+    }
+
+    /// Returns whether the file's change time has moved to `ctime` since a listing verified it. The file may then have
+    /// been rewritten, even though its etag is unchanged.
+    pub(super) fn is_touched(&self, file: FileOrdinal, ctime: Option<i64>) -> bool {
+        self.ctimes.as_ref().and_then(|ctimes| ctimes.get(file)).is_some_and(|verified| ctime != Some(verified))
     }
 
     /// Returns whether the scanned content is still the content that was listed.

@@ -319,7 +319,7 @@ impl ScannerThread {
             }
             // Only now, because a file that changed between the two scans of a self-check can also give different results.
             false_negatives.iter().for_each(|false_negative| self.on_false_negative(&context, false_negative));
-            let InFlight { task, pass, pass_targets, file, copied, open: _, program: _ } = context;
+            let InFlight { task, pass, pass_targets, file, copied, open: _, program: _, ctime: _ } = context;
             let result = FileResult { file, pass_targets, outcome: file_outcome(&task, file, copied, outcome) };
             match grouped.last_mut() {
                 Some((last_task, last_pass, results)) if *last_pass == pass && Arc::ptr_eq(last_task, &task) => {
@@ -427,8 +427,9 @@ impl ScannerThread {
 
 fn scan_input(batch: &Batch, file: FileOrdinal, open: File, copied: Option<Copied>) -> ScanInput<InFlight> {
     let (files, open) = (&batch.task.files, Arc::new(open));
+    let ctime = files.ctime(&open);
     // The stored hash may not describe a file that has changed or was touched.
-    let is_touched = copied.is_some() || files.is_touched(file, &open);
+    let is_touched = copied.is_some() || files.is_touched(file, ctime);
     if is_touched {
         batch.task.record_touched(file);
     }
@@ -440,6 +441,7 @@ fn scan_input(batch: &Batch, file: FileOrdinal, open: File, copied: Option<Copie
         file,
         open: Arc::clone(&open),
         copied,
+        ctime,
     };
     ScanInput {
         context,
@@ -467,8 +469,10 @@ fn log_send_error(result: Result<(), wire::Error>) {
 }
 
 /// Returns whether a file that was scanned in place has changed since it was listed.
-fn has_changed(InFlight { task, file, open, copied, .. }: &InFlight) -> bool {
-    copied.is_none() && !task.files.is_unchanged(*file, open)
+///
+/// A new change time during the scan counts too, because the hash and the matches may then describe different content.
+fn has_changed(InFlight { task, file, open, copied, ctime, .. }: &InFlight) -> bool {
+    copied.is_none() && (!task.files.is_unchanged(*file, open) || task.files.ctime(open) != *ctime)
 }
 
 /// Converts a scanner's result to a file outcome. Also records the file's content index signature or, if the scanner

@@ -53,6 +53,8 @@ pub(super) struct InFlight {
     pub(super) open: Arc<File>,
     /// Set if `open` is a private copy of a file that has changed.
     pub(super) copied: Option<crate::origin::Copied>,
+    /// The change time of `open` before the scan. See [`SegmentFiles::ctime`](super::SegmentFiles::ctime).
+    pub(super) ctime: Option<i64>,
 }
 
 /// A thread's idle scanners, least recently used first.

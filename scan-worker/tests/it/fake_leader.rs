@@ -44,6 +44,9 @@ pub(crate) struct State {
     pub(crate) settled_jobs: Vec<v1::SettleJob>,
     /// The segments that have results, each with its files that have none.
     pub(crate) scanned: Vec<v1::SegmentFiles>,
+    /// The segments that a job is reading.
+    pub(crate) being_read: Vec<u32>,
+    pub(crate) changes: Vec<v1::FileChanges>,
     pub(crate) repeats: usize,
     pub(crate) segments: Vec<v1::Segment>,
     pub(crate) gone: Vec<v1::SegmentFiles>,
@@ -168,6 +171,7 @@ impl State {
                     self.segments.push(segment);
                 }
                 self.gone.extend(append.gone);
+                self.changes.extend(append.changes);
                 self.respond(append.request);
             }
             from_worker::Message::SettleListing(settle) => {
@@ -271,6 +275,7 @@ impl scan_server::Scan for FakeLeader {
             segments,
             gone: state.gone.clone(),
             scanned: state.scanned.clone(),
+            being_read: state.being_read.clone(),
             ..Default::default()
         };
         Ok(Response::new(Box::pin(futures::stream::iter([Ok(page)]))))

@@ -1,8 +1,13 @@
 //! Tests of listing jobs.
 
-use protocol::v1::{SegmentFiles, Skipped, ruleset_result::Verdict, settle_listing::Result as Listed};
+use std::{fs::File, io::Write as _, os::unix::fs::MetadataExt as _};
 
-use crate::fixture::{Fixture, Segment, target};
+use protocol::v1::{self, SegmentFiles, Skipped, ruleset_result::Verdict, settle_listing::Result as Listed};
+
+use crate::{
+    buckets::listed,
+    fixture::{Fixture, Segment, target},
+};
 
 #[tokio::test]
 async fn a_listing_finds_new_changed_and_vanished_files() {
@@ -120,4 +125,65 @@ async fn listing_skips_object_storage_inside_the_corpus() {
         assert!(matches!(&settle.result, Some(Listed::Done(skipped)) if skipped.special == 1), "{settle:?}");
     }
     assert_eq!(fixture.leader.state().segments.len(), before);
+}
+
+#[tokio::test]
+async fn equal_listings_of_different_corpora_have_different_manifests() {
+    let fixture = Fixture::new(&[]).await;
+    fixture.write("a", "one");
+    let key = |tenant: &str, name: &str| Some(v1::Key { tenant: tenant.to_owned(), name: name.to_owned() });
+    let corpora = [(key("red", "a"), 1), (key("blue", "a"), 1), (key("red", "b"), 1), (key("red", "a"), 2)];
+    let mut manifests = std::collections::BTreeSet::new();
+    for (id, (key, created_at_ms)) in (1..).zip(corpora) {
+        let corpus = Some(v1::CorpusRef { id, key, created_at_ms, ..fixture.corpus() });
+        let lease = fixture.leader.grant(v1::grant::Job::List(v1::ListJob { corpus, ..v1::ListJob::default() }));
+        fixture.leader.listed(lease).await;
+        manifests.extend(fixture.leader.state().segments.drain(..).map(|segment| segment.manifest));
+    }
+    assert_eq!(manifests.len(), 4);
+}
+
+/// Overwrites the start of a file until it has a new change time, and restores its modification time.
+fn rewrite(fixture: &Fixture, name: &str, content: &str) {
+    let mut file = File::options().write(true).open(fixture.path(name)).unwrap();
+    let before = file.metadata().unwrap();
+    file.write_all(content.as_bytes()).unwrap();
+    loop {
+        file.set_modified(before.modified().unwrap()).unwrap();
+        let after = file.metadata().unwrap();
+        if (after.ctime(), after.ctime_nsec()) != (before.ctime(), before.ctime_nsec()) {
+            return;
+        }
+    }
+}
+
+#[tokio::test]
+async fn rewritten_file_without_a_hash_is_reported_only_while_a_job_reads_its_segment() {
+    let fixture = Fixture::new(&[]).await;
+    fixture.write("kept", "one");
+    fixture.write("rewritten", "one");
+    fixture.list().await;
+    rewrite(&fixture, "rewritten", "two");
+    fixture.list().await;
+    assert_eq!(fixture.leader.state().changes, []);
+
+    fixture.leader.state().being_read.push(0);
+    fixture.list().await;
+    let state = fixture.leader.state();
+    assert_eq!(state.changes[0].unverified, [v1::UnverifiedFiles { segment: 0, keys: vec![b"rewritten".to_vec()] }]);
+    assert_eq!((state.segments.len(), state.gone.len()), (1, 0));
+}
+
+#[tokio::test]
+async fn rewritten_file_with_a_hash_is_stored_again_although_it_has_no_result() {
+    let fixture = Fixture::new(&[]).await;
+    fixture.write("a", "one");
+    fixture.list().await;
+    // The leader does not record this scan.
+    let rules = fixture.rules(1, "rule never { condition: false }").await;
+    fixture.scan(&listed(&fixture, 0).await, vec![target(1, &rules)]).await;
+    rewrite(&fixture, "a", "two");
+    fixture.list().await;
+    let state = fixture.leader.state();
+    assert_eq!((state.segments.len(), &state.gone[..]), (2, &[SegmentFiles { ordinal: 0, files: vec![0] }][..]));
 }

@@ -109,12 +109,10 @@ async fn a_worker_follows_the_hint_to_the_leader() {
     fixture.leader.drop_stream();
     other.until("the worker", |state| (!state.hellos.is_empty()).then_some(())).await;
     let job = v1::ScanJob {
-        gone: Vec::new(),
-        index_format: 0,
-        identity_level: 0,
         corpus: Some(fixture.corpus()),
         segment: Some(segment.wire.clone()),
         targets: vec![target(1, &rules)],
+        ..v1::ScanJob::default()
     };
     let lease = other.grant(v1::grant::Job::Scan(job));
     assert_eq!(Results(other.settled(lease).await.results).done(1).matched, 1);

@@ -50,12 +50,10 @@ async fn throughput() {
             .iter()
             .map(|segment| {
                 fixture.leader.grant(v1::grant::Job::Scan(v1::ScanJob {
-                    gone: Vec::new(),
-                    index_format: 0,
-                    identity_level: 0,
                     corpus: Some(corpus.clone()),
                     segment: Some(segment.clone()),
                     targets: vec![target(1, &version)],
+                    ..v1::ScanJob::default()
                 }))
             })
             .collect();

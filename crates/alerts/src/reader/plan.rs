@@ -69,7 +69,7 @@ impl ReadPlan {
         let find = |entry: &Arc<OutboxEntry>| {
             let corpus = state.corpus_id(&CorpusKey { tenant: self.tenant.clone(), name: entry.corpus.clone() })?;
             let ruleset = state.ruleset_id(&RulesetKey { tenant: self.tenant.clone(), name: entry.ruleset.clone() })?;
-            Some((entry.sequence, replacements.find(state, (corpus, ruleset), entry.manifest)?))
+            Some((entry.sequence, replacements.find(state, (corpus, ruleset), entry)?))
         };
         self.predecessors = self.entries.iter().filter(|entry| entry.replay_for.is_none()).filter_map(find).collect();
         self

@@ -1,5 +1,7 @@
 //! Manifests: the stored list of a segment's files.
 
+mod scope;
+
 use bytes::Bytes;
 use types::{Digest, MAX_SEGMENT_FILES, SegmentDescriptor};
 
@@ -7,6 +9,7 @@ use crate::{
     Error, FileEntry,
     frame::{self, FieldReader, Kind},
 };
+pub use scope::ManifestScope;
 
 const KIND: Kind = Kind { name: "a manifest", tag: b'M', format: 1 };
 /// Maximum payload size, about 21 MB.
@@ -22,7 +25,8 @@ pub struct Manifest {
     /// 1 to [`MAX_SEGMENT_FILES`] files, in the order of the listing.
     pub files: Vec<FileEntry>,
     /// A value that makes the manifest's digest unique when two segments have identical file entries. Entries can be
-    /// identical if deleted files are restored, or if only the files' change times differ.
+    /// identical if deleted files are restored, if only the files' change times differ, or in two corpora. See
+    /// [`ManifestScope`].
     pub discriminator: u32,
 }
 

@@ -1,8 +1,8 @@
 //! Tests the findings and alerts of files that are deleted or keep changing.
 
-use std::{fs, io::Write as _};
+use std::{collections::BTreeSet, fs, io::Write as _};
 
-use super::{Fixture, NEEDLE, THREAD, receiver::Receiver};
+use super::{Fixture, NEEDLE, THREAD, receiver::Receiver, text};
 use crate::cluster::eventually;
 
 fn append(fixture: &Fixture, text: &str) {
@@ -77,4 +77,31 @@ fn finding_of_a_deleted_file_survives_updates_rescans_repairs_and_merges() {
     fixture.ok("corpus set files --compaction");
     eventually("the segments are merged", || corpus()["segments"] == 1);
     assert_kept("a merge");
+}
+
+#[test]
+fn repair_of_a_lost_manifest_keeps_times_and_triage_and_alerts_only_for_changes() {
+    let (mut fixture, receiver) = (Fixture::start(), Receiver::start());
+    fixture.ok(&format!("alerts add hook --url {}/hook", receiver.origin()));
+    fixture.push("words", &[NEEDLE]);
+    fixture.add_files("dir", 3, "needle");
+    fixture.wait_receipt("hook", [3, 0, 0, 0]);
+    let unchanged = types::Digest::of(b"needle dir 0").to_string();
+    let describe = |fixture: &Fixture| {
+        let file = fixture.objects("findings").into_iter().find(|file| file["sha256"] == *unchanged).unwrap();
+        let places = fixture.objects(&format!("lookup {unchanged}")).remove(0)["result"]["places"].take();
+        let times: BTreeSet<_> = places.as_array().unwrap().iter().map(|it| it["first_seen"].to_string()).collect();
+        (text(&file["rules"][0]["id"]), file["rules"][0]["first_found_ms"].as_u64().unwrap(), times)
+    };
+    let before = describe(&fixture);
+    fixture.ok(&format!("triage set in_progress {}", before.0));
+
+    fixture.cluster.stop();
+    fs::remove_dir_all(fixture.cluster.data().join("objects/manifests")).unwrap();
+    fixture.write("files/dir/1", "another needle");
+    fixture.cluster.up(&[]);
+    fixture.wait_scanned(6);
+    fixture.wait_receipt("hook", [4, 0, 0, 0]);
+    assert_eq!(describe(&fixture), before);
+    assert_eq!(fixture.finding_ids("--state in_progress"), [before.0].into());
 }

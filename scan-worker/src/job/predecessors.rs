@@ -1,0 +1,78 @@
+//! Carries times and finding IDs over from the records that a segment's files had before a repair.
+//!
+//! A lost manifest leaves no record of its files' names, so first-seen times are matched by content. Findings are
+//! matched by path, content and rule. Records that are lost too are skipped.
+
+use std::collections::HashMap;
+
+use corpus::Identities;
+use findings::{Finding, FindingId};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use store::keys::Attempt;
+use types::{Digest, Timestamp};
+
+use super::{InputError, Runner, ScanJob, Target};
+use crate::identities::{Error, StoredIdentities};
+
+/// Number of objects that are read concurrently. Each is held in memory.
+const CONCURRENT_READS: usize = 8;
+
+impl Runner {
+    /// Gives each of the new `rows` that has a first-seen time the earliest one of its content in the job's
+    /// predecessors, even if that is unknown.
+    pub(super) async fn inherit_first_seen(&self, job: &ScanJob, rows: &mut Identities) -> Result<(), Error> {
+        if job.predecessor_manifests.is_empty() {
+            return Ok(());
+        }
+        let dated = rows.files.iter().flatten().filter(|row| row.first_seen.is_some());
+        let mut earliest: HashMap<Digest, Option<Timestamp>> =
+            dated.map(|row| (row.hashes.sha256, row.first_seen)).collect();
+        let manifests = job.predecessor_manifests.iter().filter(|_| !earliest.is_empty());
+        let reads: Vec<_> =
+            manifests.map(|it| StoredIdentities::read(self.inputs.store(), &job.corpus.key.tenant, *it)).collect();
+        let mut objects = stream::iter(reads).buffer_unordered(CONCURRENT_READS);
+        while let Some(object) = objects.try_next().await? {
+            let Some(old) = object.rows else { continue };
+            for row in old.files.iter().flatten() {
+                earliest.entry(row.hashes.sha256).and_modify(|time| *time = row.first_seen.min(*time));
+            }
+        }
+        for row in rows.files.iter_mut().flatten().filter(|row| row.first_seen.is_some()) {
+            row.first_seen = earliest.get(&row.hashes.sha256).copied().flatten();
+        }
+        Ok(())
+    }
+
+    /// Gives the new findings of `target` the ID and `first_found` that they have in the job's predecessors.
+    pub(super) async fn inherit_findings(
+        &self,
+        job: &ScanJob,
+        target: &Target,
+        rows: &mut [Finding],
+    ) -> Result<(), InputError> {
+        let is_own = |key: &&String| Attempt::parse(key).is_some_and(|attempt| attempt.ruleset == target.key);
+        let reads: Vec<_> =
+            job.predecessor_findings.iter().filter(is_own).map(|key| self.inputs.findings(key)).collect();
+        if reads.is_empty() || rows.is_empty() {
+            return Ok(());
+        }
+        let mut positions: HashMap<FindingId, Vec<usize>> = HashMap::new();
+        for (position, row) in rows.iter().enumerate() {
+            positions.entry(row.id()).or_default().push(position);
+        }
+        let mut objects = stream::iter(reads).buffered(CONCURRENT_READS);
+        while let Some(old) = objects.try_next().await? {
+            for mut old in old.unwrap_or_default() {
+                // New findings have the ID of their own namespace.
+                let id_namespace = old.id_namespace.take();
+                for position in positions.get(&old.id()).into_iter().flatten() {
+                    let row = &mut rows[*position];
+                    if old.first_found <= row.first_found {
+                        (row.first_found, row.id_namespace) = (old.first_found, id_namespace.clone());
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}

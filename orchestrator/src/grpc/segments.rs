@@ -1,11 +1,14 @@
 //! Builds the response of `Scan/ListSegments`.
 
+use std::collections::BTreeSet;
+
 use protocol::v1;
 use scheduling::{Corpus, State};
 use tonic::Status;
 use types::SegmentOrdinal;
 
 use super::lookup;
+use crate::leader::job;
 
 /// Maximum number of segments per stream message.
 const SEGMENTS_PER_MESSAGE: usize = 1_000;
@@ -43,6 +46,10 @@ pub(super) fn list(state: &State, request: v1::ListSegmentsRequest) -> Result<Ve
     let gone = gone.filter(|gone| !gone.files.is_empty());
     scanned_of.sort_unstable();
     scanned_of.dedup();
+    let read = job::readers(state, id).map(|(_, segment)| segment.0);
+    let being_read: BTreeSet<_> = read.filter(|ordinal| scanned_of.binary_search(ordinal).is_ok()).collect();
+    let being_read =
+        pages(being_read.into_iter()).map(|being_read| v1::ListSegmentsResponse { being_read, ..Default::default() });
     let scanned = scanned_of.into_iter().take_while(|ordinal| *ordinal < end).filter_map(|ordinal| {
         let files = state.files_without_result(id, SegmentOrdinal(ordinal))?;
         Some(v1::SegmentFiles { ordinal, files: files.into_iter().map(|file| file.0).collect() })
@@ -55,7 +62,7 @@ pub(super) fn list(state: &State, request: v1::ListSegmentsRequest) -> Result<Ve
         next_ordinal: Some(end),
         ..Default::default()
     });
-    Ok(header.into_iter().chain(segments).chain(gone).chain(scanned).collect())
+    Ok(header.into_iter().chain(segments).chain(gone).chain(scanned).chain(being_read).collect())
 }
 
 /// Returns the ordinals of the segments to list, starting at `first`.

@@ -4,42 +4,66 @@ use std::sync::Arc;
 
 use ::alerts::Replacements;
 use protocol::v1;
-use scheduling::{State, Work};
-use types::{Digest, FileOrdinal, LeaseId, MAX_SEGMENT_FILES, SegmentOrdinal, SessionId, Timestamp};
+use scheduling::{Command, State, Work};
+use types::{CorpusId, Digest, FileOrdinal, LeaseId, MAX_SEGMENT_FILES, SegmentOrdinal, SessionId, Timestamp};
 
-use super::rescan_backoff::RescanBackoff;
+use super::{rescan_backoff::RescanBackoff, unverified::Unverified};
+
+/// Maximum number of lost manifests to record for one corpus, which takes about 400 kB of state. The files of further
+/// ones repeat their alerts.
+const MAX_LOST_MANIFESTS: usize = 16_384;
 
 /// The leader's memory of changed files.
 pub(super) struct ChangedFiles {
     pub(super) backoff: RescanBackoff,
+    pub(super) unverified: Unverified,
     /// Shared with alert delivery.
     replacements: Arc<Replacements>,
 }
 
 impl ChangedFiles {
     pub(super) fn new(replacements: Arc<Replacements>) -> Self {
-        Self { backoff: RescanBackoff::default(), replacements }
+        Self { backoff: RescanBackoff::default(), unverified: Unverified::default(), replacements }
     }
 
     /// Takes the report from a message and records it. Ignores it unless `from` runs a listing or look-up under the
     /// message's lease.
-    pub(super) fn record(&mut self, state: &State, from: SessionId, append: &mut v1::AppendSegments, now: Timestamp) {
-        let Some(v1::FileChanges { replacements, stored, postponed }) = append.changes.take() else { return };
-        let lease = append.lease.and_then(|lease| state.lease(LeaseId::from(lease))).filter(|it| it.session == from);
-        let Some(Work::List { corpus } | Work::ListRange { corpus, .. } | Work::LookUp { corpus }) =
-            lease.map(|lease| &lease.work)
+    ///
+    /// Returns the command that records the report's lost manifests. It must be applied before the message's segments.
+    pub(super) fn record(
+        &mut self,
+        state: &State,
+        from: SessionId,
+        append: &mut v1::AppendSegments,
+        now: Timestamp,
+    ) -> Option<Command> {
+        let v1::FileChanges { replacements, stored, postponed, lost_segments, unverified } = append.changes.take()?;
+        let lease = state.lease(LeaseId::from(append.lease?)).filter(|it| it.session == from)?;
+        let (Work::List { corpus: id } | Work::ListRange { corpus: id, .. } | Work::LookUp { corpus: id }) = lease.work
         else {
-            return;
+            return None;
         };
-        self.backoff.record(*corpus, stored, postponed, now);
-        if state.corpus(*corpus).and_then(|corpus| state.alerts(&corpus.key.tenant)).is_none() {
-            return;
+        let corpus = state.corpus(id)?;
+        self.backoff.record(id, stored, postponed, now);
+        for v1::UnverifiedFiles { segment, keys } in unverified {
+            if corpus.segment(SegmentOrdinal(segment)).is_some() {
+                self.unverified.record(state, id, SegmentOrdinal(segment), keys);
+            }
         }
+        if state.alerts(&corpus.key.tenant).is_some() {
+            self.record_replacements(state, id, replacements);
+        }
+        let room = MAX_LOST_MANIFESTS.saturating_sub(corpus.predecessors.lost_count());
+        let segments: Vec<_> = lost_segments.into_iter().take(room).map(SegmentOrdinal).collect();
+        (!segments.is_empty()).then_some(Command::RecordLostManifests { corpus: id, segments })
+    }
+
+    fn record_replacements(&self, state: &State, corpus: CorpusId, replacements: Vec<v1::Replacements>) {
         for v1::Replacements { manifest, files, old_segments, old_files } in replacements {
             let Ok(manifest) = manifest.try_into().map(Digest::from_bytes) else { continue };
             let old = old_segments.into_iter().map(SegmentOrdinal).zip(old_files.into_iter().map(FileOrdinal));
             let files = files.into_iter().map(FileOrdinal).zip(old).take(MAX_SEGMENT_FILES).collect();
-            self.replacements.record(state, *corpus, manifest, files);
+            self.replacements.record(state, corpus, manifest, files);
         }
     }
 }

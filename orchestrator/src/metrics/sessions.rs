@@ -43,6 +43,8 @@ pub(crate) enum WorkerFeature {
     NewestFormats,
     /// Listing a corpus that has key ranges or dropped segments.
     IncrementalListing,
+    /// Giving manifests digests that no other corpus has.
+    ScopedManifests,
     YaraX,
 }
 

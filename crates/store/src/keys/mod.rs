@@ -104,9 +104,12 @@ pub fn manifest(digest: &Digest) -> String {
     fanned_out("manifests", digest)
 }
 
+/// Prefix of the objects that hold the SHA-256 of each segment's files.
+pub const HASHES: &str = "hashes";
+
 /// Returns the key of a segment's SHA-256 file hashes, given its manifest digest.
 pub fn hashes(manifest: &Digest) -> String {
-    fanned_out("hashes", manifest)
+    fanned_out(HASHES, manifest)
 }
 
 /// Prefix of the objects that hold the other hashes, first-seen times and archive members of each segment's files.
@@ -114,7 +117,7 @@ pub const IDENTITIES: &str = "identities";
 
 /// Returns the key of a segment's identities, given its manifest digest.
 ///
-/// The key includes the tenant, because tenants can share a manifest but must not share first-seen times.
+/// The key includes the tenant, because tenants could share a manifest before release 0.5.
 pub fn identities(tenant: &Tenant, manifest: &Digest) -> String {
     fanned_out(&format!("{IDENTITIES}/{tenant}"), manifest)
 }

@@ -48,7 +48,7 @@ pub(crate) struct StolenWork {
     /// The ID of this set of stolen files, assigned by the worker that owns the job.
     #[serde(rename = "loan")]
     pub(crate) steal_id: u64,
-    /// The rulesets to run. Each entry holds the digest of the previously scanned version, if any, and the digest of
+    /// The rulesets to run. Each entry identifies the enabled rules of the previously scanned version, if any, and of
     /// the version to scan with. A hit's `part` is an index into this list.
     pub(crate) parts: Vec<(Option<Digest>, Digest)>,
     /// The stolen files and their enrichment variables. The worker that owns the job has already looked up the

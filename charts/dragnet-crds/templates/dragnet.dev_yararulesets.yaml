@@ -208,9 +208,7 @@ spec:
                   properties:
                     disabled:
                       default: false
-                      description: |-
-                        Suppresses the rule's findings. The rule still runs, so rules that depend on it keep working. To save its scan
-                        time, remove it.
+                      description: Suppresses the rule's findings, and runs it only if an enabled rule depends on it.
                       type: boolean
                     namespace:
                       default: ''

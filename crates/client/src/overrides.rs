@@ -21,7 +21,7 @@ pub enum RuleChange<'a> {
 }
 
 /// The new override of each rule, or `None` to remove it.
-pub type NewOverrides = BTreeMap<RuleRef, Option<OverrideSpec>>;
+type NewOverrides = BTreeMap<RuleRef, Option<OverrideSpec>>;
 
 impl RuleChange<'_> {
     /// Returns an override after the change, or `None` if it would have no effect.
@@ -41,7 +41,7 @@ impl RuleChange<'_> {
 
 impl Cluster {
     /// Atomically replaces or removes whole overrides of a ruleset. Returns whether anything changed.
-    pub fn set_overrides<'a>(&'a self, ruleset: &'a Name, overrides: NewOverrides) -> BoxFuture<'a, Result<bool>> {
+    fn set_overrides<'a>(&'a self, ruleset: &'a Name, overrides: NewOverrides) -> BoxFuture<'a, Result<bool>> {
         Box::pin(async move {
             let key = RulesetKey { tenant: self.tenant().clone(), name: ruleset.clone() };
             let mut changes = OverrideChanges { key, set: Vec::new(), clear: Vec::new(), managed: false };
@@ -54,6 +54,22 @@ impl Cluster {
             let request = v1::SetOverridesRequest::from(&changes);
             let call = async |channel: Channel, request| PolicyClient::new(channel).set_overrides(request).await;
             Ok(self.call_new_service(&format!("override rules of {ruleset}"), request, call).await?.changed)
+        })
+    }
+
+    /// Replaces a rule's override, or removes it if `spec` is `None`. Returns whether anything changed.
+    ///
+    /// Without a namespace, the settings that change do so in every file, as with [`Self::change_rules`].
+    pub fn replace_override<'a>(
+        &'a self,
+        ruleset: &'a Name,
+        rule: &'a RuleRef,
+        spec: Option<OverrideSpec>,
+    ) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move {
+            let (policy, none) = (self.policy().await?, BTreeMap::new());
+            let overrides = plan_replacement(policy.overrides().get(ruleset).unwrap_or(&none), rule, spec);
+            self.set_overrides(ruleset, overrides).await
         })
     }
 
@@ -81,13 +97,11 @@ fn plan(stored: &BTreeMap<RuleRef, RuleOverride>, rules: &[RuleRef], change: Rul
     let mut overrides = NewOverrides::new();
     for rule in rules {
         rule.validate().map_err(Error::InvalidInput)?;
-        let in_all_files = RuleRef { rule: rule.rule.clone(), namespace: None };
-        let general = spec_of(&in_all_files);
+        let general = spec_of(&RuleRef { rule: rule.rule.clone(), namespace: None });
         // An override with a namespace replaces the general one, so it starts as a copy of that.
         let new = change.apply(spec_of(rule).or(general));
         if rule.namespace.is_none() {
-            let same_name = stored.range(in_all_files..).take_while(|(other, _)| other.rule == rule.rule);
-            overrides.extend(same_name.map(|(other, it)| (other.clone(), change.apply(Some(&it.spec)))));
+            overrides.extend(change_in_single_files(stored, &rule.rule, &[change]));
         } else if new.is_none() && change.apply(general).as_ref() != general {
             return Err(Error::Conflict(format!(
                 "rule {} is overridden in all files; omit the namespace to change that override",
@@ -98,6 +112,50 @@ fn plan(stored: &BTreeMap<RuleRef, RuleOverride>, rules: &[RuleRef], change: Rul
     }
     overrides.retain(|rule, new| new.as_ref() != spec_of(rule));
     Ok(overrides)
+}
+
+/// Returns the overrides that must be replaced or removed for `spec` to take effect on `rule`.
+fn plan_replacement(
+    stored: &BTreeMap<RuleRef, RuleOverride>,
+    rule: &RuleRef,
+    spec: Option<OverrideSpec>,
+) -> NewOverrides {
+    let (old, new) = (stored.get(rule).map(|it| &it.spec), spec.as_ref());
+    let reason = new.map_or("", |new| new.reason.as_str());
+    let mut changes = Vec::new();
+    if new.is_some_and(|new| new.disabled) {
+        changes.push(RuleChange::Disable { reason });
+    } else if old.is_some_and(|old| old.disabled) {
+        changes.push(RuleChange::Enable);
+    }
+    let severity = new.and_then(|new| new.severity);
+    if severity != old.and_then(|old| old.severity) {
+        changes
+            .push(severity.map_or(RuleChange::ResetSeverity, |severity| RuleChange::SetSeverity { severity, reason }));
+    }
+    let mut overrides = match rule.namespace {
+        Some(_) => NewOverrides::new(),
+        None => change_in_single_files(stored, &rule.rule, &changes),
+    };
+    overrides.insert(rule.clone(), spec);
+    overrides
+}
+
+/// Applies `changes` to the overrides that `rule` has in single files, and returns those that differ afterwards.
+fn change_in_single_files(
+    stored: &BTreeMap<RuleRef, RuleOverride>,
+    rule: &str,
+    changes: &[RuleChange<'_>],
+) -> NewOverrides {
+    let in_single_files = stored.iter().filter(|(other, _)| other.rule == rule && other.namespace.is_some());
+    let changed = in_single_files.filter_map(|(other, it)| {
+        let mut new = Some(it.spec.clone());
+        for change in changes {
+            new = change.apply(new.as_ref());
+        }
+        (new.as_ref() != Some(&it.spec)).then(|| (other.clone(), new))
+    });
+    changed.collect()
 }
 
 #[cfg(test)]
@@ -117,12 +175,28 @@ mod tests {
         OverrideSpec { disabled, severity, reason: reason.to_owned() }
     }
 
-    fn planned(stored: &[(&str, bool, Option<Severity>)], name: &str, change: RuleChange<'_>) -> Result<NewOverrides> {
+    fn overrides(stored: &[(&str, bool, Option<Severity>)]) -> BTreeMap<RuleRef, RuleOverride> {
         let stored = stored.iter().map(|&(name, disabled, severity)| {
             let spec = spec(disabled, severity, "old");
             (rule(name), RuleOverride { spec, managed: false, by: "ada".to_owned(), at: Timestamp(1) })
         });
-        plan(&stored.collect(), &[rule(name)], change)
+        stored.collect()
+    }
+
+    fn planned(stored: &[(&str, bool, Option<Severity>)], name: &str, change: RuleChange<'_>) -> Result<NewOverrides> {
+        plan(&overrides(stored), &[rule(name)], change)
+    }
+
+    #[test]
+    fn replacing_a_general_override_is_like_the_commands() {
+        let stored = [("x:a", false, LOW), ("ab", false, LOW)];
+        let disabled = plan_replacement(&overrides(&stored), &rule("a"), Some(spec(true, None, "new")));
+        assert_eq!(disabled, planned(&stored, "a", RuleChange::Disable { reason: "new" }).unwrap());
+
+        let stored = [("a", true, None), ("x:a", true, LOW)];
+        let enabled = plan_replacement(&overrides(&stored), &rule("a"), None);
+        assert_eq!(enabled, planned(&stored, "a", RuleChange::Enable).unwrap());
+        assert_eq!(plan_replacement(&overrides(&stored), &rule("x:a"), None), [(rule("x:a"), None)].into());
     }
 
     #[test]

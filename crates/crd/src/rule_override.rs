@@ -20,8 +20,7 @@ pub struct RuleOverride {
     #[serde(default)]
     #[schemars(length(max = 1024))]
     pub namespace: String,
-    /// Suppresses the rule's findings. The rule still runs, so rules that depend on it keep working. To save its scan
-    /// time, remove it.
+    /// Suppresses the rule's findings, and runs it only if an enabled rule depends on it.
     #[serde(default)]
     pub disabled: bool,
     /// Severity that replaces the rule's own.

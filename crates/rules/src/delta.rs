@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use types::{Digest, RulesetArtifact};
+use types::{Digest, DisabledRules, RulesetArtifact, UnitSource};
 
 use crate::{Analyzer, Units};
 
@@ -32,6 +32,13 @@ impl Owners {
     }
 }
 
+/// The rules that the old and the new version of a rescan do not run.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Disabled {
+    pub from: DisabledRules,
+    pub to: DisabledRules,
+}
+
 /// The plan for an incremental rescan.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Program {
@@ -39,14 +46,16 @@ pub struct Program {
     pub units: Units,
     /// The rules whose hits become findings. Discard hits of other rules, which are compiled only as dependencies.
     pub owners: Owners,
-    /// Sorted digests of the units that are in both the old and the new ruleset version. The existing findings of these
-    /// units are reused.
+    /// Sorted digests of the units that are in both the old and the new ruleset version, and that have no newly enabled
+    /// rule. The existing findings of these units are reused.
     pub carried: Vec<Digest>,
+    /// The names of the new version's disabled rules.
+    pub disabled: BTreeSet<String>,
 }
 
 /// Maps every rule in a ruleset version, including private rules, to the unit that reports the rule's findings.
 pub fn all_owners(artifact: &RulesetArtifact) -> Owners {
-    owners(artifact, |_| true)
+    owners(artifact, artifact.units.iter(), &DisabledRules::default())
 }
 
 /// Plans the incremental rescan from ruleset version `from` to version `to`: the units to scan and the findings to
@@ -57,6 +66,12 @@ pub fn program(to: &RulesetArtifact, from: Option<&RulesetArtifact>) -> Program 
     Analyzer::default().program(to, from)
 }
 
+/// Like [`program()`], but runs a disabled rule only as a dependency of an enabled one, and never reports it. A rule
+/// that was disabled in `from` counts as new.
+pub fn program_without(to: &RulesetArtifact, from: Option<&RulesetArtifact>, disabled: &Disabled) -> Program {
+    Analyzer::default().program_without(to, from, disabled)
+}
+
 impl Analyzer<'_> {
     /// Returns all units of a ruleset. These are the units that [`program()`] returns when there is no old version.
     pub fn units(&self, artifact: &RulesetArtifact) -> Units {
@@ -65,20 +80,47 @@ impl Analyzer<'_> {
 
     /// See [`program()`].
     pub fn program(&self, to: &RulesetArtifact, from: Option<&RulesetArtifact>) -> Program {
+        self.program_without(to, from, &Disabled::default())
+    }
+
+    fn program_without(&self, to: &RulesetArtifact, from: Option<&RulesetArtifact>, disabled: &Disabled) -> Program {
         let old: BTreeSet<_> = from.iter().flat_map(|from| &from.units).map(|unit| unit.digest).collect();
+        let must_run = |unit: &&UnitSource| {
+            rules_of(to, unit).any(|(namespace, rule)| {
+                !disabled.to.contains(namespace, rule)
+                    && (!old.contains(&unit.digest) || disabled.from.contains(namespace, rule))
+            })
+        };
+        let (new, others): (Vec<&UnitSource>, Vec<&UnitSource>) = to.units.iter().partition(must_run);
+        let mut units = Units::new(self, to, new.iter().copied());
+        units.disable(&disabled.to);
+        let rules = to.units.iter().flat_map(|unit| rules_of(to, unit));
+        let skipped = rules.filter(|(namespace, rule)| disabled.to.contains(namespace, rule));
         Program {
-            units: Units::new(self, to, to.units.iter().filter(|unit| !old.contains(&unit.digest))),
-            owners: owners(to, |digest| !old.contains(&digest)),
-            carried: to.units.iter().map(|unit| unit.digest).filter(|digest| old.contains(digest)).collect(),
+            units,
+            owners: owners(to, new.into_iter(), &disabled.to),
+            carried: others.iter().map(|unit| unit.digest).filter(|digest| old.contains(digest)).collect(),
+            disabled: skipped.map(|(_, rule)| rule.to_owned()).collect(),
         }
     }
 }
 
-fn owners(artifact: &RulesetArtifact, wanted: impl Fn(Digest) -> bool) -> Owners {
+/// Returns the namespace and name of each rule that `unit` reports.
+fn rules_of<'a>(artifact: &'a RulesetArtifact, unit: &'a UnitSource) -> impl Iterator<Item = (&'a str, &'a str)> {
+    let namespace = artifact.sources[unit.source as usize].namespace.as_str();
+    unit.rules.iter().map(move |rule| (namespace, rule.as_str()))
+}
+
+fn owners<'a>(
+    artifact: &'a RulesetArtifact,
+    units: impl Iterator<Item = &'a UnitSource>,
+    disabled: &DisabledRules,
+) -> Owners {
     let mut owners = Owners::default();
-    for unit in artifact.units.iter().filter(|unit| wanted(unit.digest)) {
-        let namespace = &artifact.sources[unit.source as usize].namespace;
-        for rule in &unit.rules {
+    for unit in units {
+        for (namespace, rule) in
+            rules_of(artifact, unit).filter(|(namespace, rule)| !disabled.contains(namespace, rule))
+        {
             owners.insert(namespace, rule, unit.digest);
         }
     }

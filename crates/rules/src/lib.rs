@@ -47,10 +47,12 @@ mod index;
 mod lexer;
 mod load;
 mod load_yara_cli;
+mod match_lengths;
 mod outline;
 mod parallel;
 mod preconditions;
 mod sets;
+mod silence;
 mod skipped_links;
 mod split;
 mod statement;
@@ -65,19 +67,18 @@ pub use analyzer::{Analyzer, Cache};
 pub use check::{Checked, CompilerSettings, Warning};
 pub use dedup_includes::{recompute_units, split_loaded};
 pub use definition::{DefinedValue, Definition, DefinitionError, substitute_variables};
-pub use delta::{Owners, Program, all_owners, program};
+pub use delta::{Disabled, Owners, Program, all_owners, program, program_without};
 pub use diagnostics::{MAX_PROBLEMS, Problem, Severity, render};
 pub use directory::{SymlinkPolicy, is_other_rule_path, is_rule_path, is_visible_path};
 pub use dropped::{Dropped, PLACEHOLDER, Skipped};
 pub use encoding::{NotRuleText, sanitize_metadata};
 pub use hash_list::{HashList, HashListError, MAX_LIST_HASHES, SkipReason, SkippedLines};
-pub use lexer::{
-    MAX_NESTING, MAX_TEXT_BYTES, mentions, reads_match_length, rule_names, unclosed, unsafe_syntax, xor_patterns,
-};
+pub use lexer::{MAX_NESTING, MAX_TEXT_BYTES, mentions, rule_names, unclosed, unsafe_syntax, xor_patterns};
 pub use load::{
     LoadError, LoadedSource, MAX_INCLUDE_DEPTH, Origin, RuleLoader, include_names, load, load_with_warnings,
 };
 pub use load_yara_cli::{IncludeProblem, RuleFile, YaraCliSource, YaraCliSources, load_yara_cli};
+pub use match_lengths::{SearchMethod, depends_on_search_method};
 pub use outline::{PatternOutline, RuleOutline, outline, public_rule_names, rename_patterns};
 pub use preconditions::{
     Comparison, Literal, Operator, Piece, Precondition, PreconditionDisplay, Requirement, Test, TextVariable, Value,

@@ -15,6 +15,8 @@ pub struct RuleOutline {
     pub name: String,
     /// Whether the rule is private, and therefore never reported.
     pub is_private: bool,
+    /// Whether the rule is global, so that all rules of its namespace depend on it.
+    pub is_global: bool,
     /// The byte range from the keyword `rule` to the closing brace.
     pub range: Range<usize>,
     pub patterns: Vec<PatternOutline>,
@@ -46,18 +48,22 @@ pub fn public_rule_names(text: &str) -> impl Iterator<Item = Range<usize>> {
 pub fn outline(text: &str) -> Vec<RuleOutline> {
     let mut lexemes = Lexer::new(text);
     let mut rules = Vec::new();
-    let mut is_private = false;
+    let (mut is_private, mut is_global) = (false, false);
     while let Some(Lexeme { kind, range }) = lexemes.next() {
         match (kind, &text[range.clone()]) {
             (Kind::Word, "private") => is_private = true,
-            (Kind::Word, "global") => {}
+            (Kind::Word, "global") => is_global = true,
             (Kind::Word, "rule") => {
                 let Some(name) = lexemes.next() else { break };
                 let name = text[name.range].to_owned();
-                rules.push(rule(text, RuleOutline::new(name, is_private, range), &mut lexemes));
-                is_private = false;
+                rules.push(rule(
+                    text,
+                    RuleOutline { is_global, ..RuleOutline::new(name, is_private, range) },
+                    &mut lexemes,
+                ));
+                (is_private, is_global) = (false, false);
             }
-            _ => is_private = false,
+            _ => (is_private, is_global) = (false, false),
         }
     }
     rules
@@ -66,7 +72,7 @@ pub fn outline(text: &str) -> Vec<RuleOutline> {
 impl RuleOutline {
     fn new(name: String, is_private: bool, range: Range<usize>) -> Self {
         let condition = range.end..range.end;
-        Self { name, is_private, range, patterns: Vec::new(), condition }
+        Self { name, is_private, is_global: false, range, patterns: Vec::new(), condition }
     }
 }
 

@@ -3,14 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use types::{Digest, Engine, HashKind, MAX_RULESET_BYTES, RulesetArtifact, RulesetSource, UnitSource};
+use types::{Digest, DisabledRules, Engine, HashKind, MAX_RULESET_BYTES, RulesetArtifact, RulesetSource, UnitSource};
 
 use crate::{
     Analyzer,
     analyzer::Text,
     index::SourceIndex,
     lexer,
+    match_lengths::SearchMethod,
     preconditions::{self, Literal, LiteralTable, Precondition, PreconditionDisplay, Request, Requirement, StepBudget},
+    silence::silence,
     split::{engine_digest, members},
     syntax::{self, Item},
 };
@@ -28,8 +30,14 @@ pub struct Units {
     literals: Vec<Literal>,
     /// See [`Units::without_preconditions_for`].
     unfiltered: BTreeSet<Digest>,
+    /// See [`Units::disable`].
+    #[serde(default)]
+    disabled: DisabledRules,
     #[serde(default)]
     engine: Engine,
+    /// See [`Units::search_method`].
+    #[serde(default)]
+    search_method: Option<SearchMethod>,
 }
 
 /// A self-contained part of a ruleset. It is either one rule and its dependencies, or a whole source file.
@@ -83,7 +91,15 @@ impl Units {
             }
             analyzed
         });
-        Self { sources, units, literals, unfiltered: BTreeSet::new(), engine }
+        Self {
+            sources,
+            units,
+            literals,
+            unfiltered: BTreeSet::new(),
+            search_method: None,
+            disabled: DisabledRules::default(),
+            engine,
+        }
     }
 
     /// Derives the preconditions of the units in `by_source`. `texts` holds the text of each source, in the same order.
@@ -126,12 +142,43 @@ impl Units {
             ranges: Vec::new(),
         };
         let units = sources.iter().zip(0..).map(unit).collect();
-        Self { sources, units, literals: Vec::new(), unfiltered: BTreeSet::new(), engine }
+        Self {
+            sources,
+            units,
+            literals: Vec::new(),
+            unfiltered: BTreeSet::new(),
+            search_method: None,
+            disabled: DisabledRules::default(),
+            engine,
+        }
+    }
+
+    /// Keeps the `disabled` rules from reporting hits, and from running unless an enabled rule depends on them.
+    pub(crate) fn disable(&mut self, disabled: &DisabledRules) {
+        if disabled.is_empty() {
+            return;
+        }
+        // A private rule may serve only disabled ones. The units that need it contain its text.
+        self.units.retain(|unit| !unit.is_private);
+        for unit in &mut self.units {
+            unit.rules.retain(|rule| !disabled.contains(&self.sources[unit.source as usize].namespace, rule));
+        }
+        self.disabled.clone_from(disabled);
     }
 
     /// Returns the engine that must run these units. Their preconditions may be wrong for another engine.
     pub fn engine(&self) -> Engine {
         self.engine
+    }
+
+    /// Returns the method with which YARA-X searches for the patterns of the whole ruleset version, if it is recorded.
+    /// It must be recorded if some of the version's units are missing here.
+    pub fn search_method(&self) -> Option<SearchMethod> {
+        self.search_method
+    }
+
+    pub fn set_search_method(&mut self, method: SearchMethod) {
+        self.search_method = Some(method);
     }
 
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Unit> {
@@ -233,6 +280,10 @@ impl Units {
         let text = |(index, wanted): (&u32, &Selection)| {
             let RulesetSource { namespace, text } = &self.sources[*index as usize];
             let text = if wanted.is_whole { text.clone() } else { wanted.extract(text) };
+            let text = match self.disabled.is_empty() {
+                true => text,
+                false => silence(&text, |rule| self.disabled.contains(namespace, rule)).unwrap_or(text),
+            };
             let text = match self.engine {
                 Engine::Libyara => expand_wildcards(&text).unwrap_or(text),
                 Engine::YaraX => text,

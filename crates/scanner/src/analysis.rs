@@ -3,8 +3,8 @@
 //! The calls block, and start this executable as a [`compiler`] process. Its `main` must call
 //! [`run_if_child`](crate::run_if_child).
 
-use rules::Program;
-use types::{Engine, RulesetArtifact, UnitSource};
+use rules::{Disabled, Program};
+use types::{Engine, RulesetArtifact, RulesetSource, UnitSource};
 
 use crate::compiler::{self, Error, Limits};
 
@@ -25,11 +25,19 @@ pub fn split(json: &[u8], limits: Limits) -> Result<Result<RulesetArtifact, Stri
     }
 }
 
-/// Runs [`rules::program`] on valid artifacts.
-pub fn program(to: &RulesetArtifact, from: Option<&RulesetArtifact>, limits: Limits) -> Result<Program, Error> {
-    // Only the engine and units of the old version are needed.
-    let from = from.map(|from| (from.engine, &from.units));
-    compiler::call_limited(PROGRAM, &(to, from), limits)
+/// Runs [`rules::program_without`] on valid artifacts; see also [`engine::with_search_method`].
+pub fn program(
+    to: &RulesetArtifact,
+    from: Option<&RulesetArtifact>,
+    disabled: &Disabled,
+    limits: Limits,
+) -> Result<Program, Error> {
+    // The sources of the old version are needed only for YARA-X.
+    let from = from.map(|from| {
+        let sources = if from.engine == Engine::YaraX { &from.sources[..] } else { &[] };
+        (from.engine, sources, &from.units)
+    });
+    compiler::call_limited(PROGRAM, &(to, from, disabled), limits)
 }
 
 pub(crate) fn serve_split(json: String) -> Result<RulesetArtifact, String> {
@@ -44,8 +52,11 @@ pub(crate) fn serve_split(json: String) -> Result<RulesetArtifact, String> {
     Ok(artifact)
 }
 
-pub(crate) fn serve_program((to, from): (RulesetArtifact, Option<(Engine, Vec<UnitSource>)>)) -> Program {
-    rules::program(&to, from.map(|(engine, units)| RulesetArtifact::new(engine, Vec::new(), units)).as_ref())
+type OldVersion = (Engine, Vec<RulesetSource>, Vec<UnitSource>);
+
+pub(crate) fn serve_program((to, from, disabled): (RulesetArtifact, Option<OldVersion>, Disabled)) -> Program {
+    let from = from.map(|(engine, sources, units)| RulesetArtifact::new(engine, sources, units));
+    engine::with_search_method(&to, from, |from| rules::program_without(&to, from, &disabled))
 }
 
 fn unparsable(error: &dyn std::error::Error) -> String {

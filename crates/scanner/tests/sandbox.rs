@@ -85,7 +85,13 @@ fn assert_yara_x_scans_and_survives_a_timeout() {
     let problems = scanner::compiler::check_each(Engine::YaraX, &[LoadedSource::from_source(&source)], &[]).unwrap();
     assert!(problems[0].iter().all(|problem| problem.severity == Severity::Warning), "{problems:?}");
     let artifact = rules::split_for(Engine::YaraX, vec![source]);
-    let program = scanner::analysis::program(&artifact, None, scanner::compiler::Limits::for_rules(0)).unwrap();
+    let program = scanner::analysis::program(
+        &artifact,
+        None,
+        &rules::Disabled::default(),
+        scanner::compiler::Limits::for_rules(0),
+    )
+    .unwrap();
 
     let launcher = Launcher {
         executable: "/proc/self/exe".into(),
@@ -158,7 +164,10 @@ fn assert_sandboxed_analysis_matches_in_process_within_limits() {
     forged.units.pop();
     let json = serde_json::to_vec(&forged).unwrap();
     assert_eq!(analysis::split(&json, limits).unwrap(), Ok(new.clone()));
-    assert_eq!(analysis::program(&new, Some(&old), limits).unwrap(), rules::program(&new, Some(&old)));
+    assert_eq!(
+        analysis::program(&new, Some(&old), &rules::Disabled::default(), limits).unwrap(),
+        rules::program(&new, Some(&old))
+    );
     assert!(analysis::split(b"{", limits).unwrap().unwrap_err().contains("failed to parse"));
 
     forged.sources[0].text += &" rule c { condition: true }".repeat(300_000);

@@ -1,4 +1,4 @@
-//! The commands that change a tenant's [`FindingPolicy`]. Scheduling does not depend on the policy.
+//! The commands that change a tenant's [`FindingPolicy`]. Scheduling depends only on its disabled rules.
 
 use std::collections::BTreeMap;
 

@@ -3,7 +3,9 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use types::{CorpusSelection, Digest, Engine, FeedRevision, RulesetKey, RulesetVersion, Timestamp};
+use types::{CorpusSelection, Digest, DisabledRules, Engine, FeedRevision, RulesetKey, RulesetVersion, Timestamp};
+
+use crate::disabled::DisabledHistory;
 
 /// The log format that introduced the authors of ruleset versions.
 pub const AUTHORS_FORMAT: u32 = 12;
@@ -59,11 +61,15 @@ pub struct Ruleset {
     units: Vec<Digest>,
     #[serde(default, skip_serializing_if = "Priority::is_default")]
     pub priority: Priority,
+    /// The rules that each version does not run. Added in log format 13.
+    #[serde(default, skip_serializing_if = "DisabledHistory::is_empty")]
+    pub(crate) disabled: DisabledHistory,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Version {
     pub number: RulesetVersion,
+    /// The digest of the sources. It equals the previous version's if only the disabled rules have changed.
     pub digest: Digest,
     pub put_at: Timestamp,
     pub source_bytes: u64,
@@ -103,6 +109,7 @@ impl Ruleset {
             versions: Vec::new(),
             units: Vec::new(),
             priority: Priority::default(),
+            disabled: DisabledHistory::default(),
         }
     }
 
@@ -121,11 +128,23 @@ impl Ruleset {
         self.versions.get(index)
     }
 
-    /// Applies a push, and returns whether it added a version.
-    pub(crate) fn push(&mut self, push: Push, now: Timestamp) -> bool {
+    /// Returns the rules that a stored version does not run.
+    pub fn disabled_rules(&self, version: RulesetVersion) -> DisabledRules {
+        self.disabled.of(version)
+    }
+
+    /// Returns a push of the current sources and settings.
+    pub(crate) fn same_sources(&self) -> Push {
+        let Version { digest, source_bytes, feed, engine, .. } = self.current().clone();
+        let (units, corpora) = (self.units.clone(), self.corpora.clone());
+        Push { digest, units, corpora, source_bytes, state: self.state, feed, engine, by: None }
+    }
+
+    /// Applies a push, and returns whether it added a version. That version does not run the `disabled` rules.
+    pub(crate) fn push(&mut self, push: Push, disabled: &DisabledRules, now: Timestamp) -> bool {
         let Push { digest, units, corpora, source_bytes, state, feed, engine, by } = push;
         (self.state, self.corpora) = (state, corpora);
-        if self.versions.last().is_some_and(|current| current.digest == digest) {
+        if self.versions.last().is_some_and(|it| it.digest == digest && self.disabled.of(it.number) == *disabled) {
             return false;
         }
         let count = |carried: bool| {
@@ -144,6 +163,7 @@ impl Ruleset {
             by,
         };
         self.versions.push(version);
+        self.disabled.record(&self.versions, disabled);
         self.units = units;
         true
     }

@@ -149,7 +149,9 @@ impl<'a> Poll<'a> {
         }
         let changed = self.without_disabled(ChangedRules::new(update, &units));
         let Some(corpus) = self.feed.spec.known_good.as_ref().filter(|_| !changed.is_empty()) else { return Ok(None) };
-        let matches = worker::matches(self.feeds, &self.key.tenant, corpus, (update.engine, json.into())).await?;
+        let disabled = self.feeds.replica.view.read(|state| state.disabled_rules(self.key));
+        let rules = crate::rule_test::Rules { engine: update.engine, artifact: json.into(), disabled };
+        let matches = worker::matches(self.feeds, &self.key.tenant, corpus, rules).await?;
         // A user may have disabled more rules during the test.
         Ok(Hold::for_matches(&self.without_disabled(changed), corpus.as_str(), matches))
     }

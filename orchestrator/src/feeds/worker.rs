@@ -8,7 +8,7 @@ use protocol::{
     v1::{self, compiled_feed, scan_done_report, scan_order},
 };
 use tonic::Status;
-use types::{CorpusId, Engine, FeedSpec, Name, Tenant};
+use types::{CorpusId, FeedSpec, Name, Tenant};
 
 use super::{Feeds, review::Matches};
 use crate::{
@@ -63,12 +63,12 @@ pub(super) async fn matches(
     feeds: &Feeds,
     tenant: &Tenant,
     corpus: &Name,
-    artifact: (Engine, Vec<u8>),
+    rules: rule_test::Rules,
 ) -> Result<Matches, Status> {
     let failed = |reason: &str| {
         Status::failed_precondition(format!("failed to test the rules on the known-good corpus {corpus}: {reason}"))
     };
-    let result = test_known_good(feeds, tenant, corpus, artifact).await;
+    let result = test_known_good(feeds, tenant, corpus, rules).await;
     let (result, listed) = result.map_err(|status| rewrap(status, failed))?;
     if !result.error.is_empty() {
         return Err(failed(&result.error));
@@ -92,7 +92,7 @@ async fn test_known_good(
     feeds: &Feeds,
     tenant: &Tenant,
     corpus: &Name,
-    artifact: (Engine, Vec<u8>),
+    rules: rule_test::Rules,
 ) -> Result<(v1::SampleResult, Vec<v1::SampleMatch>), Status> {
     const SEED: u32 = 0;
     let (_, state) = feeds.replica.view.clone_state();
@@ -101,7 +101,7 @@ async fn test_known_good(
     let (samples, _) = selection.sample(&state, TEST_SECONDS, SEED);
     drop(state);
     let mut response =
-        rule_test::run(&feeds.dispatcher, &feeds.store, tenant, artifact, samples, TEST_SECONDS, SEED).await?;
+        rule_test::run(&feeds.dispatcher, &feeds.store, tenant, rules, samples, TEST_SECONDS, SEED).await?;
     let result = response.samples.pop().ok_or_else(|| Status::internal("the worker sent no result for the corpus"))?;
     Ok((result, response.matches))
 }

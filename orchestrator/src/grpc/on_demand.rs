@@ -314,6 +314,7 @@ fn targets(state: &State, tenant: &Tenant, requested: Vec<String>) -> Result<Vec
             ruleset_id: id.0,
             ruleset: Some((&ruleset.key).into()),
             to: job::version_ref(ruleset, ruleset.current().number),
+            disabled: v1::RuleRef::entries_of(&state.disabled_rules(&ruleset.key)),
             ..v1::ScanTarget::default()
         })
         .collect();

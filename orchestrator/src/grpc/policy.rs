@@ -36,6 +36,7 @@ impl policy_server::Policy for Service {
         let tenant = parse_tenant(&request.tenant)?;
         let policy = self.writable_policy(&tenant).await?;
         let target = request.validate(self.node.replica.view.time())?;
+        findings::check_scope(&target).map_err(Status::invalid_argument)?;
         let (id, expires_at) = (target.id(), request.expires_at_ms.map(Timestamp));
         let change = PolicyChange::Suppress { target, reason: request.reason, expires_at };
         let command = PolicyCommand { tenant: tenant.clone(), user: caller.user_name(), change };
@@ -74,8 +75,16 @@ impl policy_server::Policy for Service {
             OverrideChanges::try_from(request)?;
         let policy = self.writable_policy(&tenant).await?;
         let action = caller.audit_action("Policy/SetOverrides").about(&tenant, &name);
+        let key = RulesetKey { tenant: tenant.clone(), name: name.clone() };
         let change = PolicyChange::SetOverrides { ruleset: name, set, clear, managed };
         let changed = self.commit(PolicyCommand { tenant, user: caller.user_name(), change }, policy, action).await?;
+        // The leader would propose this by itself, but the caller must not see the old hunt in the meantime.
+        let skip = self.node.replica.view.read(|state| state.skip_due(key));
+        if let Some(skip) = skip
+            && self.node.proposer.can_propose(skip.format()).await
+        {
+            Box::pin(self.node.proposer.propose(skip, None)).await?;
+        }
         Ok(Response::new(v1::SetOverridesResponse { changed }))
     }
 

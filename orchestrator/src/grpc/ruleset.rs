@@ -61,13 +61,16 @@ fn held_sources_missing() -> Status {
 }
 
 /// Checks that the ruleset is still at version `base`, so that a save cannot overwrite a concurrent change. Also
-/// succeeds if the current version already has this `digest`, so that a save can be retried.
+/// succeeds if the current version has the same sources as `base`, or already has this `digest`, so that a save can be
+/// retried.
 pub(super) fn check_base_version(state: &State, key: &RulesetKey, base: u32, digest: Digest) -> Result<(), Status> {
-    let current = state.ruleset_id(key).and_then(|id| state.ruleset(id)).map(|ruleset| ruleset.current());
+    let ruleset = state.ruleset_id(key).and_then(|id| state.ruleset(id));
+    let current = ruleset.map(|ruleset| ruleset.current());
+    let base_digest = ruleset.and_then(|ruleset| ruleset.version(RulesetVersion(base))).map(|version| version.digest);
     let name = &key.name;
     Err(Status::failed_precondition(match current {
         None if base == 0 => return Ok(()),
-        Some(current) if current.number.0 == base || current.digest == digest => return Ok(()),
+        Some(current) if base_digest == Some(current.digest) || current.digest == digest => return Ok(()),
         None => format!("there is no ruleset {name}; use base version 0 to create it"),
         Some(_) if base == 0 => format!("ruleset {name} already exists; edit it, or choose another name"),
         Some(Version { number, .. }) => {

@@ -21,12 +21,21 @@ const BYTES_PER_SECOND: u64 = 1 << 30;
 /// scanning its last files.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Scans `samples` with the rules in `artifact`, which need `engine`, for at most `seconds`.
+/// The rules to test.
+pub(crate) struct Rules {
+    /// The engine that the rules need.
+    pub(crate) engine: Engine,
+    pub(crate) artifact: Vec<u8>,
+    /// The rules of `artifact` that need not run.
+    pub(crate) disabled: types::DisabledRules,
+}
+
+/// Scans `samples` with the rules for at most `seconds`.
 pub(crate) async fn run(
     dispatcher: &Dispatcher,
     store: &Store,
     tenant: &Tenant,
-    (engine, artifact): (Engine, Vec<u8>),
+    Rules { engine, artifact, disabled }: Rules,
     samples: Vec<v1::CorpusSample>,
     seconds: u32,
     seed: u32,
@@ -41,6 +50,7 @@ pub(crate) async fn run(
         time_limit_ms: u64::from(seconds) * 1000,
         max_bytes: u64::from(seconds) * BYTES_PER_SECOND,
         seed,
+        disabled: v1::RuleRef::entries_of(&disabled),
     });
     let kind = orders::kind_for(v1::OrderKind::TestRules, engine);
     let (worker, result) = orders::run(dispatcher, tenant, kind, order, timeout).await?;

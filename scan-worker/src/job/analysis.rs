@@ -2,7 +2,7 @@
 //!
 //! Unit tests do the work in their own process, because a test executable cannot serve as the sandboxed process.
 
-use rules::Program;
+use rules::{Disabled, Program};
 use scanner::{
     analysis,
     compiler::{self, Limits},
@@ -38,12 +38,16 @@ pub(super) fn split(json: &[u8]) -> Result<RulesetArtifact, Error> {
     analysis::split(json, limits(json.len()))?.map_err(Error::Invalid)
 }
 
-/// Plans the scan from version `from` to version `to`; see [`rules::program`].
-pub(super) fn program(to: &RulesetArtifact, from: Option<&RulesetArtifact>) -> Result<Program, Error> {
+/// Plans the scan from version `from` to version `to`; see [`rules::program_without`].
+pub(super) fn program(
+    to: &RulesetArtifact,
+    from: Option<&RulesetArtifact>,
+    disabled: &Disabled,
+) -> Result<Program, Error> {
     if cfg!(test) {
-        return Ok(rules::program(to, from));
+        return Ok(engine::with_search_method(to, from.cloned(), |from| rules::program_without(to, from, disabled)));
     }
-    Ok(analysis::program(to, from, limits(to.source_bytes()))?)
+    Ok(analysis::program(to, from, disabled, limits(to.source_bytes()))?)
 }
 
 fn limits(bytes: usize) -> Limits {

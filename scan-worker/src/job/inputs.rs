@@ -205,11 +205,11 @@ impl Inputs {
     /// take longer than scanning many segments. A full analysis that is already cached is always included, so that the
     /// caller sees its compile errors and prefilter false negatives.
     pub async fn parts(&self, target: &Target) -> Result<TargetRules, Error> {
-        let delta = self.part(target, target.from.map(|version| version.digest)).await?;
+        let delta = self.part(target, false).await?;
         let full = match target.from {
             None => Some(Arc::clone(&delta)),
-            Some(_) if target.excepted.is_empty() => self.parts.get(&(None, target.to.digest)),
-            Some(_) => Some(self.part(target, None).await?),
+            Some(_) if target.excepted.is_empty() => self.parts.get(&(None, delta.to)),
+            Some(_) => Some(self.part(target, true).await?),
         };
         Ok(TargetRules { delta, full })
     }
@@ -261,19 +261,22 @@ impl Inputs {
     /// Returns whether every rule unit named in the earlier results, `prior`, belongs to the previous ruleset version.
     ///
     /// Results from an older release can name unknown units, because that release may have split the rules differently
-    /// or accepted units that did not match the rule sources. Files without a previous result are not checked, because
-    /// their findings can come from any earlier version.
+    /// or accepted units that did not match the rule sources. Files without a previous result and disabled rules are
+    /// not checked, because their findings can come from any earlier version.
     pub async fn has_all_units(&self, target: &Target, prior: &Prior) -> Result<bool, Error> {
         let Some(from) = target.from.filter(|_| target.prior.is_some()) else { return Ok(true) };
         let lacks_result = |file| target.excepted.contains(&file) || target.kept.contains_key(&file);
         let artifact = self.artifact(from.digest).await?;
         let has_unit = |unit: Digest| artifact.units.binary_search_by_key(&unit, |unit| unit.digest).is_ok();
-        Ok(prior.rows.iter().all(|row| has_unit(row.unit) || lacks_result(FileOrdinal(row.file)))
+        let mut rows = prior.rows.iter().filter(|row| !target.disabled.from.contains(&row.namespace, &row.rule));
+        Ok(rows.all(|row| has_unit(row.unit) || lacks_result(FileOrdinal(row.file)))
             && prior.rule_failures.iter().all(|failure| has_unit(failure.unit)))
     }
 
-    async fn part(&self, target: &Target, from: Option<Digest>) -> Result<Arc<AnalyzedRules>, Error> {
-        let to = target.to.digest;
+    /// Returns all enabled rules of the target's new version if `is_full` is set, and otherwise only the new ones.
+    async fn part(&self, target: &Target, is_full: bool) -> Result<Arc<AnalyzedRules>, Error> {
+        let (from, to) = target.rules_digests();
+        let from = from.filter(|_| !is_full);
         if let Some(part) = self.parts.get(&(from, to)) {
             return Ok(part);
         }
@@ -287,17 +290,18 @@ impl Inputs {
         let program = match cached {
             Some(program) => program,
             None => {
-                let new = self.artifact(to).await?;
-                let old = match from {
-                    Some(from) => Some(self.artifact(from).await?),
+                let digest = target.to.digest;
+                let new = self.artifact(digest).await?;
+                let old = match target.from.filter(|_| !is_full) {
+                    Some(from) => Some(self.artifact(from.digest).await?),
                     None => None,
                 };
-                let disk_cache = self.disk_cache.clone();
+                let (disk_cache, disabled) = (self.disk_cache.clone(), target.disabled.clone());
                 let build = move || {
-                    let program = analysis::program(&new, old.as_deref());
+                    let program = analysis::program(&new, old.as_deref(), &disabled);
                     program.inspect(|program| disk_cache.insert(from, to, program))
                 };
-                spawn_blocking(build).await?.map_err(|source| Error::Analysis { digest: to, source })?
+                spawn_blocking(build).await?.map_err(|source| Error::Analysis { digest, source })?
             }
         };
         let part = spawn_blocking(move || AnalyzedRules::new(name, from, to, program)).await?;
@@ -357,6 +361,7 @@ mod tests {
             excepted: [].into(),
             kept: [].into(),
             archives: types::SegmentArchives::default(),
+            disabled: rules::Disabled::default(),
         }
     }
 

@@ -12,6 +12,7 @@ use super::{
     InputError, Runner, ScanJob, Target,
     inputs::TargetInputs,
     merge::{Merged, Prior},
+    prepare::LoadedSegment,
     verdict::{input_failure, ruleset_result, transient_failure},
 };
 use crate::pool::TargetRules;
@@ -78,7 +79,7 @@ impl Runner {
         job: &ScanJob,
         target: &mut Target,
         TargetInputs { prior, parts }: TargetInputs,
-        has_hashes: bool,
+        segment: &LoadedSegment,
     ) -> Result<(TargetRules, Prior), Verdict> {
         let has_marker = self.inputs.store().marker().is_some();
         let failure = |error: InputError| match error.lost_ruleset() {
@@ -91,10 +92,13 @@ impl Runner {
         let planned = (target.from, target.excepted.is_empty());
         // If the hashes are missing, run a full scan. Recomputing only the hashes would be wrong, because they must
         // identify the content that was scanned.
-        if !is_intact || (!has_hashes && has_marker) {
+        if !is_intact || (segment.files.hashes.is_none() && has_marker) {
             scan_in_full(target);
         }
-        let mut parts = match self.adjust_to_prior(target, &prior).await {
+        let adjusted = self.adjust_to_prior(target, &prior).await;
+        let hindered = target.hindered_files(&prior, &segment.identities.known);
+        target.excepted.extend(hindered.difference(&job.gone));
+        let mut parts = match adjusted {
             Ok(()) if planned == (target.from, target.excepted.is_empty()) => parts,
             Ok(()) => self.inputs.parts(target).await,
             Err(error) => Err(error),

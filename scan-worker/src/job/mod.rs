@@ -16,6 +16,7 @@ mod analysis;
 mod bucket_reads;
 mod cache;
 mod changes;
+mod disabled;
 mod disk_cache;
 mod enrich;
 pub mod false_negatives;
@@ -27,6 +28,7 @@ mod lost;
 pub mod merge;
 mod on_demand;
 mod output;
+mod predecessors;
 mod prepare;
 mod reasons;
 mod request;
@@ -93,7 +95,7 @@ impl Runner {
             Err(Verdict::Done(all_gone)) => return Box::pin(self.keep_all_findings(job, all_gone)).await,
             Err(verdict) => return job.targets.iter().map(|target| ruleset_result(target, verdict.clone())).collect(),
         };
-        let (prepared, mut results) = Box::pin(self.prepare_targets(job, loaded, segment.files.hashes.is_some())).await;
+        let (prepared, mut results) = Box::pin(self.prepare_targets(job, loaded, &segment)).await;
         let unwritten = match Box::pin(self.scan_segment(job, segment, &prepared, none_stored, meter, cancel)).await {
             Ok(Some(unwritten)) => unwritten,
             Ok(None) => return Vec::new(),

@@ -107,11 +107,11 @@ impl Runner {
         &self,
         job: &ScanJob,
         loaded: Vec<Option<TargetInputs>>,
-        has_hashes: bool,
+        segment: &LoadedSegment,
     ) -> (Vec<PreparedTarget>, Vec<v1::RulesetResult>) {
         let (mut prepared, mut failed) = (Vec::new(), Vec::new());
         for (target, loaded) in job.targets.iter().zip(loaded) {
-            match self.prepare_target(job, target, loaded, has_hashes).await {
+            match self.prepare_target(job, target, loaded, segment).await {
                 Ok((target, parts, prior)) => {
                     prepared.push(PreparedTarget { index: prepared.len(), target, parts, prior });
                 }
@@ -126,13 +126,13 @@ impl Runner {
         job: &ScanJob,
         target: &Target,
         loaded: Option<TargetInputs>,
-        has_hashes: bool,
+        segment: &LoadedSegment,
     ) -> Result<(Target, TargetRules, Prior), Verdict> {
         let Some(loaded) = loaded else {
             return Err(Verdict::Failed("the ruleset and the corpus belong to different tenants".to_owned()));
         };
         let mut target = target.clone();
-        let (parts, prior) = self.load_target(job, &mut target, loaded, has_hashes).await?;
+        let (parts, prior) = self.load_target(job, &mut target, loaded, segment).await?;
         match parts.failure() {
             Some(failure) => Err(Verdict::Failed(failure.clone())),
             None => Ok((target, parts, prior)),

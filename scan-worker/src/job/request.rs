@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use corpus::GlobFilter;
+use corpus::{GlobFilter, ManifestScope};
 use protocol::{ConvertError, v1};
 use types::{
     ArchiveLimits, CorpusKey, Digest, Exception, FileOrdinal, IdentityLevel, LeaseId, RulesetId, RulesetKey,
@@ -23,6 +23,10 @@ pub struct ScanJob {
     pub index_format: u32,
     /// The level that the leader has recorded for the segment's identities.
     pub identity_level: IdentityLevel,
+    /// The manifests that the segment's files may have had before a repair.
+    pub predecessor_manifests: Vec<Digest>,
+    /// The storage keys of the findings that those files had.
+    pub predecessor_findings: Vec<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -30,6 +34,7 @@ pub struct Corpus {
     pub id: types::CorpusId,
     pub key: CorpusKey,
     pub url: String,
+    pub scope: ManifestScope,
     /// The URL prefixes that the corpus must stay within: its allowed prefix and, if an analyst added the corpus, the
     /// location approved for analysts.
     pub approved_urls: Vec<String>,
@@ -67,6 +72,7 @@ pub struct Target {
     pub kept: BTreeMap<FileOrdinal, Exception>,
     /// The segment's archive statistics from the previous version.
     pub archives: SegmentArchives,
+    pub disabled: rules::Disabled,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -77,7 +83,9 @@ pub struct Version {
 
 impl ScanJob {
     pub fn from_wire(lease: LeaseId, job: v1::ScanJob) -> Result<Self, ConvertError> {
-        let v1::ScanJob { corpus, segment, targets, gone, index_format, identity_level } = job;
+        let v1::ScanJob { corpus, segment, targets, gone, index_format, identity_level, predecessors } = job;
+        let v1::Predecessors { manifests, findings_keys } = predecessors.unwrap_or_default();
+        let digest = |manifest| v1::Segment { manifest, ..v1::Segment::default() }.manifest();
         let segment = segment.ok_or_else(ConvertError::missing("segment"))?;
         Ok(Self {
             lease,
@@ -88,6 +96,8 @@ impl ScanJob {
             gone: gone.into_iter().map(FileOrdinal).collect(),
             index_format,
             identity_level: IdentityLevel(identity_level),
+            predecessor_manifests: manifests.into_iter().map(digest).collect::<Result<_, _>>()?,
+            predecessor_findings: findings_keys,
         })
     }
 }
@@ -109,6 +119,7 @@ impl Corpus {
             index_percent,
             identity_level,
             backoff: _,
+            created_at_ms,
         } = corpus;
         let index_percent = u8::try_from(index_percent).ok().filter(|percent| *percent > 0);
         let archives = archives.map(TryInto::try_into).transpose()?;
@@ -119,6 +130,7 @@ impl Corpus {
         let mounts = mounts.into_iter().map(Into::into).collect();
         Ok(Self {
             id: types::CorpusId(id),
+            scope: ManifestScope::new(&key, &url, types::Timestamp(created_at_ms)),
             key,
             url,
             approved_urls,
@@ -145,6 +157,9 @@ impl Target {
             excepted,
             archives,
             kept,
+            disabled,
+            disabled_before,
+            from_before_enabling,
         } = target;
         let prior = prior.map(|v1::FindingsRef { version, lease }| {
             let lease = lease.ok_or_else(ConvertError::missing("prior.lease"))?;
@@ -153,13 +168,17 @@ impl Target {
         Ok(Self {
             id: RulesetId(ruleset_id),
             key: ruleset.ok_or_else(ConvertError::missing("ruleset"))?.try_into()?,
-            from: from.map(|version| Version::from_wire(&version)).transpose()?,
+            from: from.or(from_before_enabling).map(|version| Version::from_wire(&version)).transpose()?,
             to: Version::from_wire(&to.ok_or_else(ConvertError::missing("to"))?)?,
             prior: prior.transpose()?,
             prior_has_rule_failures,
             excepted: excepted.into_iter().map(FileOrdinal).collect(),
             kept: kept.iter().map(<(FileOrdinal, Exception)>::try_from).collect::<Result<_, _>>()?,
             archives: archives.unwrap_or_default().try_into()?,
+            disabled: rules::Disabled {
+                from: disabled_before.into_iter().collect(),
+                to: disabled.into_iter().collect(),
+            },
         })
     }
 }

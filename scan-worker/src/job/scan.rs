@@ -216,12 +216,12 @@ pub(super) fn plan_passes(files: &SegmentFiles, prepared: &[PreparedTarget]) -> 
 }
 
 /// Returns the memory budget that is left for new findings, after allowing for the earlier findings that incremental
-/// scans may reuse.
+/// scans may reuse. Those of disabled rules do not count.
 fn findings_budget(prepared: &[PreparedTarget]) -> FindingsBudget {
     // A full scan reuses only the timestamps of the earlier findings.
     let incremental = prepared.iter().filter(|prepared| prepared.target.from.is_some());
     FindingsBudget::after_reused(incremental.flat_map(|PreparedTarget { target, prior, .. }| {
-        prior.rows.iter().filter(|row| !target.excepted.contains(&FileOrdinal(row.file)))
+        prior.rows.iter().filter(|row| !target.excepted.contains(&FileOrdinal(row.file)) && !target.disables(row))
     }))
 }
 

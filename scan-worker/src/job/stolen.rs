@@ -101,7 +101,8 @@ impl Runner {
         let mut prepared = Vec::new();
         for (from, to) in parts {
             let target = job.targets.iter().find(|target| {
-                target.to.digest == *to && (from.is_none() || target.from.map(|version| version.digest) == *from)
+                let (own_from, own_to) = target.rules_digests();
+                own_to == *to && (from.is_none() || own_from == *from)
             });
             let mut target = target.ok_or("the stolen work refers to rules that are not part of the job")?.clone();
             target.from = target.from.filter(|_| from.is_some());

@@ -18,7 +18,9 @@ use super::DraftCosts;
 pub struct AnalyzedRules {
     /// Display name: the ruleset and version.
     pub name: String,
+    /// Identifies the rules that the old version ran: its sources and, if there are any, its disabled rules.
     pub from: Option<Digest>,
+    /// Like `from`, for the new version.
     pub to: Digest,
     /// The engine of version `to`.
     pub engine: Engine,
@@ -27,6 +29,8 @@ pub struct AnalyzedRules {
     /// Sorted digests of the rule units that the old and new ruleset versions share. The results of these units are
     /// reused.
     pub reused_units: Vec<Digest>,
+    /// See [`rules::Program::disabled`].
+    pub disabled_rules: BTreeSet<String>,
     /// The compile error, once a scanner has reported one. Compilation is not retried while these rules stay cached.
     pub failure: OnceLock<String>,
     /// Whether the rules may use enrichment variables.
@@ -37,7 +41,7 @@ pub struct AnalyzedRules {
 
 impl AnalyzedRules {
     pub fn new(name: String, from: Option<Digest>, to: Digest, program: rules::Program) -> Self {
-        let rules::Program { units, owners, carried: reused_units } = program;
+        let rules::Program { units, owners, carried: reused_units, disabled: disabled_rules } = program;
         let uses_enrichment = units.sources().iter().any(uses_enrichment);
         Self {
             name,
@@ -47,14 +51,17 @@ impl AnalyzedRules {
             units: SharedUnits::new(units),
             owners,
             reused_units,
+            disabled_rules,
             failure: OnceLock::new(),
             uses_enrichment,
             draft_costs: None,
         }
     }
 
+    /// Returns whether every file must be scanned. A first scan reads the files even if all rules are disabled, to hash
+    /// them and to report those that cannot be read.
     pub fn adds_units(&self) -> bool {
-        !self.units.snapshot().is_empty()
+        !self.units.snapshot().is_empty() || (self.from.is_none() && !self.disabled_rules.is_empty())
     }
 
     pub fn source_bytes(&self) -> usize {

@@ -275,13 +275,8 @@ pub(crate) fn target(id: u32, to: &v1::VersionRef) -> v1::ScanTarget {
     v1::ScanTarget {
         ruleset_id: id,
         ruleset: Some((&ruleset_key(id)).into()),
-        from: None,
         to: Some(to.clone()),
-        prior: None,
-        prior_has_gaps: false,
-        excepted: Vec::new(),
-        archives: None,
-        kept: Vec::new(),
+        ..v1::ScanTarget::default()
     }
 }
 

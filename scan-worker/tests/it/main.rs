@@ -7,6 +7,7 @@ mod bucket_reads;
 mod buckets;
 mod content_index;
 mod costs;
+mod disabled_rules;
 mod enrichment;
 mod environment;
 mod fake_leader;

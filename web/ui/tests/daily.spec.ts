@@ -87,17 +87,17 @@ test("from a noisy feed to a quiet inbox", async ({ page, cluster, server, signI
     await button(page, "Accept without 1 rule").click();
     await dialog.getByLabel("Reason").fill("Matches our own documents");
     await button(page, "Accept update").click();
-    await expect(page.getByRole("region", { name: "Updates" })).toContainText("community, version 2");
+    await expect(page.getByRole("region", { name: "Updates" })).toContainText("community, version 4");
     cluster.waitForHunts(tenant);
     await page.goto("/findings");
-    await expect(page.getByText("1 closed and 20 suppressed hidden.")).toBeVisible();
+    await expect(page.getByText("1 closed and 17 suppressed hidden.")).toBeVisible();
     await expect(page.getByText("No open findings")).toBeVisible();
   });
 
   await test.step("only a real finding alerts", async () => {
     run("alerts", "add", "siem", "--url", `${server.origin}/alerts`);
     writeFiles(directory, { "vendor/noise.php": CONTENT.php("noise"), "config/noise.env": CONTENT.env("noise") });
-    await expect(page.getByText("1 closed and 22 suppressed hidden.")).toBeVisible();
+    await expect(page.getByText("1 closed and 18 suppressed hidden.")).toBeVisible();
     // The files above were found first, so their alerts would be queued before this one.
     writeFiles(directory, { "uploads/backdoor.php": CONTENT.php("backdoor") });
     const alerts = () => server.requests.map(({ body }) => body).join("");

@@ -280,7 +280,8 @@ test("finds a rule by name, overrides it and edits it", async ({ page, cluster, 
 
   push(cluster, tenant, { ...kept, "b.yar": first });
   await page.goto("/rules/notes?tab=versions");
-  await expect(page.getByRole("button", { name: /^Version 2/ })).toContainText("1 rule removed");
+  await expect(page.getByRole("button", { name: /^Version 2/ })).toContainText(/No rules changed.*1 disabled/);
+  await expect(page.getByRole("button", { name: /^Version 3/ })).toContainText("1 rule removed");
   await page.getByRole("button", { name: "Overrides" }).click();
   await expect(overrides).toContainText("Not in the current version");
   await page.getByRole("button", { name: "Change the override of noisy_miner" }).click();

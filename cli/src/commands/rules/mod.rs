@@ -198,6 +198,8 @@ struct VersionRow {
     units_carried: u32,
     /// Units of the previous version that this one removed or replaced. Null if that version is no longer stored.
     units_dropped: Option<u32>,
+    /// Number of rule names that this version does not run.
+    disabled_rules: u32,
     /// The user who pushed the version. Null if it is unknown, or if a feed added the version.
     author: Option<String>,
     source_bytes: u64,
@@ -554,6 +556,7 @@ fn version_table(versions: &[VersionRow]) -> Table {
         ("new units", right),
         ("reused", right),
         ("dropped", right),
+        ("disabled", right),
         ("sources", right),
         ("digest", Align::Left),
         ("engine", Align::Left),
@@ -570,6 +573,7 @@ fn version_table(versions: &[VersionRow]) -> Table {
             count(version.units_new.into()),
             count(version.units_carried.into()),
             version.units_dropped.map_or_else(|| "-".to_owned(), |units| count(units.into())),
+            count(version.disabled_rules.into()),
             bytes(version.source_bytes),
             version.digest.to_string(),
             version.engine.to_string(),
@@ -615,6 +619,7 @@ fn version_row(version: &v1::RulesetVersion) -> Result<VersionRow> {
         units_new: version.units_new,
         units_carried: version.units_carried,
         units_dropped: version.units_dropped,
+        disabled_rules: version.disabled_rules,
         author: protocol::non_empty(version.author.clone()),
         source_bytes: version.source_bytes,
         engine: protocol::engine(&version.engine)?,

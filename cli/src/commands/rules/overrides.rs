@@ -14,9 +14,8 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-A disabled rule still runs, so rules that depend on it keep working. Its findings are suppressed: they are kept and \
-counted, but do not alert. To save its scan time, remove it. The override survives pushes and feed updates. Local \
-scans and `dragnet rules test` ignore it.
+A disabled rule runs only if an enabled rule depends on it, and reports nothing. Its existing findings are kept and \
+suppressed. The override survives pushes and feed updates. Local scans and `dragnet rules test` ignore it.
 
 Examples:
   dragnet rules disable public SUSP_Base64 --reason 'matches our installers'
@@ -34,7 +33,8 @@ pub struct Disable {
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Keeps a severity override. Alerts that were held back are not sent afterwards; `dragnet alerts replay` sends them.
+Scans all files with the rule, and alerts on its new findings. Keeps a severity override. Alerts that were held back \
+are not sent afterwards; `dragnet alerts replay` sends them.
 
 Example:
   dragnet rules enable public SUSP_Base64")]
@@ -107,7 +107,7 @@ async fn change(ruleset: &Name, rules: &[RuleRef], change: RuleChange<'_>, ctx: 
 }
 
 pub(in crate::commands) fn describe_disabled(rules: &str) -> String {
-    format!("disabled {rules}; a disabled rule still runs, and its findings are suppressed")
+    format!("disabled {rules}; a disabled rule no longer runs, and its findings are suppressed")
 }
 
 /// Lists rules on one line.

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 
 use prost::Message as _;
 use types::{
-    Digest, FindingPolicy, MAX_OVERRIDE_CHANGES, Name, OverrideSpec, RuleOverride, RuleRef, RulesetKey, Suppression,
-    SuppressionId, SuppressionTarget, Timestamp, check_reason,
+    Digest, DisabledRules, FindingPolicy, MAX_OVERRIDE_CHANGES, Name, OverrideSpec, RuleOverride, RuleRef, RulesetKey,
+    Suppression, SuppressionId, SuppressionTarget, Timestamp, check_reason,
 };
 
 use crate::{ConvertError, convert::digest, convert_alerts::severity, non_empty, v1};
@@ -105,6 +105,19 @@ impl From<&RuleRef> for v1::RuleRef {
 impl From<v1::RuleRef> for RuleRef {
     fn from(v1::RuleRef { rule, namespace }: v1::RuleRef) -> Self {
         Self { rule, namespace: non_empty(namespace) }
+    }
+}
+
+impl v1::RuleRef {
+    /// Returns the entries of a set of disabled rules.
+    pub fn entries_of(disabled: &DisabledRules) -> Vec<Self> {
+        disabled.entries().map(|entry| Self::from(&entry)).collect()
+    }
+}
+
+impl FromIterator<v1::RuleRef> for DisabledRules {
+    fn from_iter<I: IntoIterator<Item = v1::RuleRef>>(entries: I) -> Self {
+        entries.into_iter().map(RuleRef::from).collect()
     }
 }
 

@@ -69,12 +69,15 @@ impl Model {
             | Command::Approvals(
                 ApprovalCommand::PutCorpus { key, .. } | ApprovalCommand::DeleteAnalystCorpus { key },
             ) => fence(&key.tenant),
-            Command::PutRuleset { key, .. } | Command::SetRulesetState { key, .. } => fence(&key.tenant),
+            Command::PutRuleset { key, .. }
+            | Command::SetRulesetState { key, .. }
+            | Command::SkipDisabledRules { key } => fence(&key.tenant),
             Command::SetShare { tenant, .. }
             | Command::Approvals(ApprovalCommand::Approve { tenant, .. } | ApprovalCommand::Revoke { tenant, .. })
             | Command::Cell(CellCommand::SetAllowedPrefixes { tenant, .. }) => fence(tenant),
             Command::SetTriage(command) => fence(&command.tenant),
             Command::UpdateTriage(command) => fence(&command.tenant),
+            Command::PinFindings(command) => fence(&command.tenant),
             Command::Policy(command) => fence(&command.tenant),
             Command::Tokens(command) => fence(command.tenant()),
             Command::Alerts(command) => fence(&command.key().tenant),
@@ -82,6 +85,8 @@ impl Model {
             Command::Repair { corpus, .. }
             | Command::RescanArchives { corpus, .. }
             | Command::Relist { corpus }
+            | Command::ReplaceManifests { corpus, .. }
+            | Command::RecordLostManifests { corpus, .. }
             | Command::RaiseArchiveFormats { corpus, .. } => of_corpus(corpus),
             _ => None,
         };

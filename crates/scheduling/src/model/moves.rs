@@ -91,7 +91,8 @@ impl Model {
                 if copy.0.format == TRIAGE_FORMAT && !self.triage.is_enabled
                     || copy.0.format == ALERTS_FORMAT && !self.alerts.is_enabled
                     || copy.0.format == SCALE_FORMAT && !self.is_scale_enabled
-                    || copy.0.format == crate::BUCKET_READS_FORMAT && !self.is_recovery_enabled =>
+                    || copy.0.format == crate::BUCKET_READS_FORMAT && !self.is_recovery_enabled
+                    || copy.0.format == crate::DISABLED_RULES_FORMAT && !self.skips_disabled_rules =>
             {
                 Err(malformed(&ImportError::Undecodable.to_string()))
             }
@@ -111,7 +112,8 @@ impl Model {
         let queued = new.alerts.tenants.values().flat_map(|rows| &rows.entries).flat_map(|entry| entry.objects());
         let replaced = new.alerts.history.values().flat_map(|row| &row.replaced).map(|(object, _)| object);
         let leases = with_findings.map(|row| row.lease).chain(queued.chain(replaced).map(|object| object.lease));
-        let above_findings = leases.map(|lease| lease.index + 1).max().unwrap_or(0);
+        let pinned = new.triage.tenants.values().flat_map(|rows| rows.pins.values()).map(|pin| pin.lease);
+        let above_findings = leases.chain(pinned).map(|lease| lease.index + 1).max().unwrap_or(0);
         self.cell.lease_offset = self.cell.lease_offset.max(lease_floor).max(above_findings);
         let events = new.corpora.keys().map(|corpus| Event::CorpusPut { corpus: *corpus, created: true }).collect();
         (self.corpora_created, self.rulesets_created) = (new.corpora_created, new.rulesets_created);

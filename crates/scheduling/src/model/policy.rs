@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use types::{FindingPolicy, RuleOverride, Suppression};
+use types::{FindingPolicy, RuleOverride, RulesetKey, Suppression};
 
 use super::{Model, commands::malformed};
 use crate::{Event, MAX_OVERRIDES, MAX_SUPPRESSIONS, PolicyChange, PolicyCommand, Rejection};
@@ -13,6 +13,7 @@ impl Model {
         command.check().map_err(|what| malformed(&what))?;
         let (PolicyCommand { tenant, user, change }, at) = (command, self.now);
         let mut policy = self.policies.get(&tenant).map(|it| FindingPolicy::clone(it)).unwrap_or_default();
+        let mut overridden = None;
         match change {
             PolicyChange::Suppress { target, reason, expires_at } => {
                 suppress(&mut policy, Suppression { target, reason, expires_at, user, at })?;
@@ -21,6 +22,7 @@ impl Model {
                 policy.suppressions.remove(&id).ok_or(Rejection::UnknownSuppression { id })?;
             }
             PolicyChange::SetOverrides { ruleset, set, clear, managed } => {
+                overridden = Some(RulesetKey { tenant: tenant.clone(), name: ruleset.clone() });
                 let old = policy.overrides.remove(&ruleset).unwrap_or_default();
                 let rows = policy.overrides.entry(ruleset).or_default();
                 let kept = old.iter().filter(|(_, row)| !managed || !row.managed);
@@ -46,7 +48,7 @@ impl Model {
         policy.overrides.retain(|_, rows| !rows.is_empty());
         self.policies.insert(tenant, Arc::new(policy));
         self.policies.retain(|_, policy| !policy.is_empty());
-        Ok(Vec::new())
+        overridden.map_or(Ok(Vec::new()), |key| self.skip_disabled_rules(key))
     }
 }
 

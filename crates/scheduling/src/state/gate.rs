@@ -9,7 +9,10 @@
 use types::{CorpusId, CorpusKey, RulesetId, RulesetKey, Tenant};
 
 use super::State;
-use crate::{ApprovalCommand, CellCommand, Command, Event, PolicyCommand, Rejection, SetTriage, Tenancy, UpdateTriage};
+use crate::{
+    ApprovalCommand, CellCommand, Command, Event, PinFindings, PolicyCommand, Rejection, SetTriage, Tenancy,
+    UpdateTriage,
+};
 
 impl State {
     /// Checks that this cell may serve reads for a tenant. Reads for an unknown tenant are allowed and return empty
@@ -69,9 +72,11 @@ impl State {
             | Command::DeleteCorpus { key: CorpusKey { tenant, .. } }
             | Command::PutRuleset { key: RulesetKey { tenant, .. }, .. }
             | Command::SetRulesetState { key: RulesetKey { tenant, .. }, .. }
+            | Command::SkipDisabledRules { key: RulesetKey { tenant, .. } }
             | Command::SetShare { tenant, .. }
             | Command::SetTriage(SetTriage { tenant, .. })
             | Command::UpdateTriage(UpdateTriage { tenant, .. })
+            | Command::PinFindings(PinFindings { tenant, .. })
             | Command::Policy(PolicyCommand { tenant, .. })
             | Command::Cell(CellCommand::SetAllowedPrefixes { tenant, .. })
             | Command::Approvals(
@@ -86,6 +91,8 @@ impl State {
             Command::Repair { corpus, .. }
             | Command::RescanArchives { corpus, .. }
             | Command::Relist { corpus }
+            | Command::ReplaceManifests { corpus, .. }
+            | Command::RecordLostManifests { corpus, .. }
             | Command::RaiseArchiveFormats { corpus, .. } => self.owner_of(*corpus),
             Command::Rescan { hunts, .. } | Command::RecordEnded { hunts } => {
                 self.remove_fenced(hunts, |(corpus, _)| self.owner_of(*corpus), events);

@@ -7,6 +7,7 @@ mod archives;
 mod audit;
 mod cell;
 mod compaction;
+mod disabled;
 mod discovery;
 mod expiry;
 mod feeds;
@@ -19,6 +20,7 @@ mod missing;
 mod moves;
 mod outbox;
 mod policy;
+mod predecessors;
 mod prefixes;
 mod repair;
 mod rescan;
@@ -43,9 +45,9 @@ use types::{
 };
 
 use crate::{
-    Alerts, AuditArchive, Command, Corpus, Coverage, Event, Lease, Ledger, Priority, Rejection, Ruleset, RulesetState,
-    Session, Share, Stamp, Triage, audit::AuditLog, feed::Feeds, location::MAX_URL_BYTES, ruleset::Push, token::Tokens,
-    triage::check_user,
+    Alerts, AuditArchive, Command, Corpus, Coverage, DISABLED_RULES_FORMAT, Event, Lease, Ledger, Priority, Rejection,
+    Ruleset, RulesetState, Session, Share, Stamp, Triage, audit::AuditLog, feed::Feeds, location::MAX_URL_BYTES,
+    ruleset::Push, token::Tokens, triage::check_user,
 };
 pub(crate) use cell::conflict;
 pub(crate) use rescan::{TRANSIENT_EXCEPTIONS, retry_delay_ms};
@@ -156,12 +158,19 @@ impl State {
             Command::Cell(command) => self.apply_cell(stamp, command, &mut events),
             Command::SetTriage(command) => self.set_triage(command),
             Command::UpdateTriage(command) => self.update_triage(&command),
-            Command::Policy(command) => self.apply_policy(&command),
+            Command::PinFindings(command) => self.pin_findings(&command),
+            Command::Policy(command) => self.apply_policy(&command, &mut events),
+            Command::SkipDisabledRules { key } => {
+                self.format = self.format.max(DISABLED_RULES_FORMAT);
+                self.skip_disabled_rules(&key, &mut events)
+            }
             Command::Tokens(command) => self.apply_token(command),
             Command::Access(command) => self.apply_access(command),
             Command::Alerts(command) => self.apply_alert(stamp, command, &mut events),
             Command::Feeds(command) => self.apply_feed(stamp, command, &mut events),
             Command::Relist { corpus } => self.relist(corpus),
+            Command::ReplaceManifests { corpus, manifests } => self.replace_manifests(corpus, &manifests, &mut events),
+            Command::RecordLostManifests { corpus, segments } => self.record_lost_manifests(corpus, &segments),
             Command::RaiseArchiveFormats { corpus, version } => self.raise_archive_formats(corpus, version),
             Command::SettleIndex { lease, result } => self.settle_index(lease, &result, &mut events),
             Command::Compaction(command) => self.apply_compaction(command, &mut events),
@@ -364,9 +373,10 @@ impl State {
             Some(id) => id,
             None => RulesetId(next_id(self.last_ruleset())?),
         };
+        let disabled = self.rules_to_skip(key);
         let new = || Arc::new(Ruleset::new(key.clone(), push.corpora.clone()));
         let ruleset = Arc::make_mut(self.rulesets.entry(id).or_insert_with(new));
-        let created = ruleset.push(push, self.now);
+        let created = ruleset.push(push, &disabled, self.now);
         let version = ruleset.current().number;
         self.ruleset_ids.insert(key.clone(), id);
         if created {
@@ -420,8 +430,9 @@ impl State {
         let id = self.ruleset_id(key).ok_or(Rejection::UnknownRuleset)?;
         let ruleset = self.rulesets.get_mut(&id).ok_or(Rejection::UnknownRuleset)?;
         Arc::make_mut(ruleset).state = state;
-        self.open_coverage(); // corpora may have been added while it was paused
         events.push(Event::RulesetStateSet { ruleset: id });
+        self.skip_disabled_rules(key, events)?;
+        self.open_coverage(); // corpora may have been added while it was paused
         Ok(())
     }
 

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use types::{FindingPolicy, Tenant};
+use types::{FindingPolicy, RulesetKey, Tenant};
 
 use super::{State, malformed};
-use crate::{PolicyCommand, Rejection};
+use crate::{Event, PolicyChange, PolicyCommand, Rejection};
 
 impl State {
     /// Returns a tenant's suppressions and rule overrides, or `None` if it has neither.
@@ -16,13 +16,15 @@ impl State {
         self.policies.get(tenant)
     }
 
-    pub(super) fn apply_policy(&mut self, command: &PolicyCommand) -> Result<(), Rejection> {
+    pub(super) fn apply_policy(&mut self, command: &PolicyCommand, events: &mut Vec<Event>) -> Result<(), Rejection> {
         command.check().map_err(malformed)?;
         let policy = Arc::make_mut(self.policies.entry(command.tenant.clone()).or_default());
         let result = command.apply(policy, self.now);
         if policy.is_empty() {
             self.policies.remove(&command.tenant);
         }
-        result
+        result?;
+        let PolicyChange::SetOverrides { ruleset, .. } = &command.change else { return Ok(()) };
+        self.skip_disabled_rules(&RulesetKey { tenant: command.tenant.clone(), name: ruleset.clone() }, events)
     }
 }

@@ -36,6 +36,7 @@ impl Contents {
             if ruleset.versions.is_empty() || !ruleset.versions.is_sorted_by(|a, b| a.number < b.number) {
                 return Err(format!("ruleset {} has no ascending versions", ruleset.key));
             }
+            ruleset.disabled.check(ruleset.current().number)?;
         }
         let mut corpora = BTreeSet::new();
         for entry in &self.corpora {

@@ -1,8 +1,9 @@
 //! A tenant's policy for findings: suppressions and rule overrides.
 //!
-//! This module has the data and its validation. A policy takes effect when findings are read or alerted, so scans and
-//! stored findings do not depend on it.
+//! This module has the data and its validation. A policy takes effect when findings are read or alerted. Scans
+//! depend only on its [`DisabledRules`].
 
+mod disabled;
 mod overrides;
 mod suppression;
 
@@ -10,6 +11,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use disabled::DisabledRules;
 pub use overrides::{MAX_OVERRIDE_CHANGES, OverrideSpec, Overrides, RuleOverride, RuleRef};
 pub use suppression::{Suppression, SuppressionId, SuppressionTarget};
 

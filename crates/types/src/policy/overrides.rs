@@ -58,7 +58,7 @@ impl fmt::Display for RuleRef {
 /// The user-supplied part of an override.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct OverrideSpec {
-    /// Whether the rule's findings count as suppressed. The rule still runs, so rules that depend on it keep working.
+    /// Whether the rule's findings count as suppressed. It then runs only if an enabled rule depends on it.
     pub disabled: bool,
     /// The severity that replaces the rule's own.
     pub severity: Option<Severity>,

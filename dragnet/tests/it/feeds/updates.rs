@@ -114,7 +114,7 @@ fn held_update_is_reviewed_and_accepted_without_the_offending_rule() {
     assert!(accept("comon", 1).contains("the held revision has no rule"));
     assert_eq!(cluster.objects(&["rules", "overrides"]).len(), 0);
     let accepted = accept("main:common", 0);
-    assert!(accepted.starts_with("disabled common;") && accepted.contains("to version 2"), "{accepted}");
+    assert!(accepted.starts_with("disabled common;") && accepted.contains("to version 3"), "{accepted}");
 
     let later = cluster.write_dir("staged", &[("later", "a common alpha")]).join("later");
     fs::rename(later, cluster.dir.path().join("files/later")).unwrap();
@@ -127,7 +127,7 @@ fn held_update_is_reviewed_and_accepted_without_the_offending_rule() {
         names.join(" ")
     };
     eventually("both files are scanned", || matching("false") == "alpha alpha delta");
-    assert_eq!(matching("true"), "common");
+    assert_eq!(matching("true"), "", "the disabled rule does not run");
     let nothing = json!({ "items": [], "errors": [] });
     eventually("nothing needs attention", || cluster.objects(&["status"])[0]["attention"] == nothing);
 }

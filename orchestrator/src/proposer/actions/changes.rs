@@ -93,14 +93,18 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         | Command::AppendSegments { .. }
         | Command::SettleListing { .. }
         | Command::Repair { .. }
+        | Command::ReplaceManifests { .. }
+        | Command::RecordLostManifests { .. }
         | Command::RescanArchives { .. }
         | Command::Cell(_) // described by the caller
         | Command::Access(_) // described by the caller
+        | Command::PinFindings(_)
         | Command::EnableTriage
         | Command::EnableAlerts
         | Command::EnableScale
         | Command::EnableRecovery
         | Command::EnableFormat13
+        | Command::SkipDisabledRules { .. }
         | Command::Rewind { .. } // described by the leader
         | Command::Relist { .. }
         | Command::RaiseArchiveFormats { .. }

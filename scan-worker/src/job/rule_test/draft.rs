@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use protocol::v1;
-use types::{Digest, RulesetId, RulesetKey, RulesetVersion, SegmentArchives, Tenant};
+use types::{Digest, DisabledRules, RulesetId, RulesetKey, RulesetVersion, SegmentArchives, Tenant};
 
 use crate::{
-    job::{Target, analysis, merge::Prior, prepare::PreparedTarget, request::Version},
+    job::{Target, analysis, disabled::rules_digest, merge::Prior, prepare::PreparedTarget, request::Version},
     pool::{AnalyzedRules, DraftCosts, TargetRules},
 };
 
@@ -21,9 +21,11 @@ pub(in crate::job) struct Draft {
 impl Draft {
     /// Analyzes an untrusted, encoded ruleset in the sandbox. The analysis can take seconds. The scanner process
     /// compiles the rules later.
-    pub(super) fn analyze(tenant: Tenant, artifact: &[u8]) -> Result<Self, analysis::Error> {
-        let program = analysis::program(&analysis::split(artifact)?, None)?;
-        Ok(Self::new(tenant, Digest::of(artifact), program))
+    pub(super) fn analyze(tenant: Tenant, artifact: &[u8], disabled: DisabledRules) -> Result<Self, analysis::Error> {
+        let digest = rules_digest(Digest::of(artifact), &disabled);
+        let disabled = rules::Disabled { from: DisabledRules::default(), to: disabled };
+        let program = analysis::program(&analysis::split(artifact)?, None, &disabled)?;
+        Ok(Self::new(tenant, digest, program))
     }
 
     /// Wraps analyzed rules. Scanners cache programs by `digest`, so it must differ from that of a pushed version with
@@ -40,6 +42,7 @@ impl Draft {
             excepted: [].into(),
             kept: [].into(),
             archives: SegmentArchives::default(),
+            disabled: rules::Disabled::default(),
         };
         Self { target, part: Arc::new(AnalyzedRules { draft_costs: Some(DraftCosts::default()), ..part }) }
     }

@@ -72,10 +72,12 @@ impl Runner {
     }
 
     async fn run_test(&self, order: v1::TestRulesOrder) -> Result<v1::TestRulesResponse, Failure> {
-        let v1::TestRulesOrder { tenant, artifact, mut samples, time_limit_ms, max_bytes, seed, .. } = order;
+        let v1::TestRulesOrder { tenant, artifact, mut samples, time_limit_ms, max_bytes, seed, disabled, .. } = order;
         let tenant: Tenant = tenant.parse().map_err(environment)?;
         let draft =
-            tokio::task::spawn_blocking(move || Draft::analyze(tenant, &artifact)).await.map_err(environment)?;
+            tokio::task::spawn_blocking(move || Draft::analyze(tenant, &artifact, disabled.into_iter().collect()))
+                .await
+                .map_err(environment)?;
         let draft = draft
             .map_err(|error| if error.is_transient() { environment(error) } else { Failure::Rules(chain(&error)) })?;
         self.compile(&draft).await?;

@@ -40,7 +40,7 @@ pub(super) struct RuleOverride {
     /// Null if the override applies in all files that have no override of their own for this rule.
     #[schema(required)]
     namespace: Option<String>,
-    /// Whether the rule's findings are suppressed. The rule still runs, so rules that depend on it keep working.
+    /// Whether the rule's findings are suppressed. It then runs only if an enabled rule depends on it.
     disabled: bool,
     /// The level that replaces the rule's own.
     #[schema(required)]
@@ -80,8 +80,9 @@ pub(super) async fn list(scope: Scope, Path(path): Path<RulesetPath>) -> Result<
 
 /// Disable a rule or override its severity
 ///
-/// Replaces the rule's override. It applies at once, also to existing findings. A disabled rule still runs, and its
-/// findings are suppressed. To save its scan time, remove it.
+/// Replaces the rule's override. It applies at once, also to existing findings. A disabled rule runs only if an enabled
+/// rule depends on it, and its findings are suppressed. Without a namespace, `disabled` and a changed `severity` also
+/// apply in the files that have an override of their own.
 #[utoipa::path(put, path = "/tenants/{tenant}/rulesets/{name}/overrides/{rule}", operation_id = "put_rule_override",
     tag = "rules", params(RulePath, NamespaceParams), request_body = PutRuleOverride,
     responses(
@@ -98,14 +99,16 @@ pub(super) async fn put(
     let PutRuleOverride { disabled, severity, reason } = request;
     let spec = OverrideSpec { disabled, severity: severity.map(Into::into), reason: reason.trim().to_owned() };
     rule.validate().and_then(|()| spec.validate()).map_err(ApiError::invalid)?;
-    scope.cluster().set_overrides(&name, [(rule.clone(), Some(spec))].into()).await?;
+    scope.cluster().replace_override(&name, &rule, Some(spec)).await?;
     let stored = select(&scope, &name, |other| *other == rule).await?.pop();
     stored.map(Json).ok_or_else(|| ApiError::conflict(format!("the override of {rule} was removed by another request")))
 }
 
 /// Remove a rule's override
 ///
-/// Enables the rule and restores its own severity. Alerts that were held back are not sent.
+/// Enables the rule and restores its own severity. Without a namespace, this also undoes the removed settings in the
+/// files that have an override of their own. An enabled rule is run on all files. Alerts that were held back are not
+/// sent.
 #[utoipa::path(delete, path = "/tenants/{tenant}/rulesets/{name}/overrides/{rule}",
     operation_id = "delete_rule_override", tag = "rules", params(RulePath, NamespaceParams),
     responses(
@@ -120,7 +123,7 @@ pub(super) async fn delete(
 ) -> Result<StatusCode, ApiError> {
     let rule = RuleRef { rule, namespace: params.namespace };
     rule.validate().map_err(ApiError::invalid)?;
-    if scope.cluster().set_overrides(&name, [(rule.clone(), None)].into()).await? {
+    if scope.cluster().replace_override(&name, &rule, None).await? {
         return Ok(StatusCode::NO_CONTENT);
     }
     Err(ApiError::not_found(format!("ruleset {name} has no override for {rule}; check the name and the namespace")))

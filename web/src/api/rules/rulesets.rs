@@ -201,6 +201,7 @@ fn version_view(version: v1::RulesetVersion) -> Result<RulesetVersion, ApiError>
         engine,
         author,
         units_dropped,
+        disabled_rules,
     } = version;
     let v1::VersionRef { number, digest } = version.unwrap_or_default();
     Ok(RulesetVersion {
@@ -212,6 +213,7 @@ fn version_view(version: v1::RulesetVersion) -> Result<RulesetVersion, ApiError>
         units_new,
         units_reused: units_carried,
         units_dropped,
+        disabled_rules,
         author: non_empty(author),
         feed: feed.map(|v1::FeedRevision { source, revision }| FeedRevision { source, revision }),
     })

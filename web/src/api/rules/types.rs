@@ -65,6 +65,9 @@ pub(super) struct RulesetVersion {
     /// Null if the previous version was garbage collected.
     #[schema(required)]
     pub(super) units_dropped: Option<u32>,
+    /// The number of rule names that are disabled in this version. Disabling or enabling a rule adds a version with the
+    /// same sources.
+    pub(super) disabled_rules: u32,
     /// The user who saved the version. Null if a feed added it, or if a member ran an older release at the time.
     #[schema(required)]
     pub(super) author: Option<String>,

@@ -181,7 +181,7 @@ function OtherOverrides({ overrides, scope, definitions = 0 }: OtherOverridesPro
       {definitions > 1 && <Notice>{formatCount(definitions)} files have a rule with this name.</Notice>}
       {exceptions.length > 0 && (
         <Notice tone="warning">
-          This does not affect the files that have their own override: <Text value={exceptions.join(", ")} />.
+          Your changes also apply to the files that have their own override: <Text value={exceptions.join(", ")} />.
         </Notice>
       )}
     </>

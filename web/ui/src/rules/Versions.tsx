@@ -40,6 +40,7 @@ export function VersionList({ versions, selected, onSelect }: VersionListProps) 
             </span>
             <span className="muted small">
               {describeChanges(item)} · {formatCount(units_reused)} reused · {formatBytes(source_bytes)}
+              {item.disabled_rules > 0 && ` · ${formatCount(item.disabled_rules)} disabled`}
             </span>
             {author && (
               <span className="muted small">

@@ -9,7 +9,7 @@ export type Override = Schemas["RuleOverride"];
 
 export const MAX_REASON_CHARS = 500;
 export const DISABLED_HINT =
-  "A disabled rule still runs. Its findings are suppressed. To save its scan time, remove it.";
+  "A disabled rule runs only if another rule needs it, and its findings are suppressed. Enabling it rescans all files.";
 
 const REFRESH_MS = 10_000;
 /** The queries whose results depend on overrides. */

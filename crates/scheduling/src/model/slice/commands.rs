@@ -39,7 +39,9 @@ impl Slice {
             | Command::SettleIndex { lease, .. } => {
                 // A result in another slice can still enable a log format, which affects later commands.
                 let enables = command.format() >= RECOVERY_FORMAT && !matches!(effect.events, [Event::Rejected { .. }]);
-                own.lease(*lease).map(|_| command.clone()).or_else(|| enables.then_some(Command::EnableRecovery))
+                let enable =
+                    if command.format() > RECOVERY_FORMAT { Command::EnableFormat13 } else { Command::EnableRecovery };
+                own.lease(*lease).map(|_| command.clone()).or_else(|| enables.then_some(enable))
             }
             Command::AppendSegments { lease, segments: _, gone } => {
                 // Take the new segments from the whole state. A slice cannot detect duplicates, so it cannot tell which
@@ -62,6 +64,13 @@ impl Slice {
                 let segments = self.restrict_rows(*corpus, segments);
                 Some(Command::RescanArchives { corpus: *corpus, ruleset: *ruleset, segments })
             }
+            Command::ReplaceManifests { corpus, manifests } => {
+                Some(Command::ReplaceManifests { corpus: *corpus, manifests: self.restrict_rows(*corpus, manifests) })
+            }
+            Command::RecordLostManifests { corpus, segments } => {
+                let segments = segments.iter().filter_map(|it| self.position(*corpus, *it)).collect();
+                Some(Command::RecordLostManifests { corpus: *corpus, segments })
+            }
             Command::DeleteExpired { .. } => Some(deletions(effect.events)),
             // Skip a command that the whole state rejected. The cause may be a job in another slice, which this slice
             // cannot see.
@@ -83,7 +92,9 @@ impl Slice {
             | Command::SetShare { .. }
             | Command::SetTriage(_)
             | Command::UpdateTriage(_)
+            | Command::PinFindings(_)
             | Command::Policy(_)
+            | Command::SkipDisabledRules { .. }
             | Command::Tokens(_)
             | Command::Access(_)
             | Command::EnableTriage

@@ -5,7 +5,7 @@ use types::{CorpusSelection, Digest, FeedRevision, FeedSource, FeedSpec, Ruleset
 use crate::{
     BlockKind, Command, Feed, FeedCommand, FeedUpdate, HeldReview, MAX_FEED_REASON_CHARS, Rejection, Ruleset,
     RulesetState, TenantObject,
-    tests::harness::{Scenario, push, ruleset_key},
+    tests::harness::{Scenario, disable_only, push, ruleset_key},
 };
 
 fn spec(url: &str) -> FeedSpec {
@@ -156,4 +156,15 @@ fn version_keeps_the_user_who_first_pushed_it() {
     }
     assert_eq!(ruleset(&scenario).versions.iter().map(|it| it.by.as_deref()).collect::<Vec<_>>(), [None, Some("ada")]);
     assert_eq!(scenario.state.export(&Tenant::default()).0.format, 12);
+}
+
+#[test]
+fn version_for_a_disabled_rule_still_belongs_to_the_feed() {
+    let mut scenario = approved();
+    scenario.accept(Command::EnableFormat13);
+    apply(&mut scenario, "c1", "a");
+    scenario.accept(disable_only(&["noisy"]));
+    let [first, second] = ruleset(&scenario).versions.as_slice() else { panic!("expected 2 versions") };
+    assert_eq!((second.digest, &second.feed), (first.digest, &first.feed));
+    assert_eq!(feed(&scenario).applied.as_ref().unwrap().version, second.number);
 }

@@ -51,6 +51,11 @@ impl Hashes {
         self.1.0.insert(file);
     }
 
+    /// Forgets that a file is not an archive, because a newer release has found members in it.
+    pub fn clear_non_archive(&mut self, file: FileOrdinal) {
+        self.1.0.remove(&file);
+    }
+
     /// Encodes the hashes for storage. Panics if there are more hashes than the maximum number of files in a segment.
     pub fn encode(&self) -> Bytes {
         assert!(self.0.len() <= MAX_SEGMENT_FILES, "too many hashes for one segment: {}", self.0.len());

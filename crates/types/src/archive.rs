@@ -15,7 +15,7 @@ pub const MEMBER_SEPARATOR: &str = "!/";
 
 /// Identifies the set of archive formats that this release supports.
 ///
-/// Increase this number once in each release that recognizes more formats or extracts different members. Hunts then
+/// Increase this number once in each release that recognizes more formats or changes existing members. Hunts then
 /// rescan all files, and content indexes are rebuilt. The replicated state machine must not read it, because members of
 /// two releases would diverge.
 pub const ARCHIVE_FORMATS_VERSION: u32 = 2;

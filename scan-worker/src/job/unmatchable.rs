@@ -92,8 +92,10 @@ pub(super) fn record_non_archives(hashes: &mut Hashes, scanned: &ScannedSegment)
     let copied: BTreeSet<_> = scanned.result.copies.keys().map(|(file, _)| *file).collect();
     for FileResult { file, outcome, .. } in &scanned.result.results {
         let is_as_listed = !copied.contains(file) && !scanned.superseded.contains(file);
-        if is_as_listed && matches!(outcome, FileOutcome::Scanned { archive: None, .. }) {
-            hashes.set_non_archive(*file);
+        match outcome {
+            FileOutcome::Scanned { archive: None, .. } if is_as_listed => hashes.set_non_archive(*file),
+            FileOutcome::Scanned { archive: Some(_), .. } if is_as_listed => hashes.clear_non_archive(*file),
+            FileOutcome::Scanned { .. } | FileOutcome::Excepted(_) => {}
         }
     }
 }

@@ -1,8 +1,10 @@
-//! Finds encoded files in text: Base64 in markup, uuencoded blocks, and MIME parts that are not in a valid message.
+//! Finds encoded files in text: Base64 and `data:` URLs in markup, uuencoded blocks, and MIME parts that are not in a
+//! valid message.
 //!
 //! Detection runs on every text file. It searches for two or three keywords and samples the text for Base64, and reads
 //! byte by byte only where one of these matches.
 
+mod data_url;
 mod markup;
 mod mime;
 mod runs;
@@ -41,35 +43,48 @@ impl Payload {
 
 /// Returns whether the file is text with at least one payload.
 pub(crate) fn detect(bytes: &[u8]) -> bool {
-    as_text(bytes).is_some_and(|text| finders(&text).into_iter().flatten().any(|find| find(&text).is_some()))
+    as_text(bytes).is_some_and(|text| {
+        let (parts, urls) = finders(&text);
+        parts.into_iter().chain([urls]).flatten().any(|find| find(&text).is_some())
+    })
 }
 
 pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
     let text = as_text(bytes).unwrap_or_default();
-    let finders: Vec<Find> = finders(&text).into_iter().flatten().collect();
+    let (parts, urls) = finders(&text);
+    unpack_numbered(&text, &parts, "part", walker)?;
+    // A URL can contain Base64, so it needs a search of its own. Its own numbers keep those of the parts stable, which
+    // the IDs of stored findings depend on.
+    unpack_numbered(&text, &[urls], "url", walker)
+}
+
+/// Emits the payloads that `finders` find. Those without a name are called `prefix` and their number.
+fn unpack_numbered(text: &[u8], finders: &[Option<Find>], prefix: &str, walker: &mut Walker<'_>) -> Result {
+    let finders: Vec<Find> = finders.iter().copied().flatten().collect();
     let mut number = 0_u64;
-    for_each_payload(&text, &finders, &mut |payload, encoded| {
+    for_each_payload(text, &finders, &mut |payload, encoded| {
         number += 1;
         let mut content = transfer::decode(payload.decoder, encoded, walker)?;
         if payload.is_truncated && content.fault.is_none() {
             walker.fail(&mut content, Fault::truncated());
         }
-        walker.emit(&payload.name.unwrap_or_else(|| format!("part {number}{}", payload.extension)), content)
+        walker.emit(&payload.name.unwrap_or_else(|| format!("{prefix} {number}{}", payload.extension)), content)
     })
 }
 
-/// Returns the searches that apply to a text, in order of precedence.
-fn finders(text: &[u8]) -> [Option<Find>; 5] {
+/// Returns the searches that apply to a text: those for parts in order of precedence, and the one for URLs.
+fn finders(text: &[u8]) -> ([Option<Find>; 5], Option<Find>) {
     let has_run = runs::sample(text, 0).is_some();
     let is_markup = markup::starts_with_tag(text) || markup::has_tag(if has_run { text } else { head(text) });
     let has_mime = has_run || (!markup::starts_with_tag(text) && mime::has_encoding_field(text));
-    [
+    let parts: [Option<Find>; 5] = [
         has_mime.then_some(mime::find),
         Some(uuencode::find),
         markup::is_xml(text).then_some(markup::find_element),
         is_markup.then_some(markup::find_data_url),
         (is_markup && has_run).then_some(markup::find_literal),
-    ]
+    ];
+    (parts, is_markup.then_some(data_url::find))
 }
 
 /// Visits payloads in the order of the text. Each search sees only the text between the payloads of earlier searches.

@@ -186,13 +186,15 @@ fn other_token(text: &[u8]) -> Option<(Token, &[u8])> {
 }
 
 /// Decodes the character reference that follows an ampersand.
-fn character_reference(text: &[u8]) -> Option<(u8, &[u8])> {
+pub(super) fn character_reference(text: &[u8]) -> Option<(u8, &[u8])> {
     let (radix, digits) = match text {
         [b'#', b'x' | b'X', digits @ ..] => (16, digits),
         [b'#', digits @ ..] => (10, digits),
         _ => {
-            let names = [("plus;", b'+'), ("sol;", b'/'), ("NewLine;", b'\n'), ("Tab;", b'\t')];
-            return names.iter().find_map(|(name, character)| Some((*character, text.strip_prefix(name.as_bytes())?)));
+            let xml = [("lt;", b'<'), ("gt;", b'>'), ("amp;", b'&'), ("quot;", b'"'), ("apos;", b'\'')];
+            let mut names =
+                xml.into_iter().chain([("plus;", b'+'), ("sol;", b'/'), ("NewLine;", b'\n'), ("Tab;", b'\t')]);
+            return names.find_map(|(name, character)| Some((character, text.strip_prefix(name.as_bytes())?)));
         }
     };
     let (digits, rest) = digits.split_at(digits.iter().take_while(|&&byte| char::from(byte).is_digit(radix)).count());

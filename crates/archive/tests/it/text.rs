@@ -166,6 +166,32 @@ fn limits_apply_to_payloads() {
 }
 
 #[test]
+fn percent_encoded_url_is_decoded_between_any_delimiters() {
+    let (url, image) = ("data:image/svg+xml;charset=utf-8,%3Csvg%3e100%%20%E2%82%ac%3C/svg%3E", "<svg>100% €</svg>");
+    for page in [
+        format!("<object data=\"{url}\"></object>"),
+        format!("<img src = ' {}'>", url.replace("data", "DATA")),
+        format!("<iframe src={url} width=1>"),
+        format!("<meta content=\"0;url={url}\">"),
+        format!("<style>a {{ background: url({url}) }}</style>"),
+        format!("<p style=\"background: url(&quot;{url}&quot;)\">"),
+        format!("<script>location = `{url}`</script>"),
+        format!("<a href='{url}"),
+    ] {
+        assert_payload(page, "url 1", image.as_bytes());
+    }
+    assert_payload("<a href=\"data:,&lt;b id='a'&gt;&#65; &b\">", "url 1", b"<b id='a'>A &b");
+    assert_payload(format!("<a href='data:,{}'>", "%00a".repeat(20_000)), "url 1", &b"\0a".repeat(20_000));
+}
+
+#[test]
+fn percent_encoded_url_does_not_renumber_other_parts() {
+    let page = "<a href='data:,plain'><a href='data:,a%20b'><a href='data:;base64,TVpNWk1aTVpNWk1a'>";
+    let unpacked = unpack(page.as_bytes());
+    assert_eq!((unpacked.content("part 1"), unpacked.content("url 1")), (&b"MZMZMZMZMZMZ"[..], &b"a b"[..]));
+}
+
+#[test]
 fn truncated_markup_yields_the_start_of_its_payload() {
     let content = noise(150);
     let page = format!("<a href='data:;base64,{}'>", wrapped(&content, 50, "&#10;%0A\\u000a<!---->' + '"));
@@ -181,6 +207,8 @@ fn repeated_markers_take_linear_time() {
     for marker in [
         "<!--;base64,]]>",
         "<w:binData ",
+        "(data:,",
+        " data:, ",
         "begin 644 a\n",
         "Content-Transfer-Encoding: 7bit\n",
         "Content-Transfer-Encoding: quoted-printable\n\n",
@@ -199,6 +227,7 @@ fn ordinary_text_is_not_an_archive() {
         format!("<p>{}</p>", "0123456789ABCDEFabcdef".repeat(50)),
         format!("<p>{}</p>", "AbstractSingletonProxyFactoryBean".repeat(20)),
         format!("<pre>{}</pre>", "GATTACA".repeat(100)),
+        "<script>send({data: a, b: c%20}); let s = 'data:text/plain,plain', t = '%20'</script>".to_owned(),
         "<p>Write data:image/png;base64, followed by the encoded picture.</p>".to_owned(),
         format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", wrapped(&noise(1000), 64, "\n")),
         format!("const KEY: &str = \"{encoded}\";\nconst PAGE: &str = \"<html>\";\n"),

@@ -79,7 +79,10 @@ fn supersedes(newer: &Contents, older: &Contents) -> bool {
         // Only a release with fewer formats fails to recognize an archive.
         (Contents::NotArchive { .. }, Contents::Archive { .. }) => false,
         (Contents::NotArchive { formats }, Contents::NotArchive { formats: known }) => formats > known,
-        (Contents::Archive { settings, .. }, Contents::Archive { .. }) => older.all_members(*settings).is_none(),
+        // A newer release may find more members with the same settings.
+        (Contents::Archive { settings, members, .. }, Contents::Archive { .. }) => {
+            older.all_members(*settings).is_none_or(|known| known.len() < members.len())
+        }
         (_, Contents::Unknown) | (Contents::Archive { .. }, Contents::NotArchive { .. }) => true,
     }
 }

@@ -122,6 +122,16 @@ fn members_are_all_known_only_if_complete_and_current() {
 }
 
 #[test]
+fn merge_keeps_the_longer_list_of_members() {
+    let [short, long] = [&[sha256_only(1)][..], &[sha256_only(1), sha256_only(2)]]
+        .map(|members| Identities { files: vec![file(sha256_only(9), None, archive(SETTINGS, true, members))] });
+    for (mut older, newer) in [(short.clone(), long.clone()), (long.clone(), short)] {
+        older.merge(newer);
+        assert_eq!(older, long);
+    }
+}
+
+#[test]
 fn merge_keeps_times_and_hashes_unless_the_content_changed() {
     let mut merged = sample();
     let newer = vec![

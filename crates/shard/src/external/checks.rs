@@ -25,9 +25,9 @@ pub(super) fn missing_wal(directory: &Directory) -> Option<String> {
     lacks_wal(directory).then(|| message.to_owned())
 }
 
-/// A database that was opened for writing has both a lock and a log. Checkpoints have no lock, and need no log.
+/// A database that was opened for writing has a log. Checkpoints and restored backups need none.
 fn lacks_wal(directory: &Directory) -> bool {
-    directory.files.has_lock && !directory.files.has_wal
+    directory.files.was_opened && !directory.files.has_wal
 }
 
 /// Reports an SST file that is newer than all those in the MANIFEST. RocksDB opens an older state in that case.

@@ -25,7 +25,8 @@ pub(super) struct Directory {
 /// A summary of the names in a directory.
 #[derive(Default)]
 pub(super) struct Files {
-    pub(super) has_lock: bool,
+    /// Whether there is a file that RocksDB creates when it opens a database for writing, and leaves out of checkpoints.
+    pub(super) was_opened: bool,
     pub(super) has_wal: bool,
     /// The highest number of an SST file.
     pub(super) newest_table: Option<u64>,
@@ -134,7 +135,7 @@ impl Files {
         for entry in fs::read_dir(dir)? {
             let name = entry?.file_name();
             let Some(name) = name.to_str() else { continue };
-            files.has_lock |= name == "LOCK";
+            files.was_opened |= matches!(name, "LOCK" | "IDENTITY");
             files.has_wal |= file_number(name, ".log").is_some();
             files.newest_table = files.newest_table.max(file_number(name, ".sst"));
             if let Some(number) = name.strip_prefix("OPTIONS-").and_then(|number| number.parse::<u64>().ok()) {

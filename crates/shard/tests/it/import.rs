@@ -181,6 +181,25 @@ fn missing_log_and_options_cause_warnings() {
 }
 
 #[test]
+fn copy_without_log_and_lock_is_told_from_a_checkpoint() {
+    let other = TempDir::new().unwrap();
+    let checkpoint = other.path().join("checkpoint");
+    let dir = database(&options(""), |database| {
+        put_and_flush(database, "a", "1");
+        Checkpoint::new(&*database).unwrap().create_checkpoint(&checkpoint).unwrap();
+        database.put("b", "2").unwrap();
+    });
+    for file in [files(dir.path(), ".log"), files(dir.path(), "LOCK"), files(&checkpoint, ".log")].concat() {
+        fs::remove_file(file).unwrap();
+    }
+    assert_eq!(
+        warnings(dir.path()),
+        ["the database has no write-ahead log (*.log), so any writes that were not flushed are missing"]
+    );
+    assert_eq!(warnings(&checkpoint), [""; 0]);
+}
+
+#[test]
 fn log_in_another_directory_requires_a_checkpoint() {
     let other = TempDir::new().unwrap();
     let checkpoint = other.path().join("checkpoint");

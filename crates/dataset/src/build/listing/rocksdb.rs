@@ -99,14 +99,14 @@ impl Kind {
     }
 }
 
-/// Returns whether the last component of `path` names a file that is needed to read a database. `LOCK` is one, because
-/// it tells a database from a checkpoint.
+/// Returns whether the last component of `path` names a file that is needed to read a database. `LOCK` and
+/// `IDENTITY` count, because they tell a database from a checkpoint.
 fn is_database_file(path: &Path) -> bool {
     let name = path.file_name().and_then(OsStr::to_str).unwrap_or_default();
     match name.split_once(['-', '.']) {
         Some(("MANIFEST" | "OPTIONS", number) | (number, "sst" | "ldb" | "blob" | "log")) => is_number(number),
         Some(_) => false,
-        None => matches!(name, CURRENT | "LOCK"),
+        None => matches!(name, CURRENT | "LOCK" | "IDENTITY"),
     }
 }
 

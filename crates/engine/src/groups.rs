@@ -16,11 +16,11 @@ use std::{
 
 use types::Engine;
 
-use crate::{cost::Costs, full_program::compile_time};
+use crate::{cost::Costs, full_program::compile_time, yara_x::Placement};
 
 /// Maximum size of the rule text of a merged program. It limits the pause for compiling to a fraction of a second.
 const MAX_MERGED_BYTES: usize = 1 << 20;
-/// Maximum number of small YARA-X programs per class. The cache must have room for those of all 4 classes.
+/// Maximum number of small YARA-X programs per class. The cache must have room for those of 8 classes.
 const MAX_SMALL_PROGRAMS: usize = 16;
 /// Maximum size of the rule text of a small program, so that half of them fit in a merged one.
 const MAX_SMALL_BYTES: usize = MAX_MERGED_BYTES / (MAX_SMALL_PROGRAMS / 2);
@@ -48,6 +48,7 @@ pub(crate) struct Class {
     pub(crate) parses: bool,
     /// Whether the variable `md5` is computed.
     pub(crate) hashes: bool,
+    pub(crate) placement: Placement,
 }
 
 /// The program that a unit belongs to.

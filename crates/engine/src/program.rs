@@ -15,7 +15,7 @@ use std::{
 };
 
 use prefilter::Prefilter;
-use rules::{Unit, Units};
+use rules::{SearchMethod, Unit, Units};
 use types::{Digest, Engine, RulesetSource};
 
 use crate::{
@@ -28,7 +28,8 @@ use crate::{
     groups::{Class, Group, Groups},
     program_cache::{Loaded, UnitProgramCache},
     self_check::SelfCheck,
-    yara_x,
+    slow_units::SlowUnits,
+    yara_x::{self, Placement},
 };
 
 /// The modules that parse a file when they are imported.
@@ -86,8 +87,10 @@ pub struct Program {
     unit_indexes: Vec<(usize, usize)>,
     /// The numbers of the units that YARA-X runs, in ascending order.
     pub(crate) yara_x_units: Rc<[usize]>,
-    /// See [`yara_x::length_groups`].
-    length_groups: OnceCell<Vec<Group>>,
+    /// YARA-X's search method for each part, once a unit has needed it.
+    search_methods: Vec<OnceCell<SearchMethod>>,
+    /// The YARA-X units that would get other match lengths in the full program, in ascending order.
+    separate_units: OnceCell<Vec<usize>>,
     /// Whether the timeout leaves YARA-X no time to compile, so that its candidates run in the full program.
     is_short_of_time: Cell<bool>,
     /// The estimated time to compile all units that one file may need. Excludes the rules of hash lists, of which a
@@ -97,6 +100,7 @@ pub struct Program {
     pub(crate) full: FullProgram,
     cache: UnitProgramCache,
     pub(crate) groups: Groups,
+    pub(crate) slow_units: SlowUnits,
     pub(crate) self_check: SelfCheck,
 }
 
@@ -138,16 +142,18 @@ impl Program {
         let yara_x_units = (0..unit_indexes.len()).filter(is_yara_x).collect();
         let (is_short_of_time, self_check) = (Cell::new(false), SelfCheck::new(mode));
         Self {
+            search_methods: vec![OnceCell::new(); parts.len()],
             parts,
             unit_indexes,
             yara_x_units,
-            length_groups: OnceCell::new(),
+            separate_units: OnceCell::new(),
             is_short_of_time,
             candidates_compile_time,
             prefilter,
             full,
             cache,
             groups,
+            slow_units: SlowUnits::default(),
             self_check,
         }
     }
@@ -158,10 +164,7 @@ impl Program {
         if !self.full.compiles_within(timeout) && !fits(self.candidates_compile_time, timeout) {
             self.compile_full();
             self.is_short_of_time.set(self.full.get().is_some());
-            for group in self.length_groups() {
-                // A failure is reported for each file that needs the program.
-                let _ = self.yara_x_program_for(&group.units);
-            }
+            self.separate_units();
         }
     }
 
@@ -214,7 +217,8 @@ impl Program {
         {
             return Ok(Rc::clone(full));
         }
-        let compile = || yara_x::compile(&named(&self.parts, &self.texts_for(units)));
+        let is_padded = || units.iter().any(|unit| self.describe(*unit).0.placement == Placement::Padded);
+        let compile = || yara_x::compile(&named(&self.parts, &self.texts_for(units)), is_padded());
         self.cache
             .get_yara_x(units, || self.groups.timed(units, compile))
             .map_err(|message| ScanError::Engine { message })
@@ -223,21 +227,24 @@ impl Program {
     /// Returns groups that cover the YARA-X units in `wanted`, which must be sorted. Set `is_full` to use the full
     /// program where possible.
     pub(crate) fn yara_x_groups(&self, mut wanted: Vec<usize>, is_full: bool) -> Vec<Group> {
-        let mut groups = Vec::new();
-        for Group { units, wanted: readers } in self.length_groups() {
-            let own: Vec<_> = wanted.extract_if(.., |unit| readers.binary_search(unit).is_ok()).collect();
-            groups.extend((!own.is_empty()).then(|| Group { units: Rc::clone(units), wanted: own }));
-        }
+        let assign = |units: &[usize]| self.groups.assign(units, |unit| self.describe(unit));
         if !is_full && !self.is_short_of_time.get() {
-            groups.extend(self.groups.assign(&wanted, |unit| self.describe(unit)));
-        } else if !wanted.is_empty() {
-            groups.push(Group { units: Rc::clone(&self.yara_x_units), wanted });
+            return assign(&wanted);
         }
+        let separate = self.separate_units();
+        let mut groups =
+            assign(&wanted.extract_if(.., |unit| separate.binary_search(unit).is_ok()).collect::<Vec<_>>());
+        groups.extend((!wanted.is_empty()).then(|| Group { units: Rc::clone(&self.yara_x_units), wanted }));
         groups
     }
 
-    fn length_groups(&self) -> &[Group] {
-        self.length_groups.get_or_init(|| yara_x::length_groups(self))
+    fn separate_units(&self) -> &[usize] {
+        self.separate_units.get_or_init(|| {
+            let units = &self.yara_x_units;
+            let is_one_part = units.iter().all(|unit| self.part_of(*unit) == self.part_of(units[0]));
+            let is_separate = |unit: &usize| matches!(self.describe(*unit).0.placement, Placement::WithinPart(_));
+            units.iter().copied().filter(|unit| !is_one_part && is_separate(unit)).collect()
+        })
     }
 
     pub(crate) fn part_of(&self, unit: usize) -> usize {
@@ -258,7 +265,19 @@ impl Program {
         let engine = self.engine_of(unit);
         let parses = rules::mentions(&text, &PARSING_MODULES)
             || (engine == Engine::YaraX && rules::mentions(&text, &YARA_X_PARSING_MODULES));
-        (Class { engine, parses, hashes }, text.len())
+        (Class { engine, parses, hashes, placement: self.placement(unit, &text) }, text.len())
+    }
+
+    fn placement(&self, unit: usize, text: &str) -> Placement {
+        let (part, ProgramPart { units, .. }, _) = self.unit(unit);
+        if units.engine() != Engine::YaraX || !rules::depends_on_search_method(text) {
+            return Placement::Anywhere;
+        }
+        let method = || units.search_method().unwrap_or_else(|| yara_x::search_method(units.sources()));
+        match self.search_methods[part].get_or_init(method) {
+            SearchMethod::Teddy => Placement::WithinPart(part),
+            SearchMethod::AhoCorasick => Placement::Padded,
+        }
     }
 
     /// Returns whether a unit has failed a self-check, so that libyara must run it without help.
@@ -317,8 +336,8 @@ impl Program {
 
     /// Compares two hits of one rule, from different programs.
     ///
-    /// Of several matches at one offset, as with `/abcd|abc/`, YARA-X keeps the first that it finds. Its search
-    /// algorithm depends on the size of the program, so only the offsets are comparable.
+    /// For YARA-X, only the offsets are compared. Despite [`Placement`], lengths can differ in a file of 16 to 18 bytes,
+    /// for which the search method also depends on the program's shortest atom.
     fn has_same_matches(&self, one: &Hit, other: &Hit) -> bool {
         if self.parts.get(one.part).is_none_or(|part| part.units.engine() == Engine::Libyara) {
             return one == other;
@@ -349,11 +368,14 @@ fn compile_all(parts: &[ProgramPart]) -> Result<AllUnits, CompileFailure> {
             continue;
         }
         let named = named(parts, &texts);
+        let is_padded = parts
+            .iter()
+            .any(|part| !part.units.is_empty() && part.units.search_method() == Some(SearchMethod::AhoCorasick));
         let failed = match engine {
             Engine::Libyara => compile(&named).map(|it| all.libyara = Some(it)).map_err(|failure| failure.parts),
-            Engine::YaraX => yara_x::compile(&named)
+            Engine::YaraX => yara_x::compile(&named, is_padded)
                 .map(|it| all.yara_x = Some(Rc::new(it)))
-                .map_err(|together| blame(&named, &together, |part| yara_x::compile(&[named[part]]).err())),
+                .map_err(|together| blame(&named, &together, |part| yara_x::compile(&[named[part]], false).err())),
         };
         failures.extend(failed.err().into_iter().flatten().filter(|failure| is_own(&parts[failure.part])));
     }

@@ -257,12 +257,6 @@ pub fn mentions(text: &str, words: &[&str]) -> bool {
     words.iter().any(|word| occurrences(text, word).next().is_some())
 }
 
-/// Returns whether a condition in `text` reads the length of a match, as in `!a` or `!a[2]`.
-pub fn reads_match_length(text: &str) -> bool {
-    let is_length = |rest: &[u8]| matches!(rest, [b'!', b'=', b'=', ..]) || rest[0] == b'!' && !rest.starts_with(b"!=");
-    text.contains('!') && Lexer::new(text).any(|lexeme| is_length(&text.as_bytes()[lexeme.range.start..]))
-}
-
 /// Returns `(rule name, pattern name)` for each pattern with the `xor` modifier. A rule's anonymous patterns share the
 /// name `$`, so that name is listed only if all of them have the modifier.
 pub fn xor_patterns(text: &str) -> BTreeSet<(&str, &str)> {

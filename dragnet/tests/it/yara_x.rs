@@ -71,3 +71,22 @@ fn rulesets_of_both_engines_hunt_together_and_switch_only_on_request() {
     assert_eq!((&shown["engine"], &shown["versions"][0]["engine"]), (&json!("yara-x"), &json!("libyara")));
     assert!(fixture.ok(&["rules", "list"]).contains("yara-x"));
 }
+
+#[test]
+fn hunt_follows_match_lengths_when_a_push_changes_the_search_method() {
+    const READERS: &str = "rule four { strings: $a = /abcd|abc/ condition: !a == 4 }
+        rule three { strings: $a = /abcd|abc/ condition: !a == 3 }";
+    const MANY_ATOMS: &str = r#"rule many_atoms { strings: $a = "needle" xor condition: $a }"#;
+    let fixture = CorpusFixture::start();
+    fixture.write("files/sample", format!("{:.^100}", "abcd").as_str());
+    let _worker = fixture.worker("worker-a");
+    fixture.list_every("1h");
+    for (other, expected) in [("", "four"), (MANY_ATOMS, "three"), ("", "four")] {
+        fixture.write("lengths.yar", format!("{READERS}\n{other}").as_str());
+        fixture.ok(&["rules", "push", "lengths.yar", "--engine", "yara-x"]);
+        fixture.catch_up();
+        let file = fixture.objects(&["findings"]).remove(0);
+        let rules: Vec<_> = file["rules"].as_array().unwrap().iter().map(|rule| &rule["identifier"]).collect();
+        assert_eq!(rules, [expected]);
+    }
+}

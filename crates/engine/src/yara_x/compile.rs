@@ -17,13 +17,20 @@ use crate::{
 /// otherwise depend on the other rules in the program. The pattern is anchored, so it adds no work to the search.
 const FORCE_SEARCH: &str = r#"private rule force_search { strings: $a = "anchored" condition: $a at 1 }"#;
 
-/// Compiles parts into one program, with the same namespaces as [`crate::compile()`].
-pub(crate) fn compile(parts: &[Part<'_>]) -> Result<Compiled, String> {
+/// A rule with enough atoms to make YARA-X use Aho-Corasick. Its arbitrary bytes are rare in files.
+const PADDING: &str = r#"private rule padding { strings: $a = "\x9d\x1f\xe3\x47\xb2\x68" xor(1-65) condition: $a }"#;
+
+/// Compiles parts into one program, with the same namespaces as [`crate::compile()`]. For `is_padded`, see
+/// [`super::Placement::Padded`].
+pub(crate) fn compile(parts: &[Part<'_>], is_padded: bool) -> Result<Compiled, String> {
     let mut compiler = new_compiler(EXTERNALS.map(|variable| (alias(variable.name), variable.kind)), &[])?;
     compiler.switch_all_warnings(false);
     let sources = || parts.iter().flat_map(|part| part.sources);
     if sources().any(|source| source.text.contains("strings")) {
         compiler.add_source(FORCE_SEARCH).map_err(|error| describe(&error, FORCE_SEARCH))?;
+    }
+    if is_padded {
+        compiler.add_source(PADDING).map_err(|error| describe(&error, PADDING))?;
     }
     let mut lazy_externals = LazyExternals::default();
     for (index, part) in parts.iter().enumerate() {

@@ -12,6 +12,7 @@ mod results;
 mod scan;
 
 pub(crate) use compile::{compile, new_compiler};
-pub(crate) use lengths::length_groups;
+pub use lengths::with_search_method;
+pub(crate) use lengths::{Placement, search_method};
 pub(crate) use scan::Compiled;
 pub use scan::start_yara_x_timer;

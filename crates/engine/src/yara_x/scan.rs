@@ -5,6 +5,7 @@
 use std::{cell::Cell, fmt, rc::Rc, time::Duration};
 
 use ::yara_x::{Rules, ScanOptions, Scanner, errors::VariableError};
+use serde::Deserialize;
 
 use super::{
     owned_scanner::OwnedScanner,
@@ -52,6 +53,24 @@ impl Compiled {
     /// Estimates the memory that the program uses, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         FIXED_BYTES + BYTES_PER_SOURCE_BYTE * self.source_bytes
+    }
+
+    /// Returns the length of each atom in the program. YARA-X exposes them only when serializing it.
+    pub(super) fn atom_lengths(&self) -> Option<Vec<usize>> {
+        #[derive(Deserialize)]
+        struct Serialized {
+            atoms: Vec<Entry>,
+        }
+        #[derive(Deserialize)]
+        struct Entry {
+            atom: Atom,
+        }
+        #[derive(Deserialize)]
+        struct Atom {
+            bytes: Vec<u8>,
+        }
+        let Serialized { atoms } = serde_json::from_slice(&serde_json::to_vec(&*self.rules).ok()?).ok()?;
+        Some(atoms.iter().map(|entry| entry.atom.bytes.len()).collect())
     }
 
     /// Scans `bytes` and passes the results to `consume`.

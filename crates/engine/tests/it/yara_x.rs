@@ -229,36 +229,6 @@ fn self_check_detects_and_corrects_a_false_negative() {
 }
 
 #[test]
-fn self_check_ignores_lengths_that_depend_on_the_program() {
-    // With more than 64 atoms, YARA-X uses another search algorithm, which finds the shorter alternative first.
-    let text = r#"rule either { strings: $a = /abcd|abc/ condition: $a }
-        rule many_atoms { strings: $a = "needle" xor(0-70) condition: filesize > 1000 and $a }"#;
-    let program = loaded(&units(text), PrefilterMode::On { check_every: 1 });
-    let mut scanner = program.scanner();
-    assert_eq!(names(&scan(&mut scanner, format!("{:.^100}", "abcd").as_bytes())), ["either"]);
-    assert!(scanner.take_false_negatives().is_empty());
-}
-
-#[test]
-fn conditions_see_the_match_lengths_of_their_whole_ruleset() {
-    let readers = "rule four { strings: $a = /abcd|abc/ condition: !a == 4 }
-        rule three { strings: $a = /abcd|abc/ condition: for any of them: (! == 3) }";
-    let many_atoms = r#"rule many_atoms { strings: $a = "needle" xor(0-70) condition: filesize != 1 and $a }"#;
-    let (small, large) = ([source("n", readers)], [source("n", readers), source("m", many_atoms)]);
-    let file = format!("{:.^100}", "abcd").into_bytes();
-    let expected = [&small[..], &large].map(|sources| {
-        let rules = reference(sources);
-        reference_hits(&mut yara_x::Scanner::new(&rules), &file).remove(0).rule
-    });
-    assert_eq!(expected, ["four", "three"]);
-    let parts = [&small[..], &large].map(|sources| part(units_of(Engine::YaraX, sources)));
-    for mode in [PrefilterMode::Off, PrefilterMode::Strict, PrefilterMode::On { check_every: 1 }] {
-        let program = Program::lazy(parts.to_vec(), mode).unwrap();
-        assert_eq!(names(&scan(&mut program.scanner(), &file)), expected, "{mode:?}");
-    }
-}
-
-#[test]
 fn candidates_run_in_the_full_program_if_the_timeout_is_short() {
     let text = r#"rule a { strings: $a = "needle" condition: $a } rule b { strings: $a = "straw" condition: $a }"#;
     let program = Program::lazy(vec![part(units(text))], PrefilterMode::Strict).unwrap();
@@ -319,7 +289,7 @@ fn slow_unit_does_not_fail_another_in_its_program() {
     let mut scanner = program.scanner();
     assert_eq!(names(&scan(&mut scanner, b"slow quick")), ["quick", "slow"]);
     let bytes = [b"quick".to_vec(), vec![b'a'; 90_000]].concat();
-    assert_eq!(names(&scanner.scan_mem(&bytes, &vars(&bytes), Duration::from_secs(4)).unwrap()), ["quick"]);
+    assert_eq!(names(&scanner.scan_mem(&bytes, &vars(&bytes), Duration::from_secs(1)).unwrap()), ["quick"]);
     assert_eq!(failures(&mut scanner), []);
 }
 

@@ -253,8 +253,7 @@ DragnetFilesUnanswered: |
   | `timed_out` | A slow rule or too little CPU. Increase the ScanWorker's `spec.fileTimeout` or `spec.cores`. |
   | `crashed` | See DragnetScannersCrashing. |
 
-  With a file timeout of only a few seconds, one slow rule can leave no time for the others, because libyara counts whole
-  seconds.
+  The receipt names a slow rule, which can then be fixed or disabled.
 
   These fixes apply to later scans. `unreadable` files are retried automatically after an hour, with increasing delays,
   and `too_large` files when the Corpus's `maxFileSize` is raised. To rescan all such files now, run this for each ruleset

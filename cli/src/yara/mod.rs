@@ -147,6 +147,7 @@ fn scan_target(
     let (sources, table) = table::prepare(&rules.gathered, &rules.variables, args.prints_matches());
     let settings = Settings {
         rules_are_checked: true,
+        strict_timeout: true,
         stack_slots: as_limit(args.stack_size),
         patterns_per_rule: as_limit(args.max_strings_per_rule),
         first_matches: args.fast,
@@ -208,12 +209,6 @@ fn scan_target(
         let FileReport { path, outcome, .. } = report;
         let path = if is_single_file { target } else { &path };
         let (hits, failure) = match outcome {
-            // Report this as a timeout of the whole scan, because scripts look for yara's timeout message.
-            Outcome::Scanned { hits, rule_failures, .. }
-                if is_single_file && hits.is_empty() && rule_failures.iter().any(is_timeout) =>
-            {
-                (Vec::new(), Some(ScanFailure::TimedOut))
-            }
             Outcome::Scanned { hits, rule_failures, output, .. } => {
                 out.buffer.extend(output);
                 for RuleFailure { rule, reason, .. } in rule_failures {
@@ -294,10 +289,6 @@ fn plan(args: &Args, units: Arc<Units>, settings: Settings, prefilter: bool, is_
         unpack: None,
         deadline: (!is_single_file).then(|| Instant::now() + timeout),
     }
-}
-
-fn is_timeout(failure: &RuleFailure) -> bool {
-    failure.reason == engine::ScanError::TimedOut.to_string()
 }
 
 fn as_limit(given: Option<i64>) -> Option<u32> {

@@ -1,142 +1,217 @@
-//! Runs libyara with groups of units on one file, and isolates the units that fail.
+//! Runs groups of units on one file, and isolates the units that fail.
 
-use std::{rc::Rc, slice::Chunks};
+use std::{rc::Rc, slice::Chunks, time::Duration};
 
 use prefilter::Locator;
+use types::Engine;
 
 use crate::{
-    FileVars, Program, Reporting, RuleFailure, ScanError,
-    cost::Costs,
-    deadline::Deadline,
-    groups::Group,
-    guide::{self, Guide},
-    program_cache::Loaded,
-    scan::Hits,
+    FileVars, Program, Reporting, RuleFailure, ScanError, Scanner, TimeLimit, cost::Costs, deadline::Deadline,
+    groups::Group, guide::Guide, program_cache::Loaded, scan::Hits,
 };
 
-/// One libyara scan.
+/// Number of parts into which a group is split after a timeout. Bisecting would wait for a timeout at every step, and
+/// running thousands of units one by one would take too long.
+const PARTS_AFTER_TIMEOUT: usize = 32;
+/// A unit that keeps timing out gets 1/10 of the timeout.
+const REPEATED_TIMEOUT_RATIO: u32 = 10;
+
+/// One scan by one engine.
 pub(crate) struct Run {
-    group: Group,
-    /// The group's program and guide. Without them, libyara searches the file itself and evaluates every unit.
-    guided: Option<(Rc<Loaded>, Guide)>,
+    pub(crate) group: Group,
+    pub(crate) method: Method,
+}
+
+pub(crate) enum Method {
+    /// libyara follows a guide for the group's program, and evaluates only the wanted units.
+    Guided(Rc<Loaded>, Guide),
+    /// libyara searches the file itself.
+    Unguided,
+    /// Like `Unguided`, with the program that contains all of libyara's units.
+    Full,
+    YaraX,
 }
 
 impl Run {
-    pub(crate) fn unguided(units: &[usize]) -> Self {
-        Self { group: Group::new(units), guided: None }
+    pub(crate) fn new(units: &[usize], method: Method) -> Self {
+        Self { group: Group::new(units), method }
+    }
+
+    /// Returns the units that the engine evaluates. Any of them may fail the scan.
+    fn evaluated(&self) -> &[usize] {
+        if matches!(self.method, Method::Guided(..)) { &self.group.wanted } else { &self.group.units }
     }
 }
 
 /// The scan of one file with the units that may match it.
-pub(crate) struct Confirmation<'c> {
-    pub(crate) program: &'c Program,
+pub(crate) struct Confirmation<'c, 'p> {
+    pub(crate) program: &'p Program,
     pub(crate) reporting: Reporting,
     pub(crate) costs: &'c Costs,
+    pub(crate) locator: &'c mut Option<Locator>,
+    /// libyara's scanner for the full program.
+    pub(crate) full: &'c mut Option<Scanner<'p>>,
     pub(crate) rule_failures: &'c mut Vec<RuleFailure>,
     pub(crate) bytes: &'c [u8],
     pub(crate) vars: &'c FileVars,
-    pub(crate) deadline: Deadline,
+    pub(crate) limit: &'c TimeLimit,
+    pub(crate) hits: Hits,
 }
 
-impl Confirmation<'_> {
-    /// Searches the file once for the patterns of all `candidates`, and returns the scans that remain to be run.
-    pub(crate) fn plan(&self, candidates: &[usize], locator: &mut Locator) -> Result<Vec<Run>, ScanError> {
+impl Confirmation<'_, '_> {
+    /// Scans with `candidates`, which must be sorted. Returns the hits, and records the units that fail.
+    pub(crate) fn scan(mut self, candidates: &[usize]) -> Result<Hits, ScanError> {
+        self.limit.remaining()?;
         let program = self.program;
-        // The bindings pass an empty block as a null pointer, which modules treat differently from an empty file.
-        if self.bytes.is_empty() || !guide::is_supported() {
-            return Ok(vec![Run::unguided(candidates)]);
-        }
-        let (mut unguided, guided): (Vec<_>, Vec<_>) =
-            candidates.iter().partition(|unit| program.is_unfiltered(**unit));
-        let mut groups = Vec::new();
-        for group in program.groups.assign(&guided, |unit| program.describe(unit)) {
-            self.deadline.remaining()?;
-            match program.program_for(&group.units) {
-                Ok(loaded) => groups.push((group, loaded)),
-                Err(_) => {
-                    program.groups.dissolve(&group);
-                    unguided.extend(group.wanted);
-                }
+        let (mut slow, mut libyara, mut yara_x) = (Vec::new(), Vec::new(), Vec::new());
+        for unit in candidates.iter().copied() {
+            match program.engine_of(unit) {
+                _ if program.slow_units.contains(unit) => slow.push(unit),
+                Engine::Libyara => libyara.push(unit),
+                Engine::YaraX => yara_x.push(unit),
             }
         }
-        let searches =
-            groups.iter().map(|(group, loaded)| loaded.select(&group.wanted, |unit| program.source_of(unit)));
-        let (searches, deadline, started) = (searches.collect::<Option<_>>(), self.deadline.half()?, Costs::start());
-        let Some(guides) = searches.and_then(|searches| guide::search(locator, searches, self.bytes, deadline)) else {
-            return Ok(vec![Run::unguided(candidates)]);
-        };
-        self.costs.add(&guided, started);
-        unguided.sort_unstable();
-        let runs =
-            groups.into_iter().zip(guides).map(|((group, loaded), guide)| Run { group, guided: Some((loaded, guide)) });
-        Ok(runs.chain((!unguided.is_empty()).then(|| Run::unguided(&unguided))).collect())
+        // The full program would evaluate the slow units too.
+        let yara_x = program.yara_x_groups(yara_x, program.prefilter.is_none() && program.slow_units.is_empty());
+        if self.limit.has_unknown_cause() {
+            // Run the units separately, so that each uses up its own share of the time.
+            for units in std::iter::once(libyara).chain(yara_x.into_iter().map(|group| group.wanted)) {
+                self.retry(&units, &ScanError::TimedOut)?;
+            }
+        } else {
+            let mut runs = self.plan_libyara(&libyara);
+            runs.extend(yara_x.into_iter().map(|group| Run { group, method: Method::YaraX }));
+            self.run(runs)?;
+        }
+        slow.iter().try_for_each(|unit| self.retry(&[*unit], &ScanError::TimedOut))?;
+        Ok(self.hits)
     }
 
-    /// Runs the scans and appends their hits. A group that fails is split until the failing units are known.
-    ///
-    /// Set `is_final` unless YARA-X has yet to scan the file, and needs a share of the time.
-    pub(crate) fn run(&mut self, mut runs: Vec<Run>, is_final: bool, hits: &mut Hits) -> Result<(), ScanError> {
-        let mut times = Vec::new();
-        runs.reverse();
-        while let Some(run) = runs.pop() {
-            let (wanted, started) = (&run.group.wanted[..], Costs::start());
-            let is_last = is_final && wanted.len() == 1 && runs.is_empty();
-            // A unit that gets no time has no result, but it did not cause the timeout.
-            let has_time = self.deadline.remaining().is_ok();
-            match (self.scan(&run, is_last, hits), wanted) {
-                (Ok(()), _) => times.extend(run.guided.is_some().then(|| (wanted[0], started.elapsed()))),
-                (Err(ScanError::Unreadable), _) => return Err(ScanError::Unreadable),
-                (Err(error), [unit]) => {
-                    if has_time {
-                        self.program.groups.isolate(*unit);
-                    }
-                    self.rule_failures.push(self.program.rule_failure(*unit, error));
+    /// Runs the scans, and then retries the groups that failed.
+    fn run(&mut self, runs: Vec<Run>) -> Result<(), ScanError> {
+        let (mut times, mut failed) = (Vec::new(), Vec::new());
+        for run in runs {
+            match self.attempt(&run)? {
+                Attempt::Finished(time) if matches!(run.method, Method::Guided(..) | Method::YaraX) => {
+                    times.push((run.group.wanted[0], time));
                 }
-                (Err(error), _) => runs.extend(split_failed(wanted, &error).rev().map(Run::unguided)),
+                Attempt::Finished(_) | Attempt::Failed => {}
+                Attempt::Retry(error) => {
+                    // YARA-X would evaluate the failing unit again whenever another one of the group is wanted.
+                    if matches!(run.method, Method::YaraX) && run.group.units.len() > 1 {
+                        self.program.groups.dissolve(&run.group);
+                    }
+                    failed.push((run.group.wanted, error));
+                }
             }
         }
-        if times.len() > 1 && self.rule_failures.is_empty() {
+        if times.len() > 1 && failed.is_empty() && self.rule_failures.is_empty() {
             self.program.groups.record(&times);
+        }
+        failed.iter().try_for_each(|(units, error)| self.retry(units, error))
+    }
+
+    /// Scans with smaller parts of a group that failed with `error`.
+    fn retry(&mut self, units: &[usize], error: &ScanError) -> Result<(), ScanError> {
+        for part in split_failed(units, error) {
+            let runs = match self.program.engine_of(part[0]) {
+                Engine::YaraX => vec![Run::new(part, Method::YaraX)],
+                Engine::Libyara if *error == ScanError::TimedOut => self.plan_libyara(part),
+                Engine::Libyara => vec![Run::new(part, Method::Unguided)],
+            };
+            self.run(runs)?;
         }
         Ok(())
     }
 
-    /// Scans with one group of units and appends the hits to `hits`.
-    ///
-    /// The scan gets half of the time that is left, so that a slow unit leaves time for the others. Set `is_last` for the
-    /// last remaining unit to give it all the time.
-    ///
-    /// A failed scan appends nothing, with one exception: a single unit keeps its hits if it failed because a pattern
-    /// exceeded libyara's match limit.
-    fn scan(&self, Run { group, guided }: &Run, is_last: bool, hits: &mut Hits) -> Result<(), ScanError> {
-        self.deadline.remaining()?;
-        let (loaded, guide) = match guided {
-            Some((loaded, guide)) => (Rc::clone(loaded), Some(guide)),
-            None => (self.program.program_for(&group.units)?, None),
+    /// Runs one scan, and records a failure that cannot be narrowed down. Fails if the whole file has no result.
+    fn attempt(&mut self, run: &Run) -> Result<Attempt, ScanError> {
+        let (program, limit, units, size) = (self.program, self.limit, run.evaluated(), self.bytes.len());
+        let (is_overtime, is_expired, started) = (limit.is_past_timeout(), limit.is_expired(), Costs::start());
+        let has_time = limit.allowance(units).is_ok();
+        let scanned = match run.method {
+            _ if !has_time => Err(ScanError::TimedOut),
+            Method::YaraX => self.scan_yara_x(run),
+            Method::Guided(..) | Method::Unguided | Method::Full => self.scan_libyara(run),
         };
-        let wanted = &group.wanted[..];
-        let owns = |rule: &yara::Rule<'_>| self.program.owns(wanted, rule.namespace, rule.identifier);
-        let before = hits.len();
-        let mut scanner = loaded.compiled.scanner()?.reporting(self.reporting);
-        let deadline = if is_last { self.deadline } else { self.deadline.half()? };
-        let started = Costs::start();
-        let scanned = scanner.scan_into(self.bytes, self.vars, guide, deadline, hits, owns);
-        self.costs.add(wanted, started);
-        // libyara disables a pattern that has too many matches. That is not a failure if the group has only one rule
-        // and the rule matched anyway.
-        let matches = (hits.len() > before) != self.reporting.unmatched;
-        let has_disabled_pattern = hits.take_disabled_pattern() && !(matches && self.program.is_one_rule(wanted));
-        // A single unit cannot be split further, so keep its hits.
-        let keep_hits = scanned.is_ok() && (!has_disabled_pattern || (wanted.len() == 1 && !self.reporting.unmatched));
-        if !keep_hits {
-            hits.truncate(before);
+        let (time, is_timeout) = (started.elapsed(), scanned == Err(ScanError::TimedOut));
+        limit.add_rule_time(time);
+        if is_timeout && (is_overtime || self.is_likely_to_time_out(units)) {
+            limit.use_share(units, Duration::MAX);
+        } else if is_overtime {
+            limit.use_share(units, time);
         }
-        if has_disabled_pattern { scanned.and(Err(ScanError::TooManyMatches)) } else { scanned }
+        // The timeout passed during this scan, but earlier work had used most of it.
+        let is_cut_short = is_timeout && !is_overtime && limit.is_past_timeout() && time < limit.timeout() / 2;
+        match (scanned, units) {
+            (Ok(time), _) => {
+                if let [unit] = units {
+                    program.slow_units.record_success(*unit, size);
+                }
+                return Ok(Attempt::Finished(time));
+            }
+            (Err(ScanError::Unreadable), _) => return Err(ScanError::Unreadable),
+            (Err(ScanError::TimedOut), _) if limit.is_strict() => return Err(ScanError::TimedOut),
+            // These units have no result, but they did not cause the timeout, so they are not isolated.
+            (Err(error), _) if is_expired => {
+                let failures = run.group.wanted.iter().map(|unit| program.rule_failure(*unit, error.clone()));
+                self.rule_failures.extend(failures);
+            }
+            (Err(error), [unit]) if !is_cut_short => self.isolate(*unit, error, has_time),
+            (Err(error), _) => return Ok(Attempt::Retry(error)),
+        }
+        Ok(Attempt::Failed)
+    }
+
+    /// Records that a unit failed by itself. `has_run` is `false` if earlier archive members used up its time.
+    fn isolate(&mut self, unit: usize, error: ScanError, has_run: bool) {
+        let program = self.program;
+        program.groups.isolate(unit);
+        if error == ScanError::TimedOut {
+            self.limit.found_slow_unit(unit);
+            program.slow_units.add(unit);
+            if has_run {
+                program.slow_units.record_timeout(unit, self.bytes.len());
+            }
+        }
+        self.rule_failures.push(program.rule_failure(unit, error));
+    }
+
+    /// Calls `scan` with the deadline of `run`, and charges the time to the wanted units. Call this after compiling.
+    pub(crate) fn timed<T>(
+        &mut self,
+        run: &Run,
+        scan: impl FnOnce(&mut Self, Deadline) -> Result<T, ScanError>,
+    ) -> Result<(T, Duration), ScanError> {
+        let mut allowance = self.limit.allowance(run.evaluated())?;
+        if self.is_likely_to_time_out(run.evaluated()) {
+            allowance = allowance.min(self.limit.timeout() / REPEATED_TIMEOUT_RATIO);
+        }
+        let started = Costs::start();
+        let scanned = scan(self, Deadline::after(allowance));
+        if self.program.prefilter.is_some() {
+            self.costs.add(&run.group.wanted, started);
+        }
+        Ok((scanned?, started.elapsed()))
+    }
+
+    fn is_likely_to_time_out(&self, units: &[usize]) -> bool {
+        matches!(units, [unit] if self.program.slow_units.is_likely_to_time_out(*unit, self.bytes.len()))
     }
 }
 
-/// Splits a failed group of units to isolate the unit that caused the failure. Normally returns two halves. After a
-/// timeout, returns each unit by itself, because bisecting would wait for another timeout at every step.
-pub(crate) fn split_failed<'u>(units: &'u [usize], error: &ScanError) -> Chunks<'u, usize> {
-    units.chunks(if *error == ScanError::TimedOut { 1 } else { units.len().div_ceil(2).max(1) })
+/// The result of one [`Run`].
+enum Attempt {
+    /// The scan succeeded in this time, which excludes compiling.
+    Finished(Duration),
+    /// The wanted units have been recorded as failed.
+    Failed,
+    /// The wanted units must run again.
+    Retry(ScanError),
+}
+
+/// Splits a failed group of units to isolate the unit that caused the failure. Normally returns two halves.
+fn split_failed<'u>(units: &'u [usize], error: &ScanError) -> Chunks<'u, usize> {
+    let parts = if *error == ScanError::TimedOut { PARTS_AFTER_TIMEOUT } else { 2 };
+    units.chunks(units.len().div_ceil(parts).max(1))
 }

@@ -1,4 +1,4 @@
-//! The time limit for scanning one file.
+//! A point in time at which work must stop.
 
 #![expect(clippy::disallowed_types, reason = "libyara measures real time against the same timeout")]
 
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use crate::ScanError;
 
-/// The deadline for all work on one file.
+/// The deadline for some work on one file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Deadline {
     started: Instant,
@@ -16,12 +16,6 @@ pub(crate) struct Deadline {
 impl Deadline {
     pub(crate) fn after(timeout: Duration) -> Self {
         Self { started: Instant::now(), timeout }
-    }
-
-    /// Returns an earlier deadline that allows half of the remaining time. The other half is left for later work on the
-    /// file.
-    pub(crate) fn half(self) -> Result<Self, ScanError> {
-        Ok(Self::after(self.remaining()? / 2))
     }
 
     pub(crate) fn elapsed(self) -> Duration {

@@ -12,6 +12,7 @@ mod bytes;
 mod check;
 mod compile;
 mod confirm;
+mod confirm_libyara;
 mod cost;
 mod cross_file_refs;
 mod deadline;
@@ -36,6 +37,8 @@ mod reporting;
 mod scan;
 mod self_check;
 mod skip;
+mod slow_units;
+mod time_limit;
 mod trace;
 mod yara_x;
 
@@ -57,9 +60,10 @@ pub use scan::{
     Scanner,
 };
 pub use skip::skip_invalid;
+pub use time_limit::TimeLimit;
 pub use trace::{TraceOptions, trace, trace_file};
 
-pub use crate::yara_x::start_yara_x_timer;
+pub use crate::yara_x::{start_yara_x_timer, with_search_method};
 
 /// Returns the version of an engine.
 pub const fn version_of(engine: types::Engine) -> &'static str {

@@ -145,8 +145,8 @@ impl<'c> Scanner<'c> {
 
     /// Scans bytes in memory. An empty slice is an empty file.
     ///
-    /// Hits are sorted by part, namespace and rule. The timeout is rounded up to whole seconds, with a minimum of 1 s.
-    /// libyara checks it only periodically, so a scan may take slightly longer.
+    /// Hits are sorted by part, namespace and rule. libyara checks the timeout only periodically, so a scan may take
+    /// slightly longer.
     pub fn scan_mem(&mut self, bytes: &[u8], vars: &FileVars, timeout: Duration) -> Result<Vec<Hit>, ScanError> {
         let mut hits = Hits::new(self.reporting);
         self.scan_into(bytes, vars, None, Deadline::after(timeout), &mut hits, |_| true)?;
@@ -200,8 +200,7 @@ impl<'c> Scanner<'c> {
         let values = self.lazy_externals.compute(bytes, vars);
         let timeout = deadline.remaining()?;
         let FileVars { filename, filepath, extension, file_size, owner: _, enrichment } = vars;
-        let seconds = timeout.as_secs() + u64::from(timeout.subsec_nanos() > 0);
-        self.scanner.set_timeout(i32::try_from(seconds.max(1)).unwrap_or(i32::MAX));
+        guide::set_timeout(&mut self.scanner, timeout);
         let mut define = |name, text: &std::ffi::CString| self.scanner.define_variable(alias(name), text.as_c_str());
         define("filename", filename)
             .and_then(|()| define("filepath", filepath))
@@ -303,8 +302,7 @@ impl Hits {
     }
 
     pub(crate) fn push(&mut self, hit: Hit) {
-        let kept = hit.matches.iter().map(|found| match_size(&found.pattern, &found.data)).sum();
-        self.budget = self.budget.saturating_sub(kept);
+        self.budget = self.budget.saturating_sub(kept_size(&hit));
         self.hits.push(hit);
     }
 
@@ -319,7 +317,7 @@ impl Hits {
 
     /// Discards all but the first `length` hits.
     pub(crate) fn truncate(&mut self, length: usize) {
-        self.hits.truncate(length);
+        self.budget = self.budget.saturating_add(self.hits.drain(length..).map(|hit| kept_size(&hit)).sum());
     }
 
     fn check(&self) -> Result<(), ScanError> {
@@ -335,6 +333,10 @@ impl Hits {
         self.hits.sort_by(|a, b| (a.part, &a.namespace, &a.rule).cmp(&(b.part, &b.namespace, &b.rule)));
         self.hits
     }
+}
+
+fn kept_size(hit: &Hit) -> usize {
+    hit.matches.iter().map(|found| match_size(&found.pattern, &found.data)).sum()
 }
 
 fn hit(rule: &Rule<'_>, xor_patterns: &XorPatterns, budget: usize, max: usize) -> Option<Hit> {

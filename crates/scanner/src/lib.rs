@@ -10,6 +10,7 @@
 //! [`driver`] enforces timeouts, restarts scanners and attributes crashes. The caller chooses and opens the files.
 
 pub mod analysis;
+mod budget;
 pub mod bundle;
 pub mod compiler;
 pub mod content;
@@ -23,6 +24,7 @@ mod sandbox;
 mod scanner;
 pub mod wire;
 
+pub use budget::SharedBudget;
 pub use passwords::{MAX_PASSWORDS, Passwords, PasswordsError};
 pub use process::{Error as ProcessError, Launcher, parse_file_timeout, run_if_child};
 pub use sandbox::{Error as SandboxError, Sandbox};

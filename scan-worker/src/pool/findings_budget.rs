@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use findings::Finding;
 
-use scanner::wire::{Hit, MetadataValue};
+use scanner::{
+    SharedBudget,
+    wire::{Hit, MetadataValue},
+};
 use types::Member;
 
 /// Memory budget for a segment's matches: about 1 million short ones, or 100,000 long ones.
@@ -37,18 +40,21 @@ const MEMBER_BYTES: usize = 192 << 20;
 ///
 /// Findings in archive members have a separate, smaller budget, so that a few archives cannot make a ruleset fail. Once
 /// that budget is spent, each archive keeps only one matching member per rule and is reported as incomplete.
+///
+/// A rule that has taken most of a budget gets no more of it, so that the findings of other rules stay complete.
 #[derive(Debug)]
 pub struct FindingsBudget {
-    matches: usize,
-    rules: usize,
-    members: usize,
+    matches: SharedBudget,
+    rules: SharedBudget,
+    members: SharedBudget,
     /// Number of hits for each ruleset of the job. A hit with a long archive member path counts as several hits.
     hits: BTreeMap<usize, usize>,
 }
 
 impl Default for FindingsBudget {
     fn default() -> Self {
-        Self { matches: MATCH_BYTES, rules: RULE_BYTES, members: MEMBER_BYTES, hits: BTreeMap::new() }
+        let [matches, rules, members] = [MATCH_BYTES, RULE_BYTES, MEMBER_BYTES].map(SharedBudget::new);
+        Self { matches, rules, members, hits: BTreeMap::new() }
     }
 }
 
@@ -57,11 +63,11 @@ impl FindingsBudget {
     /// version got a full budget, a segment's findings could grow without limit.
     pub fn after_reused<'f>(findings: impl Iterator<Item = &'f Finding>) -> Self {
         let mut budget = Self::default();
-        for Finding { matches, member, .. } in findings {
+        for Finding { namespace, rule, matches, member, .. } in findings {
             let matches = matches.iter().map(|found| ENTRY_BYTES + found.pattern.len() + found.data.len()).sum();
             let member = member.as_ref().map_or(0, |member| ENTRY_BYTES + HIT_BYTES + path_bytes(member));
-            budget.matches = budget.matches.saturating_sub(matches);
-            budget.members = budget.members.saturating_sub(member);
+            budget.matches.charge(namespace, rule, matches);
+            budget.members.charge(namespace, rule, member);
         }
         budget
     }
@@ -76,7 +82,7 @@ impl FindingsBudget {
         for Hit { part, namespace, rule, member, .. } in hits.iter() {
             let is_kept = member.as_ref().is_none_or(|member| {
                 let is_first = seen.insert((part, namespace, rule));
-                take(&mut self.members, [HIT_BYTES + path_bytes(member)].into_iter()) || is_first
+                self.members.take(namespace, rule, ENTRY_BYTES + HIT_BYTES + path_bytes(member)) || is_first
             });
             truncated.extend((!is_kept).then_some(*part));
             keep.push(is_kept);
@@ -107,15 +113,16 @@ impl FindingsBudget {
     /// Charges `hit` to the budget, truncating it if it does not fit.
     pub(super) fn fit(&mut self, hit: &mut Hit) {
         let matches = hit.matches.iter().map(|found| found.pattern.len() + found.data.len());
-        if !take(&mut self.matches, matches) && hit.matches.len() > 1 {
+        if !self.matches.take(&hit.namespace, &hit.rule, memory_for(matches)) && hit.matches.len() > 1 {
             hit.matches = hit.matches.drain(..1).collect();
             hit.truncated = true;
         }
         let tags = hit.tags.iter().map(String::len);
         let metadata = hit.metadata.iter().map(entry_bytes);
-        if !take(&mut self.rules, tags.chain(metadata)) {
+        if !self.rules.take(&hit.namespace, &hit.rule, memory_for(tags.chain(metadata))) {
             let mut allowance = ESSENTIAL_BYTES;
-            let mut fits = |bytes: usize| take(&mut allowance, [bytes].into_iter());
+            let mut fits =
+                |bytes: usize| allowance.checked_sub(ENTRY_BYTES + bytes).map(|rest| allowance = rest).is_some();
             hit.metadata.retain(|entry| findings::states_severity(&entry.0) && fits(entry_bytes(entry)));
             hit.tags.retain(|tag| fits(tag.len()));
             hit.metadata.shrink_to_fit();
@@ -137,12 +144,9 @@ fn path_bytes(member: &Member) -> usize {
     names + size_of_val(&member.inner_archives[..])
 }
 
-/// Deducts the memory for several strings from `budget`. `texts` yields their lengths. If the strings do not all fit,
-/// deducts nothing and returns `false`.
-fn take(budget: &mut usize, texts: impl Iterator<Item = usize>) -> bool {
-    let remaining = budget.checked_sub(texts.map(|text| ENTRY_BYTES + text).sum());
-    *budget = remaining.unwrap_or(*budget);
-    remaining.is_some()
+/// Returns the memory for several strings. `texts` yields their lengths.
+fn memory_for(texts: impl Iterator<Item = usize>) -> usize {
+    texts.map(|text| ENTRY_BYTES + text).sum()
 }
 
 #[cfg(test)]
@@ -191,7 +195,8 @@ mod tests {
             let member = Member::new(vec![name.to_owned()], 1, types::Digest::of(b"x"));
             Hit { part, rule: rule.to_owned(), member: Some(Box::new(member)), metadata: Vec::new(), ..hit(0) }
         };
-        let mut budget = FindingsBudget { members: 2 * (HIT_BYTES + 100), ..FindingsBudget::default() };
+        let mut budget =
+            FindingsBudget { members: SharedBudget::new(2 * (HIT_BYTES + 100)), ..FindingsBudget::default() };
         let kept = [hit(0), in_member(0, "a", "1"), in_member(0, "a", "2"), in_member(1, "a", "3")];
         let mut hits = [&kept[..], &[in_member(0, "a", "3")]].concat();
         assert_eq!(budget.fit_members(&mut hits), [0].into());
@@ -202,10 +207,22 @@ mod tests {
     }
 
     #[test]
+    fn rule_that_matches_every_member_leaves_room_for_other_rules() {
+        let in_members = |rule: &str, count: usize| {
+            let member = Some(Box::new(Member::new(vec!["m".to_owned()], 1, types::Digest::of(b"x"))));
+            vec![Hit { rule: rule.to_owned(), member, metadata: Vec::new(), ..hit(0) }; count]
+        };
+        let mut budget = FindingsBudget { members: SharedBudget::new(100 * HIT_BYTES), ..FindingsBudget::default() };
+        assert_eq!(budget.fit_members(&mut in_members("noisy", 200)), [0].into());
+        let mut hits = in_members("quiet", 10);
+        assert_eq!((budget.fit_members(&mut hits), hits.len()), ([].into(), 10));
+    }
+
+    #[test]
     fn hit_over_budget_keeps_its_severity_and_tags() {
         let (mut found, score) = (hit(1), ("Score".to_owned(), MetadataValue::Integer(90)));
         found.metadata.push(score.clone());
-        FindingsBudget { rules: 0, ..FindingsBudget::default() }.fit(&mut found);
+        FindingsBudget { rules: SharedBudget::new(0), ..FindingsBudget::default() }.fit(&mut found);
         assert!(found.truncated && found.metadata == [score] && found.tags == ["t"]);
     }
 

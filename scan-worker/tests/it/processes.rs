@@ -86,8 +86,7 @@ async fn timeout_affects_only_the_slow_ruleset() {
 
 #[tokio::test]
 async fn slow_rule_is_reported_and_other_rules_keep_their_findings() {
-    // Isolating the slow rule can take half of the timeout and then a quarter, each rounded up to whole seconds.
-    let fixture = Fixture::new(&["--file-timeout", "8s"]).await;
+    let fixture = Fixture::new(&["--file-timeout", "1s"]).await;
     let segment = slow_segment(&fixture).await;
     let rules = fixture.rules(1, &slow_rule(FOREVER)).await;
     let (lease, results) = fixture.scan(&segment, vec![target(1, &rules)]).await;

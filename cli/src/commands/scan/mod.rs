@@ -19,7 +19,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use findings::{Finding, Match};
-use local_scan::{FileReport, Outcome, Queue, ScanFailure, ScanPlan};
+use local_scan::{FileReport, Outcome, Queue, ScanPlan};
 use scanner::wire::{HashPolicy, Hit, PatternMatch, RuleFailure, Settings, metadata_as_json};
 use types::{ArchiveReport, Digest, Engine, Name, Skipped};
 
@@ -198,7 +198,7 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
             // Some rules have no result, so the file cannot be counted as clean.
             Outcome::Scanned { hits, rule_failures, .. } if hits.is_empty() && !rule_failures.is_empty() => {
                 let reason = rule_failures.iter().map(|failure| format!("{}: {}", failure.rule, failure.reason));
-                reporter.scan_failed(&path, &ScanFailure::Engine(reason.collect::<Vec<_>>().join("; ")));
+                reporter.unscanned(&path, rule_failures[0].exception.into(), &reason.collect::<Vec<_>>().join("; "));
             }
             Outcome::Scanned { size, sha256, hits, rule_failures, archive, output: _ } => {
                 for RuleFailure { rule, reason, .. } in &rule_failures {

@@ -17,7 +17,7 @@ use prefilter::{Locator, Observer};
 use crate::deadline::Deadline;
 pub(crate) use patterns::Patterns;
 use patterns::Probe;
-pub(crate) use tables::is_supported;
+pub(crate) use tables::{is_supported, set_timeout};
 pub(crate) use verify::scan;
 
 /// Maximum number of occurrences per file, which take 64 MiB. libyara searches a file with more itself.

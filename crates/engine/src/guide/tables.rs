@@ -8,6 +8,7 @@ use std::{
     collections::VecDeque,
     ffi::{CStr, c_char},
     slice,
+    time::Duration,
 };
 
 use yara_sys::{YR_AC_MATCH, YR_RULES, YR_SCAN_CONTEXT, YR_STRING};
@@ -72,6 +73,14 @@ pub(super) fn context_of(scanner: &yara::Scanner<'_>) -> *mut YR_SCAN_CONTEXT {
     const { assert!(size_of::<yara::Scanner<'_>>() == size_of::<*mut YR_SCAN_CONTEXT>()) };
     // SAFETY: the pointer is the wrapper's only field that has a size.
     unsafe { std::mem::transmute_copy(scanner) }
+}
+
+/// Sets a scanner's timeout. libyara stores nanoseconds, but its API accepts only whole seconds.
+pub(crate) fn set_timeout(scanner: &mut yara::Scanner<'_>, timeout: Duration) {
+    // 0 would disable the timeout.
+    let nanoseconds = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX).max(1);
+    // SAFETY: the scanner is alive and not scanning, and the field is declared in libyara's public headers.
+    unsafe { (*context_of(scanner)).timeout = nanoseconds };
 }
 
 impl<'r> Tables<'r> {

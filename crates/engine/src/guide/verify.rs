@@ -28,8 +28,8 @@ unsafe extern "C" {
     fn yr_get_entry_point_offset(data: *const u8, size: usize) -> u64;
 }
 
-/// Number of verifications between checks of the deadline.
-const VERIFICATIONS_PER_CHECK: usize = 64;
+/// Number of verifications between checks of the deadline. One can take 100 ms for a complex regular expression.
+const VERIFICATIONS_PER_CHECK: usize = 8;
 
 /// Scans `bytes`, which must not be empty, as the guide directs. Rules that the guide omits do not match.
 pub(crate) fn scan(

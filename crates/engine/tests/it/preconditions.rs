@@ -555,7 +555,7 @@ fn slow_rule_does_not_affect_other_rules() {
     let slow = "for all i in (0..filesize - 1) : (for all j in (0..filesize - 1) : (uint8(i) + uint8(j) >= 0))";
     let text =
         format!("rule a {{ condition: {slow} }} rule b {{ condition: true }} rule c {{ condition: filesize > 9 }}");
-    let (found, rule_failures) = scan_both_ways(&text, &vec![b'a'; 90_000], 6);
+    let (found, rule_failures) = scan_both_ways(&text, &vec![b'a'; 90_000], 1);
     assert_eq!(found, ["b", "c"]);
     assert_eq!(rule_failures, [("a".to_owned(), engine::ScanError::TimedOut)]);
 }

@@ -305,7 +305,8 @@ impl<T> Driver<T> {
     fn is_hung(&mut self) -> bool {
         let Some(running) = &mut self.running else { return false };
         let last_started = running.process.progress.last();
-        if mem::replace(&mut running.last_started, last_started) != last_started && !self.in_flight.is_empty() {
+        let has_new_file = mem::replace(&mut running.last_started, last_started) != last_started;
+        if (running.process.progress.take_heartbeat() || has_new_file) && !self.in_flight.is_empty() {
             self.record(LifecycleEvent::Progressed);
         }
         self.lifecycle.tick(self.created_at.elapsed()).contains(&Action::Kill)

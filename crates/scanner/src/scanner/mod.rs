@@ -14,9 +14,11 @@ mod signature;
 mod tracer;
 mod users;
 
-use std::{collections::BTreeMap, fs::File, mem, os::fd::OwnedFd, process::ExitCode, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap, fs::File, mem, os::fd::OwnedFd, process::ExitCode, rc::Rc, sync::Arc, time::Duration,
+};
 
-use engine::{ModuleData, PrefilterMode, Program, ProgramPart, ProgramScanner, Reporting};
+use engine::{ModuleData, PrefilterMode, Program, ProgramPart, ProgramScanner, Reporting, TimeLimit};
 use tokio::time::Instant;
 use types::Engine;
 
@@ -76,6 +78,7 @@ fn run(sandbox: &Sandbox, yara_x: bool) -> Result<(), Error> {
     socket.limit_replies(settings.max_reply_bytes());
     let Settings {
         rules_are_checked,
+        strict_timeout,
         stack_slots,
         patterns_per_rule,
         first_matches,
@@ -94,8 +97,10 @@ fn run(sandbox: &Sandbox, yara_x: bool) -> Result<(), Error> {
     let mut context = ScanContext {
         rules_are_checked,
         socket,
+        heartbeat: Rc::new(progress.heartbeat()),
         progress,
         file_timeout,
+        strict_timeout,
         reporting,
         trace,
         buffer: Vec::new(),
@@ -173,7 +178,9 @@ struct ScanContext {
     rules_are_checked: bool,
     socket: BlockingConnection,
     progress: Progress,
+    heartbeat: Rc<dyn Fn()>,
     file_timeout: Duration,
+    strict_timeout: bool,
     reporting: Reporting,
     trace: Option<wire::Trace>,
     /// Read buffer for small files. Larger files are memory-mapped instead.
@@ -209,7 +216,7 @@ impl ScanContext {
                     request: file,
                     owner: &owner,
                     passwords: &self.passwords,
-                    timeout: self.file_timeout,
+                    limit: &self.time_limit(),
                 };
                 let mut outcome = scan.run(&mut scanner, &mut self.buffer, &mut self.signatures);
                 if let Some((tracer, started)) = tracing {
@@ -240,6 +247,12 @@ impl ScanContext {
                 other => return Ok(other),
             }
         }
+    }
+
+    /// Returns the time limit for a file whose scan starts now.
+    fn time_limit(&self) -> TimeLimit {
+        let create = if self.strict_timeout { TimeLimit::strict } else { TimeLimit::new };
+        create(self.file_timeout).with_heartbeat(Rc::clone(&self.heartbeat))
     }
 
     fn send_results(

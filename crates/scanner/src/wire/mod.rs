@@ -81,6 +81,8 @@ pub struct Settings {
     /// Whether the caller takes responsibility for checking that the rules compile. If so, the scanner compiles each
     /// rule lazily, on first use.
     pub rules_are_checked: bool,
+    /// Whether a slow rule fails the whole file at its timeout; see [`engine::TimeLimit::strict`].
+    pub strict_timeout: bool,
     pub stack_slots: Option<u32>,
     pub patterns_per_rule: Option<u32>,
     /// This field, `unmatched` and `every_match` are described in [`engine::Reporting`].

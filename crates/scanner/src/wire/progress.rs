@@ -1,11 +1,14 @@
 //! Tracks which file a scanner is working on.
 
-use std::os::fd::OwnedFd;
+use std::{os::fd::OwnedFd, sync::Arc};
 
 use rustix::{
     event::{EventfdFlags, eventfd},
     io::{Errno, fcntl_dupfd_cloexec, read, write},
 };
+
+/// The amount that a heartbeat adds to the counter. The bits below it count files.
+const HEARTBEAT: u64 = 1 << 40;
 
 /// A shared counter of the files that a scanner has started. After a crash, the supervisor reads the counter to
 /// identify the file that was being scanned.
@@ -14,9 +17,11 @@ use rustix::{
 /// would either wake the supervisor for every file or identify only the batch.
 #[derive(Debug)]
 pub struct Progress {
-    counter: OwnedFd,
+    counter: Arc<OwnedFd>,
     /// Sequence number of the most recently started file, as far as this process knows. Initially 0.
     last: u64,
+    /// Whether the supervisor has read a heartbeat that it has not yet taken.
+    has_heartbeat: bool,
 }
 
 impl Progress {
@@ -25,7 +30,7 @@ impl Progress {
     }
 
     pub fn from_fd(counter: OwnedFd) -> Self {
-        Self { counter, last: 0 }
+        Self { counter: Arc::new(counter), last: 0, has_heartbeat: false }
     }
 
     /// Duplicates the counter's descriptor for the scanner.
@@ -41,12 +46,27 @@ impl Progress {
         Ok(())
     }
 
+    /// Returns a function with which the scanner reports progress within one file.
+    pub fn heartbeat(&self) -> impl Fn() + use<> {
+        let counter = Arc::clone(&self.counter);
+        move || {
+            let _ = write(&counter, &HEARTBEAT.to_ne_bytes()); // without it, the scanner counts as hung
+        }
+    }
+
+    /// Returns whether [`Self::last`] has seen a heartbeat since the previous call.
+    pub fn take_heartbeat(&mut self) -> bool {
+        std::mem::take(&mut self.has_heartbeat)
+    }
+
     /// Returns the sequence number of the last file started. Called by the supervisor.
     pub fn last(&mut self) -> u64 {
         let mut delta = [0; size_of::<u64>()];
         // `EAGAIN` means no change. A compromised scanner can report any number, which is harmless.
         if read(&self.counter, &mut delta) == Ok(delta.len()) {
-            self.last = self.last.saturating_add(u64::from_ne_bytes(delta));
+            let delta = u64::from_ne_bytes(delta);
+            self.last = self.last.saturating_add(delta % HEARTBEAT);
+            self.has_heartbeat |= delta >= HEARTBEAT;
         }
         self.last
     }
@@ -65,8 +85,11 @@ mod tests {
         scanner.record(2).unwrap();
         assert_eq!([supervisor.last(), supervisor.last()], [2, 2]);
         scanner.record(7).unwrap();
+        assert!(!supervisor.take_heartbeat());
+        scanner.heartbeat()();
         scanner.record(7).unwrap();
         drop(scanner);
         assert_eq!([supervisor.last(), supervisor.last()], [7, 7]);
+        assert_eq!([supervisor.take_heartbeat(), supervisor.take_heartbeat()], [true, false]);
     }
 }

@@ -1,7 +1,7 @@
 //! `--format`: prints findings as CSV, OCSF, ECS or SARIF.
 
 use anyhow::Result;
-use findings::{Finding, Suppressed};
+use findings::{Finding, Presence, Suppressed};
 use formats::{Decision, Problem, Report, ReportFormat, ReportOptions};
 use serde_json::Value;
 
@@ -63,16 +63,16 @@ impl Export {
         print(&self.0.finding(finding, decision), out)
     }
 
-    /// Like [`Self::finding`]. `is_gone` is whether the finding's file has since been deleted or changed.
+    /// Like [`Self::finding`], for a finding in a cluster.
     pub fn finding_in(
         &mut self,
         finding: &Finding,
         decision: Option<Decision<'_>>,
         suppression: Option<Suppressed<'_>>,
-        is_gone: bool,
+        presence: Presence,
         out: &mut Out,
     ) -> Result<()> {
-        print(&self.0.finding_in(finding, decision, suppression, is_gone), out)
+        print(&self.0.finding_in(finding, decision, suppression, presence), out)
     }
 
     /// Records that a file or the whole run lacks results. `kind` is a stable name, such as `timed_out`.

@@ -78,18 +78,22 @@ pub struct RuleFindings {
     pub in_progress: u64,
     pub resolved: u64,
     pub false_positive: u64,
+    /// The findings in the inbox. Unlike the other counts, this excludes suppressed findings, and includes those that
+    /// are kept or whose files are gone.
+    pub open: u64,
     /// The share of false positives among the closed findings, from 0 to 1. Null if none is closed.
     #[schema(required)]
     pub false_positive_share: Option<f64>,
 }
 
 impl RuleFindings {
-    /// Creates the counts. `count` returns the number of findings in a state.
+    /// Creates the counts. `count` returns the number of findings in a state. `open` is left at 0.
     pub fn new(count: impl Fn(TriageState) -> u64) -> Self {
         let [new, in_progress, resolved, false_positive] = TriageState::ALL.map(count);
         let closed = resolved + false_positive;
         let false_positive_share = (closed > 0).then(|| false_positive as f64 / closed as f64);
-        Self { total: new + in_progress + closed, new, in_progress, resolved, false_positive, false_positive_share }
+        let total = new + in_progress + closed;
+        Self { total, new, in_progress, resolved, false_positive, open: 0, false_positive_share }
     }
 }
 
@@ -105,7 +109,7 @@ impl RuleDetails {
     ) -> Option<Self> {
         let definitions = definitions(artifact, &header.costs, rule);
         let version = header.version.as_ref().map_or(0, |version| version.number);
-        let exists = !definitions.is_empty() || findings.total > 0;
+        let exists = !definitions.is_empty() || findings.total > 0 || findings.open > 0;
         exists.then(|| Self { ruleset: ruleset.to_string(), name: rule.to_owned(), version, definitions, findings })
     }
 }

@@ -242,8 +242,14 @@ impl Cluster {
     pub fn findings(&self, ruleset: String, corpus: String) -> BoxFuture<'_, Result<Streaming<v1::FindingsObject>>> {
         Box::pin(async move {
             let tenant = self.tenant.to_string();
-            self.list_findings(v1::ListFindingsRequest { tenant, ruleset, corpus, replaced: false }).await
+            self.list_findings(v1::ListFindingsRequest { tenant, ruleset, corpus, ..Default::default() }).await
         })
+    }
+
+    /// Lists all findings objects, and then those that are kept because work has started on some of their findings.
+    pub fn findings_with_kept(&self) -> BoxFuture<'_, Result<Streaming<v1::FindingsObject>>> {
+        let request = v1::ListFindingsRequest { tenant: self.tenant.to_string(), kept: true, ..Default::default() };
+        Box::pin(self.list_findings(request))
     }
 
     pub(crate) async fn list_findings(

@@ -16,6 +16,8 @@ use crate::{Cluster, Error, ErrorKind, Result, next_message};
 
 /// Maximum number of findings in one call to the cluster.
 pub const MAX_FINDINGS_PER_CALL: usize = 10_000;
+/// Maximum number of [`TriageUpdate::object_hints`].
+pub const MAX_OBJECT_HINTS: usize = 1_000;
 /// Maximum length of a note.
 pub const MAX_NOTE_CHARS: usize = 2_000;
 /// Maximum number of triaged findings per tenant.
@@ -53,6 +55,12 @@ impl Decision {
     pub fn is_reset(&self) -> bool {
         self.state == TriageState::New && self.note.is_empty() && self.assignee.is_empty()
     }
+
+    /// Returns whether work on the findings has started and not ended: they are in progress, or they are new and have a
+    /// note or an assignee. The cluster keeps such findings until they are closed.
+    pub fn is_started(&self) -> bool {
+        self.state.is_open() && !self.is_reset()
+    }
 }
 
 /// A change to the triage of findings. If a field is `None`, each finding keeps its value.
@@ -62,6 +70,9 @@ pub struct TriageUpdate<'a> {
     pub note: Option<&'a str>,
     /// An empty name removes the assignee. Surrounding white space is ignored.
     pub assignee: Option<&'a str>,
+    /// The [keys](crate::findings::storage_key) of the objects that hold the findings, if they are known. They save the
+    /// leader a search.
+    pub object_hints: &'a [String],
 }
 
 /// The triage decisions that were made since an earlier read. A cursor identifies the position of that read.
@@ -73,6 +84,8 @@ pub struct TriageChanges {
     pub is_full: bool,
     /// Each decision with the findings that it applies to, oldest first. Each finding appears at most once.
     pub decisions: Vec<(Decision, Vec<FindingId>)>,
+    /// A number that changes when the kept objects of [`Cluster::findings_with_kept`] do.
+    pub kept_checksum: u64,
 }
 
 impl Cluster {
@@ -85,19 +98,28 @@ impl Cluster {
         state: TriageState,
         note: Option<&'a str>,
     ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move {
-            for batch in findings.chunks(MAX_FINDINGS_PER_CALL) {
-                let request = v1::SetTriageRequest {
-                    tenant: self.tenant().to_string(),
-                    findings: concat(batch),
-                    state: state.to_wire().into(),
-                    note: note.map(str::to_owned),
-                };
-                let call = async |channel: Channel, request| TriageClient::new(channel).set_triage(request).await;
-                self.call_new_service("triage the findings", request, call).await?;
-            }
-            Ok(())
-        })
+        Box::pin(self.send_state(findings, state, note, &[]))
+    }
+
+    async fn send_state(
+        &self,
+        findings: &[FindingId],
+        state: TriageState,
+        note: Option<&str>,
+        object_hints: &[String],
+    ) -> Result<()> {
+        for batch in findings.chunks(MAX_FINDINGS_PER_CALL) {
+            let request = v1::SetTriageRequest {
+                tenant: self.tenant().to_string(),
+                findings: concat(batch),
+                state: state.to_wire().into(),
+                note: note.map(str::to_owned),
+                object_hints: object_hints.to_vec(),
+            };
+            let call = async |channel: Channel, request| TriageClient::new(channel).set_triage(request).await;
+            self.call_new_service("triage the findings", request, call).await?;
+        }
+        Ok(())
     }
 
     /// Changes the state, the note or the assignee of findings, in batches like [`Cluster::set_triage`].
@@ -109,15 +131,16 @@ impl Cluster {
         update: TriageUpdate<'a>,
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
-            let TriageUpdate { state, note, assignee } = update;
+            let TriageUpdate { state, note, assignee, object_hints } = update;
             match (state, note, assignee) {
                 (None, None, None) => Err(Error::InvalidInput("set a state, a note or an assignee".to_owned())),
-                (Some(state), note, None) => self.set_triage(findings, state, note).await,
+                (Some(state), note, None) => self.send_state(findings, state, note, object_hints).await,
                 _ => {
                     let change = v1::UpdateTriageRequest {
                         state: state.map(|state| state.to_wire().into()),
                         note: note.map(str::to_owned),
                         assignee: assignee.map(|name| name.trim().to_owned()),
+                        object_hints: object_hints.to_vec(),
                         ..v1::UpdateTriageRequest::default()
                     };
                     self.send_update(findings, change).await
@@ -183,7 +206,8 @@ impl Cluster {
                     decisions.push(parse_decision(decision)?);
                 }
                 if message.is_last {
-                    return Ok(TriageChanges { cursor: message.cursor, is_full: message.is_full, decisions });
+                    let v1::ReadTriageResponse { cursor, is_full, kept_checksum, .. } = message;
+                    return Ok(TriageChanges { cursor, is_full, decisions, kept_checksum });
                 }
             }
         })
@@ -204,6 +228,13 @@ fn parse_decision(wire: v1::TriageDecision) -> Result<(Decision, Vec<FindingId>)
 
 impl TriageState {
     pub const ALL: [Self; 4] = [Self::New, Self::InProgress, Self::Resolved, Self::FalsePositive];
+    /// The states of findings that still need work. A finding is *open* if it has one of them and is not suppressed,
+    /// whether or not its file still exists.
+    pub const OPEN: [Self; 2] = [Self::New, Self::InProgress];
+
+    pub fn is_open(self) -> bool {
+        Self::OPEN.contains(&self)
+    }
 
     pub fn as_str(self) -> &'static str {
         match self {

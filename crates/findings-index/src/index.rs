@@ -81,7 +81,7 @@ impl Index {
         let mut unlisted = self.snapshot().unlisted.clone();
         let mut state = self.change();
         unlisted.append(&mut state.listing);
-        unlisted.retain(|it| !slots.contains(&it.key.slot));
+        unlisted.retain(|it| it.object.kept.is_empty() && !slots.contains(&it.key.slot));
         state.unlisted = unlisted;
         state.unreadable = listing.iter().map(|it| it.key).filter(|key| state.unreadable.contains(key)).collect();
         state.listing = listing;

@@ -30,7 +30,12 @@ impl ObjectKey {
         let (version, rules) = object.version.as_ref().map_or((0, &[][..]), |it| (it.number, &it.digest[..]));
         let lease = object.lease.unwrap_or_default();
         let numbers = [version.into(), lease.index, lease.slot.into(), object.findings.into()].map(u64::to_le_bytes);
-        Self { slot, attempt: Digest::of_parts([rules, numbers.as_flattened()]) }
+        if object.kept.is_empty() {
+            return Self { slot, attempt: Digest::of_parts([rules, numbers.as_flattened()]) };
+        }
+        // A segment can have several kept objects. Only another selection of its findings replaces one.
+        let scan = numbers[..3].as_flattened();
+        Self { slot: Digest::of_parts([slot.as_bytes().as_slice(), scan]), attempt: Digest::of(&object.kept) }
     }
 }
 

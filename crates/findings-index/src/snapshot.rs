@@ -3,7 +3,7 @@
 use std::{collections::HashSet, sync::Arc};
 
 use client::names::key_name;
-use findings::{Finding, FindingId};
+use findings::{Finding, FindingId, Presence};
 use protocol::v1;
 use types::{Digest, Member, Timestamp};
 
@@ -37,7 +37,7 @@ pub struct Snapshot {
 pub(crate) struct LiveRun {
     pub(crate) run: Arc<Run>,
     pub(crate) sources: Vec<Option<Source>>,
-    /// Whether any source has gone files.
+    /// Whether any source has gone files or is kept.
     pub(crate) has_gone: bool,
     /// Whether any source is no longer listed.
     pub(crate) has_unlisted: bool,
@@ -56,8 +56,14 @@ pub(crate) struct Source {
 
 impl Source {
     #[inline]
-    pub(crate) fn is_gone(&self, file: u32) -> bool {
-        self.object.gone.binary_search(&file).is_ok()
+    pub(crate) fn presence(&self, file: u32) -> Presence {
+        if !self.object.kept.is_empty() {
+            Presence::Kept
+        } else if self.object.gone.binary_search(&file).is_ok() {
+            Presence::Gone
+        } else {
+            Presence::Current
+        }
     }
 }
 
@@ -83,8 +89,7 @@ pub struct Entry {
     pub sha256: Digest,
     pub member: Option<Member>,
     pub first_found: Option<Timestamp>,
-    /// Whether the file has since been deleted or changed.
-    pub gone: bool,
+    pub presence: Presence,
     /// The patterns and offsets of the first matches, as CSV exports show them.
     pub match_positions: String,
     occurrence: u32,
@@ -137,7 +142,7 @@ impl Snapshot {
             snapshot.account_for(object, by_key.contains_key(key), lost.contains(key));
             match locate(key) {
                 Some(position) => snapshot.show(position, object, false, &mut corpora),
-                None if lost.contains(key) => {}
+                None if lost.contains(key) || !object.kept.is_empty() => {}
                 None => {
                     let highest = appended.entry((object.corpus_id, object.ruleset_id)).or_insert(0);
                     *highest = ordinal(object).max(*highest);
@@ -168,14 +173,15 @@ impl Snapshot {
         });
         let live = &mut self.runs[run];
         live.sources[position] = Some(Source { object: object.clone(), corpus, segment: ordinal(object), is_unlisted });
-        live.has_gone |= !object.gone.is_empty();
+        live.has_gone |= !object.gone.is_empty() || !object.kept.is_empty();
         live.has_unlisted |= is_unlisted;
     }
 
     fn account_for(&mut self, object: &Arc<v1::FindingsObject>, is_indexed: bool, is_lost: bool) {
         let findings = u64::from(object.findings);
         if is_indexed {
-            self.coverage.indexed += findings;
+            // Most kept findings repeat a current one.
+            self.coverage.indexed += if object.kept.is_empty() { findings } else { 0 };
         } else if is_lost {
             self.coverage.unreadable += findings;
             self.unreadable.push(object.clone());
@@ -199,6 +205,12 @@ impl Snapshot {
         &self.unreadable
     }
 
+    /// Returns the object that holds a finding that a query of this snapshot returned.
+    pub fn object(&self, hit: &Hit) -> &Arc<v1::FindingsObject> {
+        let source = self.runs[hit.run].sources[hit.object].as_ref();
+        &source.expect("queries return only rows of listed objects").object
+    }
+
     /// Reads the attributes of a finding that a query of this snapshot returned.
     pub fn entry(&self, hit: &Hit) -> Result<Entry> {
         let LiveRun { run, sources, .. } = &self.runs[hit.run];
@@ -213,7 +225,7 @@ impl Snapshot {
             sha256,
             member,
             first_found: (hit.cursor.time > 0).then_some(Timestamp(hit.cursor.time)),
-            gone: source.is_gone(hit.file),
+            presence: source.presence(hit.file),
             match_positions,
             occurrence: hit.cursor.occurrence,
             key_start,

@@ -86,6 +86,17 @@ impl Finding {
     }
 }
 
+/// The place of a listed finding in a tenant's results. Of several rows with one ID, lists show the lowest.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Presence {
+    #[default]
+    Current,
+    /// The file has since been deleted or changed.
+    Gone,
+    /// The results no longer have the finding. It is kept until it is closed, because work on it has started.
+    Kept,
+}
+
 /// Returns the current time, for [`Finding::first_found`].
 pub fn now() -> Timestamp {
     let since_epoch = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();

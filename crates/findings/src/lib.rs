@@ -27,10 +27,10 @@ mod severity;
 
 pub use checksum::is_intact;
 pub use enrichment::{Enrichment, LookupResult};
-pub use finding::{Finding, Match, now};
+pub use finding::{Finding, Match, Presence, now};
 pub use id::{FindingId, FindingIdError};
 pub use parquet_file::{Error, decode, encode};
-pub use policy::{Location, Matcher, RulePolicy, Suppressed, Verdict};
+pub use policy::{Location, Matcher, RulePolicy, Suppressed, Verdict, check_scope, covers_corpus};
 pub use rule_failure::RuleFailureRecord;
 pub use selection::{Selection, decode_rules};
 pub use severity::{severity, severity_level, severity_of_word, stated_severity_level, states_severity};

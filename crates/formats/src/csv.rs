@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, ops::RangeInclusive};
 
-use findings::{Finding, FindingId, Suppressed};
+use findings::{Finding, FindingId, Presence, Suppressed};
 use types::{Digest, Member, Severity, Timestamp};
 
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
 /// Maximum number of matches in a cell. Excel allows 32,767 characters per cell.
 const MAX_MATCHES: usize = 20;
 
-const COLUMNS: [&str; 23] = [
+const COLUMNS: [&str; 24] = [
     "id",
     "first_found",
     "ruleset",
@@ -38,6 +38,7 @@ const COLUMNS: [&str; 23] = [
     "suppressed",
     "suppression_reason",
     "assignee",
+    "kept",
 ];
 /// The positions in [`COLUMNS`] from `state` to `gone`.
 const STATE_TO_GONE: RangeInclusive<usize> = 13..=18;
@@ -77,7 +78,7 @@ pub struct CsvRow<'a> {
     pub suppression: Option<Suppressed<'a>>,
     /// The text of the cell; see [`csv_match_positions`].
     pub matches: &'a str,
-    pub is_gone: bool,
+    pub presence: Presence,
 }
 
 impl CsvRow<'_> {
@@ -104,11 +105,12 @@ impl CsvRow<'_> {
             decision.map_or("", |decision| decision.user).into(),
             decision.map(|decision| rfc3339(decision.at)).unwrap_or_default().into(),
             self.matches.into(),
-            self.is_gone.to_string().into(),
+            (self.presence == Presence::Gone).to_string().into(),
             self.severity_level.map_or("", Severity::as_str).into(),
             self.suppression.is_some().to_string().into(),
             self.suppression.map_or("", |suppression| suppression.reason).into(),
             decision.map_or("", |decision| decision.assignee).into(),
+            (self.presence == Presence::Kept).to_string().into(),
         ];
         record(cells, order)
     }
@@ -142,7 +144,7 @@ pub(crate) fn row(event: &Event<'_>, finding: &Finding) -> String {
         decision: event.decision,
         suppression: event.suppression,
         matches: &matches(finding, event.include_matches),
-        is_gone: event.is_gone,
+        presence: event.presence,
     }
     .line(CsvOrder::CommandLine)
 }
@@ -189,7 +191,7 @@ mod tests {
         ] {
             assert_eq!(
                 csv_header(order).replace('"', ""),
-                format!("{first},{rest},suppressed,suppression_reason,assignee\n")
+                format!("{first},{rest},suppressed,suppression_reason,assignee,kept\n")
             );
         }
     }

@@ -3,7 +3,7 @@
 
 use std::{borrow::Cow, cmp::Reverse, fmt::Write as _};
 
-use findings::{Enrichment, Finding, Match, Suppressed};
+use findings::{Enrichment, Finding, Match, Presence, Suppressed};
 use serde_json::{Map, Value, json};
 use types::Member;
 
@@ -105,7 +105,8 @@ fn finding_fields(event: &Event<'_>, finding: &Finding) -> Map<String, Value> {
         ("sha256", finding.sha256.to_string().into()),
         ("size", finding.size.into()),
         ("member", finding.member.as_ref().map(member).into()),
-        ("gone", event.is_gone.then_some(true).into()),
+        ("gone", (event.presence == Presence::Gone).then_some(true).into()),
+        ("kept", (event.presence == Presence::Kept).then_some(true).into()),
         ("first_found", finding.first_found.map(rfc3339).into()),
         ("matches", matches.map(|found| pattern_match(found, event.include_matches)).collect()),
         ("enrichment", non_empty_array(enrichment)),

@@ -1,7 +1,7 @@
 //! Defines `Event`, which represents either an alert or a finding in a report. Every output format is rendered from an
 //! `Event`.
 
-use findings::{Finding, Suppressed};
+use findings::{Finding, Presence, Suppressed};
 use serde_json::Value;
 use types::{Exception, Severity, Timestamp};
 
@@ -27,8 +27,7 @@ pub(crate) struct Event<'a> {
     pub(crate) discovery: Option<Discovery>,
     pub(crate) decision: Option<Decision<'a>>,
     pub(crate) suppression: Option<Suppressed<'a>>,
-    /// Whether the finding's file has since been deleted or changed.
-    pub(crate) is_gone: bool,
+    pub(crate) presence: Presence,
     /// The rule's metadata in source order. Empty unless the event is a finding.
     pub(crate) metadata: Vec<(String, Value)>,
     pub(crate) include_matches: bool,
@@ -83,7 +82,7 @@ impl<'a> Event<'a> {
             discovery,
             decision: None,
             suppression: None,
-            is_gone: false,
+            presence: Presence::Current,
             metadata: if let Body::Finding(finding) = body { metadata(finding) } else { Vec::new() },
             include_matches: options.include_matches,
             limits: Limits::ALERT,
@@ -102,7 +101,7 @@ impl<'a> Event<'a> {
             discovery: None,
             decision,
             suppression: None,
-            is_gone: false,
+            presence: Presence::Current,
             metadata: metadata(finding),
             include_matches: options.include_matches,
             limits: Limits::NONE,

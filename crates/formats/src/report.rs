@@ -1,6 +1,6 @@
 //! Renders a stream of findings as the lines of a file.
 
-use findings::{Finding, Suppressed};
+use findings::{Finding, Presence, Suppressed};
 use serde_json::Value;
 use types::Timestamp;
 
@@ -47,19 +47,18 @@ impl Report {
 
     /// Returns the text for a finding. The first call also includes the report's header.
     pub fn finding(&mut self, finding: &Finding, decision: Option<Decision<'_>>) -> String {
-        self.finding_in(finding, decision, None, false)
+        self.finding_in(finding, decision, None, Presence::Current)
     }
 
-    /// Like [`Self::finding`]. `suppression` is set if the finding is suppressed. `is_gone` is whether the finding's
-    /// file has since been deleted or changed.
+    /// Like [`Self::finding`]. `suppression` is set if the finding is suppressed.
     pub fn finding_in(
         &mut self,
         finding: &Finding,
         decision: Option<Decision<'_>>,
         suppression: Option<Suppressed<'_>>,
-        is_gone: bool,
+        presence: Presence,
     ) -> String {
-        let event = Event { suppression, is_gone, ..Event::of_finding(finding, decision, self.options) };
+        let event = Event { suppression, presence, ..Event::of_finding(finding, decision, self.options) };
         let header = self.header();
         let text = match self.format {
             ReportFormat::Csv => csv::row(&event, finding),

@@ -102,7 +102,8 @@ impl Query {
         while let Some(batch) = pass.next(&mut reader).await? {
             let Some(first) = batch.findings.first() else { continue };
             let matcher = policies.of(cluster, &first.tenant).await?;
-            self.database.insert_findings(&batch.findings, batch.is_gone, &matcher, reads)?;
+            let is_gone = batch.presence == findings::Presence::Gone;
+            self.database.insert_findings(&batch.findings, is_gone, &matcher, reads)?;
         }
         self.skipped = pass.finish(false).skipped;
         if reads.has_column("exceptions", "name") {

@@ -42,7 +42,7 @@ fn prune_removes_obsolete_triage_but_not_that_of_deleted_files() {
     assert_eq!(cluster.ok(&["triage", "prune"]), "removed the triage of 1 finding\n");
     assert_eq!(listed(&cluster, &["triage", "list"]), [kept]);
     assert_eq!(cluster.ok(&["triage", "prune", "--dry-run"]), "would remove the triage of 0 findings\n");
-    assert_eq!(cluster.objects(&["triage", "prune"]), [json!({"removed": 0, "kept": 0})]);
+    assert_eq!(cluster.objects(&["triage", "prune"]), [json!({"removed": 0, "kept": 0, "open": 0})]);
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn prune_keeps_the_triage_that_a_reverted_rule_needs() {
         cluster.ok(&["hunt", "watch", "--until-caught-up"]);
     };
     push("absent");
-    assert_eq!(cluster.objects(&["triage", "prune"]), [json!({"removed": 1, "kept": 1})]);
+    assert_eq!(cluster.objects(&["triage", "prune"]), [json!({"removed": 1, "kept": 1, "open": 0})]);
     assert_eq!(listed(&cluster, &["triage", "prune", "--superseded", "--dry-run"]), [kept.as_str()]);
 
     push("needle");

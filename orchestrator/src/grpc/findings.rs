@@ -10,16 +10,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{Stream, stream};
 use protocol::{ConvertError, client, v1};
-use scheduling::State;
+use scheduling::{Pin, State};
 use store::Store;
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
     time::timeout,
 };
 use tonic::Status;
-use types::{CorpusId, LeaseId, Name, RulesetId, RulesetKey, RulesetVersion, SegmentOrdinal};
+use types::{CorpusId, LeaseId, Name, RulesetId, RulesetKey, RulesetVersion, SegmentOrdinal, Tenant};
 
 use super::{gate, lookup};
+use crate::maintenance::pins;
 
 /// Size of each streamed chunk of a findings object, far below the gRPC message limit. Most objects fit in one.
 const CHUNK_BYTES: u32 = 256 << 10;
@@ -45,13 +46,20 @@ pub(super) struct Object {
 /// Returns the findings object that `request` identifies.
 ///
 /// An object that a rescan or a compaction has replaced stays available until garbage collection, because a client may
-/// have listed it just before.
+/// have listed it just before. A pinned object is available even without its corpus.
 pub(super) fn find(state: &State, request: v1::ReadFindingsRequest) -> Result<Object, Status> {
     let v1::ReadFindingsRequest { tenant, corpus, ruleset, corpus_id, ruleset_id, segment, object } = request;
     gate::check_read(state, &tenant)?;
     let object = object.ok_or_else(ConvertError::missing("object"))?;
     let lease: LeaseId = object.lease.ok_or_else(ConvertError::missing("lease"))?.into();
     let (version, segment) = (RulesetVersion(object.version), SegmentOrdinal(segment));
+    if let (Ok(tenant), Ok(corpus), Ok(ruleset)) = (tenant.parse::<Tenant>(), corpus.parse(), ruleset.parse()) {
+        let pin = Pin { corpus, segment, ruleset, version, lease };
+        if state.triage(&tenant).is_some_and(|triage| triage.has_pin(&pin)) {
+            let key = pins::key(&tenant, &pin);
+            return Ok(Object { key, ruleset: RulesetKey { tenant, name: pin.ruleset }, corpus: pin.corpus });
+        }
+    }
     let corpus_id = lookup::corpus(state, &tenant, &corpus, corpus_id)?;
     let ruleset_id = lookup::ruleset(state, &tenant, &ruleset, ruleset_id)?;
     let current = corpus_id.zip(ruleset_id).and_then(|(corpus_id, ruleset_id)| {

@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 use types::{CorpusKey, CorpusPatch, CorpusSelection, Name, RulesetKey, RulesetVersion, Timestamp};
 
-use super::{corpora::Change, findings, gate, replaced_findings, ruleset, segments, views};
+use super::{corpora::Change, findings, gate, kept_findings, replaced_findings, ruleset, segments, views};
 use crate::{
     artifacts, audit,
     auth::{Caller, admit},
@@ -263,7 +263,7 @@ impl scan_server::Scan for Service {
         &self,
         request: Request<v1::ListFindingsRequest>,
     ) -> Result<Response<Self::ListFindingsStream>, Status> {
-        let (caller, v1::ListFindingsRequest { tenant, ruleset, corpus, replaced }) = admit(request)?;
+        let (caller, v1::ListFindingsRequest { tenant, ruleset, corpus, replaced, kept }) = admit(request)?;
         let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
         self.0.read_audit.record_read(caller.audit_action("Scan/ListFindings"), &tenant, &ruleset, &corpus).await?;
         let store = self.0.storage.store.clone();
@@ -273,8 +273,9 @@ impl scan_server::Scan for Service {
             return Ok(Response::new(audit::until_stopped(objects, self.0.stop.clone()).boxed()));
         }
         let ids = filter.with_findings(&state);
+        let kept = if kept { kept_findings::list(&state, store.url(), &filter) } else { Vec::new() };
         let objects = ids.into_iter().filter_map(move |id| views::findings(&state, store.url(), id));
-        Ok(Response::new(stream::iter(objects.map(Ok)).boxed()))
+        Ok(Response::new(stream::iter(objects.chain(kept).map(Ok)).boxed()))
     }
 
     async fn read_findings(

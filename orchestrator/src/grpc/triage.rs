@@ -22,7 +22,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 use types::{Digest, Tenant};
 
-use super::{approvals::parse_tenant, gate};
+use super::{approvals::parse_tenant, gate, kept_findings};
 use crate::{
     auth::{Caller, admit},
     backup::first_index_since_restore,
@@ -48,14 +48,17 @@ impl triage_server::Triage for Service {
         &self,
         request: Request<v1::SetTriageRequest>,
     ) -> Result<Response<v1::SetTriageResponse>, Status> {
-        let (caller, request) = admit(request)?;
+        let (caller, mut request) = admit(request)?;
+        let hints = std::mem::take(&mut request.object_hints);
         let command = parse_set(request, caller.user_name())?;
+        let (tenant, findings) = (command.tenant.clone(), command.findings.clone());
         gate::ensure_writable(&self.0, &command.tenant).await?;
         let action = audit_action(&caller, "Triage/SetTriage", &command.tenant, &command.findings);
         // Only the newer command is sure to keep the history of notes.
         let is_upgraded = self.0.log_versions.is_readable(ASSIGNEES_FORMAT).await;
         let command = if is_upgraded { Command::UpdateTriage(command.into()) } else { Command::SetTriage(command) };
         self.0.proposer.propose(command, Some(action)).await?;
+        self.0.pins.pin_now(&tenant, &findings, &hints).await;
         Ok(Response::new(v1::SetTriageResponse {}))
     }
 
@@ -63,11 +66,14 @@ impl triage_server::Triage for Service {
         &self,
         request: Request<v1::UpdateTriageRequest>,
     ) -> Result<Response<v1::SetTriageResponse>, Status> {
-        let (caller, request) = admit(request)?;
+        let (caller, mut request) = admit(request)?;
+        let hints = std::mem::take(&mut request.object_hints);
         let command = parse_update(request, caller.user_name())?;
+        let (tenant, findings) = (command.tenant.clone(), command.findings.clone());
         gate::ensure_writable(&self.0, &command.tenant).await?;
         let action = audit_action(&caller, "Triage/UpdateTriage", &command.tenant, &command.findings);
         self.0.proposer.propose(Command::UpdateTriage(command), Some(action)).await?;
+        self.0.pins.pin_now(&tenant, &findings, &hints).await;
         Ok(Response::new(v1::SetTriageResponse {}))
     }
 
@@ -94,7 +100,8 @@ impl triage_server::Triage for Service {
         let known = known.strip_prefix(&history).and_then(|rest| rest.strip_prefix('-')?.parse().ok());
         let known = known.filter(|revision| (oldest..=latest).contains(revision));
         let (cursor, is_full) = (format!("{history}-{latest}"), known.is_none());
-        let header = v1::ReadTriageResponse { cursor, is_full, decisions: Vec::new(), is_last: true };
+        let kept_checksum = kept_findings::checksum(&state, &tenant);
+        let header = v1::ReadTriageResponse { cursor, is_full, decisions: Vec::new(), is_last: true, kept_checksum };
         let after = known.unwrap_or(0);
         if after == latest {
             return Ok(Response::new(stream::iter([Ok(header)]).boxed()));

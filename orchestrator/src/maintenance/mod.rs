@@ -1,18 +1,21 @@
-//! Jobs that run on a schedule or on request: snapshots, backups, retention, scrubs, rescans, consistency checks and
-//! the upkeep of the access ledger.
+//! Jobs that run on a schedule or on request: snapshots, backups, retention, scrubs, rescans, consistency checks, and
+//! the upkeep of pins and of the access ledger.
 
 pub(crate) mod access;
 pub(crate) mod backup;
 pub(crate) mod consistency_check;
+pub(crate) mod pins;
 pub(crate) mod prefilter_misses;
 pub(crate) mod rescan;
 pub(crate) mod retention;
 pub(crate) mod scrub;
+pub(crate) mod shared_segments;
 pub(crate) mod snapshot_policy;
 pub(crate) mod too_large;
 
 pub(crate) use access::LedgerKeeper;
 pub(crate) use backup::BackupRunner;
 pub(crate) use consistency_check::ConsistencyCheck;
+pub(crate) use pins::Pins;
 pub(crate) use rescan::Rescans;
 pub(crate) use retention::Retention;

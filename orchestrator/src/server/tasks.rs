@@ -12,7 +12,7 @@ use crate::{
     cluster::{Replica, monitor::Monitor},
     config::Config,
     leader::watches::tenants_needing_workers,
-    maintenance::{retention, scrub, snapshot_policy, too_large},
+    maintenance::{retention, scrub, shared_segments, snapshot_policy, too_large},
     node::Node,
     raft::Raft,
     storage,
@@ -76,7 +76,7 @@ impl Tasks {
         });
         self.spawn_job(node, |node| async move { node.membership.finish_changes().await });
         self.spawn_job(node, |node| async move { node.audit.run(&node.storage.store).await });
-        self.spawn_job(node, |node| async move { Box::pin(node.ledger.run()).await });
+        self.spawn_job(node, |node| async move { Box::pin(node.ledger.run(&node.storage.damage)).await });
     }
 
     /// Spawns the jobs that verify the storage, rescan files, collect garbage and take backups.
@@ -89,12 +89,16 @@ impl Tasks {
         self.spawn_job(node, |node| async move {
             too_large::poll_loop(&node.replica, &node.storage.store, &node.rescans).await
         });
+        self.spawn_job(node, |node| async move {
+            shared_segments::poll_loop(&node.replica, &node.storage.store, &node.proposer, &node.metrics).await
+        });
         if let Some(delay) = config.retry_failed_after {
             self.spawn_job(node, move |node| async move { node.rescans.retry_failed_files(delay).await });
         }
         if let Some(interval) = config.check_interval {
             self.spawn_job(node, move |node| async move { node.consistency_check.check_loop(interval).await });
         }
+        self.spawn_job(node, |node| async move { node.pins.poll_loop().await });
         if let Some(period) = config.retention {
             self.spawn_job(node, move |node| async move { node.retention.gc_loop(period).await });
         }

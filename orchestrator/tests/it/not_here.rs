@@ -169,7 +169,7 @@ async fn writes(cell: &Cluster) -> Replies {
     let (mut scan, mut approvals) = (ScanClient::new(channel(cell)), ApprovalsClient::new(channel(cell)));
     let (tenant, key, url) = (|| TENANT.to_owned(), || Some(key("other")), || "file:///other".to_owned());
     let artifact = artifact("rule other { condition: true }");
-    let triage = v1::SetTriageRequest { tenant: tenant(), findings: vec![0; 16], state: 3, note: None };
+    let triage = v1::SetTriageRequest { tenant: tenant(), findings: vec![0; 16], state: 3, ..Default::default() };
     let (sha256, name, role) = (vec![0; 32], "export".to_owned(), String::new());
     let token = v1::CreateTokenRequest { tenant: tenant(), sha256, name, role, lifetime_ms: 60_000 };
     let forget =

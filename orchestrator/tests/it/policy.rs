@@ -70,7 +70,7 @@ pub(crate) async fn assign(cluster: &Cluster) -> Result<(), Error> {
 /// Checks that the calls that need log format 12 are refused, and that those with a fallback work.
 pub(crate) async fn check_beside_older_member(cluster: &Cluster) {
     let triage = |channel| async move {
-        let request = v1::SetTriageRequest { tenant: tenant(), findings: vec![0; 16], state: 3, note: None };
+        let request = v1::SetTriageRequest { tenant: tenant(), findings: vec![0; 16], state: 3, ..Default::default() };
         TriageClient::new(channel).set_triage(request).await
     };
     cluster.client().call(TIMEOUT, triage).await.unwrap();

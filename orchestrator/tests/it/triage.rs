@@ -23,7 +23,8 @@ fn client(cluster: &Cluster) -> TriageClient<protocol::Channel> {
 async fn set(cluster: &Cluster, findings: impl IntoIterator<Item = u128>, state: TriageState) -> Result<(), Status> {
     // Little-endian numbers differ in their first byte, as hashes do.
     let findings = findings.into_iter().flat_map(u128::to_le_bytes).collect();
-    let request = v1::SetTriageRequest { tenant: TENANT.to_owned(), findings, state: state.into(), note: None };
+    let request =
+        v1::SetTriageRequest { tenant: TENANT.to_owned(), findings, state: state.into(), ..Default::default() };
     client(cluster).set_triage(request).await.map(drop)
 }
 
@@ -95,7 +96,13 @@ async fn update_keeps_the_other_fields_and_the_earlier_notes() {
     assert!(history(id()).await.unwrap().is_empty());
     for note in ["first", "second"] {
         let note = Some(note.to_owned());
-        let request = v1::SetTriageRequest { tenant: tenant(), findings: id(), state: InProgress.into(), note };
+        let request = v1::SetTriageRequest {
+            tenant: tenant(),
+            findings: id(),
+            state: InProgress.into(),
+            note,
+            ..Default::default()
+        };
         client(&cluster).set_triage(request).await.unwrap();
     }
     update(v1::UpdateTriageRequest { assignee: Some(" bo\n".to_owned()), ..nothing() }).await.unwrap();

@@ -88,8 +88,12 @@ async fn try_new_commands(cluster: &Cluster) -> [bool; 6] {
         ScanClient::new(channel).hunt_again(request).await.map(drop)
     };
     let triage = |channel| async move {
-        let request =
-            v1::SetTriageRequest { tenant: "default".to_owned(), findings: vec![0; 16], state: 3, note: None };
+        let request = v1::SetTriageRequest {
+            tenant: "default".to_owned(),
+            findings: vec![0; 16],
+            state: 3,
+            ..Default::default()
+        };
         TriageClient::new(channel).set_triage(request).await.map(drop)
     };
     let is_accepted = |result: Result<(), Error>| match result {

@@ -266,3 +266,31 @@ test("shows a member of a nested archive without separators", async ({ page, clu
     await expect(member).not.toContainText("!");
   }
 });
+
+test("a note changes no state, and started work outlives its corpus", async ({ page, cluster, signIn }) => {
+  const tenant = newTenant();
+  cluster.addCorpus(tenant, "hosts", series(3, "host-#/miner.json", CONTENT.miner));
+  cluster.pushRules(tenant, "intrusions");
+  cluster.waitForHunts(tenant);
+  await signIn({ role: "admin", tenant, path: "/findings?closed=true" });
+  await expect(rows(page)).toHaveCount(3);
+  await page.keyboard.type("j4");
+  await expect(facet(page, "False positive 1")).toBeVisible();
+
+  await page.getByRole("checkbox", { name: "Select this page" }).check();
+  await page.getByRole("button", { name: "Note…" }).click();
+  await expect(page.getByRole("button", { name: "Update 3 findings" })).toBeDisabled();
+  await page.getByRole("dialog").getByLabel("Note").fill("see ticket 12");
+  await page.getByRole("button", { name: "Update 3 findings" }).click();
+  await expect(page.getByRole("img", { name: "Has a note" })).toHaveCount(3);
+  await expect(facet(page, "False positive 1")).toBeVisible();
+  await expect(facet(page, "New 2")).toBeVisible();
+
+  await page.goto("/");
+  await expect(page.getByRole("group", { name: "Open findings" })).toContainText(/^Open findings\s*2/);
+  await page.getByRole("button", { name: "Remove hosts" }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Remove corpus" }).click();
+  await expect(page.getByRole("dialog")).toBeHidden();
+  await page.goto("/findings");
+  await expect(rows(page).filter({ hasText: "No longer reported" })).toHaveCount(2);
+});

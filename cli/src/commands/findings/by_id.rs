@@ -7,7 +7,7 @@ use client::{
     Cluster,
     findings::{Filter, RuleCatalog, RuleStatus, find_in_history, read_indexed},
 };
-use findings::FindingId;
+use findings::{FindingId, Presence};
 
 use super::{Args, Printer, Standing};
 use crate::{
@@ -24,9 +24,10 @@ pub(super) async fn print(
 ) -> Result<()> {
     printer.refresh(cluster).await?;
     let (mut rows, mut standing) = (Vec::new(), Standing::default());
-    let filter = Filter { id: Some(id), gone: true, ..Filter::default() };
-    let read = read_indexed(args.reader(cluster), &filter, None, |found, is_gone| {
-        (rows, standing.is_gone) = (found.to_vec(), is_gone);
+    let filter = Filter { id: Some(id), gone: true, kept: true, ..Filter::default() };
+    let read = read_indexed(args.reader(cluster), &filter, None, |found, presence| {
+        (rows, standing.presence) = (found.to_vec(), presence);
+        standing.is_superseded = presence == Presence::Kept;
         anyhow::Ok(ControlFlow::Break(()))
     });
     let read = Box::pin(read).await?;
@@ -40,7 +41,7 @@ pub(super) async fn print(
     let Some(finding) = rows.first() else { bail!(unknown(id)) };
     let status = RuleCatalog::read(cluster, &finding.ruleset.parse()?, None).await?.status(finding);
     // The rule did not end this finding, so retention or the removal of its corpus did.
-    if standing.is_superseded && status == RuleStatus::Current {
+    if standing.is_superseded && standing.presence != Presence::Kept && status == RuleStatus::Current {
         bail!(unknown(id));
     }
     printer.print(&rows, Standing { rule_status: Some(status), ..standing }, out)?;

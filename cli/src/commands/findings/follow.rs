@@ -113,7 +113,8 @@ impl<'a, 'p> IncrementalPrinter<'a, 'p> {
 
     async fn pass(&mut self) -> Result<ReadSummary> {
         self.printer.refresh(self.cluster).await?;
-        let filter = Filter { since: self.cursor.since(), ..self.args.filter(self.printer.matcher()) };
+        // A kept finding is never new.
+        let filter = Filter { since: self.cursor.since(), kept: false, ..self.args.filter(self.printer.matcher()) };
         let states: Vec<_> = self.args.state.iter().map(|state| state.as_str()).collect();
         let mut unseen = UnseenReader::start(&self.reader, &filter, &states.join(",")).await?;
         while let Some(batch) = unseen.next(&mut self.reader, &self.cursor).await? {
@@ -131,7 +132,7 @@ impl<'a, 'p> IncrementalPrinter<'a, 'p> {
     /// cannot lose a finding.
     fn print(&mut self, batch: &UnseenBatch) -> Result<()> {
         let rows = self.printer.select(&batch.findings);
-        self.printer.print(&rows, Standing { is_gone: batch.is_gone, ..Standing::default() }, self.out)?;
+        self.printer.print(&rows, Standing { presence: batch.presence, ..Standing::default() }, self.out)?;
         self.out.flush()?;
         let ids: Vec<_> = rows.iter().map(Finding::id).collect();
         let object = batch.object.filter(|_| !self.printer.has_reached_limit());

@@ -18,7 +18,7 @@ use client::{
     names,
     triage::TriageState,
 };
-use findings::{Finding, FindingId, Matcher};
+use findings::{Finding, FindingId, Matcher, Presence};
 use findings_index::RuleIndex;
 use types::{Name, Severity};
 
@@ -46,7 +46,8 @@ after the scan. The leader reads them from object storage for you, unless that i
 pass --read-bucket. With --json, each line is a file or archive member with its rules, in the format of `yr scan \
 --output-format ndjson`.
 
-Closed and suppressed findings are shown and marked; --open hides them.
+Closed and suppressed findings are shown and marked; --open hides them. --open also adds the open findings of deleted \
+files, and those that someone works on and that the scan results no longer have.
 
 --follow prints each finding once, and waits for more. With --cursor, the next run continues where this one stopped, \
 and keeps the --since of the first run.
@@ -80,7 +81,7 @@ pub struct Args {
     /// Show only findings in these triage states: new, in_progress, resolved or false_positive
     #[arg(long, value_name = "STATE", value_delimiter = ',')]
     state: Vec<TriageState>,
-    /// Show only findings that are new or in progress, and not suppressed
+    /// Show the inbox: findings that are new or in progress and not suppressed, even if their files are gone
     #[arg(long, conflicts_with_all = ["state", "suppressed"])]
     open: bool,
     /// Show only suppressed findings, or only the others. The findings of a disabled rule are suppressed
@@ -139,8 +140,9 @@ impl Args {
     fn filter(&self, matcher: Arc<Matcher>) -> Filter {
         let (ruleset, corpus, rule) = (self.ruleset.clone(), self.corpus.clone(), self.rule.clone());
         let since = self.since.map(|since| since.at);
-        let Self { gone, min_severity, suppressed, .. } = *self;
-        Filter { ruleset, corpus, rule, since, gone, min_severity, id: None, suppressed, matcher }
+        let Self { min_severity, suppressed, .. } = *self;
+        let (gone, kept) = (self.gone || self.open, self.open);
+        Filter { ruleset, corpus, rule, since, gone, kept, min_severity, id: None, suppressed, matcher }
     }
 
     fn reader<'a>(&self, cluster: &'a Cluster) -> ObjectReader<'a> {
@@ -172,7 +174,7 @@ pub async fn run(mut args: Args, ctx: &mut Context) -> Result<()> {
     let Context { cluster, out } = ctx;
     let format = Format::resolve(args.format, out)?;
     if args.open {
-        (args.state, args.suppressed) = (vec![TriageState::New, TriageState::InProgress], Some(false));
+        (args.state, args.suppressed) = (TriageState::OPEN.to_vec(), Some(false));
     }
     let is_incremental = args.follow || args.cursor.is_some();
     if is_incremental && format == Format::Sarif {
@@ -222,13 +224,13 @@ async fn print_all(args: &Args, cluster: &Cluster, printer: &mut Printer<'_>, ou
     let cache_dir = dirs::cache_dir().ok().filter(|_| filter.rule.is_some() && !args.no_cache);
     let mut index = cache_dir.map(|dir| RuleIndex::open(&dir.join("findings"), cluster.addresses(), cluster.tenant()));
     let rule_names = index.as_mut().map(|index| index as &mut dyn RuleNames);
-    let result = read_indexed(args.reader(cluster), &filter, rule_names, |rows, is_gone| {
+    let result = read_indexed(args.reader(cluster), &filter, rule_names, |rows, presence| {
         if let Some(sorted) = &mut sorted {
-            rows.iter().filter(|row| printer.is_selected(row)).for_each(|row| sorted.add(row, is_gone));
+            rows.iter().filter(|row| printer.is_selected(row)).for_each(|row| sorted.add(row, presence));
             return Ok(ControlFlow::Continue(()));
         }
         let rows = printer.select(rows);
-        printer.print(&rows, Standing { is_gone, ..Standing::default() }, out)?;
+        printer.print(&rows, Standing { presence, ..Standing::default() }, out)?;
         anyhow::Ok(if printer.has_reached_limit() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     })
     .await;
@@ -239,8 +241,8 @@ async fn print_all(args: &Args, cluster: &Cluster, printer: &mut Printer<'_>, ou
     let mut read = result?;
     if let Some(sorted) = sorted {
         read.stopped_early = sorted.is_truncated();
-        for (rows, is_gone) in sorted.into_batches() {
-            printer.print(&rows, Standing { is_gone, ..Standing::default() }, out)?;
+        for (rows, presence) in sorted.into_batches() {
+            printer.print(&rows, Standing { presence, ..Standing::default() }, out)?;
         }
     }
     Ok(read)
@@ -253,11 +255,20 @@ pub(super) async fn for_each_finding(
     filter: &Filter,
     mut visit: impl FnMut(&Finding),
 ) -> Result<()> {
+    for_each_with_presence(cluster, filter, |finding, _| visit(finding)).await
+}
+
+/// Like [`for_each_finding`], for a filter that includes gone files.
+pub(super) async fn for_each_with_presence(
+    cluster: &Cluster,
+    filter: &Filter,
+    mut visit: impl FnMut(&Finding, Presence),
+) -> Result<()> {
     let hunts =
         incomplete::relevant_hunts(cluster.hunts(false).await?, filter.ruleset.as_ref(), filter.corpus.as_ref());
     let (mut pass, mut reader) = (Pass::start(cluster, filter).await?, ObjectReader::new(cluster));
     while let Some(batch) = pass.next(&mut reader).await? {
-        batch.findings.iter().for_each(&mut visit);
+        batch.findings.iter().for_each(|finding| visit(finding, batch.presence));
     }
     let unfinished = incomplete::reasons(&hunts).join("; ");
     if !unfinished.is_empty() {

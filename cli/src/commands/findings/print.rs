@@ -4,9 +4,8 @@ use std::{borrow::Cow, num::NonZeroU64, sync::Arc};
 
 use anyhow::Result;
 use client::{Cluster, findings::RuleStatus, policy::Policy, triage::TriageState};
-use findings::{Finding, Matcher};
+use findings::{Finding, Matcher, Presence};
 use findings_index::Triage;
-use serde::Serialize;
 
 use super::{Args, triage};
 use crate::render::{
@@ -16,16 +15,12 @@ use crate::render::{
 };
 
 /// The current status of a finding's file and rule.
-#[derive(Clone, Copy, Default, Serialize)]
+#[derive(Clone, Copy, Default)]
 pub(super) struct Standing {
-    /// Whether the file has since been deleted or changed.
-    #[serde(rename = "gone")]
-    pub(super) is_gone: bool,
+    pub(super) presence: Presence,
     /// Set only for `--id`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) rule_status: Option<RuleStatus>,
-    /// Whether the finding is only in the results of an earlier ruleset version.
-    #[serde(rename = "superseded", skip_serializing_if = "std::ops::Not::not")]
+    /// Whether the current results lack the finding. Set only for `--id`.
     pub(super) is_superseded: bool,
 }
 
@@ -104,7 +99,7 @@ impl<'a> Printer<'a> {
         let suppression = |row: &Finding| matcher.verdict(row).suppression;
         if let Some(export) = &mut self.export {
             return rows.iter().try_for_each(|row| {
-                export.finding_in(row, triage::decision(row, decisions), suppression(row), standing.is_gone, out)
+                export.finding_in(row, triage::decision(row, decisions), suppression(row), standing.presence, out)
             });
         }
         if out.is_json() {
@@ -118,8 +113,10 @@ impl<'a> Printer<'a> {
                 self.suppressed += 1;
                 out.line(triage::suppression_line(suppression))?;
             }
-            if standing.is_gone {
-                out.line("    the file has since been deleted or changed")?;
+            match standing.presence {
+                Presence::Current => {}
+                Presence::Gone => out.line("    the file has since been deleted or changed")?,
+                Presence::Kept => out.line("    no longer in the scan results; kept until it is closed")?,
             }
         }
         Ok(())

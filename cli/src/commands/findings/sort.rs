@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, num::NonZeroU64};
 
-use findings::Finding;
+use findings::{Finding, Presence};
 use types::Severity;
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
@@ -13,8 +13,8 @@ pub(super) enum Order {
 
 /// Collects findings by severity level, in linear time. Holds no more findings than the limit.
 pub(super) struct BySeverity {
-    /// The findings by level and by whether their files are gone, each in the order in which they were added.
-    batches: BTreeMap<(Reverse<Option<Severity>>, bool), Vec<Finding>>,
+    /// The findings by level and presence, each in the order in which they were added.
+    batches: BTreeMap<(Reverse<Option<Severity>>, Presence), Vec<Finding>>,
     added: u64,
     limit: u64,
 }
@@ -24,8 +24,8 @@ impl BySeverity {
         Self { batches: BTreeMap::new(), added: 0, limit: limit.map_or(u64::MAX, NonZeroU64::get) }
     }
 
-    pub(super) fn add(&mut self, finding: &Finding, is_gone: bool) {
-        self.batches.entry((Reverse(findings::severity_level(finding)), is_gone)).or_default().push(finding.clone());
+    pub(super) fn add(&mut self, finding: &Finding, presence: Presence) {
+        self.batches.entry((Reverse(findings::severity_level(finding)), presence)).or_default().push(finding.clone());
         self.added += 1;
         if self.is_truncated()
             && let Some(mut last) = self.batches.last_entry()
@@ -42,9 +42,9 @@ impl BySeverity {
         self.added > self.limit
     }
 
-    /// Returns the findings, most severe first, in batches with whether their files are gone.
-    pub(super) fn into_batches(self) -> impl Iterator<Item = (Vec<Finding>, bool)> {
-        self.batches.into_iter().map(|((_, is_gone), rows)| (rows, is_gone))
+    /// Returns the findings, most severe first, in batches with their presence.
+    pub(super) fn into_batches(self) -> impl Iterator<Item = (Vec<Finding>, Presence)> {
+        self.batches.into_iter().map(|((_, presence), rows)| (rows, presence))
     }
 }
 
@@ -59,7 +59,10 @@ mod tests {
             let mut sorted = BySeverity::new(NonZeroU64::new(limit));
             let (low, high) = (Some(Severity::Low), Some(Severity::High));
             for (file, severity_override) in (0..).zip([None, low, high, low, high]) {
-                sorted.add(&Finding { file, severity_override, metadata: "[]".to_owned(), ..finding() }, false);
+                sorted.add(
+                    &Finding { file, severity_override, metadata: "[]".to_owned(), ..finding() },
+                    Presence::Current,
+                );
             }
             let is_truncated = sorted.is_truncated();
             (sorted.into_batches().flat_map(|(rows, _)| rows).map(|row| row.file).collect::<Vec<_>>(), is_truncated)

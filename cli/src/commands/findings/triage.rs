@@ -1,7 +1,7 @@
 //! Adds IDs, triage decisions and suppressions to the output of `dragnet findings`.
 
-use client::triage::TriageState;
-use findings::{Finding, FindingId, Suppressed};
+use client::{findings::RuleStatus, triage::TriageState};
+use findings::{Finding, FindingId, Presence, Suppressed};
 use findings_index::Triage;
 use serde::Serialize;
 
@@ -14,8 +14,13 @@ pub(super) struct JsonFields<'a> {
     id: FindingId,
     triage: JsonTriage<'a>,
     suppression: Option<JsonSuppression<'a>>,
-    #[serde(flatten)]
-    standing: Standing,
+    gone: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    kept: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rule_status: Option<RuleStatus>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    superseded: bool,
 }
 
 #[derive(Serialize)]
@@ -55,7 +60,9 @@ pub(super) fn json_fields<'a>(
         reason,
         expires_at_ms: expires_at.map(|time| time.0),
     });
-    JsonFields { id, triage, suppression, standing }
+    let Standing { presence, rule_status, is_superseded: superseded } = standing;
+    let (gone, kept) = (presence == Presence::Gone, presence == Presence::Kept);
+    JsonFields { id, triage, suppression, gone, kept, rule_status, superseded }
 }
 
 /// Returns the latest triage decision about a finding, in the form that exported reports use.

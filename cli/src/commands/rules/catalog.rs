@@ -10,6 +10,7 @@ use client::{
     names::{ensure_exists, key_name},
     policy::Policy,
 };
+use findings::Presence;
 use findings_index::Triage;
 use protocol::v1;
 use serde_json::json;
@@ -17,7 +18,7 @@ use types::Name;
 
 use super::overrides;
 use crate::{
-    commands::{Context, findings::for_each_finding},
+    commands::{Context, findings::for_each_with_presence},
     render::{Align, Table, count, one_line, percent, plural, utc},
 };
 
@@ -89,6 +90,7 @@ pub(super) async fn show(ruleset: &Name, rule: &str, ctx: &mut Context) -> Resul
     }
     out.line(format!("rule      {ruleset}/{rule}, version {}", details.version))?;
     out.line(format!("findings  {}", describe_findings(&findings, suppressed)))?;
+    out.line(format!("open      {}", count(findings.open)))?;
     for (key, it) in stored {
         let (effect, at) = (overrides::describe(it), utc(it.at.0));
         out.line(one_line(&format!("override  {key}: {effect} ({}, {at}): {}", it.by, it.spec.reason)))?;
@@ -99,18 +101,24 @@ pub(super) async fn show(ruleset: &Name, rule: &str, ctx: &mut Context) -> Resul
     details.definitions.iter().try_for_each(|definition| out.line(describe_definition(definition)))
 }
 
-/// Returns a rule's findings in existing files by state, and the number of those that are suppressed.
+/// Counts a rule's findings. Also returns the number of suppressed ones in existing files.
 async fn count_findings(ruleset: &Name, rule: &str, policy: &Policy, cluster: &Cluster) -> Result<(RuleFindings, u64)> {
     let mut triage = Triage::default();
     triage.apply(cluster.triage_changes("").await?);
-    let filter = Filter { ruleset: Some(ruleset.clone()), rule: rule.parse().ok(), ..Filter::default() };
-    let (mut by_state, mut suppressed) = (BTreeMap::new(), 0);
-    for_each_finding(cluster, &filter, |finding| {
-        *by_state.entry(triage.state(&finding.id())).or_insert(0_u64) += 1;
-        suppressed += u64::from(policy.matcher.verdict(finding).suppression.is_some());
+    let filter =
+        Filter { ruleset: Some(ruleset.clone()), rule: rule.parse().ok(), gone: true, kept: true, ..Filter::default() };
+    let (mut by_state, mut suppressed, mut open) = (BTreeMap::new(), 0, 0);
+    for_each_with_presence(cluster, &filter, |finding, presence| {
+        let (state, is_suppressed) =
+            (triage.state(&finding.id()), policy.matcher.verdict(finding).suppression.is_some());
+        open += u64::from(state.is_open() && !is_suppressed);
+        if presence == Presence::Current {
+            *by_state.entry(state).or_insert(0_u64) += 1;
+            suppressed += u64::from(is_suppressed);
+        }
     })
     .await?;
-    Ok((RuleFindings::new(|state| by_state.get(&state).copied().unwrap_or(0)), suppressed))
+    Ok((RuleFindings { open, ..RuleFindings::new(|state| by_state.get(&state).copied().unwrap_or(0)) }, suppressed))
 }
 
 fn describe_findings(findings: &RuleFindings, suppressed: u64) -> String {

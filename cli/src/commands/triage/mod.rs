@@ -43,6 +43,20 @@ Examples:
         #[arg(long, value_name = "TEXT")]
         note: Option<String>,
     },
+    /// Set the note of findings, and keep their states
+    #[command(after_help = "\
+Requires the analyst role or a higher one. Each finding's previous note moves to its history.
+
+Examples:
+  dragnet triage note 'see ticket 12' 6f1d0c3be2a94475a8c1d97e30b5f2aa
+  dragnet triage note 'see ticket 12' - < ids.txt")]
+    Note {
+        /// The note, or '' to remove it
+        text: String,
+        /// Finding IDs, or - to read one ID per line from standard input
+        #[arg(value_name = "ID", required = true)]
+        ids: Vec<String>,
+    },
     /// Assign findings to a user
     #[command(after_help = "\
 Requires the analyst role or a higher one. The findings keep their states and notes. The name is free text, and its \
@@ -90,8 +104,8 @@ Examples:
     #[command(after_help = "\
 Requires the analyst role or a higher one. Removes the state, note, assignee and history of each finding that \
 `dragnet findings --gone` does not list, such as those of a removed corpus. Findings of deleted files keep their \
-triage. So do findings that a rule change ended, because reverting the change brings them back. Removes nothing if a \
-hunt has not caught up, or if some findings cannot be read.
+triage. So do findings that a rule change ended, because reverting the change brings them back. Work that has started \
+is kept until you close its finding. Removes nothing if a hunt has not caught up, or if some findings cannot be read.
 
 Examples:
   dragnet triage prune --dry-run
@@ -109,6 +123,7 @@ Examples:
 pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
     match command {
         Command::Set { state, ids, note } => set(state, &ids, note.as_deref(), ctx).await,
+        Command::Note { text, ids } => note(&text, &ids, ctx).await,
         Command::Assign { user, ids } => assign(Some(user.trim()), &ids, ctx).await,
         Command::Unassign { ids } => assign(None, &ids, ctx).await,
         Command::History { id } => history(parse_id(&id)?, ctx).await,
@@ -118,12 +133,7 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
 }
 
 async fn set(state: TriageState, ids: &[String], note: Option<&str>, ctx: &mut Context) -> Result<()> {
-    let note_chars = note.map_or(0, |note| note.chars().count());
-    ensure!(
-        note_chars <= MAX_NOTE_CHARS,
-        "--note is too long; the limit is {} characters",
-        count(MAX_NOTE_CHARS as u64)
-    );
+    check_note("--note", note.unwrap_or_default())?;
     let findings = collect_ids(ids).await?;
     in_batches(&findings, |batch| ctx.cluster.set_triage(batch, state, note)).await?;
     let total = findings.len() as u64;
@@ -131,6 +141,23 @@ async fn set(state: TriageState, ids: &[String], note: Option<&str>, ctx: &mut C
         return ctx.out.value(&json!({ "state": state, "findings": total }));
     }
     ctx.out.line(format!("set {} to {state}", plural(total, "finding")))
+}
+
+async fn note(text: &str, ids: &[String], ctx: &mut Context) -> Result<()> {
+    check_note("the note", text)?;
+    let findings = collect_ids(ids).await?;
+    let update = TriageUpdate { note: Some(text), ..TriageUpdate::default() };
+    in_batches(&findings, |batch| ctx.cluster.update_triage(batch, update)).await?;
+    if ctx.out.is_json() {
+        return ctx.out.value(&json!({ "note": text, "findings": findings.len() }));
+    }
+    ctx.out.line(format!("set the note of {}", plural(findings.len() as u64, "finding")))
+}
+
+fn check_note(name: &str, note: &str) -> Result<()> {
+    let limit = count(MAX_NOTE_CHARS as u64);
+    ensure!(note.chars().count() <= MAX_NOTE_CHARS, "{name} is too long; the limit is {limit} characters");
+    Ok(())
 }
 
 /// Sets the assignee of findings, or removes it if `user` is `None`.

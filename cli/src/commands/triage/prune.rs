@@ -26,6 +26,8 @@ pub(super) async fn run(dry_run: bool, superseded: bool, ctx: &mut Context) -> R
     let mut decisions = read_decisions(&ctx.cluster).await?;
     let triaged = decisions.iter().flat_map(|(_, ids)| ids).copied().collect();
     let mut obsolete = Box::pin(unlisted(&ctx.cluster, triaged)).await.context("removed no triage")?;
+    let started = decisions.iter().filter(|(decision, _)| decision.is_started()).flat_map(|(_, ids)| ids);
+    let open = started.filter(|id| obsolete.remove(*id)).count() as u64;
     let unlisted = obsolete.len() as u64;
     if !superseded && unlisted > 0 {
         Box::pin(exclude_superseded(&ctx.cluster, &decisions, &mut obsolete)).await.context("removed no triage")?;
@@ -41,13 +43,17 @@ pub(super) async fn run(dry_run: bool, superseded: bool, ctx: &mut Context) -> R
         in_batches(&Vec::from_iter(obsolete), |batch| ctx.cluster.forget_triage(batch)).await?;
     }
     if ctx.out.is_json() {
-        return if dry_run { Ok(()) } else { ctx.out.value(&json!({ "removed": total, "kept": kept })) };
+        return if dry_run { Ok(()) } else { ctx.out.value(&json!({ "removed": total, "kept": kept, "open": open })) };
     }
     let (remove, keep) = if dry_run { ("would remove", "would keep") } else { ("removed", "kept") };
     ctx.out.line(format!("{remove} the triage of {}", plural(total, "finding")))?;
     if kept > 0 {
         let kept = plural(kept, "finding");
         ctx.out.line(format!("{keep} that of {kept} that a rule change may have ended; --superseded removes it"))?;
+    }
+    if open > 0 {
+        let open = plural(open, "open finding");
+        ctx.out.line(format!("{keep} that of {open} that the results no longer have; close them first"))?;
     }
     Ok(())
 }

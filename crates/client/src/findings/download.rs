@@ -16,6 +16,8 @@ pub struct Download {
     segment: SegmentOrdinal,
     /// Number of findings that the leader recorded.
     expected: u32,
+    /// The sorted IDs for which the object is kept, or nothing if it is among the results.
+    kept: Vec<u8>,
     bytes: Vec<u8>,
 }
 
@@ -32,33 +34,51 @@ impl Download {
     pub(super) async fn fetch_opened(object: &v1::FindingsObject, reader: &ObjectReader<'_>) -> Result<Self> {
         let (key, version, segment) = object_key(object)?;
         let bytes = reader.get(object, &key).await?;
-        Ok(Self { key, version, segment, expected: object.findings, bytes })
+        Ok(Self { key, version, segment, expected: object.findings, kept: object.kept.clone(), bytes })
     }
 
     /// Decodes the object's findings, ignoring any that belong to a different ruleset version or segment than the
-    /// leader listed.
+    /// leader listed. Of a kept object, returns only the findings for which it is kept.
     pub fn decode(self) -> Result<Vec<Finding>> {
-        let Self { key, version, segment, expected, bytes } = self;
+        let Self { key, version, segment, expected, kept, bytes } = self;
         let mut rows =
             findings::decode(bytes.into()).map_err(|source| Error::DecodeFindings { key: key.clone(), source })?;
         rows.retain(|row| row.version == version.0 && row.segment == segment.0);
-        check_count(key, rows.len(), expected)?;
+        if kept.is_empty() {
+            check_count(key, rows.len(), expected)?;
+        } else {
+            retain_kept(&mut rows, &kept);
+        }
         Ok(rows)
     }
 
     /// Decodes only the findings of selected rules. `wanted` receives a rule name and returns whether to select the
     /// rule.
     pub fn decode_rules(self, wanted: impl Fn(&str) -> bool) -> Result<Selection> {
-        let Self { key, version, segment, expected, bytes } = self;
-        let selection = findings::decode_rules(bytes.into(), version.0, segment.0, wanted)
+        let Self { key, version, segment, expected, kept, bytes } = self;
+        let mut selection = findings::decode_rules(bytes.into(), version.0, segment.0, wanted)
             .map_err(|source| Error::DecodeFindings { key: key.clone(), source })?;
-        check_count(key, selection.rows, expected)?;
+        if kept.is_empty() {
+            check_count(key, selection.rows, expected)?;
+        } else {
+            retain_kept(&mut selection.findings, &kept);
+        }
         Ok(selection)
     }
 }
 
+fn retain_kept(rows: &mut Vec<Finding>, kept: &[u8]) {
+    let ids: &[[u8; 16]] = kept.as_chunks().0;
+    rows.retain(|row| ids.binary_search(row.id().as_bytes()).is_ok());
+}
+
 fn check_count(key: String, found: usize, expected: u32) -> Result<()> {
     if found == expected as usize { Ok(()) } else { Err(Error::CountMismatch { key, found, expected }) }
+}
+
+/// Returns the storage key of a listed object.
+pub fn storage_key(object: &v1::FindingsObject) -> Result<String> {
+    Ok(object_key(object)?.0)
 }
 
 pub(super) fn object_key(

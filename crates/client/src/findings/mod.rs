@@ -14,7 +14,7 @@ mod superseded;
 mod unseen;
 
 pub use cursor::{Cursor, CursorError, ObjectId};
-pub use download::Download;
+pub use download::{Download, storage_key};
 pub use glob::Glob;
 pub use history::{RuleCatalog, RuleStatus, find_in_history};
 pub use objects::ObjectReader;

@@ -1,12 +1,12 @@
 //! One pass over the findings objects, which yields each finding once, even while hunts replace the objects.
 //!
-//! A pass first yields the findings of files that still exist, and then those of gone files. A file that was touched or
-//! restored has the same finding in both, and the first wins. If an object was replaced and deleted since it was
-//! listed, the pass lists the objects again and reads those that are new.
+//! A pass first yields the findings of files that still exist, then those of gone files, and then the kept ones. A
+//! finding can be in several of these, for example if its file was touched or restored, and the first wins. If an
+//! object was replaced and deleted since it was listed, the pass lists the objects again and reads those that are new.
 
 use std::collections::{HashMap, HashSet};
 
-use findings::{Finding, FindingId};
+use findings::{Finding, FindingId, Presence};
 use futures::future::BoxFuture;
 use protocol::v1;
 
@@ -26,8 +26,7 @@ pub struct Batch {
     /// The ID of the object's corpus and the ordinal of its segment.
     pub segment: (u32, u32),
     pub findings: Vec<Finding>,
-    /// Whether the files of these findings have since been deleted or changed.
-    pub is_gone: bool,
+    pub presence: Presence,
     /// Whether this is the object's last batch.
     pub is_last: bool,
 }
@@ -42,8 +41,9 @@ pub struct Pass<'a> {
     next: usize,
     read_ahead: ReadAhead,
     relists: usize,
-    is_reading_gone: bool,
-    /// The keys of the objects that have been handled since `is_reading_gone` changed.
+    /// The findings that are being read.
+    phase: Presence,
+    /// The keys of the objects that have been handled since `phase` changed.
     done: HashSet<String>,
     /// The objects that were missing or corrupt since the last listing.
     lost: Vec<(String, v1::FindingsObject, Error)>,
@@ -77,7 +77,7 @@ impl<'a> Pass<'a> {
             next: 0,
             read_ahead: ReadAhead::default(),
             relists: 0,
-            is_reading_gone: false,
+            phase: Presence::Current,
             done: HashSet::new(),
             lost: Vec::new(),
             skipped: HashSet::new(),
@@ -120,8 +120,13 @@ impl<'a> Pass<'a> {
 
     /// Returns whether an object may have findings to yield.
     fn needs_content(&self, key: &str, object: &v1::FindingsObject, index: &mut Option<&mut dyn RuleNames>) -> bool {
-        let has_only_seen =
-            self.is_reading_gone && self.gone.get(key).is_some_and(|ids| ids.iter().all(|id| self.seen.contains(id)));
+        let has_only_seen = match self.phase {
+            Presence::Current => false,
+            Presence::Gone => self.gone.get(key).is_some_and(|ids| ids.iter().all(|id| self.seen.contains(id))),
+            Presence::Kept => {
+                object.kept.as_chunks().0.iter().all(|id| self.seen.contains(&FindingId::from_bytes(*id)))
+            }
+        };
         let rule = self.filter.rule.as_ref();
         !has_only_seen && !index.as_mut().zip(rule).is_some_and(|(index, rule)| index.excludes(object, rule))
     }
@@ -149,8 +154,12 @@ impl<'a> Pass<'a> {
 
     /// Returns whether an object has yet to be handled in this phase of the pass.
     fn is_due(&self, key: &str, object: &v1::FindingsObject) -> bool {
-        let is_skipped = (self.is_reading_gone && object.gone.is_empty()) || self.skipped.contains(key);
-        !is_skipped && !self.done.contains(key)
+        let is_in_phase = match self.phase {
+            Presence::Current => object.kept.is_empty(),
+            Presence::Gone => !object.gone.is_empty(),
+            Presence::Kept => !object.kept.is_empty(),
+        };
+        is_in_phase && !self.skipped.contains(key) && !self.done.contains(key)
     }
 
     /// Returns the keys of the objects in the latest listing.
@@ -178,10 +187,13 @@ impl<'a> Pass<'a> {
                 }
             } else if !self.lost.is_empty() {
                 self.find_replacements(cluster).await?;
-            } else if self.filter.gone && !self.is_reading_gone {
-                (self.is_reading_gone, self.next, self.done) = (true, 0, HashSet::new());
             } else {
-                return Ok(None);
+                self.phase = match self.phase {
+                    Presence::Current if self.filter.gone => Presence::Gone,
+                    Presence::Gone if self.filter.kept => Presence::Kept,
+                    Presence::Current | Presence::Gone | Presence::Kept => return Ok(None),
+                };
+                (self.next, self.done) = (0, HashSet::new());
             }
         }
     }
@@ -194,12 +206,16 @@ impl<'a> Pass<'a> {
         let hunt = |object: &v1::FindingsObject| {
             [&object.ruleset, &object.corpus].map(|key| key.clone().map(|key| (key.tenant, key.name)))
         };
-        let hunts: HashSet<_> = newer.iter().map(|(_, object)| hunt(object)).collect();
-        let keys: HashSet<_> = newer.iter().map(|(key, _)| key.as_str()).collect();
+        // A lost result that is now kept has still been replaced.
+        let is_comparable = |object: &v1::FindingsObject| object.kept.is_empty() != (self.phase == Presence::Kept);
+        let comparable: Vec<_> = newer.iter().filter(|(_, object)| is_comparable(object)).collect();
+        let hunts: HashSet<_> = comparable.iter().map(|(_, object)| hunt(object)).collect();
+        let keys: HashSet<_> = comparable.into_iter().map(|(key, _)| key.as_str()).collect();
         let mut has_replacements = false;
         for (key, object, cause) in std::mem::take(&mut self.lost) {
             // If the whole hunt is gone, its corpus may have been removed, and what was read so far is only a part.
-            if self.relists <= MAX_RELISTS && !keys.contains(key.as_str()) && hunts.contains(&hunt(&object)) {
+            let is_replaceable = self.phase == Presence::Kept || hunts.contains(&hunt(&object));
+            if self.relists <= MAX_RELISTS && !keys.contains(key.as_str()) && is_replaceable {
                 has_replacements = true;
             } else {
                 self.summary.skipped.report(&object, cluster, cause).await;
@@ -220,7 +236,7 @@ impl<'a> Pass<'a> {
         for mut row in rows {
             self.filter.matcher.override_severity(&mut row);
             let id = row.id();
-            if !self.is_reading_gone && object.gone.binary_search(&row.file).is_ok() {
+            if self.phase == Presence::Current && object.gone.binary_search(&row.file).is_ok() {
                 gone.extend(self.filter.matches(&row, id).then_some(id));
             } else if !self.seen.contains(&id) && *files.entry(id).or_insert(row.file) == row.file {
                 self.summary.undated += u64::from(self.filter.since.is_some() && row.first_found.is_none());
@@ -230,19 +246,19 @@ impl<'a> Pass<'a> {
             }
         }
         self.seen.extend(files.into_keys());
-        let awaits_gone = !self.is_reading_gone && !object.gone.is_empty();
+        let awaits_gone = self.phase == Presence::Current && !object.gone.is_empty();
         if awaits_gone {
             self.gone.insert(key.clone(), gone);
         }
         let segment = (object.corpus_id, object.segment.as_ref().map_or(0, |segment| segment.ordinal));
-        Batch { key, segment, findings, is_gone: self.is_reading_gone, is_last: !(awaits_gone && self.filter.gone) }
+        Batch { key, segment, findings, presence: self.phase, is_last: !(awaits_gone && self.filter.gone) }
     }
 }
 
 fn request(tenant: String, filter: &Filter) -> v1::ListFindingsRequest {
     let [ruleset, corpus] =
         [&filter.ruleset, &filter.corpus].map(|name| name.as_ref().map(ToString::to_string).unwrap_or_default());
-    v1::ListFindingsRequest { tenant, ruleset, corpus, replaced: false }
+    v1::ListFindingsRequest { tenant, ruleset, corpus, replaced: false, kept: filter.kept }
 }
 
 /// Reads a whole listing, so that a slow consumer does not depend on one leader staying up.

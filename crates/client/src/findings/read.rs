@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc};
 
-use findings::{Finding, FindingId, Matcher};
+use findings::{Finding, FindingId, Matcher, Presence};
 use protocol::v1;
 use types::{Digest, Name, RuleOverride, Severity, Timestamp};
 
@@ -19,6 +19,8 @@ pub struct Filter {
     pub since: Option<Timestamp>,
     /// Includes findings in files that have since been deleted or changed.
     pub gone: bool,
+    /// Together with `gone`, includes the findings that are kept only because work on them has started.
+    pub kept: bool,
     /// Excludes findings with a lower severity level or with none.
     pub min_severity: Option<Severity>,
     pub id: Option<FindingId>,
@@ -91,37 +93,37 @@ pub async fn read<E: From<Error>>(
 /// Like [`read()`], but faster when [`Filter::rule`] is set. `index` remembers which rules occur in each findings
 /// object, so that later reads can skip objects with no matching rule.
 ///
-/// The callback's second argument is whether the files of the findings are gone.
+/// The callback's second argument applies to all findings of the call.
 pub async fn read_indexed<E: From<Error>>(
     mut reader: ObjectReader<'_>,
     filter: &Filter,
     mut index: Option<&mut dyn RuleNames>,
-    mut on_segment: impl FnMut(&[Finding], bool) -> Result<ControlFlow<()>, E>,
+    mut on_segment: impl FnMut(&[Finding], Presence) -> Result<ControlFlow<()>, E>,
 ) -> Result<ReadSummary, E> {
     let mut pass = Pass::start(reader.cluster(), filter).await?;
-    let (mut rows, mut segment, mut is_gone) = (Vec::new(), (0, 0), false);
+    let (mut rows, mut segment, mut presence) = (Vec::new(), (0, 0), Presence::Current);
     while let Some(batch) = pass.next_with(&mut reader, &mut index, |_| false).await? {
-        if (batch.segment, batch.is_gone) != (segment, is_gone)
-            && flush_segment(&mut rows, is_gone, &mut on_segment)?.is_break()
+        if (batch.segment, batch.presence) != (segment, presence)
+            && flush_segment(&mut rows, presence, &mut on_segment)?.is_break()
         {
             return Ok(pass.finish(true));
         }
-        (segment, is_gone) = (batch.segment, batch.is_gone);
+        (segment, presence) = (batch.segment, batch.presence);
         rows.extend(batch.findings);
     }
-    Ok(pass.finish(flush_segment(&mut rows, is_gone, &mut on_segment)?.is_break()))
+    Ok(pass.finish(flush_segment(&mut rows, presence, &mut on_segment)?.is_break()))
 }
 
 fn flush_segment<E>(
     rows: &mut Vec<Finding>,
-    is_gone: bool,
-    on_segment: &mut impl FnMut(&[Finding], bool) -> Result<ControlFlow<()>, E>,
+    presence: Presence,
+    on_segment: &mut impl FnMut(&[Finding], Presence) -> Result<ControlFlow<()>, E>,
 ) -> Result<ControlFlow<()>, E> {
     if rows.is_empty() {
         return Ok(ControlFlow::Continue(()));
     }
     sort(rows);
-    let flow = on_segment(rows, is_gone)?;
+    let flow = on_segment(rows, presence)?;
     rows.clear();
     Ok(flow)
 }
@@ -129,7 +131,8 @@ fn flush_segment<E>(
 /// Sorts the findings of one segment by file and member.
 pub(super) fn sort(rows: &mut [Finding]) {
     rows.sort_by(|a, b| {
-        (a.file, &a.member, &a.ruleset, &a.namespace, &a.rule).cmp(&(
+        (&a.corpus, a.file, &a.member, &a.ruleset, &a.namespace, &a.rule).cmp(&(
+            &b.corpus,
             b.file,
             &b.member,
             &b.ruleset,

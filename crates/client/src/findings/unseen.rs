@@ -1,6 +1,6 @@
 //! Reads the findings that have not been printed yet, according to a cursor.
 
-use findings::Finding;
+use findings::{Finding, Presence};
 use futures::future::BoxFuture;
 use types::Digest;
 
@@ -20,8 +20,7 @@ pub struct UnseenBatch {
     pub object: Option<ObjectId>,
     /// Sorted by file and member.
     pub findings: Vec<Finding>,
-    /// Whether the files of these findings have since been deleted or changed.
-    pub is_gone: bool,
+    pub presence: Presence,
 }
 
 impl<'a> UnseenReader<'a> {
@@ -60,7 +59,7 @@ impl<'a> UnseenReader<'a> {
             batch.findings.retain(|finding| !cursor.has_finding(&finding.id()));
             sort(&mut batch.findings);
             let object = batch.is_last.then(|| object_id(&batch.key, &self.selection));
-            Ok(Some(UnseenBatch { object, findings: batch.findings, is_gone: batch.is_gone }))
+            Ok(Some(UnseenBatch { object, findings: batch.findings, presence: batch.presence }))
         })
     }
 

@@ -1,13 +1,13 @@
 //! Selects one of the rows that have the same finding ID.
 //!
 //! A file that was touched or restored has its finding twice: once as a gone file, and once as a file that exists. The
-//! sources of a merge also repeat the rows of the merged segment. Rows with the same ID have the same file hash, so
-//! they are in the same partition.
+//! sources of a merge also repeat the rows of the merged segment, and a kept object those of its replacement. Rows with
+//! the same ID have the same file hash, so they are in the same partition.
 
-use findings::FindingId;
+use findings::{FindingId, Presence};
 
 use crate::{
-    HashMap, Result, Snapshot,
+    Filter, HashMap, Result, Snapshot, Triage,
     run::Key,
     snapshot::{LiveRun, Source},
 };
@@ -15,7 +15,7 @@ use crate::{
 /// The preference among the rows of a finding. The lowest is shown.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
-    is_gone: bool,
+    presence: Presence,
     is_unlisted: bool,
     segment: u32,
     file: u32,
@@ -24,13 +24,13 @@ pub(super) struct Rank {
 impl Rank {
     #[inline]
     pub(super) fn new(source: &Source, file: u32) -> Self {
-        Self { is_gone: source.is_gone(file), is_unlisted: source.is_unlisted, segment: source.segment, file }
+        Self { presence: source.presence(file), is_unlisted: source.is_unlisted, segment: source.segment, file }
     }
 
     /// Returns whether the row is always shown, because its file exists and the leader lists its object.
     #[inline]
     fn is_current(self) -> bool {
-        !self.is_gone && !self.is_unlisted
+        self.presence == Presence::Current && !self.is_unlisted
     }
 }
 
@@ -62,10 +62,20 @@ impl Duplicates {
         Ok(Self { best })
     }
 
-    /// Returns whether a query shows the row. `with_gone` is whether it includes gone files.
+    /// Returns whether a query for the results of existing files shows the row.
+    pub(super) fn shows_existing(&self, id: &FindingId, rank: Rank) -> bool {
+        rank.is_current() || (rank.presence == Presence::Current && self.best.get(id) == Some(&rank))
+    }
+
+    /// Returns whether a query shows the row.
     #[inline]
-    pub(super) fn shows(&self, id: &FindingId, rank: Rank, with_gone: bool) -> bool {
-        rank.is_current() || ((with_gone || !rank.is_gone) && self.best.get(id) == Some(&rank))
+    pub(super) fn shows(&self, id: &FindingId, rank: Rank, filter: &Filter, triage: &Triage) -> bool {
+        let is_included = || match rank.presence {
+            Presence::Current => true,
+            Presence::Gone if filter.gone => true,
+            Presence::Gone | Presence::Kept => filter.inbox && triage.state(id).is_open(),
+        };
+        rank.is_current() || (is_included() && self.best.get(id) == Some(&rank))
     }
 }
 

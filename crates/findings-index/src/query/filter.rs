@@ -37,6 +37,8 @@ pub struct Filter {
     pub id: Option<FindingId>,
     /// Includes findings in files that have since been deleted or changed.
     pub gone: bool,
+    /// Includes the findings in an open state whose files are gone, or that are kept only because work has started.
+    pub inbox: bool,
     /// Selects findings by whether the tenant's policy suppresses them.
     pub suppressed: Option<bool>,
     /// Selects the findings that this matcher suppresses, whatever the tenant's policy is. Used for previews.
@@ -45,6 +47,13 @@ pub struct Filter {
     pub assignees: Vec<String>,
     /// The order of pages and groups. It does not affect which findings match.
     pub sort: SortBy,
+}
+
+impl Filter {
+    /// Returns the filter for open findings.
+    pub fn open() -> Self {
+        Self { states: TriageState::OPEN.to_vec(), suppressed: Some(false), inbox: true, ..Self::default() }
+    }
 }
 
 /// The first 4 to 64 hex digits of a SHA-256.

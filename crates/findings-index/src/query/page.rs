@@ -30,10 +30,10 @@ impl Snapshot {
         Ok(page.finish())
     }
 
-    /// Returns the finding with this ID, even if its file is gone.
+    /// Returns the finding with this ID, even if its file is gone or it is only kept.
     pub fn find(&self, id: FindingId) -> Result<Option<Entry>> {
         for gone in [false, true] {
-            let filter = Filter { id: Some(id), gone, ..Filter::default() };
+            let filter = Filter { id: Some(id), gone, inbox: gone, ..Filter::default() };
             if let Some(hit) = self.page(&filter, &Triage::default(), None, 1)?.items.first() {
                 return self.entry(hit).map(Some);
             }
@@ -41,12 +41,12 @@ impl Snapshot {
         Ok(None)
     }
 
-    /// Passes the ID of each finding that matches `filter` to `visit`, in no particular order.
-    pub fn for_each_id(&self, filter: &Filter, triage: &Triage, mut visit: impl FnMut(FindingId)) -> Result<()> {
+    /// Passes each finding that matches `filter` to `visit`, in no particular order.
+    pub fn for_each(&self, filter: &Filter, triage: &Triage, mut visit: impl FnMut(&Hit)) -> Result<()> {
         let conditions = Conditions::new(self, filter, triage);
         Scan::new(self, filter, triage)?.all(|hit| {
             if conditions.matches(hit) {
-                visit(hit.id());
+                visit(hit);
             }
         })
     }

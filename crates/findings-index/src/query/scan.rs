@@ -115,7 +115,7 @@ impl<'a> Scan<'a> {
             return Ok(());
         }
         let [keys, file_hashes, member_hashes, inner_hashes, paths] = &mut self.buffers;
-        let duplicates = Duplicates::find(self.snapshot, number, filter.gone, keys)?;
+        let duplicates = Duplicates::find(self.snapshot, number, filter.gone || filter.inbox, keys)?;
         // Scan the newest runs first. They tend to have the newest findings, so the page fills early and older rows can
         // be rejected cheaply.
         for (run_index, LiveRun { run, sources, .. }) in self.snapshot.runs.iter().enumerate().rev() {
@@ -163,7 +163,7 @@ impl<'a> Scan<'a> {
                     && filter.id.is_none_or(|wanted| wanted == id)
                     && self.assigned.as_ref().is_none_or(|assigned| assigned.contains(&id))
                     && self.previewed.as_ref().is_none_or(|previewed| previewed.contains(run_index, row))
-                    && duplicates.shows(&id, Rank::new(source, file), filter.gone)
+                    && duplicates.shows(&id, Rank::new(source, file), filter, triage)
                 {
                     let state = match &states {
                         Some(column) => triage.current_state(&id, column[offset]),

@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod files;
 #[cfg(test)]
+mod inbox;
+#[cfg(test)]
 mod model;
 #[cfg(test)]
 mod policy;

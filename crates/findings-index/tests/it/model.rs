@@ -210,7 +210,7 @@ fn check_pages(snapshot: &Snapshot, triage: &Triage, model: &Model, Query(filter
         assert_eq!((entry.first_found, &entry.rule.tags), (finding.first_found, &finding.tags));
         assert_eq!(triage.verdict(&entry), model.matcher.verdict(finding));
         assert_eq!(triage.severity_level(&entry.rule), model.level(finding));
-        assert_eq!(entry.gone, object.listed.gone.contains(&finding.file));
+        assert_eq!(entry.presence == findings::Presence::Gone, object.listed.gone.contains(&finding.file));
     }
     if let Some(hit) = hits.first() {
         assert_eq!(snapshot.find(hit.id()).unwrap().unwrap().id, hit.id());
@@ -312,7 +312,7 @@ fn check(steps: Vec<Step>, queries: &[Query]) {
                 model.decisions.extend(ids.iter().map(|id| (*id, (state, assignee))));
                 let (user, assignee) = ("analyst".to_owned(), assignee.to_owned());
                 let decision = Decision { state, note: String::new(), assignee, user, at: Timestamp(1) };
-                triage.apply(TriageChanges { cursor: String::new(), is_full: false, decisions: vec![(decision, ids)] });
+                triage.apply(TriageChanges { decisions: vec![(decision, ids)], ..TriageChanges::default() });
             }
             Step::SetPolicy(matcher) => {
                 triage.set_matcher(matcher.clone());

@@ -26,6 +26,7 @@ fn csv_has_one_row_per_finding() {
         ("severity", "75"),
         ("severity_level", "high"),
         ("gone", "false"),
+        ("kept", "false"),
         ("path", "/srv/a.zip"),
         ("size", "512"),
         ("member_path", "b.tar!/c"),

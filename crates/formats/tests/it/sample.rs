@@ -143,7 +143,7 @@ pub(crate) fn report(format: ReportFormat, findings: &[Finding], decision: Optio
 /// Returns a report with the sample finding, which is suppressed.
 pub(crate) fn suppressed(format: ReportFormat, decision: Option<Decision<'_>>, suppression: Suppressed<'_>) -> String {
     let mut report = new_report(format);
-    let text = report.finding_in(&finding(), decision, Some(suppression), false);
+    let text = report.finding_in(&finding(), decision, Some(suppression), findings::Presence::Current);
     text + &report.finish(true, None)
 }
 

@@ -10,7 +10,8 @@ use types::{Digest, Tenant, Timestamp};
 
 use super::{Model, commands::malformed};
 use crate::{
-    Decision, Event, Rejection, SetTriage, State, TRIAGE_FORMAT, Token, TokenCommand, TriageState, UpdateTriage,
+    Decision, Event, Pin, PinFindings, Rejection, SetTriage, State, TRIAGE_FORMAT, Token, TokenCommand, TriageState,
+    UpdateTriage,
     token::{MAX_TOKENS, MAX_TOKENS_PER_OWNER},
     triage::{
         MAX_TRIAGE_TEXT_BYTES, MAX_TRIAGED_FINDINGS,
@@ -38,6 +39,8 @@ pub(super) struct TriageRows {
     pub(super) findings: BTreeMap<u128, (u64, Arc<Decision>)>,
     /// The earlier decisions, by finding and revision.
     pub(super) history: BTreeMap<(u128, u64), Arc<Decision>>,
+    /// The pinned object of each started finding that has one.
+    pub(super) pins: BTreeMap<u128, Pin>,
 }
 
 impl TriageTables {
@@ -52,7 +55,10 @@ impl TriageTables {
             });
             let (started_at, revision, purged_at) = (triage.started_at(), triage.revision(), triage.oldest_revision());
             let mut rows =
-                TriageRows { started_at, revision, purged_at, findings: findings.collect(), history: BTreeMap::new() };
+                TriageRows { started_at, revision, purged_at, findings: findings.collect(), ..TriageRows::default() };
+            for (pin, findings) in triage.pins() {
+                rows.pins.extend(findings.iter().map(|finding| (*finding, pin.clone())));
+            }
             for (key, decision) in triage.history_rows() {
                 rows.history.insert(key, Arc::clone(shared.entry(key.1).or_insert_with(|| Arc::new(decision.clone()))));
             }
@@ -70,6 +76,10 @@ impl TriageTables {
 impl TriageRows {
     pub(super) fn header(&self) -> (Timestamp, u64, u64) {
         (self.started_at, self.revision, self.purged_at)
+    }
+
+    fn unpin_ended(&mut self) {
+        self.pins.retain(|finding, _| self.findings.get(finding).is_some_and(|(_, decision)| decision.is_started()));
     }
 
     fn is_too_large(&self) -> bool {
@@ -132,6 +142,15 @@ impl Model {
         self.change_triage(command, true)
     }
 
+    pub(super) fn pin_findings(&mut self, command: PinFindings) -> Result<Vec<Event>> {
+        command.check().map_err(|what| malformed(&what))?;
+        if let Some(rows) = self.triage.tenants.get_mut(&command.tenant) {
+            rows.pins.extend(command.findings);
+            rows.unpin_ended();
+        }
+        Ok(Vec::new())
+    }
+
     fn change_triage(&mut self, command: UpdateTriage, keeps_history: bool) -> Result<Vec<Event>> {
         let UpdateTriage { tenant, findings, state, note, assignee, forget, user } = command;
         let empty = TriageRows { started_at: self.now, ..TriageRows::default() };
@@ -156,6 +175,7 @@ impl Model {
             group.iter().for_each(|(_, finding)| rows.replace(*finding, &decision, keeps_history && !forget));
         }
         rows.evict_history();
+        rows.unpin_ended();
         if rows.is_too_large() {
             rows.findings.retain(|_, (_, decision)| {
                 decision.state != TriageState::New || !decision.note.is_empty() || !decision.assignee.is_empty()

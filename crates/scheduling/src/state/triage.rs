@@ -1,16 +1,42 @@
 //! Applies triage commands, and answers queries about triage.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use types::Tenant;
 
 use super::{State, malformed};
-use crate::{ASSIGNEES_FORMAT, Rejection, SetTriage, Triage, UpdateTriage};
+use crate::{ASSIGNEES_FORMAT, Pin, PinFindings, Rejection, ScanAttempt, SetTriage, Triage, UpdateTriage};
 
 impl State {
     /// Returns a tenant's triage decisions, or `None` if the tenant has never triaged a finding.
     pub fn triage(&self, tenant: &Tenant) -> Option<&Triage> {
         self.triage.get(tenant).map(AsRef::as_ref)
+    }
+
+    /// Returns the triage of each tenant that has any.
+    pub fn all_triage(&self) -> impl Iterator<Item = (&Tenant, &Triage)> {
+        self.triage.iter().map(|(tenant, triage)| (tenant, &**triage))
+    }
+
+    /// Returns a tenant's pinned objects that are no longer among the results, each with its started findings. The
+    /// results may have those findings in newer objects.
+    pub fn kept_objects(&self, tenant: &Tenant) -> impl Iterator<Item = (&Pin, &BTreeSet<u128>)> {
+        let pins = self.triage(tenant).into_iter().flat_map(Triage::pins);
+        pins.filter(move |(pin, _)| !self.is_result(&pin.attempt(tenant)))
+    }
+
+    fn is_result(&self, attempt: &ScanAttempt) -> bool {
+        let ids = self.corpus_id(&attempt.corpus).zip(self.ruleset_id(&attempt.ruleset));
+        let found = ids.and_then(|(corpus, ruleset)| self.coverage(corpus, ruleset)?.findings_of(attempt.segment));
+        found.is_some_and(|found| (found.version, found.lease) == (attempt.version, attempt.lease))
+    }
+
+    pub(super) fn pin_findings(&mut self, command: &PinFindings) -> Result<(), Rejection> {
+        command.check().map_err(malformed)?;
+        if let Some(triage) = self.triage.get_mut(&command.tenant) {
+            Arc::make_mut(triage).pin(&command.findings);
+        }
+        Ok(())
     }
 
     pub(super) fn set_triage(&mut self, command: SetTriage) -> Result<(), Rejection> {

@@ -4,6 +4,7 @@
 //! corpora and ruleset versions, and survives their deletion.
 
 pub(crate) mod history;
+mod pins;
 mod table;
 
 use std::fmt;
@@ -11,6 +12,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use types::{Tenant, Timestamp};
 
+pub use pins::{MAX_PINS_PER_COMMAND, PINS_FORMAT, Pin, PinFindings};
 pub use table::Triage;
 
 /// The Raft log format version that introduced triage and API tokens.
@@ -117,6 +119,12 @@ impl Decision {
     /// Returns whether the decision resets its findings to the untriaged state: `New`, with no note and no assignee.
     fn is_reset(&self) -> bool {
         self.state == TriageState::New && self.note.is_empty() && self.assignee.is_empty()
+    }
+
+    /// Returns whether work on the findings has started and not ended: they are in progress, or they are new and have a
+    /// note or an assignee.
+    pub fn is_started(&self) -> bool {
+        matches!(self.state, TriageState::New | TriageState::InProgress) && !self.is_reset()
     }
 
     fn text_bytes(&self) -> usize {

@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use types::Timestamp;
 
-use super::{Decision, MAX_TRIAGE_TEXT_BYTES, MAX_TRIAGED_FINDINGS, TriageState, UpdateTriage, history::History};
+use super::{
+    Decision, MAX_TRIAGE_TEXT_BYTES, MAX_TRIAGED_FINDINGS, Pin, TriageState, UpdateTriage, history::History, pins::Pins,
+};
 use crate::{Rejection, paged::PagedMap};
 
 /// Maximum revision of an imported table. It leaves room to increment the revision without overflow.
@@ -31,6 +33,9 @@ pub struct Triage {
     /// The replaced decisions that had a note. Added in log format 12.
     #[serde(default, skip_serializing_if = "History::is_empty")]
     history: History,
+    /// The objects that hold started findings. Added in log format 13.
+    #[serde(default, skip_serializing_if = "Pins::is_empty")]
+    pins: Pins,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -46,7 +51,8 @@ type Changes = Vec<(Decision, BTreeSet<u128>)>;
 impl Triage {
     pub(crate) fn new(started_at: Timestamp) -> Self {
         let (findings, decisions) = (PagedMap::new(), PagedMap::new());
-        Self { started_at, revision: 0, purged_at: 0, findings, decisions, text_bytes: 0, history: History::default() }
+        let (history, pins) = (History::default(), Pins::default());
+        Self { started_at, revision: 0, purged_at: 0, findings, decisions, text_bytes: 0, history, pins }
     }
 
     /// Returns the time of the first decision.
@@ -73,6 +79,32 @@ impl Triage {
     /// Returns the earlier decisions about a finding that had a note, newest first, without the current decision.
     pub fn history(&self, finding: u128) -> impl Iterator<Item = &Decision> {
         self.history.of(finding)
+    }
+
+    /// Returns whether a finding's current decision is [started](Decision::is_started).
+    pub fn is_started(&self, finding: u128) -> bool {
+        self.get(finding).is_some_and(Decision::is_started)
+    }
+
+    /// Returns the IDs of the started findings. Takes one pass over the triaged findings.
+    pub fn started(&self) -> impl Iterator<Item = u128> {
+        self.rows().filter(|(.., decision)| decision.is_started()).map(|(finding, ..)| finding)
+    }
+
+    /// Returns each pinned object with its started findings, sorted by corpus and segment.
+    pub fn pins(&self) -> impl Iterator<Item = (&Pin, &BTreeSet<u128>)> {
+        self.pins.iter()
+    }
+
+    pub fn has_pin(&self, pin: &Pin) -> bool {
+        self.pins.contains(pin)
+    }
+
+    /// Pins those of `findings` that are started.
+    pub(crate) fn pin(&mut self, findings: &[(u128, Pin)]) {
+        let mut started = BTreeMap::new();
+        started.extend(findings.iter().filter(|(id, _)| self.is_started(*id)).map(|(id, pin)| (*id, pin)));
+        self.pins.insert(&started);
     }
 
     /// Returns each earlier decision with its finding and revision, in ascending order.
@@ -106,7 +138,8 @@ impl Triage {
 
     /// Estimates the encoded size in bytes.
     pub(crate) fn estimated_size(&self) -> usize {
-        self.findings.len() * 23 + self.decisions.len() * 80 + self.text_bytes + self.history.estimated_size()
+        let tables = self.history.estimated_size() + self.pins.estimated_size();
+        self.findings.len() * 23 + self.decisions.len() * 80 + self.text_bytes + tables
     }
 
     /// Applies a valid command, or changes nothing if the result would exceed a limit.
@@ -152,6 +185,8 @@ impl Triage {
     }
 
     fn store(&mut self, changes: Changes, command: &UpdateTriage, keeps_history: bool) {
+        let ended = changes.iter().filter(|(decision, _)| !decision.is_started());
+        self.pins.remove(&ended.flat_map(|(_, findings)| findings).copied().collect());
         for (decision, findings) in changes {
             self.revision += 1;
             for &finding in &findings {
@@ -221,7 +256,8 @@ impl Triage {
             && self.decisions.iter().map(|(revision, stored)| (revision, stored.findings)).eq(references)
             && self.text_bytes == text_bytes
             && self.is_within_limits()
-            && self.history.is_valid();
+            && self.history.is_valid()
+            && self.pins.is_valid(|finding| self.is_started(finding));
         if is_valid { Ok(()) } else { Err("the triage decisions do not match their findings") }
     }
 }

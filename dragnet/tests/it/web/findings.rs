@@ -89,6 +89,34 @@ fn analyst_searches_triages_and_exports_findings() {
     assert_eq!(get(&analyst, "?gone=true")["items"][0]["gone"], true);
 }
 
+#[test]
+fn inbox_lists_the_open_findings_of_deleted_files_and_removed_rules() {
+    const OPEN: &str = "?state=new&state=in_progress&suppressed=false";
+    let (web, files) = start();
+    let analyst = web.login("analyst", Some("red"));
+    wait_for_total(&analyst, "", 5);
+    let triage = |body: Value| analyst.post(&format!("{FINDINGS}/triage"), &body).ok();
+    let id = ids(&get(&analyst, "?rule=needle&path=one")).remove(0);
+    triage(json!({"ids": [id], "assignee": "ada"}));
+
+    fs::remove_file(files.join(FILES[2].0)).unwrap();
+    wait_for_total(&analyst, "", 4);
+    push_rules(&web, r#"rule hay { strings: $a = "hay" condition: $a }"#);
+    wait_for_total(&analyst, "", 2);
+    wait_for_total(&analyst, OPEN, 4);
+    for (query, total) in [("?inbox=true", 4), ("?gone=true", 3), (&format!("{OPEN}&gone=false"), 2)] {
+        assert_eq!(get(&analyst, query)["total"], total, "{query}");
+    }
+    let finding = get(&analyst, &format!("/{id}"));
+    assert_eq!(json!([finding["kept"], finding["rule_status"]]), json!([true, "removed"]));
+    let open =
+        |rule: &str| analyst.get(&format!("/tenants/red/rulesets/words/rules/{rule}")).ok()["findings"]["open"].clone();
+    assert_eq!([open("needle"), open("hay")], [1, 3]);
+
+    triage(json!({"ids": [id], "state": "resolved"}));
+    assert_eq!(get(&analyst, "?inbox=true")["total"], 3);
+}
+
 fn check_filters_and_pages(client: &Client) {
     let by_hash = format!("sha256={}", Digest::of(b"hay").short());
     for (query, total) in [

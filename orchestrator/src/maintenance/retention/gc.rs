@@ -28,6 +28,7 @@ use super::{
     Deletions,
     merges::{self, DueMerges},
 };
+use crate::maintenance::pins;
 
 /// Maximum number of concurrent storage requests.
 const MAX_CONCURRENT_REQUESTS: usize = 16;
@@ -86,6 +87,8 @@ struct LiveSet<'a> {
     indexes: BTreeSet<(u32, Digest)>,
     /// The findings that alerts need, by tenant, ruleset and lease.
     for_alerts: BTreeSet<(&'a Tenant, &'a Name, LeaseId)>,
+    /// The keys of the objects that hold findings on which work has started.
+    pinned: BTreeSet<String>,
 }
 
 impl<'a> LiveSet<'a> {
@@ -107,7 +110,11 @@ impl<'a> LiveSet<'a> {
             identities: identities.collect(),
             indexes: indexes.collect(),
             for_alerts: BTreeSet::new(),
+            pinned: BTreeSet::new(),
         };
+        for (tenant, triage) in state.all_triage() {
+            live.pinned.extend(triage.pins().map(|(pin, _)| pins::key(tenant, pin)));
+        }
         for (tenant, alerts) in state.all_alerts() {
             live.manifests.extend(alerts.manifests());
             live.for_alerts.extend(alerts.objects().map(|(ruleset, _, _, object)| (tenant, ruleset, object.lease)));
@@ -258,7 +265,9 @@ impl GarbageCollector<'_> {
     /// identities are kept, because the state may not reference them yet.
     fn is_garbage(&self, object: &ObjectInfo, live: &LiveSet<'_>, first_listing: Timestamp) -> bool {
         if let Some(attempt) = keys::Attempt::parse(&object.key) {
-            return !self.may_be_referenced(&attempt) && !live.is_needed_for_alerts(&attempt);
+            return !self.may_be_referenced(&attempt)
+                && !live.is_needed_for_alerts(&attempt)
+                && !live.pinned.contains(&object.key);
         }
         if let Some(digest) = keys::parse_ruleset(&object.key) {
             return !live.rulesets.contains(&digest);

@@ -20,6 +20,7 @@ use tokio::{
 use tonic::{Code, Status};
 use types::{CorpusId, RulesetId, Timestamp};
 
+use super::Pins;
 use crate::{
     audit::AuditLog,
     cluster::Replica,
@@ -46,6 +47,7 @@ pub(crate) struct Retention {
     audit: Arc<AuditLog>,
     storage: Arc<Storage>,
     deletions: Arc<Deletions>,
+    pins: Arc<Pins>,
     metrics: Arc<Metrics>,
     /// Allows one garbage collection run at a time, because each run lists the whole object storage.
     permit: Semaphore,
@@ -58,9 +60,10 @@ impl Retention {
         audit: Arc<AuditLog>,
         storage: Arc<Storage>,
         deletions: Arc<Deletions>,
+        pins: Arc<Pins>,
         metrics: Arc<Metrics>,
     ) -> Self {
-        Self { replica, proposer, audit, storage, deletions, metrics, permit: Semaphore::new(1) }
+        Self { replica, proposer, audit, storage, deletions, pins, metrics, permit: Semaphore::new(1) }
     }
 
     /// Runs garbage collection. Leader only.
@@ -135,6 +138,9 @@ impl Retention {
         response.shared_with = users.others;
         if !response.shared_with.is_empty() {
             return Ok(response);
+        }
+        if !dry_run {
+            (index, copy) = Box::pin(self.pins.settle()).await?;
         }
         let collector = gc::GarbageCollector { index, state: &copy, now: time(), skew_ms, retention_ms };
         let plan = collector.plan(&self.storage.store).await.map_err(failed)?;

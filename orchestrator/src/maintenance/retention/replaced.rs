@@ -54,7 +54,8 @@ impl Retention {
         if !users.others.is_empty() {
             return Ok(());
         }
-        let (now, (index, state)) = (self.replica.view.time(), self.replica.view.clone_state());
+        let (index, state) = Box::pin(self.pins.settle()).await?;
+        let now = self.replica.view.time();
         let skew_ms = users.skew_ms(now);
         let collector = GarbageCollector { index, state: &state, now, skew_ms, retention_ms: 0 };
         // Neither a fast storage clock nor a recent step of cluster time may end the grace period early.

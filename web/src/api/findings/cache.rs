@@ -91,6 +91,7 @@ struct Decisions {
     triage: Arc<Triage>,
     /// The position from which to fetch newer triage decisions.
     cursor: String,
+    kept_checksum: u64,
     policy: Policy,
 }
 
@@ -144,12 +145,16 @@ impl TenantCache {
         }
     }
 
-    /// Returns the triage decisions and the policy, with all changes that were committed before this call.
+    /// Returns the triage decisions and the policy, with all changes that were committed before this call. If the
+    /// kept findings have changed, the next refresh lists the objects again.
     pub(super) async fn decisions(&self, cluster: &Cluster) -> Result<(Arc<Triage>, Policy), ApiError> {
-        let Decisions { triage, cursor, policy } = &mut *self.decisions.lock().await;
+        let Decisions { triage, cursor, kept_checksum, policy } = &mut *self.decisions.lock().await;
         let (mut changes, latest) = tokio::try_join!(cluster.triage_changes(cursor), cluster.refresh_policy(policy))?;
         *cursor = std::mem::take(&mut changes.cursor);
         *policy = latest;
+        if std::mem::replace(kept_checksum, changes.kept_checksum) != changes.kept_checksum {
+            self.invalidate().await;
+        }
         if changes.is_full {
             *triage = Arc::default();
         }
@@ -230,7 +235,7 @@ impl TenantCache {
 }
 
 async fn list_objects(cluster: &Cluster) -> client::Result<Vec<v1::FindingsObject>> {
-    let mut stream = cluster.findings(String::new(), String::new()).await?;
+    let mut stream = cluster.findings_with_kept().await?;
     let mut objects = Vec::new();
     while let Some(object) = next_message(&mut stream).await? {
         objects.push(object);

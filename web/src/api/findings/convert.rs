@@ -2,7 +2,7 @@
 
 use client::{findings::RuleStatus as Status, text::escape_bytes, triage};
 use corpus::display_key;
-use findings::{Enrichment, Finding, LookupResult, Match, Suppressed};
+use findings::{Enrichment, Finding, LookupResult, Match, Presence, Suppressed};
 use findings_index::{Entry, Hit, Rule, StateCounts, Triage};
 use serde_json::Value;
 use types::{Member, Severity};
@@ -38,7 +38,8 @@ impl View {
             size: entry.size,
             member: entry.member.as_ref().map(Into::into),
             first_found: entry.first_found.map(|time| Time::from_ms(time.0)),
-            gone: entry.gone,
+            gone: entry.presence == Presence::Gone,
+            kept: entry.presence == Presence::Kept,
             suppression: verdict.suppression.map(Into::into),
             triage: self.triage.decision(&entry.id).map(Into::into).unwrap_or_default(),
         }
@@ -64,6 +65,7 @@ impl FindingSummary {
             member: finding.member.as_ref().map(Into::into),
             first_found: finding.first_found.map(|time| Time::from_ms(time.0)),
             gone: false,
+            kept: false,
             suppression: verdict.suppression.map(Into::into),
             triage: triage.decision(&finding.id()).map(Into::into).unwrap_or_default(),
         }

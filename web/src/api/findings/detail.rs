@@ -18,7 +18,7 @@ const DELETED: &str = "its corpus may have been removed, or retention may have d
 pub(crate) struct Loaded {
     pub(crate) finding: Finding,
     pub(crate) summary: FindingSummary,
-    /// Whether the finding is only in the results of an earlier ruleset version.
+    /// Whether the current results lack the finding.
     pub(crate) is_superseded: bool,
 }
 
@@ -61,7 +61,7 @@ pub(crate) async fn load(scope: &Scope, id: &str) -> Result<Loaded, ApiError> {
             Err(unreadable) => return Box::pin(load_superseded(scope, id, unreadable)).await,
         };
         match read(scope, entry).await? {
-            Ok(Some(finding)) => return Ok(Loaded { finding, summary, is_superseded: false }),
+            Ok(Some(finding)) => return Ok(Loaded { finding, is_superseded: summary.kept, summary }),
             // The index still shows the segment's previous findings.
             Ok(None) => return Box::pin(load_superseded(scope, id, 0)).await,
             Err(error) if !is_lost_object(&error) => return Err(error.into()),

@@ -187,7 +187,7 @@ fn csv_line(entry: &Entry, view: &View) -> String {
         decision,
         suppression: verdict.suppression,
         matches: &entry.match_positions,
-        is_gone: entry.gone,
+        presence: entry.presence,
     };
     row.line(CsvOrder::Web)
 }

@@ -39,11 +39,20 @@ pub(crate) async fn by_sha256(scope: &Scope, sha256: &Digest, limit: usize) -> R
     page(scope, Filter { sha256: Some((*sha256).into()), gone: true, ..Filter::default() }, None, limit).await
 }
 
-/// Counts the findings of one rule.
-pub(crate) async fn by_rule(scope: &Scope, ruleset: &Name, rule: &str) -> Result<(Facets, FindingsCoverage), ApiError> {
+/// Counts the findings of one rule. Also returns the number of its open findings.
+pub(crate) async fn by_rule(
+    scope: &Scope,
+    ruleset: &Name,
+    rule: &str,
+) -> Result<(Facets, u64, FindingsCoverage), ApiError> {
     let Ok(glob) = rule.parse::<Glob>();
     let filter = Filter { rulesets: vec![ruleset.to_string()], rules: vec![glob], ..Filter::default() };
-    query(scope, move |view| Ok((view.snapshot.facets(&filter, &view.triage)?, view.coverage(&filter)))).await
+    let open = Filter { rulesets: filter.rulesets.clone(), rules: filter.rules.clone(), ..Filter::open() };
+    query(scope, move |view| {
+        let open = view.snapshot.page(&open, &view.triage, None, 1)?.total;
+        Ok((view.snapshot.facets(&filter, &view.triage)?, open, view.coverage(&filter)))
+    })
+    .await
 }
 
 async fn page(scope: &Scope, filter: Filter, cursor: Option<Cursor>, limit: usize) -> Result<FindingPage, ApiError> {

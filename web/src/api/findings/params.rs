@@ -3,6 +3,7 @@
 //! A misspelled filter would select more findings than intended, so unknown parameters are rejected.
 
 use axum::{extract::FromRequestParts, http::request::Parts};
+use client::triage::TriageState;
 use findings_index::{Cursor, Filter, SortBy};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -28,7 +29,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Params {
         let mut params = Map::new();
         for (name, text) in url::form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes()) {
             let value = match (&*name, text.parse()) {
-                ("gone" | "suppressed", Ok(flag)) => Value::Bool(flag),
+                ("gone" | "inbox" | "suppressed", Ok(flag)) => Value::Bool(flag),
                 _ => text.into(),
             };
             match params.get_mut(&*name) {
@@ -93,6 +94,7 @@ impl FindingFilter {
             file_sha256,
             path,
             gone,
+            inbox,
             suppressed,
             assignee,
         } = self;
@@ -105,6 +107,9 @@ impl FindingFilter {
         }
         rule.iter().try_for_each(|pattern| types::check_rule_pattern(pattern)).map_err(invalid)?;
         tag.iter().try_for_each(|tag| types::check_tag(tag)).map_err(invalid)?;
+        let states: Vec<TriageState> = state.into_iter().map(Into::into).collect();
+        let is_only_open =
+            suppressed == Some(false) && !states.is_empty() && states.iter().all(|state| state.is_open());
         Ok(Filter {
             rules: rule.iter().flat_map(|rule| rule.parse()).collect(),
             severities: severity.iter().map(|severity| severity.to_lowercase()).collect(),
@@ -112,7 +117,7 @@ impl FindingFilter {
             tags: tag,
             rulesets: ruleset,
             corpora: corpus,
-            states: state.into_iter().map(Into::into).collect(),
+            states,
             since: since.map(|time| Timestamp(time.as_ms())),
             until: until.map(|time| Timestamp(time.as_ms())),
             sha256: sha256.map(|text| text.parse()).transpose().map_err(ApiError::invalid)?,
@@ -120,7 +125,8 @@ impl FindingFilter {
             // Unescape the path, because users paste paths in the escaped form that the API returns.
             path: path.map(|path| corpus::parse_key(&path)),
             id: None,
-            gone,
+            gone: gone.unwrap_or(false),
+            inbox: inbox.unwrap_or(is_only_open && gone != Some(false)),
             suppressed,
             suppressed_by: None,
             assignees: assignee.iter().map(|name| name.trim().to_owned()).collect(),

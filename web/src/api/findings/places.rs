@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use authoring::file::FileLocation;
 use corpus::display_key;
-use findings::FindingId;
+use findings::{FindingId, Presence};
 use findings_index::{Entry, Filter};
 use types::Digest;
 
@@ -69,7 +69,7 @@ fn place(entry: &Entry, sha256: Digest) -> Place {
         path: display_key(&entry.path),
         file_sha256: entry.sha256.to_string(),
         member: names.iter().map(|name| display_key(name.as_bytes())).collect(),
-        gone: entry.gone,
+        gone: entry.presence == Presence::Gone,
         first_seen: None,
     };
     Place { location, size, finding: entry.id }

@@ -1,13 +1,18 @@
 //! Changes the triage of findings, by ID or by filter, and returns a finding's earlier decisions.
 
-use std::collections::HashSet;
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 use client::{
+    findings::storage_key,
     text::{count, plural},
-    triage::{MAX_FINDINGS_PER_CALL, MAX_NOTE_CHARS, MAX_TRIAGED_FINDINGS, TriageUpdate},
+    triage::{MAX_FINDINGS_PER_CALL, MAX_NOTE_CHARS, MAX_OBJECT_HINTS, MAX_TRIAGED_FINDINGS, TriageUpdate},
 };
 use findings::FindingId;
 use findings_index::Filter;
+use protocol::v1;
 
 use super::{
     detail::not_found,
@@ -15,6 +20,22 @@ use super::{
     view::{View, query, query_complete},
 };
 use crate::{ApiError, Json, Page, Path, Scope};
+
+/// The objects that hold the selected findings, by address.
+#[derive(Clone, Default)]
+struct Objects(HashMap<usize, Arc<v1::FindingsObject>>);
+
+impl Objects {
+    fn add(&mut self, object: &Arc<v1::FindingsObject>) {
+        if self.0.len() < MAX_OBJECT_HINTS {
+            self.0.entry(Arc::as_ptr(object).addr()).or_insert_with(|| object.clone());
+        }
+    }
+
+    fn keys(&self) -> Vec<String> {
+        self.0.values().filter_map(|object| storage_key(object).ok()).collect()
+    }
+}
 
 /// Triage findings
 ///
@@ -39,14 +60,13 @@ pub(super) async fn triage_findings(
 ) -> Result<Json<TriageResponse>, ApiError> {
     scope.require("Triage/SetTriage")?;
     let TriageRequest { ids, filter, expected, state, note, assignee } = request;
-    let update = TriageUpdate { state: state.map(Into::into), note: note.as_deref(), assignee: assignee.as_deref() };
-    if update == TriageUpdate::default() {
+    if state.is_none() && note.is_none() && assignee.is_none() {
         return Err(ApiError::invalid("pass at least one of state, note and assignee"));
     }
     if note.as_ref().is_some_and(|note| note.chars().count() > MAX_NOTE_CHARS) {
         return Err(ApiError::invalid(format!("note must be at most {MAX_NOTE_CHARS} characters long")));
     }
-    let mut ids = match (ids, filter) {
+    let (mut ids, objects) = match (ids, filter) {
         (Some(ids), None) => existing(&scope, &ids).await?,
         (None, Some(filter)) => matching(&scope, filter.validate()?).await?,
         _ => return Err(ApiError::invalid("pass either ids or filter")),
@@ -59,6 +79,8 @@ pub(super) async fn triage_findings(
     ids.sort_unstable();
     ids.dedup();
     if !ids.is_empty() {
+        let (state, object_hints) = (state.map(Into::into), &objects.keys());
+        let update = TriageUpdate { state, note: note.as_deref(), assignee: assignee.as_deref(), object_hints };
         scope.cluster().update_triage(&ids, update).await?;
     }
     Ok(Json(TriageResponse { updated }))
@@ -87,46 +109,51 @@ pub(super) async fn get_finding_history(
 
 /// Parses finding IDs and checks that each finding exists. Without the check, a request with a mistyped ID would appear
 /// to succeed.
-async fn existing(scope: &Scope, ids: &[String]) -> Result<Vec<FindingId>, ApiError> {
+async fn existing(scope: &Scope, ids: &[String]) -> Result<(Vec<FindingId>, Objects), ApiError> {
     if !(1..=MAX_FINDINGS_PER_CALL).contains(&ids.len()) {
         return Err(ApiError::invalid(format!("pass 1 to {MAX_FINDINGS_PER_CALL} IDs, or a filter")));
     }
     let ids: Vec<FindingId> = ids.iter().map(|id| id.parse()).collect::<Result<_, _>>().map_err(ApiError::invalid)?;
     let mut unknown: HashSet<_> = ids.iter().copied().collect();
     let find_unknown = move |view: &View| {
-        let filter = Filter { gone: true, ..Filter::default() };
-        view.snapshot.for_each_id(&filter, &view.triage, |id| _ = unknown.remove(&id))?;
+        let (filter, mut objects) = (Filter { gone: true, ..Filter::default() }, Objects::default());
+        view.snapshot.for_each(&filter, &view.triage, |hit| {
+            if unknown.remove(&hit.id()) {
+                objects.add(view.snapshot.object(hit));
+            }
+        })?;
         // A finding that was triaged before may have ended since, and can still be closed.
         unknown.retain(|id| view.triage.decision(id).is_none());
-        Ok((unknown.into_iter().min(), view.snapshot.coverage()))
+        Ok((unknown.into_iter().min(), objects, view.snapshot.coverage()))
     };
-    let (unknown, coverage) = match query(scope, find_unknown.clone()).await? {
-        (Some(_), coverage) if coverage.pending > 0 => query_complete(scope, find_unknown).await?,
+    let (unknown, objects, coverage) = match query(scope, find_unknown.clone()).await? {
+        (Some(_), _, coverage) if coverage.pending > 0 => query_complete(scope, find_unknown).await?,
         answer => answer,
     };
-    let Some(unknown) = unknown else { return Ok(ids) };
+    let Some(unknown) = unknown else { return Ok((ids, objects)) };
     // Only the link to a single finding can lead to one that a change of its rule has ended.
     let cache = scope.state().features.findings.tenant(scope.tenant());
     if ids.len() == 1 && Box::pin(cache.history.find(scope, unknown)).await?.is_some() {
-        return Ok(ids);
+        return Ok((ids, objects));
     }
     Err(not_found(unknown, coverage.unreadable))
 }
 
-async fn matching(scope: &Scope, filter: Filter) -> Result<Vec<FindingId>, ApiError> {
-    let ids = query_complete(scope, move |view| {
-        let mut ids = Vec::new();
-        view.snapshot.for_each_id(&filter, &view.triage, |id| {
+async fn matching(scope: &Scope, filter: Filter) -> Result<(Vec<FindingId>, Objects), ApiError> {
+    let selected = query_complete(scope, move |view| {
+        let (mut ids, mut objects) = (Vec::new(), Objects::default());
+        view.snapshot.for_each(&filter, &view.triage, |hit| {
             if ids.len() <= MAX_TRIAGED_FINDINGS {
-                ids.push(id);
+                ids.push(hit.id());
+                objects.add(view.snapshot.object(hit));
             }
         })?;
-        Ok(ids)
+        Ok((ids, objects))
     });
-    let ids = ids.await?;
+    let (ids, objects) = selected.await?;
     if ids.len() > MAX_TRIAGED_FINDINGS {
         let limit = count(MAX_TRIAGED_FINDINGS as u64);
         return Err(ApiError::invalid(format!("the filter selects more than {limit} findings; narrow it")));
     }
-    Ok(ids)
+    Ok((ids, objects))
 }

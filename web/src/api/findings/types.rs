@@ -80,8 +80,11 @@ pub(crate) struct FindingFilter {
     /// Text that the path, including member names, must contain. ASCII case is ignored.
     pub(crate) path: Option<String>,
     /// Includes findings in files that have since been deleted or changed.
-    #[param(required = false)]
-    pub(crate) gone: bool,
+    pub(crate) gone: Option<bool>,
+    /// Includes findings that are new or in progress even if their files are gone, or if they are only `kept`. By
+    /// default, this applies if `gone` is not false and the filter selects only open findings: `suppressed` is false,
+    /// and `state` is `new`, `in_progress` or both.
+    pub(crate) inbox: Option<bool>,
     /// Selects only suppressed findings, or only the others. The findings of a disabled rule count as suppressed.
     /// Default: both.
     pub(crate) suppressed: Option<bool>,
@@ -154,6 +157,9 @@ pub(crate) struct FindingSummary {
     pub(crate) first_found: Option<Time>,
     /// Whether the file has since been deleted or changed.
     pub(crate) gone: bool,
+    /// Whether the scan results no longer have the finding, which is kept until it is closed because work on it has
+    /// started. `gone` is then false, because the file is no longer tracked for it.
+    pub(crate) kept: bool,
     /// Null unless the finding is suppressed or its rule is disabled.
     #[schema(required)]
     pub(crate) suppression: Option<FindingSuppression>,
@@ -336,8 +342,8 @@ pub(crate) struct FindingDetail {
     /// Null if the ruleset's current version could not be read.
     #[schema(required)]
     pub(crate) rule_status: Option<RuleStatus>,
-    /// Whether a change of the rule has ended the finding. Lists then omit it, and `gone` is false because the file is
-    /// no longer tracked for it.
+    /// Whether the scan results no longer have the finding, usually after a change of the rule. Lists then omit it
+    /// unless it is `kept`, and `gone` is false because the file is no longer tracked for it.
     pub(crate) superseded: bool,
     /// A sentence that tells what became of the rule. Null unless it was changed or removed.
     #[schema(required)]

@@ -76,8 +76,8 @@ impl View {
         scope.require("Scan/ListFindings")?;
         let indexes = &scope.state().features.findings;
         let cache = indexes.tenant(scope.tenant());
-        let ((triage, policy), (indexer, hunts)) =
-            tokio::try_join!(Box::pin(cache.decisions(scope.cluster())), Box::pin(cache.refresh(scope)))?;
+        let (triage, policy) = Box::pin(cache.decisions(scope.cluster())).await?;
+        let (indexer, hunts) = Box::pin(cache.refresh(scope)).await?;
         let pending = indexer.index.snapshot().coverage().pending;
         let deadline = deadline.or_else(|| (pending <= FEW_PENDING).then(|| Instant::now() + FEW_PENDING_TIMEOUT));
         if let Some(deadline) = deadline.filter(|_| pending > 0) {

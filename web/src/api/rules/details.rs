@@ -12,7 +12,7 @@ use crate::{
     api::findings::{self, types::FindingsCoverage},
 };
 
-/// The rules of one name in a ruleset. The counts exclude findings in deleted files.
+/// The rules of one name in a ruleset. The counts other than `open` exclude findings in deleted files.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct RuleReport {
     #[serde(flatten)]
@@ -37,9 +37,10 @@ pub(super) async fn get(scope: Scope, Path(path): Path<RulePath>) -> Result<Json
     let RulePath { name, rule } = path;
     RuleRef { rule: rule.clone(), namespace: None }.validate().map_err(ApiError::invalid)?;
     let (header, artifact) = scope.cluster().read_artifact(&name, None).await?;
-    let (facets, coverage) = Box::pin(findings::by_rule(&scope, &name, &rule)).await?;
+    let (facets, open, coverage) = Box::pin(findings::by_rule(&scope, &name, &rule)).await?;
     let overrides = Box::pin(overrides::select(&scope, &name, |other| other.rule == rule)).await?;
-    let (counts, suppressed) = (RuleFindings::new(|state| facets.states.get(state)), facets.suppressed.total());
+    let counts = RuleFindings { open, ..RuleFindings::new(|state| facets.states.get(state)) };
+    let suppressed = facets.suppressed.total();
     let describe = move || {
         RuleDetails::new(&name, &rule, &header, &artifact, counts).ok_or_else(|| {
             ApiError::not_found(format!("the current version of {name} has no rule {rule}; search the rules by name"))

@@ -27,6 +27,7 @@ interface BulkDialogProps extends BulkEdit {
 export function BulkDialog({ target, verb, action, change, onClose, onDone, onConflict, children }: BulkDialogProps) {
   const triage = useTriage();
   const findings = plural(target.ids?.length ?? target.expected ?? 0, "finding");
+  const isEmpty = Object.values<unknown>(change).every((value) => value === undefined);
 
   function submit() {
     const onSuccess = () => {
@@ -34,13 +35,13 @@ export function BulkDialog({ target, verb, action, change, onClose, onDone, onCo
       onClose();
     };
     const onError = (error: Error) => error instanceof ApiError && error.status === 409 && onConflict?.();
-    if (!triage.isPending) triage.mutate({ ...target, ...change }, { onSuccess, onError });
+    if (!triage.isPending && !isEmpty) triage.mutate({ ...target, ...change }, { onSuccess, onError });
   }
 
   const footer = (
     <>
       <Button onClick={onClose}>Cancel</Button>
-      <Button type="submit" variant="primary" busy={triage.isPending}>
+      <Button type="submit" variant="primary" busy={triage.isPending} disabled={isEmpty}>
         {action} {findings}
       </Button>
     </>

@@ -20,12 +20,15 @@ import { SelectionBar } from "./SelectionBar";
 import { TriageDialog } from "./TriageDialog";
 import { type State, STATE_NAMES } from "./TriageState";
 
+/** The dialog to open: that for assigning, or that for triage with its initial state. */
+type Action = State | "unchanged" | "assign";
+
 export function FindingList({ filter, sort }: { filter: Filter; sort: Sort }) {
   const canTriage = useTenant().can("Triage/SetTriage");
   const go = useGo();
   const [params, update] = useUrlParams();
   const table = useRef<HTMLTableElement>(null);
-  const [dialog, setDialog] = useState<{ action: State | "assign"; ids: string[] | "all" }>();
+  const [dialog, setDialog] = useState<{ action: Action; ids: string[] | "all" }>();
   const [cursors, setCursors] = useKeyedState<string[]>(JSON.stringify([filter, sort]), []);
   const pageKey = JSON.stringify([filter, sort, cursors]);
   const [selected, setSelected] = useSelectionState(pageKey);
@@ -67,11 +70,11 @@ export function FindingList({ filter, sort }: { filter: Filter; sort: Sort }) {
     if (leavesList && selection.ids.length === 0 && current) moveTo(index + 1 < items.length ? index + 1 : index - 1);
   }
 
-  function openDialog(action: State | "assign") {
+  function openDialog(action: Action) {
     if (targets && !query.isPlaceholderData) setDialog({ action, ids: targets });
   }
 
-  const markWithNote = () => openDialog(current?.triage.state ?? "in_progress");
+  const markWithNote = () => openDialog("unchanged");
 
   async function recount() {
     const { data } = await query.refetch();

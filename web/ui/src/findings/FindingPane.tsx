@@ -73,7 +73,13 @@ function Details({ finding }: { finding: Schemas["FindingDetail"] }) {
             title={finding.rule_status === "removed" ? "The rule was removed" : "The rule was changed"}
           >
             <Text value={finding.explanation} />
-            {finding.superseded && " It is no longer listed."}
+            {finding.superseded && !finding.kept && " It is no longer listed."}
+          </Notice>
+        )}
+        {finding.kept && (
+          <Notice>
+            The scan results no longer have this finding. It stays in the inbox until it is closed, because work on it
+            has started.
           </Notice>
         )}
         {finding.gone && <Notice>The file has since been deleted or changed.</Notice>}

@@ -5,8 +5,9 @@ import { MessageSquareText } from "lucide-react";
 import type { Schemas } from "../api/client";
 import { visible } from "../lib/text";
 import { SuppressedIcon } from "../suppressions/Suppressed";
-import { Badge, Link, Severity, Text, Time } from "../ui";
+import { Link, Severity, Text, Time } from "../ui";
 import { FilePath, fullPath } from "./FilePath";
+import { Presence } from "./Presence";
 import { TriageState } from "./TriageState";
 
 interface FindingRowProps {
@@ -69,7 +70,7 @@ export function FindingRow({
       <td>
         <div className="row">
           <FilePath finding={finding} />
-          {finding.gone && <Badge>Deleted</Badge>}
+          <Presence finding={finding} />
         </div>
       </td>
       {showsCorpus && (

@@ -9,7 +9,9 @@ import { type State, STATE_OPTIONS } from "./TriageState";
 
 export const MAX_NOTE_LENGTH = 2000;
 
-export function TriageDialog({ initialState, onClose, ...edit }: BulkEdit & { initialState: State }) {
+const OPTIONS = [{ value: "unchanged" as const, label: "Unchanged" }, ...STATE_OPTIONS];
+
+export function TriageDialog({ initialState, onClose, ...edit }: BulkEdit & { initialState: State | "unchanged" }) {
   const [state, setState] = useState(initialState);
   const [note, setNote] = useDraft<string>("triage");
 
@@ -23,11 +25,11 @@ export function TriageDialog({ initialState, onClose, ...edit }: BulkEdit & { in
       {...edit}
       verb="Triage"
       action="Update"
-      change={{ state, note: note?.trim() || undefined }}
+      change={{ state: state === "unchanged" ? undefined : state, note: note?.trim() || undefined }}
       onClose={close}
     >
       <div className="triage-states">
-        <Segmented label="State" value={state} options={STATE_OPTIONS} onChange={setState} />
+        <Segmented<State | "unchanged"> label="State" value={state} options={OPTIONS} onChange={setState} />
       </div>
       <Field label="Note" hint="A note moves the existing notes to the history. Leave it empty to keep them.">
         <textarea

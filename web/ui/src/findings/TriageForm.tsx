@@ -13,8 +13,8 @@ export function TriageForm({ finding: { id, triage } }: { finding: Schemas["Find
   const edited = draft !== undefined && draft !== triage.note;
   const state = (mutation.isPending && mutation.variables.state) || triage.state;
 
-  /** Saves the state together with the note, if that was edited. */
-  function save(state: State) {
+  /** Saves the note if it was edited, and the state if one is given. */
+  function save(state?: State) {
     mutation.mutate({ ids: [id], state, note: edited ? draft : undefined }, { onSuccess: () => setDraft(undefined) });
   }
 
@@ -31,7 +31,7 @@ export function TriageForm({ finding: { id, triage } }: { finding: Schemas["Find
         value={draft ?? triage.note}
         onChange={({ target }) => setDraft(target.value)}
         onKeyDown={(event) => {
-          if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) save(state);
+          if (event.key === "Enter" && (event.ctrlKey || event.metaKey) && edited) save();
           if (event.key === "Escape") event.currentTarget.blur();
         }}
       />
@@ -45,7 +45,7 @@ export function TriageForm({ finding: { id, triage } }: { finding: Schemas["Find
             )}
           </span>
           {edited && (
-            <Button size="small" variant="primary" busy={mutation.isPending} onClick={() => save(state)}>
+            <Button size="small" variant="primary" busy={mutation.isPending} onClick={() => save()}>
               Save note
             </Button>
           )}

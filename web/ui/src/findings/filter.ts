@@ -1,5 +1,6 @@
 // Converts between the URL and the filter of the findings API, which use mostly the same parameter names.
 // Unlike the API, the inbox hides closed and suppressed findings unless the URL has `closed=true` or selects them.
+// It always includes the open findings that are kept or whose files are gone.
 
 import type { Schemas } from "../api/client";
 import type { operations } from "../api/schema";
@@ -66,8 +67,12 @@ export function parseFilter(params: URLSearchParams): Filter {
     file_sha256: one("file_sha256"),
     path: one("path"),
     gone: params.get("gone") === "true",
+    inbox: true,
   };
 }
+
+/** The filter for open findings, which the inbox shows by default. */
+export const OPEN_FILTER = parseFilter(new URLSearchParams());
 
 export function parseSort(params: URLSearchParams): Sort {
   return params.get("sort") === "severity" ? "severity" : "time";

@@ -76,7 +76,7 @@ function confirmation(
   { state, note, assignee }: Schemas["TriageRequest"],
   current?: Schemas["TriageState"],
 ): string {
-  if (note !== undefined && state === current) return "Saved the note";
+  if (note !== undefined && (!state || state === current)) return "Saved the note";
   const findings = plural(updated, "finding");
   if (state) return `Marked ${findings} as ${STATES[state].label.toLowerCase()}`;
   return assignee ? `Assigned ${findings} to ${assignee}` : `Unassigned ${findings}`;

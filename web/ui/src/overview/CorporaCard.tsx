@@ -140,7 +140,8 @@ function RemoveDialog({ name, onClose }: { name: string; onClose: () => void }) 
       onConfirm={remove.mutate}
       onClose={onClose}
     >
-      Its hunts end, and its receipts and findings are no longer shown. The files themselves are not deleted.
+      Its hunts end, and its receipts and findings are no longer shown. Findings that someone works on stay in the inbox
+      until they are closed. The files themselves are not deleted.
     </ConfirmDialog>
   );
 }

@@ -20,7 +20,7 @@ import { AttentionCard } from "./AttentionCard";
 import { ClusterCards } from "./ClusterCards";
 import { CorporaCard } from "./CorporaCard";
 import { corporaQuery, overviewQuery } from "./queries";
-import { RecentFindings } from "./RecentFindings";
+import { RecentFindings, useRecentFindings } from "./RecentFindings";
 import { SetupGuide } from "./SetupGuide";
 
 export function OverviewPage() {
@@ -79,7 +79,12 @@ function Tenant({ hunts, corpora, rulesets, backlog }: TenantProps) {
   const findings = sum(hunts, (hunt) => hunt.findings);
   // Once shown, the guide stays until the user leaves the page, so that its last step can be seen to finish.
   const [guided] = useState(findings === 0);
+  const recent = { expected: findings, limit: 5 };
+  const canList = can("Scan/ListFindings");
+  const open = useRecentFindings(recent, canList).data?.total;
   const unscanned = sum(current, exceptions);
+  // Without access to findings, only the hunts' total is known.
+  const shown = canList ? open : findings;
   const running = current.filter(({ state }) => state === "running").length;
   const active = rulesets.filter(({ state }) => state === "active");
   const all = (
@@ -92,7 +97,11 @@ function Tenant({ hunts, corpora, rulesets, backlog }: TenantProps) {
       {guided && <SetupGuide rulesets={active} corpora={corpora} hunts={hunts} findings={findings} />}
       {hunts.length > 0 && (
         <div className="stats">
-          <Stat label="Findings" value={formatCount(findings)} hint={plural(active.length, "active ruleset")} />
+          <Stat
+            label={canList ? "Open findings" : "Findings"}
+            value={shown === undefined ? "–" : formatCount(shown)}
+            hint={plural(active.length, "active ruleset")}
+          />
           <Stat
             label="Files"
             value={formatCount(sum(corpora, ({ files }) => files))}
@@ -110,9 +119,9 @@ function Tenant({ hunts, corpora, rulesets, backlog }: TenantProps) {
           />
         </div>
       )}
-      {findings > 0 && can("Scan/ListFindings") && (
+      {(findings > 0 || Boolean(open)) && canList && (
         <Card title="Recent findings" actions={all} flush>
-          <RecentFindings expected={findings} limit={5} />
+          <RecentFindings {...recent} />
         </Card>
       )}
       {(corpora.length > 0 || !guided) && <CorporaCard corpora={corpora} hunts={current} />}

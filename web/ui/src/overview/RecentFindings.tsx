@@ -4,22 +4,26 @@ import { useQuery } from "@tanstack/react-query";
 
 import { api, type Schemas, unwrap } from "../api/client";
 import { FilePath } from "../findings/FilePath";
+import { OPEN_FILTER } from "../findings/filter";
+import { Presence } from "../findings/Presence";
+import { OPEN_STATES } from "../findings/TriageState";
 import { joinUrl, withParams } from "../lib/url";
 import { useTenant } from "../session/tenant";
 import { Link, Loading, Query, Severity, Time } from "../ui";
 
 interface RecentFindingsProps {
-  /** Without a filter, suppressed findings are left out. */
+  /** Without a filter, only open findings are listed. */
   filter?: { ruleset: string[]; corpus: string[] };
   /** The number of findings that the hunts report. The list is reloaded sooner while the index has fewer. */
   expected: number;
   limit: number;
 }
 
-export function RecentFindings({ filter, expected, limit }: RecentFindingsProps) {
+export function useRecentFindings({ filter, expected, limit }: RecentFindingsProps, enabled = true) {
   const { tenant } = useTenant();
-  const params = { path: { tenant }, query: { ...(filter ?? { suppressed: false }), limit } };
-  const findings = useQuery({
+  const params = { path: { tenant }, query: { ...(filter ?? OPEN_FILTER), limit } };
+  return useQuery({
+    enabled,
     queryKey: [tenant, "findings", "recent", params.query],
     queryFn: ({ signal }) => unwrap(api.GET("/tenants/{tenant}/findings", { params, signal })),
     refetchInterval: ({ state: { data } }) => {
@@ -27,6 +31,11 @@ export function RecentFindings({ filter, expected, limit }: RecentFindingsProps)
       return (indexed ?? 0) < expected ? 2000 : 10_000;
     },
   });
+}
+
+export function RecentFindings(props: RecentFindingsProps) {
+  const { filter } = props;
+  const findings = useRecentFindings(props);
   return (
     <Query query={findings}>
       {({ items, coverage }) => {
@@ -34,7 +43,7 @@ export function RecentFindings({ filter, expected, limit }: RecentFindingsProps)
           return coverage.pending > 0 ? (
             <Loading />
           ) : (
-            <p className="card-body muted">There are no current findings to show.</p>
+            <p className="card-body muted">There are no {filter ? "current" : "open"} findings to show.</p>
           );
         }
         return (
@@ -66,7 +75,10 @@ export function RecentFindings({ filter, expected, limit }: RecentFindingsProps)
                     </Link>
                   </th>
                   <td className="fill">
-                    <FilePath finding={finding} />
+                    <div className="row">
+                      <FilePath finding={finding} />
+                      <Presence finding={finding} />
+                    </div>
                   </td>
                   {!filter && <td className="muted">{finding.corpus}</td>}
                   <td className="num muted">
@@ -84,5 +96,5 @@ export function RecentFindings({ filter, expected, limit }: RecentFindingsProps)
 
 /** Returns whether the inbox shows a finding by default. */
 function isOpen({ suppression, triage: { state } }: Schemas["FindingSummary"]): boolean {
-  return !suppression && (state === "new" || state === "in_progress");
+  return !suppression && OPEN_STATES.includes(state);
 }

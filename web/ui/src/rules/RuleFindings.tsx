@@ -4,6 +4,7 @@ import { useQuery } from "@tanstack/react-query";
 
 import { api, type Schemas, unwrap } from "../api/client";
 import { FilePath } from "../findings/FilePath";
+import { Presence } from "../findings/Presence";
 import { TriageState } from "../findings/TriageState";
 import { useTenant } from "../session/tenant";
 import { Badge, Card, Link, LinkButton, Loading, Query, Severity, Time } from "../ui";
@@ -15,7 +16,7 @@ const INDEXING_REFRESH_MS = 2000;
 
 export function RuleFindings({ ruleset, rule }: { ruleset: string; rule: string }) {
   const { tenant } = useTenant();
-  const params = { path: { tenant }, query: { ruleset: [ruleset], rule: [rule], limit: LIMIT } };
+  const params = { path: { tenant }, query: { ruleset: [ruleset], rule: [rule], inbox: true, limit: LIMIT } };
   const query = useQuery({
     queryKey: [tenant, "findings", "rule", ruleset, rule],
     queryFn: ({ signal }) => unwrap(api.GET("/tenants/{tenant}/findings", { params, signal })),
@@ -67,6 +68,7 @@ function FindingTable({ findings }: { findings: Schemas["FindingSummary"][] }) {
               <div className="row">
                 <TriageState state={finding.triage.state} />
                 {finding.suppression && <Badge>Suppressed</Badge>}
+                <Presence finding={finding} />
               </div>
             </td>
             <td className="num muted">

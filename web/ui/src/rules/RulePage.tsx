@@ -75,15 +75,7 @@ function Stats({ report: { findings, suppressed, definitions } }: { report: Repo
   return (
     <div className="stats">
       <Stat label="Findings" value={formatCount(findings.total)} hint={`${formatCount(suppressed)} suppressed`} />
-      <Stat
-        label="Open"
-        value={formatCount(findings.new + findings.in_progress)}
-        hint={
-          suppressed > 0
-            ? "Suppressed findings count too"
-            : `${formatCount(findings.new)} new, ${formatCount(findings.in_progress)} in progress`
-        }
-      />
+      <Stat label="Open" value={formatCount(findings.open)} hint="in the inbox" />
       <Stat
         label="False positives"
         value={share === null ? "–" : formatPercent(share)}

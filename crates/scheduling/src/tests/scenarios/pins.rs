@@ -1,0 +1,63 @@
+//! Pins of started findings.
+
+use types::{LeaseId, RulesetVersion, SegmentOrdinal, Tenant};
+
+use crate::{
+    Command, PINS_FORMAT, Pin, PinFindings, TenantObject,
+    TriageState::{self, InProgress, New, Resolved},
+    UpdateTriage,
+    tests::harness::Scenario,
+};
+
+fn update(finding: u128, state: TriageState, note: &str, assignee: &str) -> Command {
+    let (note, assignee, user) = (Some(note.to_owned()), Some(assignee.to_owned()), "ada".to_owned());
+    let (tenant, findings) = (Tenant::default(), vec![finding]);
+    Command::UpdateTriage(UpdateTriage { tenant, findings, state: Some(state), note, assignee, forget: false, user })
+}
+
+fn object(index: u64) -> Pin {
+    let (corpus, ruleset) = ("removed".parse().unwrap(), "rules".parse().unwrap());
+    Pin { corpus, segment: SegmentOrdinal(0), ruleset, version: RulesetVersion(1), lease: LeaseId { index, slot: 0 } }
+}
+
+fn pin(findings: &[u128], lease: u64) -> Command {
+    let findings = findings.iter().map(|finding| (*finding, object(lease))).collect();
+    Command::PinFindings(PinFindings { tenant: Tenant::default(), findings })
+}
+
+fn kept(scenario: &Scenario) -> Vec<(u64, Vec<u128>)> {
+    let tenant = Tenant::default();
+    let objects = scenario.state.kept_objects(&tenant);
+    objects.map(|(pin, findings)| (pin.lease.index, findings.iter().copied().collect())).collect()
+}
+
+#[test]
+fn only_started_findings_are_pinned_and_only_until_they_are_closed() {
+    let mut scenario = Scenario::new();
+    scenario.accept(update(1, InProgress, "", ""));
+    scenario.accept(update(2, New, "asked", ""));
+    scenario.accept(update(3, New, "", "bo"));
+    scenario.accept(update(4, Resolved, "done", "bo"));
+    scenario.accept(pin(&[1, 2, 3, 4, 5], 7));
+    assert_eq!(kept(&scenario), [(7, vec![1, 2, 3])]);
+
+    scenario.accept(pin(&[3], 8));
+    scenario.accept(update(1, InProgress, "still open", ""));
+    scenario.accept(update(2, New, "", ""));
+    assert_eq!(kept(&scenario), [(7, vec![1]), (8, vec![3])]);
+    scenario.accept(update(3, Resolved, "", "bo"));
+    assert_eq!(kept(&scenario), [(7, vec![1])]);
+}
+
+#[test]
+fn pinned_object_moves_with_its_tenant() {
+    let (mut scenario, tenant) = (Scenario::new(), Tenant::default());
+    scenario.accept(update(1, InProgress, "", ""));
+    let before = scenario.state.export(&tenant);
+    scenario.accept(pin(&[1], 7));
+    let (copy, objects) = (scenario.state.export(&tenant), [TenantObject::Findings(object(7).attempt(&tenant))]);
+    assert_eq!(copy.0.format, PINS_FORMAT);
+    assert_eq!(copy.objects(), objects);
+    assert_eq!(copy.objects_since(&before), objects);
+    assert!(copy.objects_since(&copy).is_empty());
+}

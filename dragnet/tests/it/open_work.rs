@@ -1,0 +1,103 @@
+//! Tests that open findings stay in the inbox, whatever happens to their files, rules and corpora.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::cluster::{Cluster, eventually};
+
+/// Starts a cluster in which the files `a`, `b` and `c` have one finding each. Returns their IDs too.
+fn start() -> (Cluster, [String; 3]) {
+    let cluster = Cluster::start();
+    let dir = cluster.write_dir("files", &[("a", "needle a"), ("b", "needle b"), ("c", "needle c")]);
+    cluster.ok(&["corpus", "add", "files", dir.to_str().unwrap(), "--list-every", "200ms"]);
+    push(&cluster, "needle");
+    let mut rows = cluster.objects(&["findings"]);
+    rows.sort_by_key(name);
+    (cluster, [0, 1, 2].map(|row| rows[row]["rules"][0]["id"].as_str().unwrap().to_owned()))
+}
+
+fn push(cluster: &Cluster, word: &str) {
+    let rule = format!(r#"rule {word} {{ strings: $a = "{word}" condition: $a }}"#);
+    cluster.ok(&["rules", "push", cluster.write_dir("words", &[("words.yar", &rule)]).to_str().unwrap()]);
+    cluster.ok(&["hunt", "watch", "--until-caught-up"]);
+}
+
+fn name(row: &Value) -> String {
+    row["path"].as_str().unwrap().rsplit('/').next().unwrap().to_owned()
+}
+
+/// Describes each finding in the inbox by its file and its mark.
+fn inbox(cluster: &Cluster) -> Vec<String> {
+    let describe = |row: &Value| match ["gone", "kept"].into_iter().find(|mark| row["rules"][0][*mark] == true) {
+        Some(mark) => format!("{} {mark}", name(row)),
+        None => name(row),
+    };
+    let mut rows: Vec<_> = cluster.objects(&["findings", "--open", "--through-leader"]).iter().map(describe).collect();
+    rows.sort();
+    rows
+}
+
+fn collect_garbage(cluster: &Cluster) {
+    cluster.ok(&["cluster", "gc", "--older-than", "1ms"]);
+}
+
+#[test]
+fn started_finding_outlives_its_rule_until_it_is_closed() {
+    let (cluster, [a, b, _]) = start();
+    cluster.ok(&["triage", "set", "in_progress", &a]);
+    push(&cluster, "other");
+    // Work can also start after the rescan.
+    cluster.ok(&["triage", "assign", "ada", &b]);
+    for _ in 0..3 {
+        collect_garbage(&cluster);
+    }
+    assert_eq!(inbox(&cluster), ["a kept", "b kept"]);
+    assert!(cluster.objects(&["findings", "--gone"]).is_empty());
+    assert_eq!(cluster.objects(&["rules", "show", "words", "needle"])[0]["findings"]["open"], 2);
+    assert_eq!(cluster.objects(&["triage", "prune", "--superseded"]), [json!({"removed": 0, "kept": 0, "open": 2})]);
+
+    push(&cluster, "needle");
+    assert_eq!(inbox(&cluster), ["a", "b", "c"]);
+
+    push(&cluster, "other");
+    cluster.ok(&["triage", "set", "resolved", &a]);
+    assert_eq!(inbox(&cluster), ["b kept"]);
+    cluster.ok(&["triage", "set", "false_positive", &b]);
+    let objects = cluster.data().join("objects/findings/default/words/v1/files");
+    eventually("the first version's findings are deleted", || {
+        collect_garbage(&cluster);
+        fs::read_dir(&objects).into_iter().flatten().next().is_none()
+    });
+}
+
+#[test]
+fn started_finding_outlives_its_file_and_its_corpus() {
+    let (cluster, [a, _, c]) = start();
+    cluster.ok(&["triage", "set", "false_positive", &c]);
+    cluster.ok(&["triage", "note", "see ticket 12", &a, &c]);
+    for file in ["a", "b"] {
+        fs::remove_file(cluster.dir.path().join("files").join(file)).unwrap();
+    }
+    eventually("both files are gone", || inbox(&cluster) == ["a gone", "b gone"]);
+    assert_eq!(cluster.objects(&["findings"])[0]["rules"][0]["triage"]["state"], "false_positive");
+
+    cluster.ok(&["corpus", "remove", "files"]);
+    for _ in 0..3 {
+        collect_garbage(&cluster);
+    }
+    assert_eq!(inbox(&cluster), ["a kept"]);
+    assert!(cluster.ok(&["findings", "--id", &a]).contains("kept until it is closed"));
+}
+
+#[test]
+fn lost_object_is_replaced_by_its_repair() {
+    let (cluster, [a, ..]) = start();
+    cluster.ok(&["triage", "set", "in_progress", &a]);
+    fs::remove_dir_all(cluster.data().join("objects/findings/default/words/v1")).unwrap();
+    eventually("the findings are repaired", || cluster.try_objects(&["findings"]).is_some_and(|rows| rows.len() == 3));
+    push(&cluster, "other");
+    eventually("the repaired finding is kept", || {
+        cluster.try_objects(&["findings", "--open"]).is_some_and(|rows| rows.len() == 1)
+    });
+}

@@ -1,0 +1,233 @@
+//! Pins the object of each finding on which work has started, so that the finding outlives its place in the results.
+//!
+//! The call that starts the work usually pins it. A background job pins the rest: work that takes long to find, that
+//! predates an upgrade or a change of leader, or whose object was lost. Replaced objects are searched too, and garbage
+//! collection waits for the job, so a rescan may end the finding at any moment.
+
+mod search;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures::future::join_all;
+use scheduling::{Command, MAX_PINS_PER_COMMAND, PINS_FORMAT, Pin, PinFindings, State, Triage, Work};
+use store::Store;
+use tokio::{
+    sync::Mutex,
+    task::spawn_blocking,
+    time::{sleep, timeout},
+};
+use tonic::Status;
+use types::Tenant;
+
+use crate::{cluster::Replica, proposer::Proposer};
+pub(crate) use search::key;
+
+/// Maximum time that a triage call waits for its pins.
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+const MAX_HINTS: usize = 1_000;
+/// Maximum number of passes for a state in which all work is pinned. Another is needed only if work starts meanwhile.
+const MAX_PASSES: usize = 8;
+
+pub(crate) struct Pins {
+    replica: Arc<Replica>,
+    proposer: Arc<Proposer>,
+    store: Store,
+    /// The lock allows one pass at a time.
+    progress: Mutex<BTreeMap<Tenant, Progress>>,
+}
+
+/// The outcome of the last pass over a tenant, which saves the next one from repeating its reads.
+#[derive(Default)]
+struct Progress {
+    triage_revision: u64,
+    /// The started findings that no object has, such as mistyped IDs.
+    missing: BTreeSet<u128>,
+    /// The lowest lease index of any object that has been committed since.
+    first_lease: u64,
+    /// The sum of the current versions of the tenant's rulesets.
+    versions: u64,
+    /// The kept objects that were readable.
+    intact: BTreeSet<Pin>,
+}
+
+impl Pins {
+    pub(crate) fn new(replica: Arc<Replica>, proposer: Arc<Proposer>, store: Store) -> Self {
+        Self { replica, proposer, store, progress: Mutex::default() }
+    }
+
+    /// Pins those of `findings` that are started. `hints` are the keys of the objects to read first. After a failure or
+    /// [`CALL_TIMEOUT`], the background job takes over.
+    pub(crate) async fn pin_now(&self, tenant: &Tenant, findings: &[u128], hints: &[String]) {
+        let (_, state) = self.replica.view.clone_state();
+        let Some(triage) = state.triage(tenant) else { return };
+        let mut wanted = unpinned(triage, findings.iter().copied().filter(|id| triage.is_started(*id)));
+        if wanted.is_empty() {
+            return;
+        }
+        let hints: Vec<_> = hints.iter().take(MAX_HINTS).filter_map(|key| search::parse_key(tenant, key)).collect();
+        let pin = async {
+            self.pin_in(tenant, &hints, &mut wanted).await?;
+            self.pin_anywhere(&state, tenant, &mut wanted).await
+        };
+        _ = timeout(CALL_TIMEOUT, Box::pin(pin)).await;
+    }
+
+    /// Pins started findings while this node is the leader.
+    pub(crate) async fn poll_loop(&self) {
+        loop {
+            sleep(POLL_INTERVAL).await;
+            if !self.replica.raft.is_leader() {
+                self.progress.lock().await.clear();
+            } else if let Err(status) = Box::pin(self.settle()).await {
+                tracing::warn!(error = status.message(), "failed to pin open findings; will retry");
+                sleep(RETRY_INTERVAL).await;
+            }
+        }
+    }
+
+    /// Returns a current state, with its log index, in which every started finding that is in storage is pinned.
+    pub(crate) async fn settle(&self) -> Result<(u64, State), Status> {
+        let mut progress = self.progress.lock().await;
+        for _ in 0..MAX_PASSES {
+            let (index, state) = self.replica.view.clone_state();
+            progress.retain(|tenant, _| state.check_write(tenant).is_ok());
+            let tenants = state.all_triage().map(|(tenant, _)| tenant.clone());
+            let tenants: Vec<_> = tenants.filter(|tenant| state.check_write(tenant).is_ok()).collect();
+            // One tenant's failure must not hold up the others.
+            let mut results = Vec::new();
+            for tenant in tenants {
+                let progress = progress.entry(tenant.clone()).or_default();
+                results.push(Box::pin(self.pass(index, &state, &tenant, progress)).await);
+            }
+            if !results.into_iter().collect::<Result<Vec<_>, _>>()?.contains(&true) {
+                return Ok((index, state));
+            }
+        }
+        Err(Status::resource_exhausted("many findings are being triaged; try again later"))
+    }
+
+    /// Pins a tenant's started findings, and returns whether it pinned any.
+    async fn pass(&self, index: u64, state: &State, tenant: &Tenant, last: &mut Progress) -> Result<bool, Status> {
+        let triage_revision = state.triage(tenant).map_or(0, Triage::revision);
+        let mut wanted = self.in_lost_objects(state, tenant, last).await?;
+        if triage_revision == last.triage_revision {
+            wanted.extend(&last.missing);
+        } else {
+            let (state, tenant) = (state.clone(), tenant.clone());
+            let all = spawn_blocking(move || state.triage(&tenant).map(|triage| unpinned(triage, triage.started())));
+            wanted.extend(all.await.map_err(|error| Status::internal(error.to_string()))?.unwrap_or_default());
+        }
+        let total = wanted.len();
+        let (mut missing, mut new): (BTreeSet<u128>, BTreeSet<u128>) =
+            wanted.into_iter().partition(|id| last.missing.contains(id));
+        self.pin_anywhere(state, tenant, &mut new).await?;
+        let versions = sum_of_versions(state, tenant);
+        if !missing.is_empty() {
+            let mut objects = search::current_objects(state, tenant, last.first_lease);
+            // A new version may have replaced an object before any pass saw it.
+            if versions != last.versions {
+                let others = search::other_objects(&self.store, tenant, &objects).await?;
+                objects.extend(others.into_iter().filter(|object| object.lease.index >= last.first_lease));
+            }
+            self.pin_in(tenant, &objects, &mut missing).await?;
+        }
+        missing.append(&mut new);
+        let scans = state.leases().filter(|(_, lease)| matches!(lease.work, Work::Scan { .. }));
+        last.first_lease = scans.map(|(id, _)| id.index).min().unwrap_or_else(|| state.lease_index(index) + 1);
+        (last.triage_revision, last.versions, last.missing) = (triage_revision, versions, missing);
+        Ok(last.missing.len() < total)
+    }
+
+    /// Returns the findings of the kept objects that are missing or corrupt. The repair of such an object writes
+    /// another, which must take its place.
+    async fn in_lost_objects(
+        &self,
+        state: &State,
+        tenant: &Tenant,
+        last: &mut Progress,
+    ) -> Result<BTreeSet<u128>, Status> {
+        last.intact.retain(|pin| state.triage(tenant).is_some_and(|triage| triage.has_pin(pin)));
+        let unchecked: Vec<_> = state.kept_objects(tenant).filter(|(pin, _)| !last.intact.contains(*pin)).collect();
+        let mut lost = BTreeSet::new();
+        for (pin, findings) in unchecked {
+            if findings.is_subset(&last.missing) || search::read_ids(&self.store, tenant, pin).await?.is_empty() {
+                lost.extend(findings);
+            } else {
+                last.intact.insert(pin.clone());
+            }
+        }
+        Ok(lost)
+    }
+
+    /// Searches the tenant's results and then its other objects. Removes the findings that it pins from `wanted`.
+    async fn pin_anywhere(&self, state: &State, tenant: &Tenant, wanted: &mut BTreeSet<u128>) -> Result<(), Status> {
+        if wanted.is_empty() {
+            return Ok(());
+        }
+        let current = search::current_objects(state, tenant, 0);
+        self.pin_in(tenant, &current, wanted).await?;
+        if !wanted.is_empty() {
+            let others = search::other_objects(&self.store, tenant, &current).await?;
+            self.pin_in(tenant, &others, wanted).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads `objects` in order until `wanted` is empty. Pins the findings that they have, and removes those from
+    /// `wanted`.
+    async fn pin_in(&self, tenant: &Tenant, objects: &[Pin], wanted: &mut BTreeSet<u128>) -> Result<(), Status> {
+        if objects.is_empty() {
+            return Ok(());
+        }
+        if !self.proposer.can_propose(PINS_FORMAT).await {
+            return Err(Status::failed_precondition(
+                "open findings cannot be protected from garbage collection while a member runs an older release or is \
+                 unreachable; `dragnet status` shows which",
+            ));
+        }
+        let (mut found, mut batches) = (Vec::new(), objects.chunks(search::CONCURRENT_READS));
+        while !wanted.is_empty()
+            && let Some(batch) = batches.next()
+        {
+            let mut reads = Vec::new();
+            for object in batch {
+                reads.push(Box::pin(search::read_ids(&self.store, tenant, object)));
+            }
+            for (object, ids) in batch.iter().zip(join_all(reads).await) {
+                found.extend(ids?.into_iter().filter(|id| wanted.remove(id)).map(|id| (id, object.clone())));
+            }
+            if found.len() >= MAX_PINS_PER_COMMAND {
+                self.propose(tenant, &std::mem::take(&mut found)).await?;
+            }
+        }
+        self.propose(tenant, &found).await
+    }
+
+    async fn propose(&self, tenant: &Tenant, found: &[(u128, Pin)]) -> Result<(), Status> {
+        for findings in found.chunks(MAX_PINS_PER_COMMAND) {
+            let command = PinFindings { tenant: tenant.clone(), findings: findings.to_vec() };
+            self.proposer.propose(Command::PinFindings(command), None).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns those of `findings` that have no pin.
+fn unpinned(triage: &Triage, findings: impl Iterator<Item = u128>) -> BTreeSet<u128> {
+    let mut findings: BTreeSet<_> = findings.collect();
+    for pinned in triage.pins().flat_map(|(_, pinned)| pinned) {
+        findings.remove(pinned);
+    }
+    findings
+}
+
+fn sum_of_versions(state: &State, tenant: &Tenant) -> u64 {
+    let rulesets = state.rulesets().filter(|(_, ruleset)| ruleset.key.tenant == *tenant);
+    rulesets.map(|(_, ruleset)| u64::from(ruleset.current().number.0)).sum()
+}

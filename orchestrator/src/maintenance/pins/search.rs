@@ -1,0 +1,92 @@
+//! Finds the objects that hold given findings. An ID reveals nothing about its finding, so this reads objects until it
+//! has seen them all.
+
+use std::{cmp::Reverse, collections::BTreeSet};
+
+use findings::Finding;
+use futures::TryStreamExt as _;
+use scheduling::{Pin, ScanAttempt, State};
+use store::{Store, keys};
+use tokio::{sync::Semaphore, task::spawn_blocking};
+use tonic::Status;
+use types::Tenant;
+
+/// Maximum number of objects that all searches together hold in memory.
+pub(super) const CONCURRENT_READS: usize = 4;
+static READ_PERMITS: Semaphore = Semaphore::const_new(CONCURRENT_READS);
+
+/// Returns the storage key of a pinned object.
+pub(crate) fn key(tenant: &Tenant, pin: &Pin) -> String {
+    let ScanAttempt { ruleset, version, corpus, segment, lease } = pin.attempt(tenant);
+    keys::findings(&ruleset, version, &corpus, segment, lease)
+}
+
+/// Parses the key of one of the tenant's findings objects. Returns `None` for any other key.
+pub(super) fn parse_key(tenant: &Tenant, key: &str) -> Option<Pin> {
+    let keys::Attempt { ruleset, version, corpus, segment, lease, is_findings } = keys::Attempt::parse(key)?;
+    let is_own = is_findings && corpus.tenant == *tenant;
+    is_own.then_some(Pin { corpus: corpus.name, segment, ruleset: ruleset.name, version, lease })
+}
+
+/// Returns the objects of the tenant's results whose lease index is at least `first_lease`, newest first.
+pub(super) fn current_objects(state: &State, tenant: &Tenant, first_lease: u64) -> Vec<Pin> {
+    let mut objects = Vec::new();
+    for (corpus_id, corpus) in state.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant) {
+        for (ruleset_id, coverage) in state.coverage_of(corpus_id) {
+            let Some(ruleset) = state.ruleset(ruleset_id) else { continue };
+            let recent = coverage.findings().filter(|(_, found)| found.lease.index >= first_lease);
+            objects.extend(recent.map(|(segment, found)| Pin {
+                corpus: corpus.key.name.clone(),
+                segment,
+                ruleset: ruleset.key.name.clone(),
+                version: found.version,
+                lease: found.lease,
+            }));
+        }
+    }
+    objects.sort_unstable_by_key(|object| Reverse(object.lease));
+    objects
+}
+
+/// Returns the tenant's objects in storage that are not among `current`, newest first.
+pub(super) async fn other_objects(store: &Store, tenant: &Tenant, current: &[Pin]) -> Result<Vec<Pin>, Status> {
+    let current: BTreeSet<_> = current.iter().collect();
+    let (mut listed, mut objects) = (store.list_with_times(&format!("findings/{tenant}")), Vec::new());
+    while let Some(object) = listed.try_next().await.map_err(|error| failed(&error))? {
+        objects.extend(parse_key(tenant, &object.key).filter(|object| !current.contains(object)));
+    }
+    objects.sort_unstable_by_key(|object| Reverse(object.lease));
+    Ok(objects)
+}
+
+/// Returns the IDs of an object's findings. A missing or corrupt object has none.
+pub(super) async fn read_ids(store: &Store, tenant: &Tenant, object: &Pin) -> Result<Vec<u128>, Status> {
+    let permit = READ_PERMITS.acquire().await; // the semaphore is never closed
+    let bytes = store.get_optional(&key(tenant, object)).await.map_err(|error| failed(&error))?;
+    let place = (object.version.0, object.segment.0);
+    let decode = move || -> Vec<u128> {
+        let _permit = permit;
+        let rows = bytes.and_then(|bytes| findings::decode(bytes).ok()).unwrap_or_default();
+        let ids = rows.iter().filter(|row| (row.version, row.segment) == place).map(Finding::id);
+        ids.map(|id| u128::from_be_bytes(*id.as_bytes())).collect()
+    };
+    spawn_blocking(decode).await.map_err(|error| Status::internal(error.to_string()))
+}
+
+fn failed(error: &store::Error) -> Status {
+    protocol::client::failing(format!("failed to look for open findings in the object storage: {}", error.summary()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_tenants_own_findings_can_be_pinned() {
+        let (red, own) = ("red".parse().unwrap(), "findings/red/rules/v1/things/0-7-0.parquet");
+        assert_eq!(key(&red, &parse_key(&red, own).unwrap()), own);
+        for other in [own.replace("red", "blue"), own.replace("parquet", "unanswered.jsonl"), String::new()] {
+            assert_eq!(parse_key(&red, &other), None, "{other}");
+        }
+    }
+}

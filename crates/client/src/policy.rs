@@ -101,6 +101,21 @@ impl Cluster {
         })
     }
 
+    /// Returns the names of the corpora in which a target's path pattern covers every file. Returns none for the
+    /// pattern `*`, which is meant to do so.
+    pub fn corpora_covered_by<'a>(&'a self, target: &'a SuppressionTarget) -> BoxFuture<'a, Result<Vec<String>>> {
+        Box::pin(async move {
+            match target {
+                SuppressionTarget::Rule { path, .. } if path != "*" => {
+                    let corpora = self.corpora().await?.into_iter();
+                    let covered = corpora.filter(|corpus| findings::covers_corpus(path, &corpus.url));
+                    Ok(covered.filter_map(|corpus| Some(corpus.key?.name)).collect())
+                }
+                SuppressionTarget::Rule { .. } | SuppressionTarget::Hash(_) => Ok(Vec::new()),
+            }
+        })
+    }
+
     /// Removes a suppression. Fails with [`ErrorKind::NotFound`] if there is none with this ID.
     pub fn delete_suppression(&self, id: SuppressionId) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {

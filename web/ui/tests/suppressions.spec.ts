@@ -16,6 +16,9 @@ test("adds, finds, edits and removes a suppression", async ({ page, cluster, sig
   await page.getByRole("button", { name: "New suppression" }).click();
   await dialog.getByRole("textbox", { name: "Rule", exact: true }).fill("*");
   await expect(preview).toContainText("every rule in every path");
+  await dialog.getByLabel("Path pattern").fill("file:///");
+  await dialog.getByRole("textbox", { name: "Rule", exact: true }).fill("Miner_*");
+  await expect(preview).toContainText("The pattern covers every file of the corpus hosts.");
   await dialog.getByRole("button", { name: "File hash" }).click();
   await dialog.getByRole("textbox", { name: "SHA-256" }).fill("0".repeat(32));
   await expect(preview).toContainText("64 hex digits");

@@ -54,7 +54,12 @@ fn describe_covered(findings: Option<u64>) -> String {
 }
 
 /// Prints the findings in existing files that a suppression of `target` would cover.
-pub(super) async fn preview(target: SuppressionTarget, policy: &Policy, ctx: &mut Context) -> Result<()> {
+pub(super) async fn preview(
+    target: SuppressionTarget,
+    policy: &Policy,
+    whole_corpora: &[String],
+    ctx: &mut Context,
+) -> Result<()> {
     let (filter, matcher) = (candidates(&target), Matcher::of_target(target));
     let (mut rules, mut sample, mut already) = (BTreeMap::<_, u64>::new(), Vec::new(), 0_u64);
     for_each_finding(&ctx.cluster, &filter, |finding| {
@@ -75,9 +80,10 @@ pub(super) async fn preview(target: SuppressionTarget, policy: &Policy, ctx: &mu
             .map(|((ruleset, rule), n)| json!({ "ruleset": ruleset, "rule": rule, "findings": n }))
             .collect();
         let sample: Vec<_> = sample.iter().map(|(id, _, path)| json!({ "id": id, "path": path })).collect();
-        return ctx
-            .out
-            .value(&json!({ "findings": total, "already_suppressed": already, "rules": rules, "sample": sample }));
+        return ctx.out.value(&json!({
+            "findings": total, "already_suppressed": already, "rules": rules, "sample": sample,
+            "whole_corpora": whole_corpora,
+        }));
     }
     if total > 0 {
         sample.iter().try_for_each(|(_, rule, path)| ctx.out.line(one_line(&format!("{rule}  {path}"))))?;

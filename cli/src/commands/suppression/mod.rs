@@ -54,8 +54,8 @@ applies at once, to existing and future findings. Adding the same target again r
 
 A path pattern must match the whole path, either in full or from the root of a corpus, and ignores ASCII case. * \
 matches any characters, including /, and ? matches one. A directory covers everything below it, and a stored archive \
-covers its members. For those of a nested archive, write 'a.zip!/b.jar!/*'. Quote patterns, so that the shell does not \
-expand them.
+covers its members. For a directory or an archive inside an archive, write 'a.zip!/lib/*' or 'a.zip!/b.jar!/*'. Quote \
+patterns, so that the shell does not expand them.
 
 Examples:
   dragnet suppression add --rule 'php_*' --path '*/vendor/*' --dry-run
@@ -131,7 +131,7 @@ impl Add {
         let pattern = |text: &Option<String>| text.as_deref().map_or("*", str::trim).to_owned();
         let (ruleset, rule, path) = (self.ruleset.clone(), pattern(&self.rule), pattern(&self.path));
         let target = self.sha256.map_or(SuppressionTarget::Rule { ruleset, rule, path }, SuppressionTarget::Hash);
-        target.validate().map(|()| target).map_err(UsageError)
+        target.validate().and_then(|()| findings::check_scope(&target)).map(|()| target).map_err(UsageError)
     }
 }
 
@@ -150,8 +150,14 @@ async fn add(args: Add, ctx: &mut Context) -> Result<()> {
         checked => checked?,
     }
     let policy = ctx.cluster.policy().await?;
+    let whole_corpora = ctx.cluster.corpora_covered_by(&target).await?;
+    for corpus in &whole_corpora {
+        notify(format!(
+            "warning: the pattern covers every file of corpus {corpus}, because it matches the corpus's own location"
+        ));
+    }
     if args.dry_run {
-        return Box::pin(effect::preview(target, &policy, ctx)).await;
+        return Box::pin(effect::preview(target, &policy, &whole_corpora, ctx)).await;
     }
     let expires_at = args.expires.map(|expiry| expiry.time(policy.now)).transpose()?;
     let reason = args.reason.unwrap_or_default();

@@ -6,6 +6,7 @@
 mod glob;
 mod prefilter;
 mod rule;
+mod scope;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -14,8 +15,11 @@ use types::{
     matches_pattern,
 };
 
-use self::prefilter::Prefilter;
-pub use self::rule::{Location, RulePolicy, Suppressed, Verdict};
+use self::{glob::Glob, prefilter::Prefilter};
+pub use self::{
+    rule::{Location, RulePolicy, Suppressed, Verdict},
+    scope::{check_scope, covers_corpus},
+};
 use crate::Finding;
 
 type HashMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::RandomState>;
@@ -43,7 +47,7 @@ type GlobLists = BTreeMap<Option<Name>, Vec<PathGlob>>;
 #[derive(Debug)]
 struct PathGlob {
     id: SuppressionId,
-    glob: Vec<u8>,
+    glob: Glob,
     /// The number of the glob's literal in the prefilter.
     literal: Option<usize>,
 }
@@ -76,7 +80,8 @@ impl Matcher {
                 }
             }
         }
-        let (prefilter, literals) = Prefilter::new(&globs.iter().map(|it| it.2.glob.as_slice()).collect::<Vec<_>>());
+        let (prefilter, literals) =
+            Prefilter::new(&globs.iter().map(|it| it.2.glob.folded.as_slice()).collect::<Vec<_>>());
         globs.iter_mut().zip(literals).for_each(|(it, literal)| it.2.literal = literal);
         globs.sort_by_key(|it| it.2.literal);
         let mut named: HashMap<String, GlobLists> = HashMap::default();

@@ -42,7 +42,7 @@ impl Prefilter {
         (Self((!chosen.is_empty()).then(build)), by_glob)
     }
 
-    /// Returns the numbers of the literals in a normalized path, without duplicates.
+    /// Returns the numbers of the literals in a folded path, without duplicates.
     pub(super) fn find(&self, path: &[u8]) -> Vec<usize> {
         let Some(automaton) = &self.0 else { return Vec::new() };
         let mut found: Vec<_> = automaton.find_overlapping_iter(path).map(|it| it.pattern().as_usize()).collect();

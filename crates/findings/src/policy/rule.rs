@@ -75,12 +75,14 @@ impl<'a> RulePolicy<'a> {
         let hashes = [location.sha256].into_iter().chain(location.member_sha256);
         let mut ids: Vec<_> = hashes.filter_map(|hash| self.matcher.hashes.get(hash).copied()).collect();
         if !self.globs.is_empty() {
-            let path = glob::normalize(location.full_path);
+            let folded = glob::fold(location.full_path, location.key.end);
             let has_literals = self.globs.iter().any(|list| list.last().is_some_and(|it| it.literal.is_some()));
-            let literals = if has_literals { self.matcher.prefilter.find(&path) } else { Vec::new() };
+            let literals = if has_literals { self.matcher.prefilter.find(&folded) } else { Vec::new() };
             let literals = [None].into_iter().chain(literals.into_iter().map(Some));
             let candidates = literals.flat_map(|literal| self.globs_with(literal));
-            ids.extend(candidates.filter(|it| glob::matches_path(&it.glob, &path, &location.key)).map(|it| it.id));
+            ids.extend(
+                candidates.filter(|it| it.glob.matches(location.full_path, &folded, &location.key)).map(|it| it.id),
+            );
         }
         ids.sort_unstable();
         ids.dedup();

@@ -94,11 +94,28 @@ fn directory_covers_the_files_below_it() {
 fn backslashes_are_separators_and_may_be_escaped() {
     assert_patterns(
         &stored("s3://bucket/", r"C:\App\x64\a.dll", &[]),
-        &[r"C:\App\x64\*", "c:/app/x64/*", r"*\x64\a.dll", r"s3://bucket/C:\\App\\x64\\a.dll"],
-        &[r"C:\App\x86\*"],
+        &[r"C:\App\x64\*", r"*\x64\a.dll", r"s3://bucket/C:\\App\\x64\\a.dll"],
+        &[r"C:\App\x86\*", "C:/App/x64/*"],
     );
     assert_patterns(&stored("/srv/", "bind/a", &[]), &[r"bind\*"], &[r"bin\x64\*", r"bin\x64/*"]);
     assert_patterns(&stored("/srv/", b"a\xff\n.bin", &[]), &[r"/srv/a\xff\x0a.bin", "a??.bin"], &["a?.bin"]);
+}
+
+#[test]
+fn name_cannot_select_the_suppression_of_another_place() {
+    for (key, member, own, others) in [
+        (r"\srv\www\a.php", &[][..], r"\\srv\\www\\a.php", &["/srv/www/*", r"\srv\www\*", "*/www/*"][..]),
+        (r"vendor\a.php", &[], r"vendor\\a.php", &["vendor", r"vendor\*", "/in/vendor/*", "*/vendor/*", "*/a.php"]),
+        (r"s3:\\bucket\a.php", &[], "*.PHP", &["s3://bucket/*", "*://bucket/*"]),
+        ("a.jar!/a.php", &[], "a.jar?/a.php", &["a.jar!/*", "*.jar!/*", "a.jar"]),
+        ("a.jar!/b.zip", &["a.php"], "*.zip!/*", &["a.jar!/*", "*.jar!/*"]),
+        ("a.zip", &["x/vendor/a.php"], "*!/*/vendor/*", &["*/vendor/*", "/in/*/vendor/*", "/in/*/a.php"]),
+        ("a.zip", &["docs/../a.php"], "a.zip!/docs/../a.php", &["a.zip!/docs/*", "*!/docs/*"]),
+    ] {
+        assert_patterns(&stored("/in/", key, member), &[own], others);
+    }
+    assert_patterns(&stored("s3://in/", "s3://bucket/a", &[]), &["s3://in/*"], &["s3://bucket/*"]);
+    assert_patterns(&stored("s3://in/", "a", &[]), &["a*"], &["s*"]);
 }
 
 #[test]
@@ -110,7 +127,16 @@ fn question_mark_matches_one_character() {
 fn pattern_matches_a_member_or_its_stored_archive() {
     assert_patterns(
         &stored("/srv/", "lib/a.zip", &["b.jar", r"META-INF\c.class"]),
-        &["*.class", "*.zip", "lib/a.zip", "/srv/lib/a.zip", "lib/*", "lib/a.zip!/b.jar!/*", "*!/meta-inf/*"],
+        &[
+            "*.class",
+            "*.zip",
+            "lib/a.zip",
+            "/srv/lib/a.zip",
+            "lib/*",
+            "lib/a.zip!/b.jar!/*",
+            "*!/meta-inf/*",
+            "*/c.class",
+        ],
         &["*.jar", "meta-inf/*", "b.jar!/*", "lib/a.zip!/other/*"],
     );
 }

@@ -64,6 +64,8 @@ impl SuppressionTarget {
     }
 
     /// Checks that the target can match a finding, and that it does not consist of wildcards alone.
+    ///
+    /// The replicated state depends on this definition. `findings::check_scope` has further checks for new targets.
     pub fn validate(&self) -> Result<(), String> {
         let Self::Rule { ruleset: _, rule, path } = self else { return Ok(()) };
         if rule.len() > AlertFilter::MAX_ITEM_BYTES {

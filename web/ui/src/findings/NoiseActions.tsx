@@ -15,7 +15,9 @@ export function NoiseActions({ finding }: { finding: Schemas["FindingSummary"] }
   const { can } = useTenant();
   const [dialog, setDialog] = useState<"suppress" | "override">();
   const { ruleset, namespace, rule, member } = finding;
-  const path = [useRelativePath(finding), ...(member?.path ?? [])].join(MEMBER_SEPARATOR);
+  // In a pattern, "!/" matches only an archive, and not a directory whose name ends with "!".
+  const stored = useRelativePath(finding).replace(/!(?=\/|\\\\)/g, "?");
+  const path = [stored, ...(member?.path ?? [])].join(MEMBER_SEPARATOR);
   const { sha256 } = member ?? finding;
   const close = () => setDialog(undefined);
   return (

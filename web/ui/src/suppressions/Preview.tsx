@@ -37,7 +37,7 @@ export function Preview({ values }: { values: TargetValues }) {
 }
 
 function Matches({ preview }: { preview: Schemas["SuppressionPreview"] }) {
-  const { findings, already_suppressed, rules, sample, coverage } = preview;
+  const { findings, already_suppressed, whole_corpora, rules, sample, coverage } = preview;
   const listed = rules.values.slice(0, LISTED_RULES).map(({ value, count }) => `${value} (${formatCount(count)})`);
   return (
     <>
@@ -46,6 +46,12 @@ function Matches({ preview }: { preview: Schemas["SuppressionPreview"] }) {
         {already_suppressed > 0 && ` (${formatCount(already_suppressed)} already suppressed)`}. It also applies to
         future ones.
       </p>
+      {whole_corpora.length > 0 && (
+        <Notice tone="warning">
+          The pattern covers every file of {whole_corpora.length > 1 ? "the corpora" : "the corpus"}{" "}
+          <Text value={whole_corpora.join(", ")} />.
+        </Notice>
+      )}
       {(coverage.pending > 0 || coverage.warnings.length > 0) && (
         <p className="muted small">The count may be too low, because not all findings are available yet.</p>
       )}

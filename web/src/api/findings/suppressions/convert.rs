@@ -24,7 +24,7 @@ impl SuppressionTarget {
                 ));
             }
         };
-        target.validate().map_err(ApiError::invalid)?;
+        target.validate().and_then(|()| ::findings::check_scope(&target)).map_err(ApiError::invalid)?;
         Ok(target)
     }
 }
@@ -82,6 +82,7 @@ mod tests {
             (json!({"sha256": "0".repeat(64), "rule": "a"}), "pass either sha256 alone"),
             (json!({"sha256": "0".repeat(32)}), "look up an MD5"),
             (json!({"rule": "*"}), "every rule in every path"),
+            (json!({"rule": "*", "path": "file:///"}), "every rule in every path"),
             (json!({"rule": "a", "path": " "}), "a path pattern must have 1 to"),
         ] {
             let error = validate(body).unwrap_err();

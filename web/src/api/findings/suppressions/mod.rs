@@ -68,7 +68,9 @@ async fn put(scope: Scope, Json(request): Json<PutSuppression>) -> Result<Json<S
     tag = "findings", request_body = SuppressionTarget,
     responses((status = 200, description = "The effect.", body = SuppressionPreview)))]
 async fn preview(scope: Scope, Json(target): Json<SuppressionTarget>) -> Result<Json<SuppressionPreview>, ApiError> {
-    let matcher = Arc::new(Matcher::of_target(target.validate()?));
+    let target = target.validate()?;
+    let whole_corpora = scope.cluster().corpora_covered_by(&target).await?;
+    let matcher = Arc::new(Matcher::of_target(target));
     let filter = Filter { suppressed_by: Some(matcher), sort: SortBy::Severity, ..Filter::default() };
     let preview = query(&scope, move |view| {
         let facets = view.snapshot.facets(&filter, &view.triage)?;
@@ -76,6 +78,7 @@ async fn preview(scope: Scope, Json(target): Json<SuppressionTarget>) -> Result<
         Ok(SuppressionPreview {
             findings: facets.total,
             already_suppressed: facets.suppressed.total(),
+            whole_corpora: whole_corpora.clone(),
             rules: facet(facets.rules),
             sample: sample.items.iter().map(|hit| view.summarize_hit(hit)).collect::<Result<_, _>>()?,
             coverage: view.coverage(&filter),

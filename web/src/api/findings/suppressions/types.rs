@@ -94,6 +94,8 @@ pub(super) struct SuppressionPreview {
     pub(super) findings: u64,
     /// Number of those findings that are suppressed already.
     pub(super) already_suppressed: u64,
+    /// The corpora in which the path pattern covers every file. Empty for the pattern `*`.
+    pub(super) whole_corpora: Vec<String>,
     /// The findings by rule.
     pub(super) rules: Facet,
     /// The 10 most severe of the findings.

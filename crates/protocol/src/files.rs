@@ -8,10 +8,32 @@ use crate::{ConvertError, convert::digest, v1};
 pub const MAX_WINDOWS: usize = 64;
 /// Maximum length of one requested byte range (window) of a file.
 pub const MAX_WINDOW_BYTES: u32 = 1 << 10;
+/// The start of a file, which an inspection may request whether or not a rule has matched there.
+pub const HEAD: v1::ByteRange = v1::ByteRange { offset: 0, length: 256 };
+/// Minimum number of context bytes before and after a match.
+const MARGIN_BYTES: u64 = 48;
+/// Number of bytes in one row of a hex dump. The byte range around a match is aligned to whole rows.
+const ROW_BYTES: u64 = 16;
 /// Maximum number of bytes that one call of `Files/Read` returns.
 pub const MAX_READ_BYTES: u32 = 64 << 10;
 /// Maximum size of one chunk of a download.
 pub const DOWNLOAD_CHUNK_BYTES: usize = 256 << 10;
+
+impl v1::ByteRange {
+    /// Returns the window that shows a match with its context.
+    pub fn around_match(match_offset: u64, match_length: u64) -> Self {
+        let offset = match_offset.saturating_sub(MARGIN_BYTES) / ROW_BYTES * ROW_BYTES;
+        let length = (match_offset - offset + MARGIN_BYTES).saturating_add(match_length);
+        let length = length.min(MAX_WINDOW_BYTES.into()).next_multiple_of(ROW_BYTES);
+        Self { offset, length: length.try_into().unwrap_or(MAX_WINDOW_BYTES) }
+    }
+
+    /// Returns whether `other` lies within this range.
+    pub fn contains(&self, other: &Self) -> bool {
+        let end = other.offset.checked_sub(self.offset).map(|start| start.saturating_add(other.length.into()));
+        end.is_some_and(|end| end <= u64::from(self.length))
+    }
+}
 
 impl v1::StoredFile {
     /// Returns the SHA-256 that the file must have.
@@ -74,6 +96,17 @@ mod tests {
         assert!(is_valid(MAX_READ_BYTES, false) && is_valid(u32::MAX, true));
         assert!(!is_valid(MAX_READ_BYTES + 1, false));
         assert!(v1::ContentRange { member_sha256: vec![0; 31], ..Default::default() }.validate().is_err());
+    }
+
+    #[test]
+    fn window_consists_of_whole_rows_within_the_limit() {
+        let range = |offset, length| {
+            let range = v1::ByteRange::around_match(offset, length);
+            (range.offset, range.length)
+        };
+        assert_eq!(range(0, 4), (0, 64));
+        assert_eq!(range(100, 20), (48, 128));
+        assert_eq!(range(u64::MAX, u64::MAX).1, MAX_WINDOW_BYTES);
     }
 
     #[test]

@@ -16,7 +16,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 use types::{Digest, Tenant};
 
-use super::{gate, on_demand::transfer_timeout};
+use super::{gate, match_windows, on_demand::transfer_timeout};
 use crate::{
     auth::admit,
     leader::{on_demand::DOWNLOAD_CREDITS, orders},
@@ -46,7 +46,11 @@ impl files_server::Files for Service {
         let inspection = inspection.unwrap_or_default();
         inspection.validate()?;
         let action = caller.audit_action("Files/Inspect");
-        let read = Read::prepare(&self.0, action, &tenant, file, Action::Inspect(inspection)).await?;
+        let read = Read::prepare(&self.0, action, &tenant, file.clone(), Action::Inspect(inspection.clone())).await?;
+        let (store, file, (_, state)) =
+            (&self.0.storage.store, file.unwrap_or_default(), self.0.replica.view.clone_state());
+        Box::pin(match_windows::check(store, &state, &caller, &read.tenant, &file, &inspection)).await?;
+        drop(state);
         read.inspect(&self.0, OrderKind::ReadFile).await.map(Response::new)
     }
 

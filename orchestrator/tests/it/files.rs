@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
-use crate::cluster::Cluster;
+use crate::{cluster::Cluster, forwarding::on_behalf_of};
 
 /// A worker that serves on-demand requests as the test directs.
 pub(crate) struct Worker {
@@ -114,6 +114,31 @@ async fn reads_of_one_file_are_limited_and_share_an_audit_record() {
     let records = audit_records(&cluster, "Files/Read").await;
     let records: Vec<_> = records.iter().map(|record| (record.about.as_str(), record.digest.clone())).collect();
     assert_eq!(records, [("corpus files, file /a", vec![7; 32])]);
+}
+
+#[tokio::test]
+async fn analyst_inspects_only_the_start_of_a_file_without_findings() {
+    let cluster = Cluster::start(1).await;
+    cluster.put_corpus("files").await;
+    let mut worker = Worker::connect(&cluster, vec![v1::OrderKind::ReadFile.into()]).await;
+    let inspect = async |role: &str, offset| {
+        let file =
+            v1::StoredFile { corpus: "files".to_owned(), path: b"/a".to_vec(), sha256: vec![7; 32], segment: Some(0) };
+        let inspection = v1::Inspection { windows: vec![v1::ByteRange { offset, length: 256 }], ..Default::default() };
+        let request =
+            v1::InspectFileRequest { tenant: "default".to_owned(), file: Some(file), inspection: Some(inspection) };
+        let request = on_behalf_of(&format!("spiffe://test.local/ns/default/{role}/ada"), request);
+        FilesClient::new(cluster.dialer.channel(cluster.address(0)).unwrap()).inspect(request).await
+    };
+    let refused = inspect("analyst", 1).await.unwrap_err();
+    assert!(refused.message().ends_with("requires the role curator"), "{refused}");
+    for (role, offset) in [("analyst", 0), ("curator", 1)] {
+        let answer = async {
+            worker.next().await;
+            worker.finish(Outcome::Inspected(v1::InspectFileResponse::default())).await;
+        };
+        tokio::join!(inspect(role, offset), answer).0.unwrap();
+    }
 }
 
 #[tokio::test]

@@ -18,9 +18,6 @@ use utoipa::ToSchema;
 
 pub use content::{FileBytes, FileFormat, FileProperty, FileString, FileStrings, FileTable};
 
-/// Number of bytes in [`FileDetails::head_hex`].
-const HEAD_BYTES: u32 = 256;
-
 /// A stored file, or an archive member inside one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct FileLocation {
@@ -98,7 +95,7 @@ impl FileDetails {
             let inspection = v1::Inspection {
                 member_sha256: member_sha256(&file, sha256),
                 details: true,
-                windows: vec![v1::ByteRange { offset: 0, length: HEAD_BYTES }],
+                windows: vec![protocol::files::HEAD],
                 format: true,
                 strings: true,
             };

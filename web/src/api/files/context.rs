@@ -18,11 +18,6 @@ use crate::{
     },
 };
 
-/// Minimum number of context bytes to show before and after a match.
-const MARGIN_BYTES: u64 = 48;
-/// Number of bytes in one row of a hex dump. The byte range around a match is aligned to whole rows.
-const ROW_BYTES: u64 = 16;
-
 /// Get the bytes around a finding's matches
 ///
 /// A worker reads the file, and the read is recorded in the audit log. If the file cannot be read, the response gives
@@ -74,10 +69,7 @@ async fn inspect(scope: &Scope, file: v1::StoredFile, inspection: v1::Inspection
 }
 
 fn range_around(found: &Match) -> v1::ByteRange {
-    let offset = found.offset.saturating_sub(MARGIN_BYTES) / ROW_BYTES * ROW_BYTES;
-    let length = (found.offset - offset + MARGIN_BYTES).saturating_add(found.length);
-    let length = length.min(MAX_WINDOW_BYTES.into()).next_multiple_of(ROW_BYTES);
-    v1::ByteRange { offset, length: length.try_into().unwrap_or(MAX_WINDOW_BYTES) }
+    v1::ByteRange::around_match(found.offset, found.length)
 }
 
 /// Returns a `MatchWindow` without surrounding context, using only the matched bytes stored in the finding.
@@ -93,22 +85,5 @@ fn window(found: &Match, offset: u64, data: &[u8]) -> MatchWindow {
         xor_key: found.xor_key,
         offset,
         data_hex: hex::encode(data),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn range_consists_of_whole_rows_within_the_limit() {
-        let range = |offset, length| {
-            let range =
-                range_around(&Match { pattern: String::new(), offset, length, data: Vec::new(), xor_key: None });
-            (range.offset, range.length)
-        };
-        assert_eq!(range(0, 4), (0, 64));
-        assert_eq!(range(100, 20), (48, 128));
-        assert_eq!(range(u64::MAX, u64::MAX).1, MAX_WINDOW_BYTES);
     }
 }

@@ -59,6 +59,12 @@ impl storage_server::Storage for Service {
         let adopted = self.0.storage.force_adoption().await.map_err(|error| {
             protocol::client::failing_persistently(format!("failed to write the storage marker: {}", error.summary()))
         })?;
+        self.0.ledger.forget_copy().await;
+        self.0.ledger.save().await.map_err(|reason| {
+            protocol::client::failing_persistently(format!(
+                "the storage is adopted, but lacks the access ledger; repeat the command: {reason}"
+            ))
+        })?;
         Ok(Response::new(v1::AdoptStorageResponse { storage_url, adopted }))
     }
 }

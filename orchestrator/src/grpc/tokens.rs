@@ -153,9 +153,12 @@ impl Service {
         } else {
             // A caller without a role has full access.
             let at = roles::next_time(state.access(), &owner, now);
-            caller.role().is_none().then(|| roles::fact(Some(tenant.clone()), &owner, Some(Role::Admin), at, now))
+            let subject = scheduling::exact_subject(&owner);
+            caller.role().is_none().then(|| roles::fact(Some(tenant.clone()), &subject, Some(Role::Admin), at, now))
         };
-        self.0.ledger.merge(Vec::from_iter(proof)).await?;
+        let mut facts = Vec::from_iter(proof);
+        self.0.ledger.adapt_subjects(&mut facts).await?;
+        self.0.ledger.merge(facts).await?;
         let limit = self.0.replica.view.read(|state| roles::limit(state.access(), tenant, &owner));
         if limit < Some(role) {
             return Err(Status::permission_denied(format!(

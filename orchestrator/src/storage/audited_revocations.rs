@@ -2,7 +2,7 @@
 //! Also finds the removals of users and their undoing, in case the stored access ledger is lost.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use scheduling::{AuditEntry, AuditRecord, Fact, FactKind, State, location, user_key};
+use scheduling::{AuditEntry, AuditRecord, Fact, FactKind, State, exact_subject, location, user_key};
 use store::{
     Store,
     keys::{self, AuditObject},
@@ -19,6 +19,8 @@ pub(crate) const REMOVE_USER: &str = "Users/RemoveUser";
 pub(crate) const RESTORE_USER: &str = "Users/RestoreUser";
 /// The description of a [`RESTORE_USER`] call that had no effect.
 pub(crate) const NOT_REMOVED: &str = "no change: not removed";
+/// Ends the description of a removal or its undoing if it does not apply to other names with the same key.
+pub(crate) const ONLY_THIS_NAME: &str = "; only this name";
 /// Separates the user's name from the admin's in the detail of a removal.
 pub(crate) const BY: &str = " by ";
 
@@ -79,7 +81,9 @@ fn user_fact(AuditRecord { at, action, refused, .. }: &AuditRecord) -> Option<Fa
     };
     // An identity ends with the caller's name.
     let admin = action.caller.rsplit('/').next().unwrap_or_default();
-    let (subject, detail) = (user_key(&action.about).to_owned(), format!("{}{BY}{admin}", action.about));
+    let name = &action.about;
+    let subject = if action.change.ends_with(ONLY_THIS_NAME) { exact_subject(name) } else { user_key(name).to_owned() };
+    let detail = format!("{name}{BY}{admin}");
     Some(Fact { kind, tenant: action.tenant.clone(), subject, at: *at, expires_at: None, detail })
 }
 
@@ -118,6 +122,8 @@ mod tests {
             (RESTORE_USER, "bob", None, "restored", None),
             (RESTORE_USER, "ada", None, NOT_REMOVED, None),
             (RESTORE_USER, "ada", None, "", Some("denied".to_owned())),
+            (REMOVE_USER, "a-000000000001", None, "removed", None),
+            (REMOVE_USER, "a-000000000002", None, "removed; only this name", None),
         ];
         for (index, (call, name, tenant, change, denied)) in (1..).zip(calls) {
             let action = AuditAction::automatic(call).about_cluster(name).with_change(change);
@@ -126,9 +132,11 @@ mod tests {
         let mut revocations = Revocations::read(&store).await.unwrap();
         revocations.add_audited(&store, &lost, "blue", 0).await.unwrap();
         let mut restored = State::default();
-        restored.apply(stamp(7), Command::Access(AccessCommand::Merge { facts: revocations.facts(None) }));
+        restored.apply(stamp(9), Command::Access(AccessCommand::Merge { facts: revocations.facts(None) }));
         let users = [(None, "ada"), (None, "bob"), (None, "cy"), (Some(&red), "cy")];
         assert_eq!(users.map(|(scope, name)| restored.access().is_removed(scope, name)), [true, false, false, true]);
+        let names = ["b-000000000001", "a-000000000002", "b-000000000002"];
+        assert_eq!(names.map(|name| restored.access().is_removed(None, name)), [true, true, false]);
     }
 
     #[tokio::test]

@@ -45,6 +45,8 @@ pub(crate) struct Damage(Mutex<Inner>);
 struct Inner {
     /// The damaged objects. Holds at most one entry for each object that the state refers to.
     found: BTreeMap<Object, Found>,
+    /// The key and the problem of the access ledger's copy, while it is damaged.
+    ledger: Option<(String, Problem)>,
     suspects: BTreeSet<(CorpusId, SegmentOrdinal)>,
     found_total: u64,
     restart_round: bool,
@@ -93,6 +95,21 @@ impl Damage {
         }
     }
 
+    /// Records that the stored copy of the access ledger is damaged.
+    pub(crate) fn record_ledger(&self, key: &str, problem: Problem) {
+        tracing::error!(key, problem = problem.as_str(), "object in storage is damaged");
+        let mut inner = self.lock();
+        inner.ledger = Some((key.to_owned(), problem));
+        inner.found_total += 1;
+    }
+
+    /// Records that the stored copy of the access ledger is current.
+    pub(crate) fn ledger_saved(&self) {
+        if let Some((key, _)) = self.lock().ledger.take() {
+            tracing::info!(key, "damaged object repaired");
+        }
+    }
+
     /// Returns up to `limit` damaged objects that are due for a repair attempt, and schedules their next attempt.
     pub(crate) fn take_due(&self, limit: usize) -> Vec<Object> {
         let (now, mut inner) = (Instant::now(), self.lock());
@@ -115,6 +132,7 @@ impl Damage {
     pub(crate) fn clear(&self) {
         let mut inner = self.lock();
         inner.found.clear();
+        inner.ledger = None;
         inner.suspects.clear();
     }
 
@@ -137,8 +155,9 @@ impl Damage {
             let owner = object.corpus.as_ref().or(object.ruleset.as_ref());
             request.tenant.is_empty() || owner.is_some_and(|key| key.tenant == request.tenant)
         };
-        let mut all =
-            found.into_iter().filter_map(|(object, problem)| describe(state, object, problem)).filter(is_visible);
+        let ledger = self.lock().ledger.clone().filter(|_| request.manifests_of_corpus == 0).map(describe_ledger);
+        let others = found.into_iter().filter_map(|(object, problem)| describe(state, object, problem));
+        let mut all = ledger.into_iter().chain(others).filter(is_visible);
         let objects: Vec<_> = all.by_ref().take(MAX_LISTED).collect();
         v1::ListDamageResponse { total: (objects.len() + all.count()) as u64, objects }
     }
@@ -158,6 +177,16 @@ fn describe(state: &State, object: Object, problem: Problem) -> Option<v1::Damag
         ruleset: object.ruleset().and_then(|id| state.ruleset(id)).map(|ruleset| (&ruleset.key).into()),
         remedy: repair::remedy(state, object).to_owned(),
     })
+}
+
+fn describe_ledger((key, problem): (String, Problem)) -> v1::DamagedObject {
+    v1::DamagedObject {
+        key,
+        kind: "ledger".to_owned(),
+        problem: problem.as_str().to_owned(),
+        remedy: "the leader writes it again; its log says why that fails".to_owned(),
+        ..Default::default()
+    }
 }
 
 #[cfg(test)]
@@ -180,5 +209,9 @@ mod tests {
                 .total
         };
         assert_eq!([total("", 0), total("red", 0), total("blue", 0), total("", 1), total("red", 2)], [3, 1, 2, 1, 0]);
+        damage.record_ledger("key", Problem::Corrupt);
+        assert_eq!([total("", 0), total("red", 0), total("", 1)], [4, 1, 1]);
+        damage.ledger_saved();
+        assert_eq!(total("", 0), 3);
     }
 }

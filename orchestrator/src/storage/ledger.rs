@@ -2,21 +2,47 @@
 
 use scheduling::{Fact, Ledger};
 use store::{Store, keys};
+use types::Digest;
 
-use super::revocations::Error;
+use super::{damage::Problem, revocations::Error};
 
 /// Number of times that the copies are listed, if a running cluster keeps replacing its copy.
 const READ_ATTEMPTS: usize = 5;
 
+/// Describes a copy as it was written.
+pub(crate) struct Written {
+    pub(crate) key: String,
+    pub(crate) bytes: usize,
+    digest: Digest,
+}
+
 /// Writes the ledger that a cluster had at the log index `index`, and deletes the cluster's older copies.
-pub(crate) async fn write(store: &Store, cluster_id: &str, index: u64, ledger: &Ledger) -> Result<(), store::Error> {
+pub(crate) async fn write(
+    store: &Store,
+    cluster_id: &str,
+    index: u64,
+    ledger: &Ledger,
+) -> Result<Written, store::Error> {
     let key = keys::access_ledger(cluster_id, index);
     let json = serde_json::to_vec(&ledger.facts().collect::<Vec<_>>()).expect("a fact consists of strings and numbers");
-    Box::pin(store.put_new(&key, json.into())).await?;
+    let (bytes, digest) = (json.len(), Digest::of(&json));
+    // The index determines the content, so this replaces only an equal or a damaged copy.
+    Box::pin(store.put(&key, json.into())).await?;
     if let Err(error) = Box::pin(remove_before(store, cluster_id, &key)).await {
         tracing::debug!(error = error.summary(), "failed to delete old copies of the access ledger");
     }
-    Ok(())
+    Ok(Written { key, bytes, digest })
+}
+
+/// Reads a copy, and returns its problem if it is damaged. Fails if the storage's marker is missing.
+pub(crate) async fn verify(store: &Store, cluster_id: &str, copy: &Written) -> Result<Option<Problem>, store::Error> {
+    if let Some(content) = store.get_optional(&copy.key).await? {
+        return Ok((Digest::of(&content) != copy.digest).then_some(Problem::Corrupt));
+    }
+    store.check_marker().await?;
+    // Another member may have been the leader meanwhile, and replaced the copy.
+    let listed = store.list(&format!("{}/{cluster_id}", keys::ACCESS)).await?;
+    Ok(listed.iter().all(|object| object.key < copy.key).then_some(Problem::Missing))
 }
 
 /// Deletes only older copies, because another member may have become the leader and written a newer one.
@@ -54,6 +80,23 @@ async fn read_listed(store: &Store) -> Result<Vec<Fact>, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn damaged_copy_is_detected_and_replaced_at_the_same_index() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(&format!("file://{}", dir.path().display())).unwrap();
+        let write_at = async |index| write(&store, "blue", index, &Ledger::default()).await.unwrap();
+        let copy = write_at(9).await;
+        let problem = async || verify(&store, "blue", &copy).await.unwrap();
+        store.put(&copy.key, "[ ]".into()).await.unwrap();
+        assert_eq!(problem().await, Some(Problem::Corrupt));
+        write_at(9).await;
+        assert_eq!(problem().await, None);
+        store.remove(&copy.key).await.unwrap();
+        assert_eq!(problem().await, Some(Problem::Missing));
+        write_at(10).await;
+        assert_eq!(problem().await, None);
+    }
 
     #[tokio::test]
     async fn copy_replaces_only_older_copies_of_its_cluster() {

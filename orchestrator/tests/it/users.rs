@@ -5,8 +5,8 @@ use std::fs;
 use protocol::{
     Channel,
     v1::{
-        self, MoveStep, approvals_client::ApprovalsClient, scan_client::ScanClient, tokens_client::TokensClient,
-        users_client::UsersClient,
+        self, MoveStep, approvals_client::ApprovalsClient, scan_client::ScanClient, storage_client::StorageClient,
+        tokens_client::TokensClient, users_client::UsersClient,
     },
 };
 use scheduling::{AuditAction, AuditEntry, AuditPosition, AuditRecord};
@@ -173,6 +173,49 @@ async fn logins_limit_tokens_and_a_removal_ends_both() {
     let records = audit_records(&cluster).await;
     let removal = records.iter().find(|record| record.call == "Users/RemoveUser").unwrap();
     assert_eq!([&removal.about, &removal.change], [RENAMED, "removed from tenant default; tokens ended: 2"]);
+}
+
+#[tokio::test]
+async fn equal_digits_join_only_names_from_an_identity_provider() {
+    const EXPORT: &str = "export-123456789012";
+    const ONCALL: &str = "oncall-123456789012";
+    let cluster = Cluster::start(1).await;
+    cluster.corpora().await;
+    let web = Web::of(&cluster);
+    for name in [EXPORT, ONCALL] {
+        web.create(name, name, "").await.unwrap();
+    }
+    let link =
+        v1::StartLoginRequest { link_id: "0a".into(), nonce: "1".into(), ..login(EXPORT, &[(TENANT, "viewer")]) };
+    web.log_in(link).await;
+    assert_eq!([web.role_of(EXPORT).await, web.role_of(ONCALL).await], ["viewer", "admin"]);
+    assert_eq!(web.remove("", EXPORT).await, Ok((1, false)));
+    assert_eq!([web.role_of(EXPORT).await, web.role_of(ONCALL).await], ["", "admin"]);
+    let users = web.users().list_users(v1::ListUsersRequest::default()).await.unwrap().into_inner().users;
+    let users: Vec<_> = users.iter().filter(|it| it.exact_name).map(|it| (&*it.name, it.removed_at_ms > 0)).collect();
+    assert_eq!(users, [(EXPORT, true), (ONCALL, false)]);
+
+    web.remove("", "ada-0123456789ab").await.unwrap();
+    assert!(web.log_in(login("lovelace-0123456789ab", &[("", "admin")])).await.removed);
+    web.restore("", "ada-0123456789ab").await.unwrap();
+    assert!(!web.log_in(login("lovelace-0123456789ab", &[("", "admin")])).await.removed);
+}
+
+#[tokio::test]
+async fn ledger_is_written_again_after_an_adoption_or_damage() {
+    let cluster = Cluster::start(1).await;
+    cluster.corpora().await;
+    let web = Web::of(&cluster);
+    web.remove("", "ada").await.unwrap();
+    let store = Store::open(&cluster.storage_url()).unwrap();
+    let intact_copy = async || {
+        let key = store.list(keys::ACCESS).await.ok()?.pop()?.key;
+        String::from_utf8_lossy(&store.get(&key).await.ok()?).contains("ada").then_some(key)
+    };
+    store.remove(&intact_copy().await.unwrap()).await.unwrap();
+    StorageClient::new(web.0.clone()).adopt_storage(v1::AdoptStorageRequest {}).await.unwrap();
+    store.put(&intact_copy().await.unwrap(), "[".into()).await.unwrap();
+    eventually("the copy is intact", intact_copy).await;
 }
 
 #[tokio::test]

@@ -1,12 +1,15 @@
 //! Sends the calls of the `Users` service to every cell, because each holds the whole access ledger, and merges the
 //! responses. The site's controller later updates the cells that missed a call.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use prost::Message;
 use protocol::v1;
-use scheduling::user_key;
+use scheduling::{exact_subject, user_key};
 use tonic::Status;
 
 use super::Call;
@@ -78,8 +81,15 @@ fn merge_removals(responses: &[v1::RemoveUserResponse], missing_cells: Vec<Strin
 /// Returns one row for each user and scope, sorted by name and tenant.
 fn merge_users(responses: Vec<v1::ListUsersResponse>) -> Vec<v1::KnownUser> {
     let mut rows: BTreeMap<(String, String), v1::KnownUser> = BTreeMap::new();
-    for user in responses.into_iter().flat_map(|response| response.users) {
-        let row = rows.entry((user_key(&user.name).to_owned(), user.tenant.clone())).or_default();
+    let mut listed: Vec<_> = responses.into_iter().flat_map(|response| response.users).collect();
+    // Cells can disagree about a name, for example during an upgrade.
+    let keys: BTreeSet<_> = listed.iter().filter(|it| !it.exact_name).map(|it| user_key(&it.name).to_owned()).collect();
+    for user in &mut listed {
+        user.exact_name &= !keys.contains(user_key(&user.name));
+    }
+    for user in listed {
+        let subject = if user.exact_name { exact_subject(&user.name) } else { user_key(&user.name).to_owned() };
+        let row = rows.entry((subject, user.tenant.clone())).or_default();
         // A cell that has never seen the user's name lists its key, which is shorter.
         if user.name.len() > row.name.len() {
             row.name = user.name;
@@ -90,7 +100,7 @@ fn merge_users(responses: Vec<v1::ListUsersResponse>) -> Vec<v1::KnownUser> {
         if user.removed_at_ms > row.removed_at_ms {
             (row.removed_at_ms, row.removed_by) = (user.removed_at_ms, user.removed_by);
         }
-        row.tenant = user.tenant;
+        (row.tenant, row.exact_name) = (user.tenant, user.exact_name);
         row.tokens = row.tokens.saturating_add(user.tokens);
     }
     let mut users: Vec<_> = rows.into_values().collect();
@@ -157,6 +167,10 @@ mod tests {
         ]);
         let zoe = removed(user(name, "red", "admin", 3));
         assert_eq!(merged, [user("bob", "", "admin", 0), user("bob", "red", "viewer", 0), zoe]);
+
+        let exact = |name| v1::KnownUser { exact_name: true, ..user(name, "red", "", 0) };
+        let services = vec![exact("export-123456789012"), exact("oncall-123456789012")];
+        assert_eq!(merge_users(vec![cell(services.clone()), cell(services.clone())]), services);
     }
 
     #[test]

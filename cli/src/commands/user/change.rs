@@ -53,11 +53,11 @@ fn remaining_access(name: &Name, response: &v1::RemoveUserResponse) -> Vec<Strin
     role.into_iter().chain(cells).collect()
 }
 
-pub(super) async fn restore(users: &Users, ctx: &mut Context) -> Result<()> {
+pub(super) async fn restore(users: &Users, force: bool, ctx: &mut Context) -> Result<()> {
     let tenant = users.scope.tenant(ctx);
     let listed = ctx.cluster.users(tenant.as_ref()).await?;
     let mut outcomes = Vec::new();
-    for name in names::resolve(&users.names, &listed, false)? {
+    for name in names::resolve(&users.names, &listed, force)? {
         outcomes.push(restore_one(&name, tenant.as_ref(), &listed.users, ctx).await);
     }
     finish(outcomes, ctx)

@@ -49,7 +49,13 @@ tokens from before the removal stay invalid.
 
 Example:
   dragnet user restore ada")]
-    Restore(Users),
+    Restore {
+        #[command(flatten)]
+        users: Users,
+        /// Also restore names that `dragnet user list` does not show
+        #[arg(long)]
+        force: bool,
+    },
 }
 
 #[derive(Debug, clap::Args)]
@@ -79,7 +85,7 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
     match command {
         Command::List(scope) => list(&scope, ctx).await,
         Command::Remove { users, force } => Box::pin(change::remove(&users, force, ctx)).await,
-        Command::Restore(users) => Box::pin(change::restore(&users, ctx)).await,
+        Command::Restore { users, force } => Box::pin(change::restore(&users, force, ctx)).await,
     }
 }
 
@@ -102,14 +108,14 @@ async fn list(scope: &Scope, ctx: &mut Context) -> Result<()> {
 }
 
 fn row(user: &v1::KnownUser) -> [String; 5] {
-    let v1::KnownUser { name, tenant, role, tokens, removed_at_ms, removed_by } = user;
+    let v1::KnownUser { name, tenant, role, tokens, removed_at_ms, removed_by, .. } = user;
     let removed = if *removed_at_ms == 0 { "-".to_owned() } else { format!("{} by {removed_by}", utc(*removed_at_ms)) };
     let (tenant, role) = (non_empty(tenant).unwrap_or("(all)"), non_empty(role).unwrap_or("-"));
     [name.clone(), tenant.to_owned(), role.to_owned(), count((*tokens).into()), removed]
 }
 
 fn to_json(user: &v1::KnownUser) -> Value {
-    let v1::KnownUser { name, tenant, role, tokens, removed_at_ms, removed_by } = user;
+    let v1::KnownUser { name, tenant, role, tokens, removed_at_ms, removed_by, .. } = user;
     json!({
         "name": name, "tenant": non_empty(tenant), "role": non_empty(role), "tokens": tokens,
         "removed_at_ms": (*removed_at_ms > 0).then_some(removed_at_ms), "removed_by": non_empty(removed_by)

@@ -5,10 +5,10 @@ use std::{cmp::Reverse, str::FromStr};
 use serde::{Deserialize, Serialize};
 use types::{Tenant, Timestamp};
 
+use super::{exact_name, user_key};
+
 /// Maximum length of a fact's subject and of its detail. The longest subject is a URL of about 2,048 bytes.
 const MAX_FIELD_BYTES: usize = 4_096;
-/// Length of the digest at the end of a generated user name.
-const USER_KEY_DIGITS: usize = 12;
 /// The roles of users, lowest first. Any other text, such as `none`, ranks below them.
 const ROLES: [&str; 4] = ["viewer", "analyst", "curator", "admin"];
 
@@ -39,21 +39,12 @@ pub struct Fact {
     pub kind: FactKind,
     /// The tenant that the fact applies to, or `None` for all tenants.
     pub tenant: Option<Tenant>,
-    /// The ledger stores a user's name as its [`user_key`].
+    /// The ledger stores a user's name as its [`user_key`] or its [`exact_subject`](super::exact_subject).
     pub subject: String,
     pub at: Timestamp,
     /// The time from which the fact may be dropped, or `None` to keep it forever.
     pub expires_at: Option<Timestamp>,
     pub detail: String,
-}
-
-/// Returns the part of a user's name that the user cannot change.
-///
-/// A name from an identity provider consists of a label from the user's profile, `-`, and 12 hex digits that identify
-/// the account. Its key is those digits. Any other name is its own key.
-pub fn user_key(name: &str) -> &str {
-    let is_key = |it: &&str| it.len() == USER_KEY_DIGITS && it.bytes().all(|byte| byte.is_ascii_hexdigit());
-    name.rsplit('-').next().filter(is_key).unwrap_or(name)
 }
 
 impl FactKind {
@@ -102,6 +93,16 @@ impl Fact {
         self.expires_at.is_some_and(|expires_at| expires_at <= now)
     }
 
+    /// Returns whether a fact about a user applies to the user with this name.
+    pub fn is_about(&self, name: &str) -> bool {
+        self.subject == user_key(name) || exact_name(&self.subject) == Some(name)
+    }
+
+    /// Returns the [`user_key`] of a fact about a user, also if its subject is exact.
+    pub fn user_key(&self) -> &str {
+        user_key(exact_name(&self.subject).unwrap_or(&self.subject))
+    }
+
     pub(crate) fn key(&self) -> FactKey {
         self.kind.key(self.tenant.as_ref(), &self.subject)
     }
@@ -114,7 +115,7 @@ impl Fact {
     }
 
     /// Orders the facts of one key. Of two roles at the same time, the lower one wins.
-    fn precedence(&self) -> (Timestamp, Reverse<Option<usize>>, &str) {
+    pub(super) fn precedence(&self) -> (Timestamp, Reverse<Option<usize>>, &str) {
         let role = ROLES.iter().position(|role| self.kind == FactKind::Role && *role == self.detail);
         (self.at, Reverse(role), &self.detail)
     }

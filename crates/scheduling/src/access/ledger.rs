@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use types::{Digest, Tenant, Timestamp};
 
-use super::{AccessCommand, Fact, FactKey, FactKind};
+use super::{AccessCommand, Fact, FactKey, FactKind, exact_subject, user_key};
 
 /// A set of access facts, at most one for each kind, tenant and subject.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,9 +21,31 @@ impl Ledger {
         self.facts.values()
     }
 
-    /// Returns the fact for exactly this scope. It may have expired. For a user, `subject` is the name or its key.
+    /// Returns the fact for exactly this scope. It may have expired.
+    ///
+    /// For a user, `subject` is the name, and the result is the newer of the facts about its key and its exact subject.
     pub fn get(&self, kind: FactKind, tenant: Option<&Tenant>, subject: &str) -> Option<&Fact> {
-        self.facts.get(&kind.key(tenant, subject))
+        let exact = (kind <= FactKind::Role).then(|| (kind, tenant.cloned(), exact_subject(subject)));
+        let keys = exact.into_iter().chain([kind.key(tenant, subject)]);
+        keys.filter_map(|key| self.facts.get(&key)).max_by_key(|&fact| fact.precedence())
+    }
+
+    /// Returns the facts about users: removals, their undoing, and roles.
+    pub fn user_facts(&self) -> impl Iterator<Item = &Fact> {
+        self.facts().take_while(|fact| fact.kind <= FactKind::Role)
+    }
+
+    /// Returns the keys of the accounts at identity providers. Only their logins record a role under a key, but release
+    /// 0.4 did so for every name.
+    pub fn provider_keys(&self) -> BTreeSet<&str> {
+        self.user_facts().filter(|fact| fact.kind == FactKind::Role).map(|fact| fact.subject.as_str()).collect()
+    }
+
+    /// Returns the subject that identifies a user: the key of an account at an identity provider, and otherwise the
+    /// exact subject. Runs in O(facts about users).
+    pub fn subject_of(&self, name: &str) -> String {
+        let key = user_key(name);
+        if self.provider_keys().contains(key) { key.to_owned() } else { exact_subject(name) }
     }
 
     /// Returns whether merging `fact` would change the ledger, provided that it has not expired.

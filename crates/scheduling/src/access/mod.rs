@@ -6,12 +6,14 @@
 
 mod fact;
 mod ledger;
+mod subject;
 
 use serde::{Deserialize, Serialize};
 
 pub(crate) use fact::FactKey;
-pub use fact::{Fact, FactKind, user_key};
+pub use fact::{Fact, FactKind};
 pub use ledger::Ledger;
+pub use subject::{EXACT_SUBJECT_FORMAT, exact_name, exact_subject, user_key};
 
 /// The log format that introduced the access ledger.
 pub const ACCESS_FORMAT: u32 = 12;

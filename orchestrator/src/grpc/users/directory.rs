@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use auth::{identity::Role, user_name};
 use protocol::{WITH_TOKEN, v1};
-use scheduling::{FactKind, Ledger, State, user_key};
+use scheduling::{FactKind, Ledger, State, exact_name, exact_subject, user_key};
 use types::{Tenant, Timestamp};
 
 use super::{RESERVED_NAMES, START_LOGIN};
@@ -16,23 +16,31 @@ use crate::{maintenance::access::roles::NO_ROLE, storage::audited_revocations::B
 /// If `tenant` is set, returns its users, the users who have a role for all tenants, and the removals from all tenants
 /// of the former.
 pub(super) fn list(state: &State, tenant: Option<&Tenant>, now: Timestamp) -> Vec<v1::KnownUser> {
-    let mut directory = Directory::default();
+    let mut directory = Directory { provider_keys: state.access().provider_keys(), users: BTreeMap::new() };
     directory.add_ledger(state.access());
     directory.add_tokens(state, now);
     directory.add_audit_records(state);
     let mut users = Vec::new();
-    for (key, user) in directory.0.iter().filter(|(key, _)| !RESERVED_NAMES.contains(&key.as_str())) {
-        let name = user.name.as_deref().unwrap_or(key);
-        let scopes = user.listed_scopes(state.access(), key, tenant);
-        users.extend(scopes.into_iter().map(|scope| user.to_wire(state.access(), name, scope.as_ref())));
+    for (subject, user) in directory.users.iter().filter(|(subject, _)| !RESERVED_NAMES.contains(&subject.as_str())) {
+        let exact = exact_name(subject);
+        let name = exact.or(user.name.as_deref()).unwrap_or(subject);
+        for scope in user.listed_scopes(state.access(), name, tenant) {
+            users.push(v1::KnownUser {
+                exact_name: exact.is_some(),
+                ..user.to_wire(state.access(), name, scope.as_ref())
+            });
+        }
     }
     users.sort_by(|a, b| (&a.name, &a.tenant).cmp(&(&b.name, &b.tenant)));
     users
 }
 
-/// Users by their key.
-#[derive(Default)]
-struct Directory(BTreeMap<String, User>);
+struct Directory<'a> {
+    /// See [`Ledger::provider_keys`].
+    provider_keys: BTreeSet<&'a str>,
+    /// Users by their subject. See [`Ledger::subject_of`].
+    users: BTreeMap<String, User>,
+}
 
 #[derive(Default)]
 struct User {
@@ -47,10 +55,11 @@ struct User {
     is_account: bool,
 }
 
-impl Directory {
+impl Directory<'_> {
     fn user(&mut self, name: &str) -> &mut User {
         let key = user_key(name);
-        let user = self.0.entry(key.to_owned()).or_default();
+        let subject = if self.provider_keys.contains(key) { key.to_owned() } else { exact_subject(name) };
+        let user = self.users.entry(subject).or_default();
         if name != key {
             user.name = Some(name.to_owned());
         }
@@ -58,8 +67,9 @@ impl Directory {
     }
 
     fn add_ledger(&mut self, ledger: &Ledger) {
-        for fact in ledger.facts().take_while(|fact| fact.kind <= FactKind::Role) {
-            let name = fact.detail.split_once(BY).map_or(fact.subject.as_str(), |(name, _)| name);
+        for fact in ledger.user_facts() {
+            let name = fact.detail.split_once(BY).map(|(name, _)| name).or_else(|| exact_name(&fact.subject));
+            let name = name.unwrap_or(&fact.subject);
             self.user(name).scopes.insert(fact.tenant.clone());
         }
     }
@@ -99,15 +109,15 @@ impl Directory {
 }
 
 impl User {
-    fn listed_scopes(&self, ledger: &Ledger, key: &str, tenant: Option<&Tenant>) -> Vec<Option<Tenant>> {
+    fn listed_scopes(&self, ledger: &Ledger, name: &str, tenant: Option<&Tenant>) -> Vec<Option<Tenant>> {
         let named = self.scopes.iter().flatten().filter(|own| tenant.is_none_or(|tenant| tenant == *own));
         let mut scopes: Vec<_> = named.cloned().map(Some).collect();
-        let role = self.role(ledger, key, None);
+        let role = self.role(ledger, name, None);
         let has_role = role.map_or(self.is_account, |role| role != NO_ROLE);
-        let lists_all_tenants = if ledger.is_removed(None, key) {
+        let lists_all_tenants = if ledger.is_removed(None, name) {
             let is_visible = tenant.is_none() || has_role || !scopes.is_empty();
             // Items for single tenants would suggest that the user still has access to them.
-            scopes.retain(|scope| ledger.is_removed(scope.as_ref(), key));
+            scopes.retain(|scope| ledger.is_removed(scope.as_ref(), name));
             is_visible
         } else {
             has_role || (tenant.is_none() && scopes.is_empty())
@@ -133,6 +143,7 @@ impl User {
             tokens: scope.and_then(|tenant| self.tokens.get(tenant)).copied().unwrap_or_default(),
             removed_at_ms: removal.map_or(0, |fact| fact.at.0),
             removed_by: removal.and_then(|fact| fact.detail.split_once(BY)).map_or("", |(_, by)| by).to_owned(),
+            exact_name: false,
         }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use admission::Caller;
 use auth::identity::Role;
 use protocol::v1;
-use scheduling::{AccessCommand, AuditAction, Fact, FactKind, Ledger};
+use scheduling::{AccessCommand, AuditAction, Fact, FactKind, Ledger, exact_name, exact_subject, user_key};
 use tonic::Status;
 use types::{Tenant, Timestamp};
 
@@ -39,9 +39,16 @@ pub(super) async fn start(
 ) -> Result<v1::StartLoginResponse, Status> {
     let (name, grants) = (parse_user(&request.name)?, parse_grants(&request.grants)?);
     check_server(caller)?;
-    let (state, now) = current_state(node).await?;
+    let (mut state, now) = current_state(node).await?;
     require_ledger(node).await?;
     let link_issued_at = (!request.link_id.is_empty()).then_some(Timestamp(request.link_issued_at_ms));
+    let subject = if link_issued_at.is_some() {
+        exact_subject(name.as_str())
+    } else {
+        node.ledger.merge(decisions_for_account(state.access(), name.as_str())).await?;
+        state = node.replica.view.clone_state().1;
+        user_key(name.as_str()).to_owned()
+    };
     let response = standing(state.access(), name.as_str(), &grants, link_issued_at, now);
     if response.removed {
         return Ok(response);
@@ -51,13 +58,24 @@ pub(super) async fn start(
     }
     let at = roles::next_time(state.access(), name.as_str(), now);
     let mut facts: Vec<_> =
-        grants.iter().map(|(scope, role)| roles::fact(scope.clone(), name.as_str(), Some(*role), at, now)).collect();
+        grants.iter().map(|(scope, role)| roles::fact(scope.clone(), &subject, Some(*role), at, now)).collect();
     if request.complete && !grants.contains_key(&None) {
-        facts.push(roles::fact(None, name.as_str(), None, at, now));
+        facts.push(roles::fact(None, &subject, None, at, now));
     }
+    node.ledger.adapt_subjects(&mut facts).await?;
     let action = login_action(caller, name.as_str(), &grants);
     node.ledger.commit(AccessCommand::Merge { facts }, Some(action)).await?;
     Ok(response)
+}
+
+/// Returns the removals and restorations of single names of an account at an identity provider, as facts about its key.
+///
+/// A name that is removed before its first login is not yet known to be from a provider. A new label must not evade
+/// that removal.
+fn decisions_for_account(ledger: &Ledger, name: &str) -> Vec<Fact> {
+    let key = user_key(name);
+    let exact = ledger.user_facts().filter(|fact| fact.kind != FactKind::Role && exact_name(&fact.subject).is_some());
+    exact.filter(|fact| fact.user_key() == key).map(|fact| Fact { subject: key.to_owned(), ..fact.clone() }).collect()
 }
 
 /// Parses the grants of a login. As in the web server, the highest role that applies to a tenant counts.
@@ -173,6 +191,7 @@ pub(super) async fn record(node: &Node, caller: &Caller, request: v1::RecordAcce
     }
     require_ledger(node).await?;
     check_capacity(state.access(), facts.iter().filter(|fact| fact.kind == FactKind::Login).count(), now)?;
+    node.ledger.adapt_subjects(&mut facts).await?;
     node.ledger.merge(facts).await
 }
 
@@ -185,7 +204,10 @@ fn accept(fact: Fact, now: Timestamp) -> Result<Fact, Status> {
             if role.is_none() && fact.detail != NO_ROLE {
                 return Err(invalid_role());
             }
-            Ok(roles::fact(fact.tenant, user.as_str(), role, fact.at.min(now), now))
+            // Web servers report the keys of accounts at identity providers, and routers the names in certificates.
+            let name = user.as_str();
+            let subject = if user_key(name) == name { name.to_owned() } else { exact_subject(name) };
+            Ok(roles::fact(fact.tenant, &subject, role, fact.at.min(now), now))
         }
         FactKind::Removed | FactKind::Restored | FactKind::Token | FactKind::Location => {
             Err(Status::invalid_argument("this call records only facts of the kinds login and role"))

@@ -9,7 +9,7 @@ mod removal;
 use std::sync::Arc;
 
 use protocol::v1::{self, users_server};
-use scheduling::{FactKind, Ledger, State};
+use scheduling::{Fact, FactKind, Ledger, State};
 use tonic::{Request, Response, Status};
 use types::{Name, Tenant, Timestamp};
 
@@ -94,8 +94,8 @@ fn parse_user(name: &str) -> Result<Name, Status> {
 
 /// Returns the scope and time of the user's last removal from each scope, including removals that were undone.
 fn removals<'a>(ledger: &'a Ledger, name: &str) -> Vec<(Option<&'a Tenant>, Timestamp)> {
-    let key = scheduling::user_key(name);
     // Removals are the first facts of a ledger.
     let all = ledger.facts().take_while(|fact| fact.kind == FactKind::Removed);
-    all.filter(|fact| fact.subject == key).map(|fact| (fact.tenant.as_ref(), fact.at)).collect()
+    let is_last = |fact: &Fact| ledger.get(FactKind::Removed, fact.tenant.as_ref(), name) == Some(fact);
+    all.filter(|fact| fact.is_about(name) && is_last(fact)).map(|fact| (fact.tenant.as_ref(), fact.at)).collect()
 }

@@ -2,7 +2,7 @@
 
 use admission::Caller;
 use protocol::{client, v1};
-use scheduling::{AccessCommand, AuditAction, Fact, FactKind, Ledger, user_key};
+use scheduling::{AccessCommand, AuditAction, Fact, FactKind, Ledger, exact_name};
 use tonic::Status;
 use types::{Tenant, Timestamp};
 
@@ -10,7 +10,7 @@ use super::{RESERVED_NAMES, current_state, directory, removals};
 use crate::{
     maintenance::access::roles::NO_ROLE,
     node::Node,
-    storage::audited_revocations::{BY, NOT_REMOVED, REMOVE_USER, RESTORE_USER},
+    storage::audited_revocations::{BY, NOT_REMOVED, ONLY_THIS_NAME, REMOVE_USER, RESTORE_USER},
 };
 
 /// Removes a user from one tenant, or from all tenants if `scope` is `None`.
@@ -25,19 +25,19 @@ pub(super) async fn remove(
             "{name} is a name that Dragnet itself uses, and cannot be removed"
         )));
     }
-    if user_key(name) == user_key(&caller.user_name()) {
+    let (state, now) = current_state(node).await?;
+    let fact = decision(node, state.access(), FactKind::Removed, caller, scope, name, now).await?;
+    if fact.is_about(&caller.user_name()) {
         return Err(Status::invalid_argument("you cannot remove yourself; ask another admin"));
     }
-    let (state, now) = current_state(node).await?;
     let mut own = directory::list(&state, None, now);
-    own.retain(|user| user_key(&user.name) == user_key(name));
+    own.retain(|user| fact.is_about(&user.name));
     let is_in_scope = |user: &&v1::KnownUser| scope.is_none_or(|tenant| user.tenant == tenant.0.as_str());
     let tokens_ended: u32 = own.iter().filter(is_in_scope).map(|user| user.tokens).sum();
     let keeps_role_in_all_tenants = scope.is_some()
         && own.iter().any(|user| user.tenant.is_empty() && user.removed_at_ms == 0 && user.role != NO_ROLE);
 
-    let fact = decision(state.access(), FactKind::Removed, caller, scope, name, now);
-    let change = format!("removed from {}; tokens ended: {tokens_ended}", describe(scope));
+    let change = format!("removed from {}; tokens ended: {tokens_ended}{}", describe(scope), extent(&fact));
     let action = audit_action(caller, REMOVE_USER, scope, name).with_change(change);
     node.ledger.commit(AccessCommand::Merge { facts: vec![fact] }, Some(action)).await?;
     save(node).await?;
@@ -56,9 +56,9 @@ pub(super) async fn restore(
     let (was_removed, action) =
         (state.access().is_removed(scope, name), audit_action(caller, RESTORE_USER, scope, name));
     if was_removed {
-        let facts = vec![decision(state.access(), FactKind::Restored, caller, scope, name, now)];
-        let action = action.with_change(format!("restored in {}", describe(scope)));
-        node.ledger.commit(AccessCommand::Merge { facts }, Some(action)).await?;
+        let fact = decision(node, state.access(), FactKind::Restored, caller, scope, name, now).await?;
+        let action = action.with_change(format!("restored in {}{}", describe(scope), extent(&fact)));
+        node.ledger.commit(AccessCommand::Merge { facts: vec![fact] }, Some(action)).await?;
     } else {
         node.audit.record(action.with_change(NOT_REMOVED)).await?;
     }
@@ -84,11 +84,26 @@ fn check_restorable(ledger: &Ledger, scope: Option<&Tenant>, name: &str) -> Resu
 }
 
 /// Returns a fact of the kind `Removed` or `Restored` that is newer than the opposite decision, even if clocks differ.
-fn decision(ledger: &Ledger, kind: FactKind, by: &Caller, scope: Option<&Tenant>, name: &str, now: Timestamp) -> Fact {
+async fn decision(
+    node: &Node,
+    ledger: &Ledger,
+    kind: FactKind,
+    by: &Caller,
+    scope: Option<&Tenant>,
+    name: &str,
+    now: Timestamp,
+) -> Result<Fact, Status> {
     let opposite = if kind == FactKind::Removed { FactKind::Restored } else { FactKind::Removed };
     let at = ledger.get(opposite, scope, name).map_or(now, |fact| now.max(fact.at.plus_ms(1)));
-    let (subject, detail) = (user_key(name).to_owned(), format!("{name}{BY}{}", by.user_name()));
-    Fact { kind, tenant: scope.cloned(), subject, at, expires_at: None, detail }
+    let (subject, detail) = (ledger.subject_of(name), format!("{name}{BY}{}", by.user_name()));
+    let mut fact = Fact { kind, tenant: scope.cloned(), subject, at, expires_at: None, detail };
+    node.ledger.adapt_subjects(std::slice::from_mut(&mut fact)).await?;
+    Ok(fact)
+}
+
+/// Returns the end of a decision's audit record, from which a restore can rebuild its subject.
+fn extent(decision: &Fact) -> &'static str {
+    exact_name(&decision.subject).map_or("", |_| ONLY_THIS_NAME)
 }
 
 async fn save(node: &Node) -> Result<(), Status> {

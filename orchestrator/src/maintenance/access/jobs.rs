@@ -9,7 +9,10 @@ use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use super::{LedgerKeeper, is_import_due, roles};
-use crate::storage::revocations::{self, Revocations};
+use crate::storage::{
+    damage::Damage,
+    revocations::{self, Revocations},
+};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which an unchanged ledger is enforced again, for tenants that have arrived or become writable.
@@ -19,8 +22,8 @@ const MAX_IMPORT_DELAY: Duration = Duration::from_secs(60);
 
 impl LedgerKeeper {
     /// Runs the jobs while this node is the leader. Never returns.
-    pub(crate) async fn run(&self) {
-        let (save, record) = (Box::pin(self.save_loop()), Box::pin(self.record_roles_loop()));
+    pub(crate) async fn run(&self, damage: &Damage) {
+        let (save, record) = (Box::pin(self.save_loop(damage)), Box::pin(self.record_roles_loop()));
         join4(save, record, Box::pin(self.enforce_loop()), Box::pin(self.import_loop())).await;
     }
 
@@ -34,11 +37,11 @@ impl LedgerKeeper {
         }
     }
 
-    async fn save_loop(&self) {
+    async fn save_loop(&self, damage: &Damage) {
         let mut was_failing = false;
         loop {
             self.next_turn().await;
-            let result = self.save().await;
+            let result = self.maintain_copy(damage).await;
             match &result {
                 Ok(()) if was_failing => tracing::info!("access ledger saved"),
                 Err(error) if !was_failing => tracing::warn!(%error, "failed to save the access ledger; retrying"),
@@ -53,7 +56,12 @@ impl LedgerKeeper {
             self.next_turn().await;
             let seen = mem::take(&mut *self.seen_roles());
             let known = self.replica.view.read(|state| roles::of_known_users(state, seen));
-            if let Err(status) = self.merge_if_available(known.clone()).await {
+            let record = async {
+                let mut facts = known.clone();
+                self.adapt_subjects(&mut facts).await?;
+                self.merge_if_available(facts).await
+            };
+            if let Err(status) = record.await {
                 tracing::debug!(error = status.message(), "failed to record roles; will retry");
                 known.into_iter().for_each(|role| self.queue_role(role));
             }

@@ -4,25 +4,25 @@
 
 mod jobs;
 pub(crate) mod roles;
+mod stored_copy;
 pub(crate) mod wire;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use auth::certificate::CertificateInfo;
 use protocol::v1;
-use scheduling::{ACCESS_FORMAT, AccessCommand, AuditAction, Command, Fact, Ledger, State};
+use scheduling::{
+    ACCESS_FORMAT, AccessCommand, AuditAction, Command, EXACT_SUBJECT_FORMAT, Fact, FactKind, State, exact_name,
+};
 use store::Store;
-use tokio::time::timeout;
 use tonic::Status;
 
+use self::stored_copy::StoredCopy;
 use crate::{
     auth::CertificateObserver,
     cluster::Replica,
     proposer::Proposer,
-    storage::{
-        ledger,
-        revocations::{self, Access, WRITE_TIMEOUT},
-    },
+    storage::revocations::{self, Access},
 };
 
 /// Maximum number of facts in a request or a command. With about 8 KiB each at most, they fit in a log entry.
@@ -33,8 +33,8 @@ pub(crate) struct LedgerKeeper {
     replica: Arc<Replica>,
     proposer: Arc<Proposer>,
     store: Store,
-    /// The ledger that this process last wrote to the storage. Locked during a write.
-    saved: tokio::sync::Mutex<Ledger>,
+    /// The copy that this process last wrote to the storage. Locked during a write or a check.
+    saved: tokio::sync::Mutex<Option<StoredCopy>>,
     /// Roles from client certificates that are not recorded yet. At most [`MAX_BATCH`].
     seen_roles: Mutex<Vec<Fact>>,
 }
@@ -52,6 +52,22 @@ impl LedgerKeeper {
     /// Commits a command. `action` is its audit record.
     pub(crate) async fn commit(&self, command: AccessCommand, action: Option<AuditAction>) -> Result<(), Status> {
         Box::pin(self.proposer.propose(Command::Access(command), action)).await.map(drop)
+    }
+
+    /// Makes sure that every member applies new facts. While a member may run a release that ignores exact subjects,
+    /// replaces them with their keys.
+    pub(crate) async fn adapt_subjects(&self, facts: &mut [Fact]) -> Result<(), Status> {
+        let is_exact = |fact: &Fact| fact.kind <= FactKind::Role && exact_name(&fact.subject).is_some();
+        if !facts.iter().any(is_exact) || self.replica.view.read(State::format) >= EXACT_SUBJECT_FORMAT {
+            return Ok(());
+        }
+        if self.proposer.can_propose(EXACT_SUBJECT_FORMAT).await {
+            return Box::pin(self.proposer.propose(Command::EnableFormat13, None)).await.map(drop);
+        }
+        for fact in facts.iter_mut().filter(|fact| is_exact(fact)) {
+            fact.subject = fact.user_key().to_owned();
+        }
+        Ok(())
     }
 
     /// Commits the facts that would change the ledger.
@@ -80,23 +96,6 @@ impl LedgerKeeper {
     pub(crate) async fn share_revocation(&self, action: &AuditAction, access: &Access) -> Result<(), Status> {
         let Some((_, at)) = self.replica.view.read(|state| revocations::find(state, action)) else { return Ok(()) };
         self.merge_if_available(vec![access.to_fact(action.tenant.clone().unwrap_or_default(), at)]).await
-    }
-
-    /// Writes the ledger to object storage, unless this process has already done so. Returns the reason for a failure.
-    pub(crate) async fn save(&self) -> Result<(), String> {
-        let write = async {
-            let mut saved = self.saved.lock().await;
-            let (index, state) = self.replica.view.clone_state();
-            if !saved.facts().eq(state.access().facts()) {
-                ledger::write(&self.store, &self.replica.identity.cluster_id, index, state.access()).await?;
-                saved.clone_from(state.access());
-            }
-            Ok::<(), store::Error>(())
-        };
-        match timeout(WRITE_TIMEOUT, Box::pin(write)).await {
-            Ok(result) => result.map_err(|error| error.summary()),
-            Err(_) => Err("timed out writing the access ledger".to_owned()),
-        }
     }
 
     /// Merges and saves the facts of other cells, and returns the ledger if the request asks for it.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use auth::{certificate::CertificateInfo, identity::Role};
-use scheduling::{Fact, FactKind, Ledger, State, Token, user_key};
+use scheduling::{Fact, FactKind, Ledger, State, Token, exact_subject, user_key};
 use types::{Tenant, Timestamp};
 
 use crate::storage::revocations::{DAY_MS, FACT_LIFETIME_MS};
@@ -21,7 +21,8 @@ pub(crate) fn name_of(role: Option<Role>) -> &'static str {
     role.map_or(NO_ROLE, Role::as_str)
 }
 
-/// Returns the fact that `user` had `role` at the time `at`.
+/// Returns the fact that `user` had `role` at the time `at`. Unless the name is from an identity provider, pass its
+/// [`exact_subject`].
 pub(crate) fn fact(tenant: Option<Tenant>, user: &str, role: Option<Role>, at: Timestamp, now: Timestamp) -> Fact {
     // Round the expiry up to a day, so that a certificate in constant use changes the ledger only once a day.
     let expires_at = Some(Timestamp(now.plus_ms(FACT_LIFETIME_MS).0.next_multiple_of(DAY_MS)));
@@ -33,13 +34,12 @@ pub(crate) fn fact(tenant: Option<Tenant>, user: &str, role: Option<Role>, at: T
 pub(crate) fn of_certificate(certificate: &CertificateInfo, now: Timestamp) -> Fact {
     let issued_at = Timestamp(u64::try_from(certificate.issued_at.as_millisecond()).unwrap_or_default());
     let identity = &certificate.identity;
-    fact(identity.tenant.clone(), identity.name.as_str(), Some(identity.role), issued_at.min(now), now)
+    fact(identity.tenant.clone(), &exact_subject(identity.name.as_str()), Some(identity.role), issued_at.min(now), now)
 }
 
 /// Returns `now`, or the first later time at which a role replaces all recorded roles of `user`.
 pub(crate) fn next_time(ledger: &Ledger, user: &str, now: Timestamp) -> Timestamp {
-    let key = user_key(user);
-    let own = recorded(ledger).filter(|fact| fact.subject == key);
+    let own = recorded(ledger).filter(|fact| fact.is_about(user));
     own.map(|fact| fact.at.plus_ms(1)).fold(now, Timestamp::max)
 }
 
@@ -48,14 +48,14 @@ pub(crate) fn of_known_users(state: &State, mut facts: Vec<Fact>) -> Vec<Fact> {
     if !facts.is_empty() {
         let owners = state.tenants().into_iter().flat_map(|tenant| state.tokens(tenant));
         let mut known: BTreeSet<&str> = owners.map(|(_, token)| user_key(&token.owner)).collect();
-        known.extend(recorded(state.access()).map(|fact| fact.subject.as_str()));
-        facts.retain(|fact| fact.kind != FactKind::Role || known.contains(fact.subject.as_str()));
+        known.extend(recorded(state.access()).map(Fact::user_key));
+        facts.retain(|fact| fact.kind != FactKind::Role || known.contains(fact.user_key()));
     }
     facts
 }
 
 fn recorded(ledger: &Ledger) -> impl Iterator<Item = &Fact> {
-    ledger.facts().take_while(|fact| fact.kind <= FactKind::Role).filter(|fact| fact.kind == FactKind::Role)
+    ledger.user_facts().filter(|fact| fact.kind == FactKind::Role)
 }
 
 /// Returns the highest role that the tokens of `user` may have in `tenant`, or `None` if they are suspended.

@@ -96,7 +96,10 @@ async fn check_change<'a>(scope: &'a Scope, name: &Name, query: &ChangeQuery) ->
 
 /// Rejects an unknown name, so that a typing error does not look like a successful removal.
 fn check_known(name: &Name, list: &v1::ListUsersResponse) -> Result<(), ApiError> {
-    if list.users.iter().any(|user| user_key(&user.name) == user_key(name.as_str())) {
+    let is_same = |user: &v1::KnownUser| {
+        user.name == name.as_str() || (!user.exact_name && user_key(&user.name) == user_key(name.as_str()))
+    };
+    if list.users.iter().any(is_same) {
         return Ok(());
     }
     if list.missing_cells.is_empty() {
@@ -122,6 +125,8 @@ mod tests {
         };
         assert_eq!(check("renamed-3f2a9c81d07e", &list), Ok(()));
         assert_eq!(check("oncall", &list), Err(ErrorCode::NotFound));
+        list.users[0].exact_name = true;
+        assert_eq!(check("renamed-3f2a9c81d07e", &list), Err(ErrorCode::NotFound));
         list.missing_cells.push("b".to_owned());
         assert_eq!(check("oncall", &list), Err(ErrorCode::Unavailable));
     }

@@ -2,7 +2,9 @@
 
 use types::{Digest, Tenant, Timestamp};
 
-use crate::{AccessCommand, Command, Fact, FactKind, Rejection, State, Token, tests::harness::Scenario, user_key};
+use crate::{
+    AccessCommand, Command, Fact, FactKind, Rejection, State, Token, exact_subject, tests::harness::Scenario, user_key,
+};
 
 fn tenant(name: &str) -> Tenant {
     name.parse().unwrap()
@@ -67,6 +69,26 @@ fn removal_holds_in_its_scope_until_a_later_restoration() {
         let removed = scopes.map(|scope| scenario.state.access().is_removed(scope.as_ref(), "renamed-3f2a9c81d07e"));
         assert_eq!(removed, [is_removed, false, false], "{kind:?} at {at}");
     }
+}
+
+#[test]
+fn exact_subject_affects_one_name_and_a_key_all_names() {
+    let names = ["export-123456789012", "oncall-123456789012", "123456789012"];
+    let [export, oncall, bare] = names.map(exact_subject);
+    let mut scenario = Scenario::new();
+    for (kind, subject, at, expected) in [
+        (FactKind::Removed, export.as_str(), 1, [true, false, false]),
+        (FactKind::Removed, bare.as_str(), 2, [true, false, true]),
+        (FactKind::Removed, "123456789012", 3, [true, true, true]),
+        (FactKind::Restored, oncall.as_str(), 4, [true, false, true]),
+        (FactKind::Restored, "123456789012", 5, [false, false, false]),
+    ] {
+        scenario.accept(merge(&[fact(kind, "", subject, at)]));
+        assert_eq!(names.map(|name| scenario.state.access().is_removed(None, name)), expected, "at {at}");
+    }
+    assert_eq!(scenario.state.access().subject_of(names[0]), export);
+    scenario.accept(merge(&[fact(FactKind::Role, "red", "123456789012", 6)]));
+    assert_eq!(scenario.state.access().subject_of(names[0]), "123456789012");
 }
 
 #[test]

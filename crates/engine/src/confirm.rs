@@ -25,7 +25,7 @@ pub(crate) struct Run {
 pub(crate) enum Method {
     /// libyara follows a guide for the group's program, and evaluates only the wanted units.
     Guided(Rc<Loaded>, Guide),
-    /// libyara searches the file itself.
+    /// libyara verifies every atom, and evaluates every unit.
     Unguided,
     /// Like `Unguided`, with the program that contains all of libyara's units.
     Full,

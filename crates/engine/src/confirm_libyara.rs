@@ -7,7 +7,7 @@ use crate::{
     confirm::{Confirmation, Method, Run},
     cost::Costs,
     deadline::Deadline,
-    guide,
+    guide::{self, Guide},
 };
 
 impl Confirmation<'_, '_> {
@@ -27,11 +27,15 @@ impl Confirmation<'_, '_> {
         runs.unwrap_or_else(|| vec![Run::new(units, Method::Unguided)])
     }
 
+    fn can_guide(&self) -> bool {
+        // The bindings pass an empty block as a null pointer, which modules treat differently from an empty file.
+        self.program.prefilter.is_some() && !self.bytes.is_empty() && guide::is_supported()
+    }
+
     /// Returns `None` if libyara must search the file itself.
     fn plan_guided(&mut self, units: &[usize]) -> Option<Vec<Run>> {
         let program = self.program;
-        // The bindings pass an empty block as a null pointer, which modules treat differently from an empty file.
-        if self.bytes.is_empty() || !guide::is_supported() || self.limit.allowance(units).is_err() {
+        if !self.can_guide() || self.limit.allowance(units).is_err() {
             return None;
         }
         let (mut unguided, guided): (Vec<_>, Vec<_>) = units.iter().partition(|unit| program.is_unfiltered(**unit));
@@ -80,7 +84,12 @@ impl Confirmation<'_, '_> {
     /// it failed because a pattern exceeded libyara's match limit.
     fn scan_with(&mut self, scanner: &mut Scanner<'_>, run: &Run) -> Result<Duration, ScanError> {
         let (program, wanted, before) = (self.program, &run.group.wanted[..], self.hits.len());
-        let guide = if let Method::Guided(_, guide) = &run.method { Some(guide) } else { None };
+        let exhaustive = Guide::exhaustive();
+        let guide = match &run.method {
+            Method::Guided(_, guide) => Some(guide),
+            _ if self.can_guide() && !wanted.iter().any(|unit| program.is_unfiltered(*unit)) => Some(&exhaustive),
+            Method::Unguided | Method::Full | Method::YaraX => None,
+        };
         let is_full = matches!(run.method, Method::Full);
         let owns = |rule: &yara::Rule<'_>| is_full || program.owns(wanted, rule.namespace, rule.identifier);
         let scanned = self.timed(run, |this, deadline| {

@@ -30,6 +30,16 @@ pub(crate) struct Guide {
     rules: Vec<u32>,
     /// The atoms to verify, in order.
     occurrences: Vec<Occurrence>,
+    /// Whether all atoms and rules count, instead of the listed ones.
+    is_exhaustive: bool,
+}
+
+impl Guide {
+    /// Returns a guide that skips nothing. Unlike libyara's own search, which checks its timeout once in 4,096 bytes, it
+    /// can stop a slow pattern before the scanner counts as hung.
+    pub(crate) fn exhaustive() -> Self {
+        Self { rules: Vec::new(), occurrences: Vec::new(), is_exhaustive: true }
+    }
 }
 
 /// An occurrence of an atom. Sorting gives libyara's order, which decides between matches at the same offset.
@@ -63,7 +73,7 @@ pub(crate) fn search(
                 None => collector.probes.push((program, probe)),
             }
         }
-        collector.guides.push(Guide { rules, occurrences });
+        collector.guides.push(Guide { rules, occurrences, is_exhaustive: false });
     }
     let sequences: Vec<_> = collector.probes.iter().map(|(_, probe)| &probe.sequence).collect();
     locator.find_all(&sequences, file, &mut collector).continue_value()?;

@@ -14,6 +14,7 @@ use std::{
 use yara_sys::{YR_AC_MATCH, YR_RULES, YR_SCAN_CONTEXT, YR_STRING};
 
 use super::bytecode::Code;
+use crate::{ScanError, deadline::Deadline};
 
 pub(super) const NO_CASE: u32 = 0x04;
 pub(super) const ASCII: u32 = 0x08;
@@ -29,6 +30,9 @@ pub(super) const MAX_ATOM_LEN: usize = 4;
 /// A transition of the Aho-Corasick automaton has the input byte plus 1 in its low bits, and then the next state.
 const INPUT_BITS: u32 = 9;
 
+/// Number of bytes searched between checks of the deadline.
+const BYTES_PER_CHECK: usize = 64 << 10;
+
 /// `YR_AC_MATCH`, whose fields the bindings omit.
 #[repr(C)]
 pub(super) struct PoolEntry {
@@ -38,6 +42,18 @@ pub(super) struct PoolEntry {
     next: *const PoolEntry,
     /// Distance from the end of the atom back to the offset at which verification starts.
     pub(super) backtrack: u16,
+}
+
+impl PoolEntry {
+    /// Returns whether verifying the atom runs a regular expression or hex pattern, which can take 100 ms.
+    pub(super) fn runs_code(&self) -> bool {
+        !self.forward_code.is_null()
+    }
+
+    /// Returns the index in `pool` of the next atom that ends in the same state.
+    fn next_in(&self, pool: &[Self]) -> Option<usize> {
+        self.next.addr().checked_sub(pool.as_ptr().addr()).map(|at| at / size_of::<Self>())
+    }
 }
 
 const _: () = assert!(size_of::<PoolEntry>() == size_of::<YR_AC_MATCH>());
@@ -108,6 +124,30 @@ impl<'r> Tables<'r> {
         self.rest_of_buffer(self.rules.ac_match_pool.cast_const().cast())
     }
 
+    /// Runs libyara's automaton over `bytes`, and calls `visit` with each atom that it finds and the offset after it.
+    pub(super) fn search(
+        self,
+        bytes: &[u8],
+        deadline: Deadline,
+        mut visit: impl FnMut(&PoolEntry, usize) -> Result<(), ScanError>,
+    ) -> Result<(), ScanError> {
+        let transitions = self.rest_of_buffer(self.rules.ac_transition_table.cast_const());
+        let (first_entries, pool) = (self.rest_of_buffer(self.rules.ac_match_table.cast_const()), self.pool());
+        let mut state = 0;
+        for end in 0..=bytes.len() {
+            if end.is_multiple_of(BYTES_PER_CHECK) {
+                deadline.remaining()?;
+            }
+            let mut next = first_entries.get(state).and_then(|first| (*first as usize).checked_sub(1));
+            while let Some(entry) = next.and_then(|index| pool.get(index)) {
+                visit(entry, end)?;
+                next = entry.next_in(pool);
+            }
+            state = bytes.get(end).map_or(0, |byte| next_state(transitions, state, *byte));
+        }
+        Ok(())
+    }
+
     /// Returns every atom, or `None` if the automaton is not as expected.
     pub(super) fn atoms(self) -> Option<Vec<Atom<'r>>> {
         let transitions = self.rest_of_buffer(self.rules.ac_transition_table.cast_const());
@@ -120,7 +160,7 @@ impl<'r> Tables<'r> {
             while let Some(index) = next.filter(|index| seen.get(*index) == Some(&false)) {
                 seen[index] = true;
                 atoms.push(self.atom(&pool[index], index, bytes, len)?);
-                next = pool[index].next.addr().checked_sub(pool.as_ptr().addr()).map(|at| at / size_of::<PoolEntry>());
+                next = pool[index].next_in(pool);
             }
             if usize::from(len) == MAX_ATOM_LEN {
                 continue;
@@ -164,5 +204,20 @@ impl<'r> Tables<'r> {
         let Some((buffer, offset)) = self.buffer_of(first.cast()) else { return &[] };
         // SAFETY: the items are within the buffer, and libyara aligns them.
         unsafe { slice::from_raw_parts(first, (buffer.len() - offset) / size_of::<T>()) }
+    }
+}
+
+/// Returns the automaton's state after `byte`. A state's first slot holds its failure link.
+fn next_state(transitions: &[u32], mut state: usize, byte: u8) -> usize {
+    let slot = |index: usize| transitions.get(index).copied().unwrap_or(0);
+    loop {
+        let transition = slot(state + usize::from(byte) + 1);
+        if transition % (1 << INPUT_BITS) == u32::from(byte) + 1 {
+            return (transition >> INPUT_BITS) as usize;
+        }
+        if state == 0 {
+            return 0;
+        }
+        state = (slot(state) >> INPUT_BITS) as usize;
     }
 }

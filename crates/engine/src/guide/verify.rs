@@ -28,8 +28,8 @@ unsafe extern "C" {
     fn yr_get_entry_point_offset(data: *const u8, size: usize) -> u64;
 }
 
-/// Number of verifications between checks of the deadline. One can take 100 ms for a complex regular expression.
-const VERIFICATIONS_PER_CHECK: usize = 8;
+/// Number of verifications of literals between checks of the deadline.
+const VERIFICATIONS_PER_CHECK: usize = 64;
 
 /// Scans `bytes`, which must not be empty, as the guide directs. Rules that the guide omits do not match.
 pub(crate) fn scan(
@@ -70,18 +70,25 @@ impl Input<'_> {
         let (pool, data, size) = (self.tables.pool(), self.bytes.as_ptr(), self.bytes.len());
         // SAFETY: the function only reads the bytes. libyara would set this field before searching.
         unsafe { (*self.context).entry_point = yr_get_entry_point_offset(data, size) };
-        for chunk in self.guide.occurrences.chunks(VERIFICATIONS_PER_CHECK) {
-            self.deadline.remaining()?;
-            for occurrence in chunk {
-                let entry =
-                    pool.get(occurrence.entry.0 as usize).filter(|_| occurrence.end <= size).ok_or_else(mismatch)?;
-                let Some(offset) = occurrence.end.checked_sub(entry.backtrack.into()) else { continue };
-                // SAFETY: these are the arguments that libyara's own search passes for an atom that ends in the file.
-                let code = unsafe { yr_scan_verify_match(self.context, entry, data, size, 0, offset) };
-                yara_sys::Error::from_code(code).map_err(scan_error)?;
+        let (context, deadline, mut count) = (self.context, self.deadline, 0_usize);
+        let mut verify = |entry: &PoolEntry, end: usize| {
+            if entry.runs_code() || count.is_multiple_of(VERIFICATIONS_PER_CHECK) {
+                deadline.remaining()?;
             }
+            count += 1;
+            let Some(offset) = end.checked_sub(entry.backtrack.into()) else { return Ok(()) };
+            // SAFETY: these are the arguments that libyara's own search passes for an atom that ends in the file.
+            let code = unsafe { yr_scan_verify_match(context, entry, data, size, 0, offset) };
+            yara_sys::Error::from_code(code).map_err(scan_error)
+        };
+        if self.guide.is_exhaustive {
+            return self.tables.search(self.bytes, deadline, verify);
         }
-        Ok(())
+        self.guide.occurrences.iter().try_for_each(|occurrence| {
+            let entry =
+                pool.get(occurrence.entry.0 as usize).filter(|_| occurrence.end <= size).ok_or_else(mismatch)?;
+            verify(entry, occurrence.end)
+        })
     }
 
     /// Makes libyara skip the conditions of all rules except `rules`, which must be sorted.
@@ -104,7 +111,11 @@ impl MemoryBlockIterator for Input<'_> {
             return Some(MemoryBlock::new(0, self.bytes));
         }
         let verified = self.verify();
-        self.evaluate_only(if verified.is_ok() { &self.guide.rules } else { &[] });
+        if verified.is_err() {
+            self.evaluate_only(&[]);
+        } else if !self.guide.is_exhaustive {
+            self.evaluate_only(&self.guide.rules);
+        }
         self.verified = Some(verified);
         None
     }

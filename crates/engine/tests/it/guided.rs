@@ -161,3 +161,18 @@ fn file_with_too_many_atoms_is_searched_by_libyara() {
     let hits = crate::program_hits(&loaded(&units, PrefilterMode::Strict), &bytes);
     assert_eq!(hits[0].matches.last().map(|found| (&found.pattern[..], found.offset)), Some(("$b", 5 << 20)));
 }
+
+#[test]
+fn exhaustive_search_has_the_same_matches_as_libyara() {
+    let units = units(
+        r#"rule zeros { strings: $a = { 00 00 } private condition: $a }
+        rule overlapping { strings: $a = "abab" $b = "bab" nocase $c = /b(ab|a)c?/ $d = "b" condition: all of them }
+        rule ends { strings: $a = "head" $b = { 74 61 [1-2] 6C } condition: $a at 0 and $b }
+        rule without_patterns { condition: filesize > 0 }"#,
+    );
+    let bytes = [&b"head aababAbabac"[..], &vec![0; 5 << 20], b"abaabab tail"].concat();
+    let [exhaustive, plain] =
+        [PrefilterMode::Strict, PrefilterMode::Off].map(|mode| crate::program_hits(&loaded(&units, mode), &bytes));
+    assert_eq!(exhaustive.len(), 4);
+    assert_eq!(exhaustive, plain);
+}

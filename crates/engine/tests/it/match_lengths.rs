@@ -8,7 +8,7 @@ use types::{Engine, RulesetArtifact};
 
 use crate::{program_hits, source};
 
-/// Has 2 atoms, because equal patterns share them.
+/// Has 4 atoms, because the rules that read the length share their pattern.
 const READERS: &str = "rule four { strings: $a = /abcd|abc/ condition: !a == 4 }
     rule three { strings: $a = /abcd|abc/ condition: for any of them: (! == 3) }
     rule either { strings: $a = /abcd|abc/ condition: $a }";
@@ -20,7 +20,7 @@ fn version(pattern: &str) -> RulesetArtifact {
 }
 
 fn with_atoms(atoms: usize) -> RulesetArtifact {
-    version(&format!(r#""needle" xor(1-{})"#, atoms - 2))
+    version(&format!(r#""needle" xor(1-{})"#, atoms - 4))
 }
 
 fn plan(to: &RulesetArtifact, from: Option<&RulesetArtifact>) -> rules::Program {
@@ -54,7 +54,7 @@ fn scan(parts: &[rules::Units], mode: PrefilterMode) -> Vec<(String, u64)> {
 
 #[test]
 fn method_changes_where_that_of_yara_x_does() {
-    let versions = [with_atoms(64), with_atoms(65), version(r#""~" xor(1-14)"#), version(r#""~" xor(1-15)"#)];
+    let versions = [with_atoms(64), with_atoms(65), version(r#""~" xor(1-12)"#), version(r#""~" xor(1-13)"#)];
     for (version, length) in versions.iter().zip([4, 3, 4, 3]) {
         assert_eq!(reference(version)[0], ("either".to_owned(), length));
         let expected = if length == 4 { SearchMethod::Teddy } else { SearchMethod::AhoCorasick };

@@ -62,12 +62,15 @@ fn slow_yara_x_rule_leaves_time_for_its_own_and_other_rulesets() {
 
 #[test]
 fn slow_pattern_is_isolated() {
-    let text = format!("rule slow {{ strings: $a = /aaaa[a-c]+(b|c)+d/ condition: $a }} {MARKER}");
-    let program = program(&[(Engine::Libyara, &text)], PrefilterMode::Strict);
-    let bytes = [&[b'a'; 2 << 20][..], b" aaaaabd needle"].concat();
-    let (matched, failed) = scan(&mut program.scanner(), &bytes, &TimeLimit::new(TIMEOUT));
-    assert_eq!(matched, ["marker"]);
-    assert_eq!(failed, ["slow"]);
+    let text = format!("rule slow {{ strings: $a = /aaaa.{{1,500}}.{{1,300}}b[^a]d/ condition: $a }} {MARKER}");
+    // The larger file has too many atoms for a guide. libyara's own search would need minutes to notice the timeout.
+    for size in [100_000, 5 << 20] {
+        let program = program(&[(Engine::Libyara, &text)], PrefilterMode::Strict);
+        let bytes = [&vec![b'a'; size][..], b" aaaaabd needle"].concat();
+        let (matched, failed) = scan(&mut program.scanner(), &bytes, &TimeLimit::new(TIMEOUT));
+        assert_eq!(matched, ["marker"]);
+        assert_eq!(failed, ["slow"]);
+    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Tests `dragnet lookup`, `dragnet file`, and hunts with lists of hashes.
 
-use std::{fs, io::Write as _, process::Command};
+use std::{fs, io::Write as _, path::PathBuf, process::Command};
 
 use serde_json::{Value, json};
 use testkit::free_ports;
@@ -102,6 +102,28 @@ fn new_corpus_is_hashed_without_a_ruleset() {
     cluster.ok(&["rules", "push", cluster.write_dir("words", &rules).to_str().unwrap()]);
     cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
     assert_eq!(first_seen(), before);
+}
+
+#[test]
+fn repeating_the_setting_hashes_the_files_that_a_backfill_has_missed() {
+    let cluster = Cluster::start();
+    let files = cluster.write_dir("files", &[("clean", CLEAN.text)]);
+    cluster.ok(&["corpus", "add", "files", files.to_str().unwrap(), "--no-all-hashes"]);
+    let rules = [("words.yar", r#"rule needle { strings: $a = "needle" condition: $a }"#)];
+    cluster.ok(&["rules", "push", cluster.write_dir("words", &rules).to_str().unwrap()]);
+    cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
+    let only_entry = |dir: PathBuf| fs::read_dir(dir).ok()?.next()?.ok().map(|entry| entry.path());
+    let object = || only_entry(only_entry(cluster.data().join("objects/identities/default"))?);
+    eventually("the identities are stored", || object().is_some());
+    let object = object().unwrap();
+    let without_md5 = fs::read(&object).unwrap();
+    let is_seen = || stdout(&cluster.run(&["lookup", CLEAN.hashes[0]])).contains("/files/clean");
+
+    cluster.ok(&["corpus", "set", "files", "--all-hashes"]);
+    eventually("the file is hashed", is_seen);
+    fs::write(&object, without_md5).unwrap();
+    cluster.ok(&["corpus", "set", "files", "--all-hashes"]);
+    eventually("the file is hashed again", is_seen);
 }
 
 /// Returns the places of each hash that `dragnet lookup` finds, as text.

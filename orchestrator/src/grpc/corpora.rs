@@ -70,6 +70,7 @@ impl Change {
         let Self { node, caller, key } = &self;
         let not_found = || Status::not_found(format!("there is no corpus {}", key.name));
         let before = self.current_spec().await?.ok_or_else(not_found)?;
+        let repeats_backfill = before.all_hashes && patch.all_hashes == Some(true);
         let spec = self.resolve(patch, before.clone(), Some(&before)).await?;
         let action = self.audit_action("Scan/UpdateCorpus");
         let command = match caller.role() {
@@ -80,6 +81,9 @@ impl Change {
             Some(_) | None => Command::PutCorpus { key: key.clone(), spec: spec.clone() },
         };
         let (id, _) = self.commit(command, action, Some(&before), &spec).await?;
+        if repeats_backfill {
+            node.rescans.repeat_backfill(id).await?;
+        }
         let (_, state) = node.replica.view.clone_state();
         gate::check_read(&state, key.tenant.0.as_str())?;
         let corpus = state.corpus(id).ok_or_else(not_found)?;

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use scheduling::{ArchiveRescans, AuditAction, Command, Event, RescanScope, RetryTimers, RulesetState, Stamp, State};
 use tokio::time::{MissedTickBehavior, interval};
 use tonic::Status;
-use types::{CorpusId, CorpusKey, Exception, RulesetId, RulesetKey};
+use types::{CorpusId, CorpusKey, Exception, IdentityLevel, RulesetId, RulesetKey, SegmentOrdinal};
 
 use crate::{
     cluster::{LogVersions, Replica},
@@ -17,6 +17,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(60);
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Number of checks within a short retry delay. A failure's timer starts at the next check.
 const POLLS_PER_DELAY: u32 = 4;
+/// Maximum number of segments in one command. At 5 bytes each, it takes 250 kB.
+const SEGMENTS_PER_COMMAND: usize = 50_000;
 /// Log format required by [`RescanScope::Incomplete`].
 const RULE_FAILURE_RESCAN_FORMAT: u32 = 5;
 
@@ -71,6 +73,19 @@ impl Rescans {
     ) -> Result<Vec<Event>, Status> {
         let rescans = self.plan_rescans(&put, is_size_raised).unwrap_or_default();
         self.proposer.propose_followed_by(put, Some(action), rescans).await
+    }
+
+    /// Repeats the backfill of every segment of a corpus. The jobs read only the files that lack a hash.
+    ///
+    /// Release 0.4 recorded a backfill as complete even if files were absent, so the levels cannot select the segments.
+    pub(crate) async fn repeat_backfill(&self, corpus: CorpusId) -> Result<(), Status> {
+        let complete = |state: &State| Some(state.corpus(corpus)?.identities.containing(IdentityLevel::ALL_HASHES));
+        let segments: Vec<_> = self.replica.view.read(complete).into_iter().flatten().map(SegmentOrdinal).collect();
+        for lost_identities in segments.chunks(SEGMENTS_PER_COMMAND).map(<[_]>::to_vec) {
+            let command = Command::Repair { corpus, rescan: Vec::new(), list_now: false, lost_identities };
+            self.proposer.propose(command, None).await?;
+        }
+        Ok(())
     }
 
     /// Predicts the rescans that the corpus update `put` will require, so that they can be proposed together with it.

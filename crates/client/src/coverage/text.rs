@@ -73,9 +73,10 @@ pub(super) fn action(kind: GapKind, corpus: &str) -> Option<String> {
             format!("fix the files that {exceptions} lists, and run `dragnet hunt rescan RULESET --exceptions`")
         }
         GapKind::NotHashed | GapKind::NotUnpacked => {
-            "try again once the workers have read these files, which must be readable; `dragnet status` shows the \
-             workers"
-                .to_owned()
+            format!(
+                "try again once the workers have read these files, which must be readable; if the count stays, run \
+                 `{set} --all-hashes`"
+            )
         }
         GapKind::HashNotStored => format!("run `{set} --all-hashes`, or look up the SHA-256"),
         GapKind::Unfinished => {

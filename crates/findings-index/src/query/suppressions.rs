@@ -24,7 +24,7 @@ impl Snapshot {
             for live in &self.runs {
                 evaluator.for_each_row(&live.run, partition, |key, policy, location| {
                     if let Some(Some(source)) = live.sources.get(key.object)
-                        && duplicates.shows(&key.id, Rank::new(source, key.file), false)
+                        && duplicates.shows_existing(&key.id, Rank::new(source, key.file))
                     {
                         for id in policy.suppressions(location) {
                             *counts.entry(id).or_insert(0) += 1;

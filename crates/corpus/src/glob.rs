@@ -41,6 +41,15 @@ impl GlobFilter {
         let any = |patterns: &[Pattern]| patterns.iter().any(|pattern| pattern.matches(key));
         (self.include.is_empty() || any(&self.include)) && !any(&self.exclude)
     }
+
+    /// Returns whether the filter is known to reject every key below the directory `dir`. The empty key is the root.
+    pub(crate) fn rejects_all_below(&self, dir: &[u8]) -> bool {
+        let prefix = if dir.is_empty() { Vec::new() } else { [dir, b"/"].concat() };
+        let may_match = |pattern: &Pattern| pattern.states_after(&prefix).contains(&true);
+        let matches_all = |pattern: &Pattern| pattern.0.last() == Some(&Token::DoubleStar) && pattern.matches(&prefix);
+        let may_be_included = self.include.is_empty() || self.include.iter().any(may_match);
+        !may_be_included || self.exclude.iter().any(matches_all)
+    }
 }
 
 impl Pattern {
@@ -75,8 +84,12 @@ impl Pattern {
         }
     }
 
-    /// Matches by NFA simulation: `states[i]` is true if the key so far matches the first `i` tokens.
     fn matches(&self, key: &[u8]) -> bool {
+        self.states_after(key)[self.0.len()]
+    }
+
+    /// Matches by NFA simulation: `states[i]` is true if the key so far matches the first `i` tokens.
+    fn states_after(&self, key: &[u8]) -> Vec<bool> {
         let Self(tokens) = self;
         let mut states = vec![false; tokens.len() + 1];
         states[0] = true;
@@ -96,7 +109,7 @@ impl Pattern {
             self.skip_empty_matches(&mut next, byte == b'/');
             states = next;
         }
-        states[tokens.len()]
+        states
     }
 
     /// Adds to `states` the pattern positions that are reachable by letting wildcards match nothing. `**/` matches only
@@ -158,6 +171,25 @@ mod tests {
         assert!(!both.matches(b"tmp/a.exe") && !both.matches(b"a.txt"));
         assert!(GlobFilter::default().matches(b"\xff any key"));
         assert!(!GlobFilter::new(&[], &patterns(&["**/.git/**"])).matches(b"x/.git/config"));
+    }
+
+    #[test]
+    fn directory_is_rejected_only_if_no_key_below_it_can_match() {
+        for (pattern, dir, if_included, if_excluded) in [
+            ("a/**", "a", false, true),
+            ("a/**", "a/b", false, true),
+            ("a/**", "ab", true, false),
+            ("a/**", "", false, false),
+            ("a/*", "a", false, false),
+            ("**/a/**", "x/a", false, true),
+            ("**/*.exe", "a", false, false),
+            ("*.exe", "a", true, false),
+        ] {
+            let pattern = patterns(&[pattern]);
+            let filters = [GlobFilter::new(&pattern, &[]), GlobFilter::new(&[], &pattern)];
+            let rejected = filters.map(|filter| filter.rejects_all_below(dir.as_bytes()));
+            assert_eq!(rejected, [if_included, if_excluded], "{pattern:?} {dir}");
+        }
     }
 
     #[test]

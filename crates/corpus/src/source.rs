@@ -1,11 +1,11 @@
 //! The public interface for listing and opening a corpus's files.
 
-use std::{fs::File, path::PathBuf};
+use std::{collections::BTreeMap, fs::File, path::PathBuf};
 
 use types::{Exception, Mount, Skipped};
 use url::Url;
 
-use crate::{Error, FileEntry, KeySpan, Presence, SpanListing, local};
+use crate::{Error, FileEntry, GlobFilter, KeySpan, Presence, SpanListing, local};
 
 /// The reason why a file could not be opened.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -49,11 +49,35 @@ pub struct ListingSummary {
     /// Keys of directories that were wholly or partly unreadable. The status of files in these directories is unknown.
     /// The empty key stands for the root.
     pub unreadable: Vec<Vec<u8>>,
+    /// The part of `skipped.unreadable` that each directory accounts for.
+    pub unreadable_counts: BTreeMap<Vec<u8>, u64>,
     /// The corpus root and each non-empty mount point below it. A `Listing` fills this in only if
     /// [`Listing::track_mounts`] was called.
     pub mounts: Vec<Mount>,
     /// Keys of directories whose volume seems to be unmounted. The status of files below them is unknown.
     pub unmounted: Vec<Vec<u8>>,
+}
+
+impl ListingSummary {
+    /// Counts the unreadable entries as filtered if `patterns` reject their whole directory. Stored files in such a
+    /// directory then count as gone, like other files that no longer match.
+    pub fn apply_patterns(&mut self, patterns: &GlobFilter) {
+        self.unreadable.retain(|dir| !patterns.rejects_all_below(dir));
+        self.unreadable_counts.retain(|dir, count| {
+            let is_rejected = patterns.rejects_all_below(dir);
+            if is_rejected {
+                self.skipped.unreadable -= *count;
+                self.skipped.filtered += *count;
+            }
+            !is_rejected
+        });
+    }
+
+    /// Counts `count` unreadable entries: the directory `dir` itself, or entries in it.
+    pub(crate) fn count_unreadable(&mut self, dir: &[u8], count: u64) {
+        self.skipped.unreadable += count;
+        *self.unreadable_counts.entry(dir.to_vec()).or_default() += count;
+    }
 }
 
 impl Source {

@@ -35,11 +35,12 @@ impl Lister {
         let ranges = granted.iter().map(Range::from_wire).collect::<Result<Vec<_>, _>>()?;
         let origin = self.open_origin(job).await?;
         let part = job.unless_cancelled(Box::pin(self.list_first_span(job, &origin, &ranges))).await?;
-        let ListedSpan { span, mut known, stored, listing: SpanListing { mut files, rest, summary } } = part;
+        let ListedSpan { span, mut known, stored, listing: SpanListing { mut files, rest, mut summary } } = part;
 
         let count = files.len();
         files.retain(|file| job.corpus.patterns.matches(&file.entry.key));
-        let filtered = (count - files.len()) as u64;
+        summary.skipped.filtered += (count - files.len()) as u64;
+        summary.apply_patterns(&job.corpus.patterns);
         let unmounted = find_unmounted(&known, &stored, &summary).map(|directory| Unmounted::at(&origin, directory));
         let lost = match unmounted {
             None if !job.confirm_only => Box::pin(self.repair_lost(job, &stored, &mut known)).await?,
@@ -52,8 +53,7 @@ impl Lister {
             return Err(unmounted.into());
         }
 
-        let skipped =
-            Skipped { filtered, unreadable: summary.skipped.unreadable + committed.unreadable, ..summary.skipped };
+        let skipped = Skipped { unreadable: summary.skipped.unreadable + committed.unreadable, ..summary.skipped };
         let files = committed.files.len() as u64;
         let existing = ranges[0].catalog.filter(|_| stored.lost_catalogs.is_empty());
         let listed = v1::KeyRange {

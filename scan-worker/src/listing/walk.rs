@@ -102,13 +102,15 @@ pub(super) fn walk(
     if packer.finish().is_some_and(|last| segments.blocking_send(last).is_err()) {
         return Ok(WalkEnd::Stopped);
     }
-    let listed = listed?;
+    let mut listed = listed?;
+    listed.skipped.filtered += filtered;
+    listed.apply_patterns(&patterns);
     // For the root, also count segments with a lost manifest. Their keys are unknown, but must be below the root.
     let had_files = |key: &[u8]| diff.files_below(key) > 0 || (key.is_empty() && !index.lost.is_empty());
     let mounts = match listed.unmounted.iter().find(|directory| had_files(directory)) {
         Some(directory) => Err(Unmounted::at(origin, directory)),
         None => Ok(listed.mounts.clone()),
     };
-    let (touched, skipped) = (diff.take_touched(), Skipped { filtered, ..listed.skipped });
+    let (touched, skipped) = (diff.take_touched(), listed.skipped);
     Ok(WalkEnd::Complete(Walked { gone: diff.finish(&listed), skipped, touched, mounts }))
 }

@@ -60,7 +60,10 @@ pub(super) fn action(kind: GapKind, corpus: &str) -> Option<String> {
         GapKind::ListingFailed => format!("fix the error, and try again once {show} reports none"),
         GapKind::Unlisted => format!("try again once {show} reports a listing"),
         GapKind::UnreadableEntries => {
-            format!("let the workers read every directory and file, and try again once {show} counts none")
+            format!(
+                "let the workers read every directory and file, or add `--exclude 'DIRECTORY/**'` to the corpus's \
+                 patterns with `{set}`; try again once {show} counts none"
+            )
         }
         GapKind::QueuedEvents => format!("try again once {show} reports no queued events"),
         GapKind::NotSearched => {

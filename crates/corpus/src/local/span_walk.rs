@@ -131,7 +131,7 @@ impl SpanWalk<'_> {
                 is_wanted |= self.span.overlaps_prefix(&key);
             }
             if key.len() > FileEntry::MAX_KEY_BYTES {
-                self.listing.summary.skipped.unreadable += u64::from(self.span.contains(&key));
+                self.listing.summary.count_unreadable(directory_key(prefix), u64::from(self.span.contains(&key)));
             } else if is_wanted {
                 names.push(key[prefix.len()..].into());
             }
@@ -153,7 +153,7 @@ impl SpanWalk<'_> {
             Ok((FileType::Directory, _)) | Err(Errno::NOENT) => summary.skipped.vanished += 1,
             Ok(_) => summary.skipped.special += 1,
             Err(_) => {
-                summary.skipped.unreadable += 1;
+                summary.count_unreadable(dir, 1);
                 if summary.unreadable.last().is_none_or(|last| last != dir) {
                     summary.unreadable.push(dir.to_vec());
                 }
@@ -171,7 +171,7 @@ impl SpanWalk<'_> {
             NotEntered::Vanished => summary.skipped.vanished += count,
             NotEntered::Excluded => summary.skipped.special += count,
             NotEntered::Unreadable => {
-                summary.skipped.unreadable += count;
+                summary.count_unreadable(directory_key(prefix), count);
                 summary.unreadable.push(directory_key(prefix).to_vec());
             }
         }

@@ -121,7 +121,7 @@ impl Walk {
                 return None;
             }
             Err(NotEntered::Unreadable) => {
-                self.summary.skipped.unreadable += 1;
+                self.summary.count_unreadable(&key, 1);
                 self.summary.unreadable.push(key);
                 return None;
             }
@@ -141,7 +141,7 @@ impl Walk {
             return None;
         }
         if read.is_err() {
-            self.summary.skipped.unreadable += 1;
+            self.summary.count_unreadable(&key, 1);
             self.mark_unreadable(&key);
         }
         names.sort_unstable();
@@ -184,7 +184,7 @@ impl Walk {
                 return None;
             }
             Err(_) => {
-                self.summary.skipped.unreadable += 1;
+                self.summary.count_unreadable(&current.key, 1);
                 self.mark_unreadable(&current.key);
                 return None;
             }
@@ -226,7 +226,7 @@ impl Walk {
         let name = name.to_bytes();
         let key = if dir.is_empty() { name.to_vec() } else { [dir, b"/", name].concat() };
         if key.len() > FileEntry::MAX_KEY_BYTES {
-            self.summary.skipped.unreadable += 1;
+            self.summary.count_unreadable(dir, 1);
             return None;
         }
         Some(key)

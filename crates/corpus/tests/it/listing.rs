@@ -193,6 +193,16 @@ fn reports_unreadable_directories() {
         assert_eq!(entries.iter().map(|entry| &*entry.key).collect::<Vec<_>>(), [b"open/in"]);
         assert_eq!(listed.skipped, Skipped { unreadable: 2, ..Skipped::default() });
         assert_eq!(listed.unreadable, [&b"closed"[..], b"no-search"]);
+
+        let of_span = dir.source().list_span(&corpus::KeySpan { start: Vec::new(), end: None }, 100, &[]).unwrap();
+        for summary in [listed, of_span.summary] {
+            for (excluded, other) in [("closed/**", "no-search"), ("no-search/**", "closed")] {
+                let mut summary = summary.clone();
+                summary.apply_patterns(&corpus::GlobFilter::new(&[], &[excluded.to_owned()]));
+                assert_eq!(summary.skipped, Skipped { unreadable: 1, filtered: 1, ..Skipped::default() });
+                assert_eq!(summary.unreadable, [other.as_bytes()]);
+            }
+        }
     });
     set_mode("closed", 0o700);
     set_mode("no-search", 0o700);

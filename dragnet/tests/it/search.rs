@@ -14,6 +14,19 @@ const SEARCH: &str = "/tenants/default/search";
 const PLAIN_FILES: u64 = 2100;
 
 #[test]
+fn damaged_archive_is_counted_and_does_not_make_a_search_unknown() {
+    let cluster = Cluster::start();
+    let files = cluster.write_dir("files", &[("plain", "ordinary text")]);
+    fs::write(files.join("cut.gz"), b"\x1f\x8b\x08\0\0\0\0\0\0\x03\x01\xff\0\0\xffthe rest is missing").unwrap();
+    cluster.ok(&["corpus", "add", "files", files.to_str().unwrap()]);
+    let run = || cluster.run(&["search", NEEDLE]);
+    eventually("the corpus is listed", || stderr(&run()).contains("0 of 2 files matched"));
+    eventually("the answer is known", || run().status.success());
+    let text = stderr(&run());
+    assert!(text.contains("not seen; ") && text.contains("; 1 archive not fully opened in corpus files"), "{text}");
+}
+
+#[test]
 fn content_index_serves_searches_estimates_and_pushes() {
     let web = Web::start();
     let cluster = &web.cluster;

@@ -167,6 +167,16 @@ mod tests {
     }
 
     #[test]
+    fn deleted_files_that_lack_a_hash_and_their_members_are_described_apart() {
+        let deleted = v1::CoverageGap::new(GapKind::DeletedFiles, "", 3);
+        let coverage = coverage(&[deleted.clone().for_hash(Some(HashKind::Md5)), deleted]);
+        assert_eq!(
+            coverage.summarize("not seen".to_owned(), Some(HashKind::Md5)),
+            "not seen; 3 files deleted before being fully hashed; no MD5 for 3 files or members deleted earlier"
+        );
+    }
+
+    #[test]
     fn every_open_gap_names_a_command_even_if_its_kind_is_from_a_later_release() {
         for number in 0..100 {
             let kind = GapKind::try_from(number).unwrap_or_default();

@@ -14,6 +14,8 @@ pub(super) fn describe(kind: GapKind, number: u64, hash: Option<HashKind>, corpo
         None => format!("no hashes for {files}"),
     };
     let cause = match kind {
+        // A file can lack both a hash and its list of members, so the two gaps need different words.
+        GapKind::DeletedFiles if hash.is_some() => format!("{} deleted earlier", without_hash(&files)),
         GapKind::Unspecified => format!("{files} not covered"),
         GapKind::Suspended => "unapproved location".to_owned(),
         GapKind::ListingFailed => "listing failed".to_owned(),
@@ -78,7 +80,7 @@ pub(super) fn action(kind: GapKind, corpus: &str) -> Option<String> {
         GapKind::NotHashed | GapKind::NotUnpacked => {
             format!(
                 "try again once the workers have read these files, which must be readable; if the count stays, run \
-                 `{set} --all-hashes`"
+                 `{set} --all-hashes`, after raising the workers' `--file-timeout` if hashing times out"
             )
         }
         GapKind::HashNotStored => format!("run `{set} --all-hashes`, or look up the SHA-256"),

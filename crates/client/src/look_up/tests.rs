@@ -61,7 +61,7 @@ fn touched_file_is_one_existing_place_with_its_earliest_time() {
     assert_eq!(json!(report.results), expected);
     assert_eq!(
         report.describe_absence(HashKind::Md5),
-        "not seen; compared with 1,880 files; 120 files deleted before being fully hashed in corpus files"
+        "not seen; compared with 1,880 files; no MD5 for 120 files or members deleted earlier in corpus files"
     );
     assert_eq!(report.describe_absence(HashKind::Sha256), "not seen; compared with 2,000 files");
     let file = report.results[0].places[0].stored_file().unwrap();

@@ -163,9 +163,20 @@ async fn search(
     };
     Box::pin(workers::search(&node.on_demand, tenant, &template, &page.segments, reports)).await?;
     let report = reports.take_page(&page.segments).ok_or_else(|| Status::internal("no worker searched the page"))?;
-    let response = v1::SearchResponse { unindexed_corpus, ..page.finish(report) };
-    gaps.add_search(page.name.as_str(), &response);
+    let mut response = v1::SearchResponse { unindexed_corpus, ..page.finish(report) };
+    move_gaps(page.name.as_str(), &mut response, gaps);
     Ok(response)
+}
+
+/// Adds a page's unreadable files to `gaps`. Workers report those with a permanent cause, and the others are open gaps.
+fn move_gaps(corpus: &str, page: &mut v1::SearchResponse, gaps: &mut v1::AnswerCoverage) {
+    let (permanent, mut counts) = (page.gaps.take().unwrap_or_default(), page.counts.unwrap_or_default());
+    for gap in &permanent.gaps {
+        counts.unreadable_files = counts.unreadable_files.saturating_sub(gap.count);
+    }
+    let others = v1::SearchResponse { counts: Some(counts), errors: page.errors.clone(), ..Default::default() };
+    gaps.add_search(corpus, &others);
+    gaps.include(permanent);
 }
 
 /// Returns the named corpora, or all of the tenant's corpora if `names` is empty.

@@ -140,6 +140,9 @@ fn append(page: &mut v1::SearchResponse, next: v1::SearchResponse) {
     page.matches.extend(next.matches);
     page.exceptions.extend(next.exceptions);
     page.errors.extend(next.errors);
+    if let Some(gaps) = next.gaps {
+        page.gaps.get_or_insert_default().include(gaps);
+    }
     let (sum, more) = (page.counts.get_or_insert_default(), next.counts.unwrap_or_default());
     *sum = v1::SearchCounts {
         excluded_files: sum.excluded_files.saturating_add(more.excluded_files),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use protocol::v1;
-use types::Name;
+use types::{Name, SegmentArchives};
 
 use crate::{
     job::{
@@ -45,6 +45,12 @@ impl Page {
         self.counts.read_files += round.len().saturating_sub(incomplete.len()) as u64;
         self.counts.read_bytes += merged.done.scanned_bytes;
         self.counts.matched_files += u64::from(merged.done.matched);
+        let archives = merged.done.archives.clone().and_then(|archives| SegmentArchives::try_from(archives).ok());
+        let unopened = archives.iter().flat_map(SegmentArchives::incomplete).count() as u64;
+        if unopened > 0 {
+            let gap = v1::CoverageGap::new(v1::CoverageGapKind::IncompleteArchives, &self.corpus, unopened);
+            self.response.gaps.get_or_insert_default().add(gap);
+        }
         for (index, exception) in incomplete {
             if let Some(file) = round.get(index as usize) {
                 self.add_unreadable(source, file, exception);

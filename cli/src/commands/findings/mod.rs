@@ -9,7 +9,7 @@ mod summary;
 mod triage;
 mod unscanned;
 
-use std::{num::NonZeroU64, ops::ControlFlow, path::PathBuf, sync::Arc};
+use std::{collections::BTreeSet, num::NonZeroU64, ops::ControlFlow, path::PathBuf, sync::Arc};
 
 use anyhow::Result;
 use client::{
@@ -20,7 +20,8 @@ use client::{
 };
 use findings::{Finding, FindingId, Matcher, Presence};
 use findings_index::RuleIndex;
-use types::{Name, Severity};
+use protocol::v1;
+use types::{FindingPolicy, Name, Severity};
 
 use self::{
     follow::IncrementalPrinter,
@@ -192,13 +193,15 @@ pub async fn run(mut args: Args, ctx: &mut Context) -> Result<()> {
     // Fetch the hunts before the findings, so that incomplete output never looks complete. If a job finishes in
     // between, its findings are shown although its files are still counted as pending.
     let hunts = incomplete::relevant_hunts(cluster.hunts(false).await?, ruleset, corpus);
-    let unfinished = incomplete::reasons(&hunts).join("; ");
     let mut printer = Printer::new(&args, format);
     let read = if is_incremental {
         Box::pin(IncrementalPrinter::new(&args, cluster, &mut printer, out)?.run()).await?
     } else {
         Box::pin(print_all(&args, cluster, &mut printer, out)).await?
     };
+    let mut reasons = incomplete::reasons(&hunts);
+    reasons.extend(args.rule.as_ref().and_then(|rule| disabled_note(rule, &hunts, printer.matcher().policy())));
+    let unfinished = reasons.join("; ");
     if format == Format::Text && !is_incremental {
         notify_undated(&read);
         return summary::print(&args, &printer, &read, (!hunts.is_empty()).then_some(&*unfinished), out);
@@ -215,6 +218,19 @@ pub async fn run(mut args: Args, ctx: &mut Context) -> Result<()> {
         export.finish(read.skipped.is_empty(), None, out)?;
     }
     Ok(read.skipped.check()?)
+}
+
+/// Returns a note if `rule` selects disabled rules, which `hunts` do not run.
+fn disabled_note(rule: &Glob, hunts: &[v1::Hunt], policy: &FindingPolicy) -> Option<String> {
+    let skipping = hunts.iter().filter(|hunt| hunt.version.as_ref().is_some_and(|it| it.disabled_rules > 0));
+    let rulesets: BTreeSet<_> = skipping.filter_map(|hunt| hunt.ruleset.as_ref()).map(|it| it.name.as_str()).collect();
+    let mut disabled = BTreeSet::new();
+    for (ruleset, overrides) in policy.overrides.iter().filter(|(name, _)| rulesets.contains(name.as_str())) {
+        let selected = overrides.iter().filter(|(target, it)| it.spec.disabled && rule.matches(&target.rule));
+        disabled.extend(selected.map(|(target, _)| (ruleset, &target.rule)));
+    }
+    let rules = plural(disabled.len() as u64, "disabled rule");
+    (!disabled.is_empty()).then(|| format!("{rules} not run (dragnet rules overrides)"))
 }
 
 async fn print_all(args: &Args, cluster: &Cluster, printer: &mut Printer<'_>, out: &mut Out) -> Result<ReadSummary> {

@@ -68,7 +68,7 @@ pub enum Command {
     },
     /// Search rules by name
     Find(catalog::Find),
-    /// Suppress all findings of some rules, without editing the ruleset
+    /// Stop running some rules and suppress their findings, without editing the ruleset
     Disable(overrides::Disable),
     /// Enable disabled rules again
     Enable(overrides::Enable),

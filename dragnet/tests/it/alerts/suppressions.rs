@@ -57,6 +57,8 @@ fn disabled_rule_keeps_its_findings_and_catches_up_when_enabled() {
     fixture.add_files("late", 1, "needle thread");
     fixture.wait_scanned(2);
     assert_eq!(fixture.finding_ids("--rule thread"), before);
+    let has_note = |rule: &str| fixture.ok(&format!("findings --rule {rule}")).contains("1 disabled rule not run");
+    assert_eq!(["thread", "needle"].map(has_note), [true, false]);
     fixture.wait_receipt("hook", [3, 0, 0, 0]);
 
     assert_eq!(fixture.ok("rules enable words thread"), "enabled thread in words\n");

@@ -133,7 +133,7 @@ impl<'r> Tables<'r> {
     ) -> Result<(), ScanError> {
         let transitions = self.rest_of_buffer(self.rules.ac_transition_table.cast_const());
         let (first_entries, pool) = (self.rest_of_buffer(self.rules.ac_match_table.cast_const()), self.pool());
-        let mut state = 0;
+        let mut state = 0_usize;
         for end in 0..=bytes.len() {
             if end.is_multiple_of(BYTES_PER_CHECK) {
                 deadline.remaining()?;

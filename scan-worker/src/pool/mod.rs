@@ -183,7 +183,8 @@ impl Handle {
         files
     }
 
-    /// Cancels a task. Files in flight are scanned to the end, and their results are ignored.
+    /// Cancels a task. The results of its files in flight are ignored, and a scanner that stays busy with them is
+    /// killed.
     pub fn cancel(&self, task: &Arc<Task>) {
         task.cancel();
         self.queue.remove_done();

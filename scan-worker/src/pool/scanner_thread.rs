@@ -45,6 +45,10 @@ const TARGET_BATCH_US: u64 = 50_000;
 /// Maximum number of bytes to scan in the first batch of files. Applies until the scan speed has been measured.
 const FIRST_BATCH_WEIGHT: u64 = 256 << 10;
 
+/// Time that a scanner may spend on the files of a cancelled job. Killing it sooner would usually cost more, because
+/// its successor compiles the rules again.
+const CANCEL_GRACE_PERIOD: Duration = Duration::from_secs(2);
+
 /// A thread that owns one scanner per tenant. The thread sends files to only one scanner at a time.
 pub(super) struct ScannerThread {
     queue: Arc<Queue>,
@@ -60,6 +64,8 @@ pub(super) struct ScannerThread {
     /// Maximum estimated work in the next batch: the bytes to scan, plus an overhead per file.
     batch_weight: u64,
     billing: BillingInterval,
+    /// The time since which the active scanner has been busy with cancelled tasks.
+    cancelled_since: Option<Instant>,
 }
 
 impl ScannerThread {
@@ -81,6 +87,7 @@ impl ScannerThread {
             waiting: None,
             batch_weight: FIRST_BATCH_WEIGHT,
             billing: BillingInterval::default(),
+            cancelled_since: None,
         }
     }
 
@@ -264,16 +271,21 @@ impl ScannerThread {
                 Event::Exited(exit) => self.on_exit(exit),
             }
         }
-        self.abort_cancelled_test();
+        self.abort_cancelled();
     }
 
-    /// Kills the scanner if it is still busy with a rule test that has ended. Slow rules from the test could otherwise
-    /// block the scanner until each file in flight has timed out.
-    fn abort_cancelled_test(&mut self) {
-        let scanning = self.scanner.driver.in_flight().next();
-        if !scanning.is_some_and(|file| file.program.draft_costs().is_some() && file.task.is_done()) {
+    /// Kills the scanner if it is still busy with a rule test that has ended, or stays busy with a cancelled job. Slow
+    /// rules could otherwise block the scanner until each file in flight has timed out.
+    fn abort_cancelled(&mut self) {
+        let cancelled = self.scanner.driver.in_flight().next().filter(|file| file.task.is_done());
+        let Some(is_test) = cancelled.map(|file| file.program.draft_costs().is_some()) else {
+            self.cancelled_since = None;
+            return;
+        };
+        if !is_test && self.cancelled_since.get_or_insert_with(Instant::now).elapsed() < CANCEL_GRACE_PERIOD {
             return;
         }
+        self.cancelled_since = None;
         let replacement = Scanner::new(self.scanner.tenant.clone(), self.limits);
         let aborted = mem::replace(&mut self.scanner, replacement);
         for InFlight { task, pass, file, .. } in aborted.driver.in_flight() {

@@ -98,6 +98,19 @@ async fn revoked_job_is_dropped_and_its_slot_is_reused() {
 }
 
 #[tokio::test]
+async fn revoked_job_does_not_keep_its_scanner_busy() {
+    let fixture = Fixture::new(&["--scanners", "1", "--file-timeout", "1h"]).await;
+    fixture.write("a", "x");
+    let segment = fixture.segment(0).await;
+    let revoked = fixture.grant_scan(&segment, vec![target(1, &fixture.rules(1, FOREVER).await)]);
+    fixture.busy_scanner(None).await;
+    fixture.leader.state().send(v1::leader_message::Message::Revoke(v1::Revoke { lease: Some(revoked) }));
+    let quick = fixture.rules(2, "rule every { condition: true }").await;
+    let (_, results) = fixture.scan(&segment, vec![target(1, &quick)]).await;
+    assert_eq!(results.done(1).matched, 1);
+}
+
+#[tokio::test]
 async fn a_worker_follows_the_hint_to_the_leader() {
     let fixture = Fixture::new(&[]).await;
     fixture.write("a", "x");

@@ -81,6 +81,7 @@ fn started_finding_outlives_its_file_and_its_corpus() {
     }
     eventually("both files are gone", || inbox(&cluster) == ["a gone", "b gone"]);
     assert_eq!(cluster.objects(&["findings"])[0]["rules"][0]["triage"]["state"], "false_positive");
+    assert_eq!(cluster.objects(&["suppression", "add", "--rule", "needle", "--dry-run"])[0]["findings"], 3);
 
     cluster.ok(&["corpus", "remove", "files"]);
     for _ in 0..3 {

@@ -8,12 +8,16 @@ use client::{
     findings::{Filter, Glob},
     policy::Policy,
 };
-use findings::{Location, Matcher};
+use findings::{Finding, Location, Matcher, Presence};
+use findings_index::Triage;
 use serde_json::json;
 use types::{SuppressionId, SuppressionTarget};
 
 use crate::{
-    commands::{Context, findings::for_each_finding},
+    commands::{
+        Context,
+        findings::{for_each_finding, for_each_with_presence},
+    },
     render::{Align, Table, count, one_line, plural},
     report::notify,
 };
@@ -23,22 +27,28 @@ const MAX_SAMPLE: usize = 10;
 /// Maximum time for counting the findings that a new suppression covers.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns a filter that passes at least the findings that `target` covers.
-fn candidates(target: &SuppressionTarget) -> Filter {
-    let rule = match target {
+/// Calls `visit` for each finding that `target` covers, among those in existing files and those in the inbox.
+async fn for_each_covered(cluster: &Cluster, target: SuppressionTarget, mut visit: impl FnMut(&Finding)) -> Result<()> {
+    let rule = match &target {
         SuppressionTarget::Hash(_) => None,
         SuppressionTarget::Rule { rule, .. } => rule.parse::<Glob>().ok(),
     };
-    Filter { rule, ..Filter::default() }
+    let (filter, matcher) = (Filter { rule, gone: true, kept: true, ..Filter::default() }, Matcher::of_target(target));
+    let mut triage = Triage::default();
+    triage.apply(cluster.triage_changes("").await?);
+    for_each_with_presence(cluster, &filter, |finding, presence| {
+        let is_listed = presence == Presence::Current || triage.state(&finding.id()).is_open();
+        if is_listed && matcher.verdict(finding).suppression.is_some() {
+            visit(finding);
+        }
+    })
+    .await
 }
 
 /// Reports how many findings a saved suppression covers. Gives up on an error, or after [`REPORT_TIMEOUT`].
 pub(super) async fn report(target: SuppressionTarget, cluster: &Cluster) {
-    let (filter, matcher) = (candidates(&target), Matcher::of_target(target));
     let mut covered = 0_u64;
-    let counting = Box::pin(for_each_finding(cluster, &filter, |finding| {
-        covered += u64::from(matcher.verdict(finding).suppression.is_some());
-    }));
+    let counting = Box::pin(for_each_covered(cluster, target, |_| covered += 1));
     let is_complete = matches!(tokio::time::timeout(REPORT_TIMEOUT, counting).await, Ok(Ok(())));
     notify(describe_covered(is_complete.then_some(covered)));
 }
@@ -53,23 +63,20 @@ fn describe_covered(findings: Option<u64>) -> String {
     }
 }
 
-/// Prints the findings in existing files that a suppression of `target` would cover.
+/// Prints the findings that a suppression of `target` would cover.
 pub(super) async fn preview(
     target: SuppressionTarget,
     policy: &Policy,
     whole_corpora: &[String],
     ctx: &mut Context,
 ) -> Result<()> {
-    let (filter, matcher) = (candidates(&target), Matcher::of_target(target));
     let (mut rules, mut sample, mut already) = (BTreeMap::<_, u64>::new(), Vec::new(), 0_u64);
-    for_each_finding(&ctx.cluster, &filter, |finding| {
-        if matcher.verdict(finding).suppression.is_some() {
-            *rules.entry((finding.ruleset.clone(), finding.rule.clone())).or_default() += 1;
-            already += u64::from(policy.matcher.verdict(finding).suppression.is_some());
-            if sample.len() < MAX_SAMPLE {
-                let name = format!("{}/{}", finding.ruleset, finding.rule);
-                sample.push((finding.id(), name, corpus::display_key(&finding.full_path())));
-            }
+    for_each_covered(&ctx.cluster, target, |finding| {
+        *rules.entry((finding.ruleset.clone(), finding.rule.clone())).or_default() += 1;
+        already += u64::from(policy.matcher.verdict(finding).suppression.is_some());
+        if sample.len() < MAX_SAMPLE {
+            let name = format!("{}/{}", finding.ruleset, finding.rule);
+            sample.push((finding.id(), name, corpus::display_key(&finding.full_path())));
         }
     })
     .await?;

@@ -4327,7 +4327,7 @@ export interface components {
             coverage: components["schemas"]["FindingsCoverage"];
             /**
              * Format: int64
-             * @description Number of findings that the target matches, excluding deleted files.
+             * @description Number of findings that the target matches, excluding the closed ones of deleted files.
              */
             findings: number;
             /** @description The findings by rule. */

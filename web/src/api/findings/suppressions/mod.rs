@@ -71,7 +71,7 @@ async fn preview(scope: Scope, Json(target): Json<SuppressionTarget>) -> Result<
     let target = target.validate()?;
     let whole_corpora = scope.cluster().corpora_covered_by(&target).await?;
     let matcher = Arc::new(Matcher::of_target(target));
-    let filter = Filter { suppressed_by: Some(matcher), sort: SortBy::Severity, ..Filter::default() };
+    let filter = Filter { suppressed_by: Some(matcher), inbox: true, sort: SortBy::Severity, ..Filter::default() };
     let preview = query(&scope, move |view| {
         let facets = view.snapshot.facets(&filter, &view.triage)?;
         let sample = view.snapshot.page(&filter, &view.triage, None, SAMPLE_FINDINGS)?;

@@ -90,7 +90,7 @@ pub(super) struct SuppressionList {
 /// The effect that a suppression would have on current findings.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct SuppressionPreview {
-    /// Number of findings that the target matches, excluding deleted files.
+    /// Number of findings that the target matches, excluding the closed ones of deleted files.
     pub(super) findings: u64,
     /// Number of those findings that are suppressed already.
     pub(super) already_suppressed: u64,

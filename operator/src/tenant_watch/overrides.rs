@@ -1,12 +1,16 @@
 //! Calls that read and replace a tenant's managed rule overrides, which are those that belong to YaraRulesets.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use protocol::{
     MAX_MESSAGE_BYTES,
     v1::{self, policy_client::PolicyClient},
 };
 use tonic::Code;
+use types::MAX_OVERRIDE_CHANGES;
 
 use super::{Error, TenantClient};
 
@@ -17,12 +21,12 @@ pub(super) struct PolicyCache(Mutex<Arc<KnownPolicy>>);
 #[derive(Debug, Default)]
 struct KnownPolicy {
     digest: String,
-    managed: Vec<v1::RuleOverride>,
+    overrides: Vec<v1::RuleOverride>,
 }
 
 impl TenantClient {
-    /// Returns the managed overrides of a ruleset, with only the fields that requests set.
-    pub(crate) async fn managed_overrides(&self, ruleset: &str) -> Result<Vec<v1::RuleOverride>, Error> {
+    /// Returns either the managed overrides of a ruleset or those of its users, with only the fields that requests set.
+    pub(super) async fn overrides(&self, ruleset: &str, managed: bool) -> Result<Vec<v1::RuleOverride>, Error> {
         let policy = match self.policy().await {
             // The cluster is too old to have overrides, or the Site does not know the tenant yet.
             Err(error) if error.has_code(Code::Unimplemented) || error.has_code(Code::NotFound) => Arc::default(),
@@ -32,18 +36,67 @@ impl TenantClient {
             let v1::RuleOverride { rule, disabled, severity, reason, .. } = stored.clone();
             v1::RuleOverride { rule, disabled, severity, reason, ..v1::RuleOverride::default() }
         };
-        Ok(policy.managed.iter().filter(|stored| stored.ruleset == ruleset).map(as_requested).collect())
+        let selected = policy.overrides.iter().filter(|stored| stored.ruleset == ruleset && stored.managed == managed);
+        Ok(selected.map(as_requested).collect())
     }
 
-    /// Replaces the managed overrides of a ruleset, and returns whether they changed. Users' overrides of other rules
-    /// are kept. Writes nothing if the cluster has these overrides already, so an empty list works with every release.
-    pub(crate) async fn set_managed_overrides(&self, ruleset: &str, set: Vec<v1::RuleOverride>) -> Result<bool, Error> {
-        let existing = self.managed_overrides(ruleset).await?;
-        if existing.len() == set.len() && existing.iter().all(|stored| set.contains(stored)) {
+    /// Replaces the managed overrides of a ruleset, and returns whether anything changed. Writes nothing if the cluster
+    /// has these overrides already, so an empty list works with every release.
+    ///
+    /// An override for one file takes precedence in the cluster. A rule that `set` disables in all files is therefore
+    /// also disabled in those overrides, and enabled there again afterwards. Users' overrides are otherwise kept.
+    pub(crate) async fn set_managed_overrides(
+        &self,
+        ruleset: &str,
+        mut set: Vec<v1::RuleOverride>,
+    ) -> Result<bool, Error> {
+        let existing = self.overrides(ruleset, true).await?;
+        let disabled = disabled_in_all_files(&set);
+        for entry in &mut set {
+            entry.disabled |= is_for_any_of(entry, &disabled);
+        }
+        // The stored entries are the only record of what to enable again, so they must outlast a failure in any step.
+        let enabled = &disabled_in_all_files(&existing) - &disabled;
+        let mut is_changed = Box::pin(self.set_disabled_in_single_files(ruleset, &enabled, false)).await?;
+        if existing.len() != set.len() || !existing.iter().all(|stored| set.contains(stored)) {
+            is_changed |= Box::pin(self.set_overrides(ruleset, set, true)).await?;
+        }
+        is_changed |= Box::pin(self.set_disabled_in_single_files(ruleset, &disabled, true)).await?;
+        Ok(is_changed)
+    }
+
+    /// Disables or enables `rules` in the files for which users have set their severity. Returns whether anything
+    /// changed.
+    async fn set_disabled_in_single_files(
+        &self,
+        ruleset: &str,
+        rules: &BTreeSet<String>,
+        disabled: bool,
+    ) -> Result<bool, Error> {
+        if rules.is_empty() {
             return Ok(false);
         }
-        let key = Some(self.wire_key(ruleset));
-        let request = v1::SetOverridesRequest { key, set, clear: Vec::new(), managed: true };
+        let mut changes = self.overrides(ruleset, false).await?;
+        changes.retain(|it| {
+            it.disabled != disabled && it.severity() != v1::Severity::Unspecified && is_for_any_of(it, rules)
+        });
+        for change in &mut changes {
+            change.disabled = disabled;
+        }
+        for set in changes.chunks(MAX_OVERRIDE_CHANGES) {
+            self.set_overrides(ruleset, set.to_vec(), false).await?;
+        }
+        Ok(!changes.is_empty())
+    }
+
+    /// Sends one `SetOverrides` request, and returns whether it changed anything.
+    pub(super) async fn set_overrides(
+        &self,
+        ruleset: &str,
+        set: Vec<v1::RuleOverride>,
+        managed: bool,
+    ) -> Result<bool, Error> {
+        let request = v1::SetOverridesRequest { key: Some(self.wire_key(ruleset)), set, clear: Vec::new(), managed };
         let call = async |channel, request| PolicyClient::new(channel).set_overrides(request).await;
         Ok(self.send(self.timeout(), request, call).await?.changed)
     }
@@ -59,9 +112,18 @@ impl TenantClient {
         if response.unchanged {
             return Ok(known);
         }
-        let managed = response.overrides.into_iter().filter(|stored| stored.managed).collect();
-        let current = Arc::new(KnownPolicy { digest: response.digest, managed });
+        let current = Arc::new(KnownPolicy { digest: response.digest, overrides: response.overrides });
         *cache() = Arc::clone(&current);
         Ok(current)
     }
+}
+
+/// Returns the names of the rules that an override without a namespace disables.
+fn disabled_in_all_files(overrides: &[v1::RuleOverride]) -> BTreeSet<String> {
+    let disabled = overrides.iter().filter(|it| it.disabled).filter_map(|it| it.rule.as_ref());
+    disabled.filter(|rule| rule.namespace.is_empty()).map(|rule| rule.rule.clone()).collect()
+}
+
+fn is_for_any_of(entry: &v1::RuleOverride, rules: &BTreeSet<String>) -> bool {
+    entry.rule.as_ref().is_some_and(|rule| rules.contains(&rule.rule))
 }

@@ -132,10 +132,7 @@ async fn managed_overrides_are_replaced_and_users_overrides_are_kept() {
     let (clients, _watchers, _triggers) = tenant_clients();
     let client = clients.get_or_create(&tenant_key(), endpoints_at(orchestrator.address.clone()));
     put_corpus(&client, &orchestrator).await;
-    let (key, set) = (Some(super::key("web")), vec![disabled("by_user")]);
-    let by_user = v1::SetOverridesRequest { key, set, ..Default::default() };
-    let call = async |channel, request| PolicyClient::new(channel).set_overrides(request).await;
-    client.send(client.timeout(), by_user, call).await.unwrap();
+    client.set_overrides("web", vec![disabled("by_user")], false).await.unwrap();
     assert!(client.set_managed_overrides("other", vec![disabled("c")]).await.unwrap());
 
     for (rules, is_changed, expected) in [
@@ -155,8 +152,37 @@ async fn managed_overrides_are_replaced_and_users_overrides_are_kept() {
     }
     // The second response omits the unchanged policy.
     for _ in 0..2 {
-        assert_eq!(client.managed_overrides("other").await.unwrap(), [disabled("c")]);
+        assert_eq!(client.overrides("other", true).await.unwrap(), [disabled("c")]);
     }
+}
+
+#[tokio::test]
+async fn entry_without_a_namespace_disables_the_rule_in_files_with_their_own_override() {
+    let orchestrator = Orchestrator::start();
+    let (clients, _watchers, _triggers) = tenant_clients();
+    let client = clients.get_or_create(&tenant_key(), endpoints_at(orchestrator.address.clone()));
+    put_corpus(&client, &orchestrator).await;
+    let in_file = |namespace: &str, rule: &str| {
+        let rule = Some(v1::RuleRef { rule: rule.to_owned(), namespace: namespace.to_owned() });
+        v1::RuleOverride { rule, ..disabled("") }
+    };
+    let low = |namespace: &str, rule: &str, disabled: bool| v1::RuleOverride {
+        disabled,
+        severity: v1::Severity::Low.into(),
+        ..in_file(namespace, rule)
+    };
+    let by_users = |is_disabled: bool| vec![low("x", "a", is_disabled), in_file("y", "a"), low("x", "b", false)];
+    client.set_overrides("web", by_users(false), false).await.unwrap();
+
+    let spec = vec![disabled("a"), low("z", "a", false)];
+    assert!(client.set_managed_overrides("web", spec.clone()).await.unwrap());
+    assert_eq!(client.overrides("web", true).await.unwrap(), [disabled("a"), low("z", "a", true)]);
+    assert_eq!(client.overrides("web", false).await.unwrap(), by_users(true));
+    assert!(!client.set_managed_overrides("web", spec).await.unwrap());
+
+    assert!(client.set_managed_overrides("web", vec![low("z", "a", false)]).await.unwrap());
+    assert_eq!(client.overrides("web", true).await.unwrap(), [low("z", "a", false)]);
+    assert_eq!(client.overrides("web", false).await.unwrap(), by_users(false));
 }
 
 /// A tenant could point its own Service names at another tenant's Orchestrator.

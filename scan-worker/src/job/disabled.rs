@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use corpus::{Contents, Identities};
+use corpus::Contents;
 use findings::Finding;
 use types::{Digest, DisabledRules, FileOrdinal};
 
-use super::{Target, merge::Prior};
+use super::{Target, merge::Prior, prepare::LoadedSegment};
 
 /// Returns a digest that identifies the rules of the `artifact` without the `disabled` ones.
 pub(super) fn rules_digest(artifact: Digest, disabled: &DisabledRules) -> Digest {
@@ -31,22 +31,40 @@ impl Target {
         self.disabled.to.contains(&row.namespace, &row.rule)
     }
 
-    /// Returns the files with an incomplete result that a newly disabled rule may have caused, by using up their time
-    /// or their limit on matches.
-    pub(super) fn hindered_files(&self, prior: &Prior, identities: &Identities) -> BTreeSet<FileOrdinal> {
+    /// Plans to scan the files again whose results a newly disabled rule may have cut short, by using up their time or
+    /// their limit on matches. Returns `false` if that takes a full scan.
+    pub(super) fn repeat_hindered_files(&mut self, prior: &Prior, segment: &LoadedSegment) -> bool {
         if self.from.is_none() || self.disabled.to.is_subset(&self.disabled.from) {
-            return BTreeSet::new();
+            return true;
         }
+        let exists = |file: &FileOrdinal| !segment.files.gone.contains(file);
+        self.excepted.extend(prior.rule_failures.iter().map(|failure| FileOrdinal(failure.file)).filter(exists));
         let is_newly_disabled =
             |row: &Finding| self.disables(row) && !self.disabled.from.contains(&row.namespace, &row.rule);
         let had_matches = prior.rows.iter().any(is_newly_disabled);
         let truncated = prior.rows.iter().filter(|row| had_matches && row.matches_truncated && !self.disables(row));
-        // An archive that was scanned completely is known only as a part of the totals, which would count it twice.
-        let is_repeatable = |file: &FileOrdinal| {
-            self.archives.files == 0
-                || identities.get(*file).is_some_and(|it| matches!(it.contents, Contents::NotArchive { .. }))
-        };
-        let failed = prior.rule_failures.iter().map(|failure| FileOrdinal(failure.file));
-        truncated.map(|row| FileOrdinal(row.file)).filter(is_repeatable).chain(failed).collect()
+        let truncated: BTreeSet<_> = truncated.map(|row| FileOrdinal(row.file)).filter(exists).collect();
+        truncated.into_iter().all(|file| !self.excepted.insert(file) || self.subtract_from_totals(file, segment))
+    }
+
+    /// Removes a file's share from the totals of the completely scanned archives, so that scanning it again does not
+    /// count it twice. Returns `false` if its share is unknown.
+    fn subtract_from_totals(&mut self, file: FileOrdinal, segment: &LoadedSegment) -> bool {
+        let totals = &mut self.archives;
+        if totals.files == 0 || totals.listed.contains_key(&file) {
+            return true;
+        }
+        match segment.identities.known.get(file).map(|identity| &identity.contents) {
+            Some(Contents::NotArchive { .. }) => true,
+            Some(Contents::Archive { settings, is_complete: true, expanded_bytes, members })
+                if Some(*settings) == segment.files.unpack_fingerprint() =>
+            {
+                totals.files -= 1;
+                totals.members = totals.members.saturating_sub(members.len() as u64);
+                totals.expanded_bytes = totals.expanded_bytes.saturating_sub(*expanded_bytes);
+                true
+            }
+            Some(Contents::Archive { .. } | Contents::Unknown) | None => false,
+        }
     }
 }

@@ -96,8 +96,9 @@ impl Runner {
             scan_in_full(target);
         }
         let adjusted = self.adjust_to_prior(target, &prior).await;
-        let hindered = target.hindered_files(&prior, &segment.identities.known);
-        target.excepted.extend(hindered.difference(&job.gone));
+        if !target.repeat_hindered_files(&prior, segment) {
+            scan_in_full(target);
+        }
         let mut parts = match adjusted {
             Ok(()) if planned == (target.from, target.excepted.is_empty()) => parts,
             Ok(()) => self.inputs.parts(target).await,

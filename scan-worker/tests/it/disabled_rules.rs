@@ -2,9 +2,13 @@
 
 use findings::RuleFailureRecord;
 use protocol::v1;
-use types::{Engine, RulesetSource};
+use types::{Engine, IdentityLevel, RulesetSource};
 
-use crate::fixture::{Fixture, delta, target};
+use crate::{
+    archives::{pack, run, totals},
+    fixture::{Fixture, delta, target},
+    identities,
+};
 
 const RULES: &str = r#"
 global rule small { condition: filesize < 1MB }
@@ -69,6 +73,35 @@ async fn disabling_reads_only_the_files_on_which_a_rule_failed() {
     let (lease, results) = fixture.scan(&segment, vec![disable]).await;
     assert_eq!((results.done(1).scanned_bytes, &results.done(1).gaps), (12, &None));
     assert_eq!(rules_found(&fixture, 2, lease).await, ["moth", "noisy", "moth", "noisy"]);
+}
+
+#[tokio::test]
+async fn disabling_reads_a_complete_archive_with_truncated_matches_and_counts_it_once() {
+    // Without the list of its members, only a full scan can count the archive once.
+    let with_members = IdentityLevel::WRITTEN.0 | IdentityLevel::MEMBERS.0;
+    for level in [0, with_members] {
+        let fixture = Fixture::new(&[]).await;
+        let [truncated, other] =
+            ["yes moth | head -n 2000 | gzip", "gzip < text"].map(|it| pack(fixture.dir.path(), it));
+        fixture.write("truncated", &truncated);
+        fixture.write("other", &other);
+        let segment = fixture.segment(0).await;
+        let text = r#"rule noisy { condition: true } rule moth { strings: $a = "moth" condition: $a }"#;
+        let [first, second] = [fixture.rules(1, text).await, fixture.rules(2, text).await];
+
+        let scan = async |target| run(&fixture, identities::job(&fixture, &segment, level, vec![target])).await;
+        let (lease, before) = scan(target(1, &first)).await;
+        let (disabled, archives) = (entries(&["noisy"]), before.done(1).archives.clone());
+        let (lease, after) =
+            scan(v1::ScanTarget { disabled, archives, ..delta(1, &first, &second, Some(lease)) }).await;
+
+        let bytes = truncated.len() + if level == with_members { 0 } else { other.len() };
+        assert_eq!((after.done(1).scanned_bytes, totals(&after).files), (bytes as u64, 2), "level {level}");
+        assert_eq!(totals(&after), totals(&before), "level {level}");
+        let rows = fixture.rows(1, 2, lease).await;
+        let in_member = rows.iter().filter(|row| row.rule == "moth" && row.member.is_some());
+        assert_eq!(in_member.map(|row| row.found_in).collect::<Vec<_>>(), [2], "level {level}");
+    }
 }
 
 #[tokio::test]

@@ -13,7 +13,7 @@ use rusqlite::{
 };
 use types::Digest;
 
-use crate::{Error, QueryError, Result, lexer::skip_blank};
+use crate::{Error, QueryError, Result, lexer::skip_blank, partly_scanned};
 
 /// Size of SQLite's page cache. Data that does not fit spills to a temporary file.
 const CACHE_KIB: u32 = 256 << 10;
@@ -41,14 +41,14 @@ impl Reads {
     }
 
     /// Returns the tables to fetch from a cluster member. This includes every table that the query reads, except
-    /// `findings`.
+    /// `findings` and `partly_scanned`.
     pub(crate) fn member_tables(&self) -> Vec<String> {
-        self.0.keys().filter(|table| *table != "findings").cloned().collect()
+        self.0.keys().filter(|table| *table != "findings" && *table != partly_scanned::TABLE).cloned().collect()
     }
 }
 
-/// Extends the cluster's schema with the `exceptions.name` column and the `findings` table. Both are filled from object
-/// storage.
+/// Extends the cluster's schema with the `exceptions.name` column and the tables `findings` and `partly_scanned`. They
+/// are filled from object storage.
 pub(crate) fn tables(mut tables: Vec<v1::Table>) -> Vec<v1::Table> {
     let column = |name: &str, integer| v1::Column { name: name.to_owned(), integer };
     if let Some(exceptions) = tables.iter_mut().find(|table| table.name == "exceptions") {
@@ -92,6 +92,7 @@ pub(crate) fn tables(mut tables: Vec<v1::Table>) -> Vec<v1::Table> {
         about: "rules that fired on files".to_owned(),
         columns: columns.into_iter().map(|(name, integer)| column(name, integer)).collect(),
     });
+    tables.push(partly_scanned::schema());
     tables
 }
 
@@ -254,7 +255,7 @@ impl Database {
     ///
     /// Values are in schema order, and trailing columns may be omitted. Rows for the `exceptions` table must skip the
     /// `name` column, which [`Self::set_exception_names`] fills in later.
-    fn insert_into(&mut self, table: &str, rows: impl Iterator<Item = Vec<Value>>) -> Result<()> {
+    pub(crate) fn insert_into(&mut self, table: &str, rows: impl Iterator<Item = Vec<Value>>) -> Result<()> {
         let mut rows = rows.peekable();
         let Some(cells) = rows.peek().map(Vec::len) else { return Ok(()) };
         let schema = self.tables.iter().find(|schema| schema.name == table).ok_or(Error::InvalidResponse)?;

@@ -18,6 +18,9 @@ pub enum Error {
     InvalidResponse,
     #[error("the member runs a newer release and sent data that this client cannot read; upgrade the client")]
     UnknownPart,
+    /// The leader did not send all rows of `partly_scanned`. The text says why.
+    #[error("failed to list the partly scanned files: {0}")]
+    PartlyScanned(String),
     /// The temporary database failed, for example because its disk is full.
     #[error("failed to load the tables into SQLite")]
     Database(#[from] rusqlite::Error),
@@ -48,7 +51,7 @@ impl Error {
             Self::Query(_) => ErrorKind::InvalidInput,
             Self::Client(error) => error.kind(),
             Self::UnknownPart => ErrorKind::Unsupported,
-            Self::InvalidResponse | Self::Database(_) => ErrorKind::Internal,
+            Self::InvalidResponse | Self::PartlyScanned(_) | Self::Database(_) => ErrorKind::Internal,
         }
     }
 }

@@ -5,7 +5,8 @@
 //! ```
 //!
 //! A member sends the tables, and SQLite runs the query in this process. Followers are tried first. A query that reads
-//! `findings` goes to the leader, because such reads are audited and only the leader writes the audit log.
+//! `findings` goes to the leader, because such reads are audited and only the leader writes the audit log. The table
+//! `partly_scanned` comes from the leader too, just after the snapshot.
 //!
 //! This crate prints nothing. [`Query::load`] is asynchronous, but reading the rows blocks the calling thread.
 
@@ -14,6 +15,7 @@ mod error;
 pub mod lexer;
 mod member;
 mod names;
+mod partly_scanned;
 mod policies;
 mod query;
 

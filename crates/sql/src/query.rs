@@ -10,7 +10,7 @@ use rusqlite::types::{Value, ValueRef};
 use crate::{
     Error, QueryError, Result,
     database::{self, Database, Reads},
-    member, names,
+    member, names, partly_scanned,
     policies::Policies,
 };
 
@@ -68,8 +68,12 @@ impl Query {
         let mut query = Self { text, database, log_index, missing_cells: Vec::new(), skipped, missing_names: None };
         let request =
             v1::ReadTablesRequest { tables: reads.member_tables(), findings: reads.has("findings"), ..request };
+        let tenant = request.tenant.clone();
         if !request.tables.is_empty() || request.findings {
             query.load_tables(cluster, &members, request, &reads).await?;
+        }
+        if reads.has(partly_scanned::TABLE) {
+            partly_scanned::fill(&mut query.database, cluster, tenant).await?;
         }
         Ok(query)
     }

@@ -47,7 +47,8 @@ fn all_tables_exist_and_agree_with_other_commands() {
         let (name, columns) = (table["table"].as_str().unwrap(), table["columns"].as_array().unwrap());
         let rows = query_rows(&cluster, &format!("select * from {name}"));
         // A listing may hold a lease at this moment.
-        assert!(name == "leases" || rows.is_empty() == (name == "exceptions"), "{name}: {rows:?}");
+        let is_empty = matches!(name, "exceptions" | "partly_scanned");
+        assert!(name == "leases" || rows.is_empty() == is_empty, "{name}: {rows:?}");
         assert!(rows.iter().all(|row| row.as_object().unwrap().len() == columns.len()), "{name}: {rows:?}");
     }
     let joined = "select s.files, v.digest = r.digest as same, w.worker is not null as worker, m.role \
@@ -128,6 +129,30 @@ fn a_join_by_name_sees_the_names_of_exceptions() {
     cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
     let joined = "select count(*) as n from exceptions a join exceptions b using (name)";
     assert_eq!(query_rows(&cluster, joined), [json!({ "n": 2 })]);
+}
+
+#[test]
+fn incomplete_archive_is_partly_scanned_if_it_matches_and_an_exception_otherwise() {
+    let cluster = Cluster::start();
+    let files = cluster.write_dir("files", &[("plain", "needle")]);
+    let scratch = cluster.write_dir("scratch", &[("secret", "hay"), ("visible", "needle")]);
+    let script = "zip -q -P unknown-password ../files/locked.zip secret
+                  cp ../files/locked.zip ../files/half.zip && zip -q ../files/half.zip visible";
+    assert!(Command::new("sh").args(["-ec", script]).current_dir(scratch).status().unwrap().success());
+    cluster.ok(&["corpus", "add", "files", files.to_str().unwrap()]);
+    let rules = cluster.write_dir("words", &[("words.yar", r#"rule needle { strings: $a = "needle" condition: $a }"#)]);
+    cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
+    cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
+
+    let query = "select tenant, ruleset, version, corpus, name, failed_rules, archive_problems from partly_scanned";
+    let expected = [json!({
+        "tenant": "default", "ruleset": "words", "version": 1, "corpus": "files", "name": "half.zip",
+        "failed_rules": null, "archive_problems": r#"["encrypted"]"#,
+    })];
+    assert_eq!(query_rows(&cluster, query), expected);
+    assert_eq!(cluster.objects(&["sql", query, "--tenant", "others", "--all-tenants"]), expected);
+    assert!(cluster.objects(&["sql", query, "--tenant", "others"]).is_empty());
+    assert_eq!(query_rows(&cluster, "select name from exceptions"), [json!({ "name": "locked.zip" })]);
 }
 
 #[test]

@@ -23,10 +23,10 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The tables are tenants, corpora, segments, rulesets, versions, hunts, leases, sessions, exceptions, members and \
-findings; .tables lists their columns, and .help lists the commands. A query sees a consistent snapshot, and the \
-output shows its Raft log index. Any SQLite SELECT works. Without a query, a shell opens, or queries that end with a \
-semicolon are read from standard input.
+The tables are tenants, corpora, segments, rulesets, versions, hunts, leases, sessions, exceptions, members, \
+findings and partly_scanned; .tables lists their columns, and .help lists the commands. A query sees a consistent \
+snapshot, and the output shows its Raft log index; partly_scanned is read just after it. Any SQLite SELECT works. \
+Without a query, a shell opens, or queries that end with a semicolon are read from standard input.
 
 Through a router, --all-tenants reads one snapshot per tenant, and IDs are unique only within a tenant. If a cell does \
 not respond, the rows of the other cells are printed and the exit code is 1.

@@ -4,7 +4,7 @@ use futures::future::BoxFuture;
 use protocol::v1;
 use types::Name;
 
-use crate::{Cluster, Error, Result};
+use crate::{Cluster, Error, Result, next_message};
 
 /// Fails if the given ruleset or corpus does not exist. Makes no request for an argument that is `None`.
 pub fn ensure_exists<'a>(
@@ -24,6 +24,24 @@ pub fn ensure_exists<'a>(
             return Err(Error::NoSuchCorpus(name.clone()));
         }
         Ok(())
+    })
+}
+
+/// Like [`ensure_exists`], but also accepts a removed corpus that has kept findings.
+pub fn ensure_exists_or_kept<'a>(
+    cluster: &'a Cluster,
+    ruleset: Option<&'a Name>,
+    corpus: Option<&'a Name>,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let name = match ensure_exists(cluster, ruleset, corpus).await {
+            Err(Error::NoSuchCorpus(name)) => name,
+            result => return result,
+        };
+        let (tenant, corpus) = (cluster.tenant().to_string(), name.to_string());
+        let request = v1::ListFindingsRequest { tenant, corpus, kept: true, ..Default::default() };
+        let mut objects = cluster.list_findings(request).await?;
+        next_message(&mut objects).await?.map(drop).ok_or(Error::NoSuchCorpus(name))
     })
 }
 

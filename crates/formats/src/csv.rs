@@ -105,7 +105,12 @@ impl CsvRow<'_> {
             decision.map_or("", |decision| decision.user).into(),
             decision.map(|decision| rfc3339(decision.at)).unwrap_or_default().into(),
             self.matches.into(),
-            (self.presence == Presence::Gone).to_string().into(),
+            match self.presence {
+                Presence::Current => "false".into(),
+                Presence::Gone => "true".into(),
+                // The file is no longer tracked.
+                Presence::Kept => "".into(),
+            },
             self.severity_level.map_or("", Severity::as_str).into(),
             self.suppression.is_some().to_string().into(),
             self.suppression.map_or("", |suppression| suppression.reason).into(),

@@ -189,7 +189,11 @@ pub async fn run(mut args: Args, ctx: &mut Context) -> Result<()> {
         since.resolve(cluster).await?;
     }
     let (ruleset, corpus) = (args.ruleset.as_ref(), args.corpus.as_ref());
-    names::ensure_exists(cluster, ruleset, corpus).await?;
+    if args.open && !is_incremental {
+        names::ensure_exists_or_kept(cluster, ruleset, corpus).await?;
+    } else {
+        names::ensure_exists(cluster, ruleset, corpus).await?;
+    }
     // Fetch the hunts before the findings, so that incomplete output never looks complete. If a job finishes in
     // between, its findings are shown although its files are still counted as pending.
     let hunts = incomplete::relevant_hunts(cluster.hunts(false).await?, ruleset, corpus);

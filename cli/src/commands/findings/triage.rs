@@ -14,7 +14,8 @@ pub(super) struct JsonFields<'a> {
     id: FindingId,
     triage: JsonTriage<'a>,
     suppression: Option<JsonSuppression<'a>>,
-    gone: bool,
+    /// Null for a kept finding, whose file is no longer tracked.
+    gone: Option<bool>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     kept: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -61,7 +62,8 @@ pub(super) fn json_fields<'a>(
         expires_at_ms: expires_at.map(|time| time.0),
     });
     let Standing { presence, rule_status, is_superseded: superseded } = standing;
-    let (gone, kept) = (presence == Presence::Gone, presence == Presence::Kept);
+    let kept = presence == Presence::Kept;
+    let gone = (!kept).then_some(presence == Presence::Gone);
     JsonFields { id, triage, suppression, gone, kept, rule_status, superseded }
 }
 

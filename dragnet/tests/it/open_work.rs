@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, eventually};
+use crate::cluster::{Cluster, eventually, stderr};
 
 /// Starts a cluster in which the files `a`, `b` and `c` have one finding each. Returns their IDs too.
 fn start() -> (Cluster, [String; 3]) {
@@ -89,6 +89,57 @@ fn started_finding_outlives_its_file_and_its_corpus() {
     }
     assert_eq!(inbox(&cluster), ["a kept"]);
     assert!(cluster.ok(&["findings", "--id", &a]).contains("kept until it is closed"));
+}
+
+#[test]
+fn removed_corpus_selects_its_kept_findings_whose_files_are_unknown() {
+    let (cluster, [a, ..]) = start();
+    cluster.ok(&["triage", "set", "in_progress", &a]);
+    cluster.ok(&["corpus", "remove", "files"]);
+    eventually("the finding is kept", || inbox(&cluster) == ["a kept"]);
+    let rows = cluster.objects(&["findings", "--open", "--corpus", "files"]);
+    assert_eq!((rows.len(), rows[0]["rules"][0].get("gone")), (1, Some(&Value::Null)));
+    let csv = cluster.ok(&["findings", "--open", "--format", "csv"]);
+    let [header, row] = [0, 1].map(|line| csv.lines().nth(line).unwrap().split("\",\"").collect::<Vec<_>>());
+    assert_eq!(row[header.iter().position(|column| *column == "gone").unwrap()], "");
+    for args in [&["findings", "--corpus", "files"][..], &["findings", "--open", "--corpus", "typo"]] {
+        assert!(stderr(&cluster.run(args)).contains("there is no corpus"), "{args:?}");
+    }
+}
+
+#[test]
+fn started_finding_is_listed_once_after_a_compaction() {
+    let (cluster, [a, _, c]) = start();
+    cluster.ok(&["triage", "set", "in_progress", &a, &c]);
+    // One expired file in three starts a compaction at once. It renumbers the others, and replaces the pinned object.
+    fs::remove_file(cluster.dir.path().join("files/a")).unwrap();
+    eventually("the segment is compacted", || {
+        collect_garbage(&cluster);
+        cluster.objects(&["corpus", "show", "files"])[0]["files"] == 2
+    });
+    for _ in 0..3 {
+        collect_garbage(&cluster);
+    }
+    assert_eq!(inbox(&cluster), ["a kept", "b", "c"]);
+    push(&cluster, "other");
+    assert_eq!(inbox(&cluster), ["a kept", "c kept"]);
+}
+
+#[test]
+fn garbage_collection_spares_a_started_finding_that_the_search_missed() {
+    let (cluster, [a, ..]) = start();
+    push(&cluster, "other");
+    let (objects, away) = (cluster.data().join("objects/findings/default/words/v1"), cluster.dir.path().join("away"));
+    fs::rename(&objects, &away).unwrap();
+    cluster.ok(&["triage", "set", "in_progress", &a]);
+    // This waits for the search to end.
+    collect_garbage(&cluster);
+    fs::create_dir_all(objects.parent().unwrap()).unwrap();
+    fs::rename(&away, &objects).unwrap();
+    eventually("the finding is kept", || {
+        collect_garbage(&cluster);
+        inbox(&cluster) == ["a kept"]
+    });
 }
 
 #[test]

@@ -28,6 +28,27 @@ async fn set(cluster: &Cluster, findings: impl IntoIterator<Item = u128>, state:
     client(cluster).set_triage(request).await.map(drop)
 }
 
+/// The client cannot depend on the state machine, so each defines which findings are started.
+#[test]
+fn client_and_cluster_agree_on_which_findings_are_started() {
+    let states = [
+        (scheduling::TriageState::New, client::triage::TriageState::New),
+        (scheduling::TriageState::InProgress, client::triage::TriageState::InProgress),
+        (scheduling::TriageState::Resolved, client::triage::TriageState::Resolved),
+        (scheduling::TriageState::FalsePositive, client::triage::TriageState::FalsePositive),
+    ];
+    assert_eq!(states.map(|(_, state)| state), client::triage::TriageState::ALL);
+    for (state, client_state) in states {
+        for (note, assignee) in [("", ""), ("why", ""), ("", "ada"), ("why", "ada")] {
+            let (note, assignee, user) = (note.to_owned(), assignee.to_owned(), "bob".to_owned());
+            let stored = scheduling::Decision { state, note, user, at: types::Timestamp(1), assignee };
+            let scheduling::Decision { state: _, note, user, at, assignee } = stored.clone();
+            let read = client::triage::Decision { state: client_state, note, user, at, assignee };
+            assert_eq!(read.is_started(), stored.is_started(), "{stored:?}");
+        }
+    }
+}
+
 /// A client's copy of the triage.
 #[derive(Default)]
 struct Mirror {

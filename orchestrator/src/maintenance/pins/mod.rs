@@ -2,7 +2,8 @@
 //!
 //! The call that starts the work usually pins it. A background job pins the rest: work that takes long to find, that
 //! predates an upgrade or a change of leader, or whose object was lost. Replaced objects are searched too, and garbage
-//! collection waits for the job, so a rescan may end the finding at any moment.
+//! collection waits for the job, so a rescan may end the finding at any moment. It also searches each object once more
+//! before deleting it.
 
 mod search;
 
@@ -14,7 +15,7 @@ use std::{
 
 use futures::future::join_all;
 use scheduling::{Command, MAX_PINS_PER_COMMAND, PINS_FORMAT, Pin, PinFindings, State, Triage, Work};
-use store::Store;
+use store::{ObjectInfo, Store};
 use tokio::{
     sync::Mutex,
     task::spawn_blocking,
@@ -112,6 +113,30 @@ impl Pins {
         Err(Status::resource_exhausted("many findings are being triaged; try again later"))
     }
 
+    /// Returns the objects in `garbage` that hold no started finding, and pins the others.
+    ///
+    /// [`Self::settle`] is not enough. Work can start during a garbage collection, and a pass does not read an object
+    /// again that was absent when the work started. This reads no object unless a started finding has no pin.
+    pub(crate) async fn spare_started(&self, garbage: &[ObjectInfo]) -> Result<Vec<ObjectInfo>, Status> {
+        let parsed: Vec<_> = garbage.iter().map(|object| search::parse_any_key(&object.key)).collect();
+        let mut by_tenant: BTreeMap<Tenant, Vec<Pin>> = BTreeMap::new();
+        for (tenant, object) in parsed.iter().flatten() {
+            by_tenant.entry(tenant.clone()).or_default().push(object.clone());
+        }
+        let (_, state) = self.replica.view.clone_state();
+        by_tenant.retain(|tenant, _| state.check_write(tenant).is_ok());
+        for (tenant, objects) in by_tenant {
+            let mut wanted = all_unpinned(&state, &tenant).await?;
+            if !wanted.is_empty() {
+                self.pin_in(&tenant, &objects, &mut wanted).await?;
+            }
+        }
+        let (_, state) = self.replica.view.clone_state();
+        let is_pinned = |(tenant, object): &(Tenant, Pin)| state.triage(tenant).is_some_and(|it| it.has_pin(object));
+        let unneeded = garbage.iter().zip(parsed).filter(|(_, parsed)| !parsed.as_ref().is_some_and(is_pinned));
+        Ok(unneeded.map(|(object, _)| object.clone()).collect())
+    }
+
     /// Pins a tenant's started findings, and returns whether it pinned any.
     async fn pass(&self, index: u64, state: &State, tenant: &Tenant, last: &mut Progress) -> Result<bool, Status> {
         let triage_revision = state.triage(tenant).map_or(0, Triage::revision);
@@ -119,9 +144,7 @@ impl Pins {
         if triage_revision == last.triage_revision {
             wanted.extend(&last.missing);
         } else {
-            let (state, tenant) = (state.clone(), tenant.clone());
-            let all = spawn_blocking(move || state.triage(&tenant).map(|triage| unpinned(triage, triage.started())));
-            wanted.extend(all.await.map_err(|error| Status::internal(error.to_string()))?.unwrap_or_default());
+            wanted.extend(all_unpinned(state, tenant).await?);
         }
         let total = wanted.len();
         let (mut missing, mut new): (BTreeSet<u128>, BTreeSet<u128>) =
@@ -216,6 +239,13 @@ impl Pins {
         }
         Ok(())
     }
+}
+
+/// Returns the tenant's started findings that have no pin.
+async fn all_unpinned(state: &State, tenant: &Tenant) -> Result<BTreeSet<u128>, Status> {
+    let (state, tenant) = (state.clone(), tenant.clone());
+    let all = spawn_blocking(move || state.triage(&tenant).map(|triage| unpinned(triage, triage.started())));
+    Ok(all.await.map_err(|error| Status::internal(error.to_string()))?.unwrap_or_default())
 }
 
 /// Returns those of `findings` that have no pin.

@@ -23,9 +23,13 @@ pub(crate) fn key(tenant: &Tenant, pin: &Pin) -> String {
 
 /// Parses the key of one of the tenant's findings objects. Returns `None` for any other key.
 pub(super) fn parse_key(tenant: &Tenant, key: &str) -> Option<Pin> {
+    parse_any_key(key).and_then(|(owner, object)| (owner == *tenant).then_some(object))
+}
+
+/// Parses the key of a findings object of any tenant.
+pub(super) fn parse_any_key(key: &str) -> Option<(Tenant, Pin)> {
     let keys::Attempt { ruleset, version, corpus, segment, lease, is_findings } = keys::Attempt::parse(key)?;
-    let is_own = is_findings && corpus.tenant == *tenant;
-    is_own.then_some(Pin { corpus: corpus.name, segment, ruleset: ruleset.name, version, lease })
+    is_findings.then_some((corpus.tenant, Pin { corpus: corpus.name, segment, ruleset: ruleset.name, version, lease }))
 }
 
 /// Returns the objects of the tenant's results whose lease index is at least `first_lease`, newest first.

@@ -28,7 +28,7 @@ use super::{
     Deletions,
     merges::{self, DueMerges},
 };
-use crate::maintenance::pins;
+use crate::maintenance::{Pins, pins};
 
 /// Maximum number of concurrent storage requests.
 const MAX_CONCURRENT_REQUESTS: usize = 16;
@@ -251,10 +251,23 @@ impl GarbageCollector<'_> {
 
     /// Deletes the objects whose retention period has ended. For the other unreferenced objects, records when they were
     /// first seen unreferenced.
-    pub(crate) async fn sweep(&self, store: &Store, plan: Plan, deletions: &Deletions) -> Result<(), SweepError> {
+    ///
+    /// `pins` spares the objects of started findings that the plan did not know. It needs a Tokio runtime, so the
+    /// simulator passes `None`.
+    pub(crate) async fn sweep(
+        &self,
+        store: &Store,
+        plan: Plan,
+        deletions: &Deletions,
+        pins: Option<&Pins>,
+    ) -> Result<(), SweepError> {
         for batch in plan.overdue.chunks(BATCH_SIZE) {
+            let batch = match pins {
+                Some(pins) => Box::pin(pins.spare_started(batch)).await?,
+                None => batch.to_vec(),
+            };
             let _permit = deletions.permit(self.state).await?;
-            remove(store, batch.to_vec()).await?;
+            remove(store, batch).await?;
         }
         Ok(self.write_marks(store, &plan.waiting, plan.mark_files).await?)
     }

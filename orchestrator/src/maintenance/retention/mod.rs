@@ -150,7 +150,8 @@ impl Retention {
             if removed.objects > 0 {
                 self.audit.record(action.with_change(plan.describe())).await?;
             }
-            collector.sweep(&self.storage.store, plan, &self.deletions).await.map_err(|error| match error {
+            let swept = collector.sweep(&self.storage.store, plan, &self.deletions, Some(&*self.pins)).await;
+            swept.map_err(|error| match error {
                 gc::SweepError::Storage(error) => failed(error),
                 gc::SweepError::Interrupted(status) => status,
             })?;

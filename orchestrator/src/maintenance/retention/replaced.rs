@@ -64,7 +64,7 @@ impl Retention {
         if plan.stats.removed.objects > 0 {
             let action = AuditAction::automatic("Retention/Forget").about_cluster("replaced objects".to_owned());
             self.audit.record(action.with_change(plan.describe())).await?;
-            collector.sweep(store, plan, &self.deletions).await?;
+            collector.sweep(store, plan, &self.deletions, Some(&*self.pins)).await?;
         }
         Ok(())
     }

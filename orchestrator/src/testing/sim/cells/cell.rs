@@ -182,7 +182,7 @@ async fn collect_garbage(services: Arc<Services>, store: Store) {
         let collector = GarbageCollector { index, state: &state, now, skew_ms: 0, retention_ms: 0 };
         let plan = collector.plan(&store).await.unwrap();
         let has_garbage = plan.stats.removed.objects > 0;
-        if collector.sweep(&store, plan, &services.tenancies.deletions).await.is_ok() && has_garbage {
+        if collector.sweep(&store, plan, &services.tenancies.deletions, None).await.is_ok() && has_garbage {
             tally::count(COLLECTED);
         }
     }

@@ -10,8 +10,11 @@ use crate::report::{CheckFailed, notify};
 pub const EXIT_UNKNOWN: u8 = 4;
 
 /// Prints each gap that is not permanent, with its action. Omits the files after a limit that the user set.
+///
+/// Also warns of an empty corpus, because a volume that has never been mounted looks the same.
 pub fn warn(gaps: &Coverage) {
-    for gap in gaps.open_gaps().filter(|gap| gap.kind != GapKind::Unfinished) {
+    let empty = gaps.iter().filter(|gap| gap.kind == GapKind::Empty);
+    for gap in gaps.open_gaps().filter(|gap| gap.kind != GapKind::Unfinished).chain(empty) {
         notify(format!("warning: {}", one_line(&gap.message)));
         gap.action.iter().for_each(|action| notify(format!("   help: {}", one_line(action))));
     }

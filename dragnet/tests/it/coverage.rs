@@ -63,6 +63,16 @@ fn permanent_gaps_are_counted_and_a_failed_listing_makes_every_answer_unknown() 
     eventually("the listing recovers", || cluster.run(&["lookup", &absent]).status.success());
 }
 
+#[test]
+fn empty_corpus_allows_not_seen_with_a_warning() {
+    let cluster = Cluster::start();
+    cluster.ok(&["corpus", "add", "mail", cluster.write_dir("mail", &[]).to_str().unwrap()]);
+    let look_up = || cluster.run(&["lookup", &sha256(ABSENT)]);
+    eventually("the corpus is listed", || look_up().status.success());
+    let text = stderr(&look_up());
+    assert!(text.contains("warning: no files in corpus mail\n") && text.contains("volume is mounted"), "{text}");
+}
+
 fn permanent_gaps_allow_not_seen(web: &Web) {
     let (cluster, absent) = (&web.cluster, sha256(ABSENT));
     let answer = "not seen; compared with 3 files; 1 archive not fully opened in corpus files; 1 file above the size \
@@ -74,6 +84,10 @@ fn permanent_gaps_allow_not_seen(web: &Web) {
         let (code, lines) = run(cluster, command);
         assert_eq!((code, &lines[0]["summary"]["verdict"]), (0, &json!("not_seen")), "{command:?}");
     }
+    let (code, lines) = run(cluster, &["search", ABSENT, "--corpus", "files"]);
+    let summary = &lines.last().unwrap()["summary"];
+    assert_eq!((code, &summary["verdict"]), (0, &json!("not_seen")));
+    assert_eq!(kinds(summary), ["incomplete_archives", "too_large", "symlinks"]);
 }
 
 fn hashes_are_unknown_unless_they_are_seen(web: &Web) {

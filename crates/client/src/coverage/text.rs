@@ -34,7 +34,7 @@ pub(super) fn describe(kind: GapKind, number: u64, hash: Option<HashKind>, corpo
             format!("{} not opened", plural(number, "possible archive"))
         }
         GapKind::TooLarge => format!("{files} above the size limit"),
-        GapKind::ScanFailed => format!("{files} timed out or crashed before being fully hashed"),
+        GapKind::ScanFailed => format!("{files} timed out or crashed the scanner"),
         GapKind::DeletedFiles => format!("{files} deleted before being fully hashed"),
         GapKind::LostRecords => format!("lost records of {}", plural(number, "deleted or changed file")),
         GapKind::Excluded => format!("{files} excluded by patterns"),
@@ -72,7 +72,10 @@ pub(super) fn action(kind: GapKind, corpus: &str) -> Option<String> {
             "fix the error and try again; `dragnet cluster storage` lists damaged objects and their repairs".to_owned()
         }
         GapKind::PartlyRead => {
-            format!("fix the files that are listed as not fully read, or exclude them with `{set} --exclude PATTERN`")
+            format!(
+                "try again, after the next listing if files are gone; fix those that are still not fully read, or \
+                 exclude them with `{set} --exclude PATTERN`"
+            )
         }
         GapKind::UnreadableFiles => {
             format!("fix the files that {exceptions} lists, and run `dragnet hunt rescan RULESET --exceptions`")

@@ -125,7 +125,8 @@ fn unhashed_files_open_by_path(setup: &Setup) {
     let page = analyst.get(&file(&member, &in_archive)).ok();
     assert_eq!(pick(&page, &fields), json!([member.len(), setup.path("a.zip"), ["inner.txt"], null]));
     assert_eq!(analyst.get(&file(&member, &format!("/details{in_archive}"))).ok()["size"], member.len());
-    assert!(analyst.get(&file(CLEAN, &at("match.txt"))).error(404).contains("no longer has the requested SHA-256"));
+    let message = analyst.get(&file(CLEAN, &at("match.txt"))).error(409);
+    assert!(message.contains("no longer has the requested SHA-256") && message.contains(&expected), "{message}");
 }
 
 fn search_is_exported(setup: &Setup) {

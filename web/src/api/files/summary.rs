@@ -88,8 +88,14 @@ impl FileSummary {
                 (self.total_locations, self.lookup) = (located.result.place_count, Some(located.result));
             }
             (Err(error), _) if error.code == ErrorCode::WorkerStarting => return Err(error),
-            (Err(_), Some(named)) => {
-                let (location, size) = Box::pin(confirm(scope, sha256, named)).await?;
+            (Err(look_up), Some(named)) => {
+                let (location, size) = match Box::pin(confirm(scope, sha256, named)).await {
+                    // Another file may have the content.
+                    Err(error) if error.code == ErrorCode::NotFound && look_up.code != ErrorCode::NotFound => {
+                        return Err(ApiError { message: format!("{error}; {look_up}"), ..look_up });
+                    }
+                    confirmed => confirmed?,
+                };
                 (self.size, self.locations, self.total_locations) = (size, vec![location], 1);
             }
             (Err(error), None) if error.code == ErrorCode::NotFound && self.coverage.pending > 0 => {

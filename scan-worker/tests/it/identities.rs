@@ -10,7 +10,7 @@ use types::{Digest, FileOrdinal, RulesetKey, RulesetVersion, SegmentOrdinal, Ten
 use crate::{
     archives::{self, pack, run, text},
     buckets::MARKER_RULE,
-    fixture::{Fixture, Segment, corpus_key, target},
+    fixture::{Fixture, Segment, corpus_key, delta, target},
     work_stealing::{LAST, Stalled, numbered},
 };
 
@@ -126,12 +126,30 @@ async fn scan_records_identities_and_writes_only_what_is_new() {
 #[tokio::test]
 async fn rescan_adds_the_hashes_of_a_newly_matched_member_to_a_complete_list() {
     let (fixture, segment) = with_files().await;
-    for rule in [MARKER_RULE, "rule three_bytes { condition: filesize == 3 }"] {
-        run(&fixture, job(&fixture, &segment, MEMBERS, vec![target(1, &fixture.rules(1, rule).await)])).await;
+    let first = fixture.rules(1, MARKER_RULE).await;
+    let second = fixture.rules(2, "rule three_bytes { condition: filesize == 3 }").await;
+    for next in [target(1, &first), delta(1, &first, &second, None)] {
+        run(&fixture, job(&fixture, &segment, MEMBERS, vec![next])).await;
     }
     assert_eq!(fully_hashed(&fixture, &segment).await, ["clean", "marked", "zip", "zip/abc", "zip/text"]);
     let contents = identity(&fixture, &segment, "zip").await.contents;
     assert!(matches!(contents, Contents::Archive { is_complete: true, .. }), "{contents:?}");
+}
+
+#[tokio::test]
+async fn full_scan_lists_a_member_that_an_earlier_release_missed() {
+    let (fixture, segment) = with_files().await;
+    let targets = vec![target(1, &fixture.rules(1, MARKER_RULE).await)];
+    run(&fixture, job(&fixture, &segment, MEMBERS, targets.clone())).await;
+    let complete = stored(&fixture, &segment).await;
+    let mut earlier = complete.clone();
+    let archive = earlier.files[segment.ordinal_of("zip") as usize].as_mut().unwrap();
+    let Contents::Archive { members, .. } = &mut archive.contents else { panic!("the file is not an archive") };
+    assert_eq!(members.pop().unwrap().path, ["abc"]);
+    fixture.store.put(&key(&segment), earlier.encode(&segment.manifest.descriptor().manifest)).await.unwrap();
+
+    run(&fixture, job(&fixture, &segment, MEMBERS, targets)).await;
+    assert_eq!(stored(&fixture, &segment).await, complete);
 }
 
 #[tokio::test]

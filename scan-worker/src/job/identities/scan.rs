@@ -90,8 +90,11 @@ impl SegmentIdentities {
         files.identifies = self.stored.is_some();
         let settings = files.unpack_fingerprint();
         let members = |file: FileOrdinal| self.known.get(file)?.contents.all_members(settings?);
-        files.listed_archives =
-            files.ordinals().filter(|file| members(*file).is_some_and(|members| !members.is_empty())).collect();
+        // A full scan lists the members again, because an earlier release may have found fewer.
+        if prepared.iter().all(|it| it.target.from.is_some()) {
+            files.listed_archives =
+                files.ordinals().filter(|file| members(*file).is_some_and(|members| !members.is_empty())).collect();
+        }
         let hunts_weak_hashes = || prepared.iter().any(|it| it.parts.delta.units.snapshot().needs_all_hashes());
         if files.identifies && (job.corpus.identity_level.contains(IdentityLevel::ALL_HASHES) || hunts_weak_hashes()) {
             files.fully_hashed =

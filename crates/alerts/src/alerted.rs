@@ -1,4 +1,4 @@
-//! Remembers which findings have alerted one destination. A changed file is exempt from a new alert only if its
+//! Remembers which alerts one destination has received. A changed file is exempt from a new alert only if that of its
 //! previous version is among them.
 //!
 //! This is kept only in the leader's memory. A finding that is not remembered counts as not alerted, unless the
@@ -6,28 +6,30 @@
 
 use std::collections::HashMap;
 
-use findings::{Finding, FindingId};
+use findings::Finding;
+use formats::AlertId;
 use scheduling::Destination;
 use types::Timestamp;
 
 use crate::reader::{Content, Item};
 
-/// The number of findings in each of the two generations of [`Alerted`], which together take about 5 MB.
+/// The number of alerts in each of the two generations of [`Alerted`], which together take about 5 MB.
 const GENERATION_SIZE: usize = 100_000;
 
-/// Whether each of some findings has alerted. A skipped repeat of a finding that has alerted counts as alerted too.
-pub(crate) type Outcomes = HashMap<FindingId, bool>;
+/// Whether each of some alerts was delivered. A skipped repeat of a delivered alert counts as delivered too.
+pub(crate) type Outcomes = HashMap<AlertId, bool>;
 
-/// A finding in the previous version of a file, with the same matches as the current one.
+/// An earlier alert that makes a new one unnecessary if it was delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Previous {
-    pub(crate) id: FindingId,
+    pub(crate) id: AlertId,
+    /// `None` if the time is unknown or the alert is about an unscanned file.
     pub(crate) first_found: Option<Timestamp>,
 }
 
 impl Previous {
     pub(crate) fn of(finding: &Finding) -> Self {
-        Self { id: finding.id(), first_found: finding.first_found }
+        Self { id: finding.id().into(), first_found: finding.first_found }
     }
 
     fn is_newer_than(self, time: Timestamp) -> bool {
@@ -35,7 +37,7 @@ impl Previous {
     }
 }
 
-/// The outcomes of a destination's most recent findings.
+/// The outcomes of a destination's most recent alerts.
 #[derive(Default)]
 pub(crate) struct Alerted {
     newer: Outcomes,
@@ -72,7 +74,7 @@ impl Alerted {
         candidate.previous.is_some_and(|previous| candidate.is_repeat(has_alerted(previous)))
     }
 
-    fn get(&self, id: FindingId) -> Option<bool> {
+    fn get(&self, id: AlertId) -> Option<bool> {
         self.newer.get(&id).or_else(|| self.older.get(&id)).copied()
     }
 }

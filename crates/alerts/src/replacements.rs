@@ -1,4 +1,5 @@
-//! Remembers which stored files replaced earlier versions, so that a changed file does not repeat its alerts.
+//! Remembers which stored files replaced earlier versions, so that a changed file does not repeat its alerts and a
+//! touched file keeps its findings' IDs and times.
 //!
 //! This is kept only in the leader's memory. If it is lost, a file repeats its alerts once. The replacements of
 //! lost manifests are in the replicated state instead.
@@ -67,6 +68,23 @@ impl Replacements {
         }
     }
 
+    /// Returns a ruleset's findings for the segments that hold earlier versions of the files in `manifest`.
+    pub fn earlier_findings(
+        &self,
+        state: &State,
+        (corpus, ruleset): (CorpusId, RulesetId),
+        manifest: Digest,
+    ) -> BTreeMap<SegmentOrdinal, FindingsObject> {
+        let (Some(replaced), Some(coverage)) = (self.get(corpus, manifest), state.coverage(corpus, ruleset)) else {
+            return BTreeMap::new();
+        };
+        let objects = old_segments(&replaced.files).into_iter().filter_map(|segment| {
+            let listed = replaced.objects.get(&(ruleset, segment));
+            Some((segment, *coverage.findings_of(segment).or(listed)?))
+        });
+        objects.collect()
+    }
+
     pub(crate) fn find(
         &self,
         state: &State,
@@ -74,18 +92,18 @@ impl Replacements {
         entry: &OutboxEntry,
     ) -> Option<Predecessors> {
         let (corpus, coverage) = (state.corpus(id)?, state.coverage(id, ruleset)?);
-        let segments = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let replaced = segments.by_manifest.get(&(id, entry.manifest)).cloned();
+        let replaced = self.get(id, entry.manifest);
         // Later results of the segment are compared with its own earlier ones.
         let lost = if entry.live { corpus.predecessors.lost_before(entry.segment) } else { Vec::new() };
-        let old = replaced.iter().flat_map(|it| old_segments(&it.files)).chain(lost.iter().copied());
-        let objects = old.filter_map(|segment| {
-            let listed = || replaced.as_ref()?.objects.get(&(ruleset, segment));
-            Some((segment, *coverage.findings_of(segment).or_else(listed)?))
-        });
-        let objects: BTreeMap<_, _> = objects.collect();
-        let lost = lost.into_iter().filter_map(|segment| Some((segment, corpus.segment(segment)?.files))).collect();
-        (!objects.is_empty()).then_some(Predecessors { replaced, lost, objects })
+        let mut objects = self.earlier_findings(state, (id, ruleset), entry.manifest);
+        objects.extend(lost.iter().filter_map(|segment| Some((*segment, *coverage.findings_of(*segment)?))));
+        let lost: Vec<_> =
+            lost.into_iter().filter_map(|segment| Some((segment, corpus.segment(segment)?.files))).collect();
+        (!objects.is_empty() || !lost.is_empty()).then_some(Predecessors { replaced, lost, objects })
+    }
+
+    fn get(&self, corpus: CorpusId, manifest: Digest) -> Option<Arc<Replaced>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).by_manifest.get(&(corpus, manifest)).cloned()
     }
 }
 
@@ -102,9 +120,15 @@ impl Predecessors {
         self.replaced.as_ref()?.files.get(&file).copied().filter(|(segment, _)| self.objects.contains_key(segment))
     }
 
-    /// Returns every file of the segments whose manifest is lost.
+    /// Returns whether the segment may hold the files of a lost manifest.
+    pub(crate) fn has_lost_manifest(&self) -> bool {
+        !self.lost.is_empty()
+    }
+
+    /// Returns every file of the segments that have findings and whose manifest is lost.
     pub(crate) fn lost_files(&self) -> BTreeMap<SegmentOrdinal, BTreeSet<u32>> {
-        self.lost.iter().map(|(segment, files)| (*segment, (0..*files).collect())).collect()
+        let with_findings = self.lost.iter().filter(|(segment, _)| self.objects.contains_key(segment));
+        with_findings.map(|(segment, files)| (*segment, (0..*files).collect())).collect()
     }
 
     pub(crate) fn object(&self, segment: SegmentOrdinal) -> Option<&FindingsObject> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ::alerts::Replacements;
 use protocol::v1;
 use scheduling::{Command, State, Work};
+use store::keys;
 use types::{CorpusId, Digest, FileOrdinal, LeaseId, MAX_SEGMENT_FILES, SegmentOrdinal, SessionId, Timestamp};
 
 use super::{rescan_backoff::RescanBackoff, unverified::Unverified};
@@ -12,6 +13,9 @@ use super::{rescan_backoff::RescanBackoff, unverified::Unverified};
 /// Maximum number of lost manifests to record for one corpus, which takes about 400 kB of state. The files of further
 /// ones repeat their alerts.
 const MAX_LOST_MANIFESTS: usize = 16_384;
+
+/// Maximum number of findings objects that a scan reads for each ruleset to find the earlier findings of touched files.
+const MAX_EARLIER_OBJECTS: usize = 256;
 
 /// The leader's memory of changed files.
 pub(super) struct ChangedFiles {
@@ -50,12 +54,34 @@ impl ChangedFiles {
                 self.unverified.record(state, id, SegmentOrdinal(segment), keys);
             }
         }
-        if state.alerts(&corpus.key.tenant).is_some() {
-            self.record_replacements(state, id, replacements);
-        }
+        self.record_replacements(state, id, replacements);
         let room = MAX_LOST_MANIFESTS.saturating_sub(corpus.predecessors.lost_count());
         let segments: Vec<_> = lost_segments.into_iter().take(room).map(SegmentOrdinal).collect();
         (!segments.is_empty()).then_some(Command::RecordLostManifests { corpus: id, segments })
+    }
+
+    /// Adds the findings of earlier versions of a segment's files to its first scan. A file that was only touched
+    /// inherits their IDs and first-found times.
+    pub(super) fn add_earlier_findings(&self, state: &State, lease: LeaseId, job: &mut v1::ScanJob) {
+        if let Some(earlier) = self.earlier_findings(state, lease).filter(|it| !it.is_empty()) {
+            job.predecessors.get_or_insert_default().findings_keys.extend(earlier);
+        }
+    }
+
+    /// Returns the storage keys for [`Self::add_earlier_findings`].
+    fn earlier_findings(&self, state: &State, lease: LeaseId) -> Option<Vec<String>> {
+        let Work::Scan { corpus: id, segment, targets } = &state.lease(lease)?.work else { return None };
+        let corpus = state.corpus(*id)?;
+        let manifest = corpus.segment(*segment)?.manifest;
+        let mut earlier = Vec::new();
+        for target in targets.iter().filter(|target| target.from.is_none()) {
+            let ruleset = state.ruleset(target.ruleset)?;
+            let objects = self.replacements.earlier_findings(state, (*id, target.ruleset), manifest);
+            for (old, object) in objects.into_iter().take(MAX_EARLIER_OBJECTS) {
+                earlier.push(keys::findings(&ruleset.key, object.version, &corpus.key, old, object.lease));
+            }
+        }
+        Some(earlier)
     }
 
     fn record_replacements(&self, state: &State, corpus: CorpusId, replacements: Vec<v1::Replacements>) {

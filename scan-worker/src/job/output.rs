@@ -86,7 +86,7 @@ impl Runner {
     pub(super) async fn write_output(&self, job: &ScanJob, target: &Target, merged: Merged) -> Verdict {
         let Merged { mut rows, rule_failures, done } = merged;
         if let Err(error) = Box::pin(self.inherit_findings(job, target, &mut rows)).await {
-            return transient_failure(job, "failed to load the findings of lost segments", &error);
+            return transient_failure(job, "failed to load the earlier findings of the segment's files", &error);
         }
         let (failures, findings) =
             tokio::join!(self.put_rule_failures(job, target, &rule_failures), self.put_findings(job, target, rows));

@@ -1,17 +1,17 @@
-//! Carries times and finding IDs over from the records that a segment's files had before a repair.
+//! Carries times and finding IDs over from the records that a segment's files had before a repair or a touch.
 //!
 //! A lost manifest leaves no record of its files' names, so first-seen times are matched by content. Findings are
 //! matched by path, content and rule. Records that are lost too are skipped.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use corpus::Identities;
-use findings::{Finding, FindingId};
+use findings::Finding;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use store::keys::Attempt;
 use types::{Digest, Timestamp};
 
-use super::{InputError, Runner, ScanJob, Target};
+use super::{InputError, Runner, ScanJob, Target, merge};
 use crate::identities::{Error, StoredIdentities};
 
 /// Number of objects that are read concurrently. Each is held in memory.
@@ -53,26 +53,17 @@ impl Runner {
         let is_own = |key: &&String| Attempt::parse(key).is_some_and(|attempt| attempt.ruleset == target.key);
         let reads: Vec<_> =
             job.predecessor_findings.iter().filter(is_own).map(|key| self.inputs.findings(key)).collect();
-        if reads.is_empty() || rows.is_empty() {
+        // Only the segment's first findings inherit. Later scans carry them over, and may follow further moves.
+        if reads.is_empty() || rows.is_empty() || target.prior.is_some() {
             return Ok(());
         }
-        let mut positions: HashMap<FindingId, Vec<usize>> = HashMap::new();
-        for (position, row) in rows.iter().enumerate() {
-            positions.entry(row.id()).or_default().push(position);
-        }
+        let contents: HashSet<Digest> = rows.iter().map(|row| row.sha256).collect();
+        let mut earlier = Vec::new();
         let mut objects = stream::iter(reads).buffered(CONCURRENT_READS);
         while let Some(old) = objects.try_next().await? {
-            for mut old in old.unwrap_or_default() {
-                // New findings have the ID of their own namespace.
-                let id_namespace = old.id_namespace.take();
-                for position in positions.get(&old.id()).into_iter().flatten() {
-                    let row = &mut rows[*position];
-                    if old.first_found <= row.first_found {
-                        (row.first_found, row.id_namespace) = (old.first_found, id_namespace.clone());
-                    }
-                }
-            }
+            earlier.extend(old.into_iter().flatten().filter(|row| contents.contains(&row.sha256)));
         }
+        merge::inherit(rows, earlier);
         Ok(())
     }
 }

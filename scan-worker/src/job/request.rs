@@ -25,7 +25,7 @@ pub struct ScanJob {
     pub identity_level: IdentityLevel,
     /// The manifests that the segment's files may have had before a repair.
     pub predecessor_manifests: Vec<Digest>,
-    /// The storage keys of the findings that those files had.
+    /// The storage keys of the findings that the segment's files had before a repair or a change.
     pub predecessor_findings: Vec<String>,
 }
 

@@ -10,10 +10,10 @@ use std::{collections::HashSet, os::unix::ffi::OsStringExt as _, sync::Arc};
 
 use corpus::Manifest;
 use findings::{Finding, FindingId};
-use formats::{Alert, Discovery, Subject, UnscannedFile};
+use formats::{Alert, AlertId, Discovery, Subject, UnscannedFile};
 use outbound::Url;
 use scheduling::{Cursor, HuntKey, OutboxEntry};
-use types::AlertFilter;
+use types::{AlertFilter, Tenant};
 
 use crate::alerted::Previous;
 
@@ -37,16 +37,27 @@ pub(crate) enum Content {
 pub(crate) struct Candidate {
     pub(crate) alert: Arc<Alert>,
     pub(crate) hunt: Arc<HuntKey>,
-    /// The ID of the alert's finding, or `None` if the alert is about an unscanned file.
-    pub(crate) finding: Option<FindingId>,
-    /// The finding with the same matches in the file's previous version, unless it is suppressed.
+    pub(crate) id: AlertId,
+    /// The finding with the same matches in the file's previous version, unless it is suppressed. For an unscanned file
+    /// that may come from a lost manifest, it is an earlier alert with the same ID.
     pub(crate) previous: Option<Previous>,
 }
 
 impl Candidate {
+    /// Returns the alert's finding, or `None` if the alert is about an unscanned file.
+    pub(crate) fn finding(&self) -> Option<&Finding> {
+        let Subject::Finding { finding, .. } = &self.alert.subject else { return None };
+        Some(finding)
+    }
+
     /// Returns whether no alert is due, because the previous finding has alerted or is the same finding.
+    ///
+    /// The same finding with a later first-found time counts as another one. A new leader would take that time as proof
+    /// of an alert, and skip the alert for the file's next change.
     pub(crate) fn is_repeat(&self, previous_has_alerted: bool) -> bool {
-        self.previous.is_some_and(|previous| previous_has_alerted || self.finding == Some(previous.id))
+        let Some(previous) = self.previous else { return false };
+        let keeps_time = self.finding().is_some_and(|finding| finding.first_found <= previous.first_found);
+        previous_has_alerted || (self.id == previous.id && keeps_time)
     }
 }
 
@@ -90,7 +101,7 @@ pub(super) fn of_findings(
         .filter(|(offset, (id, finding))| *offset >= from.offset && !known.contains(id) && is_selected(finding))
         .map(|(offset, (id, finding))| {
             let alert = Arc::new(Alert { at: entry.at, subject: Subject::Finding { finding, discovery } });
-            let candidate = Candidate { alert, hunt: Arc::clone(&hunt), finding: Some(id), previous: None };
+            let candidate = Candidate { alert, hunt: Arc::clone(&hunt), id: id.into(), previous: None };
             Item { position: Cursor { offset, ..from }, content: Content::Alert(candidate) }
         })
         .collect()
@@ -99,7 +110,13 @@ pub(super) fn of_findings(
 /// Returns the alerts for the unscanned files in an outbox entry, starting at position `from`.
 ///
 /// `manifest` is the segment's manifest, or `None` if it is lost. `key` is the manifest's object key.
-pub(super) fn of_unscanned(entry: &OutboxEntry, manifest: Option<&Manifest>, key: &str, from: Cursor) -> Vec<Item> {
+pub(super) fn of_unscanned(
+    tenant: &Tenant,
+    entry: &OutboxEntry,
+    manifest: Option<&Manifest>,
+    key: &str,
+    from: Cursor,
+) -> Vec<Item> {
     let (hunt, discovery) = (hunt_of(entry), discovery_of(entry));
     let root = root_path(&entry.corpus_url);
     let files = (first_unscanned(entry)..u32::MAX).zip(&entry.unscanned).filter(|(offset, _)| *offset >= from.offset);
@@ -118,10 +135,8 @@ pub(super) fn of_unscanned(entry: &OutboxEntry, manifest: Option<&Manifest>, key
             exception,
         };
         let alert = Arc::new(Alert { at: entry.at, subject: Subject::Unscanned { file, discovery } });
-        Item {
-            position,
-            content: Content::Alert(Candidate { alert, hunt: Arc::clone(&hunt), finding: None, previous: None }),
-        }
+        let id = alert.id(tenant.0.as_str());
+        Item { position, content: Content::Alert(Candidate { alert, hunt: Arc::clone(&hunt), id, previous: None }) }
     });
     items.collect()
 }

@@ -20,6 +20,7 @@ use store::{Store, keys};
 use tokio::{sync::Semaphore, time::timeout};
 use types::{CorpusKey, RulesetKey, SegmentOrdinal};
 
+use crate::replacements::Predecessors;
 use decoder::Decoder;
 pub(crate) use items::{Candidate, Content, Item};
 pub(crate) use plan::ReadPlan;
@@ -66,10 +67,11 @@ impl Reader {
 
     async fn read_entry(&self, plan: &ReadPlan, entry: &Arc<OutboxEntry>) -> Result<Vec<Item>, ReadError> {
         let from = plan.from.max(Cursor::at(entry.sequence));
+        let predecessors = plan.predecessors.get(&entry.sequence);
         let mut items = Vec::new();
         if let Some(object) = entry.findings.filter(|object| from.offset < object.findings) {
             items = self.read_findings(plan, entry, object, from).await?;
-            if let Some(predecessors) = plan.predecessors.get(&entry.sequence) {
+            if let Some(predecessors) = predecessors {
                 self.mark_repeats(plan, entry, predecessors, &mut items).await?;
             }
         }
@@ -77,7 +79,11 @@ impl Reader {
             let (key, digest) = (keys::manifest(&entry.manifest), entry.manifest);
             let _permit = self.budget.acquire().await;
             let manifest = self.fetch(&key, move |bytes| decode_manifest(&digest, &bytes)).await?;
-            items.extend(items::of_unscanned(entry, manifest.as_ref(), &key, from));
+            let mut unscanned = items::of_unscanned(&plan.tenant, entry, manifest.as_ref(), &key, from);
+            if predecessors.is_some_and(Predecessors::has_lost_manifest) {
+                repeats::mark_relisted(&mut unscanned);
+            }
+            items.append(&mut unscanned);
         }
         Ok(items)
     }

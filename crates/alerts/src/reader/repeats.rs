@@ -1,4 +1,5 @@
-//! Marks the alerts of a changed file whose matches are the same as in its previous version.
+//! Marks the alerts that may repeat earlier ones, because a file has changed but its matches have not, or because a
+//! lost manifest was replaced.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -6,7 +7,6 @@ use std::{
 };
 
 use findings::{Finding, Matcher};
-use formats::Subject;
 use futures::future::try_join_all;
 use scheduling::{FindingsObject, OutboxEntry};
 use types::{Digest, FileOrdinal};
@@ -42,7 +42,7 @@ impl Reader {
         for item in items {
             let versions = finding(item).and_then(|finding| earlier.get(&fingerprint(finding)));
             if let (Some(versions), Content::Alert(candidate)) = (versions, &mut item.content) {
-                let same = versions.iter().find(|previous| candidate.finding == Some(previous.id));
+                let same = versions.iter().find(|previous| candidate.id == previous.id);
                 candidate.previous = same.or(versions.last()).copied();
             }
         }
@@ -64,6 +64,16 @@ impl Reader {
     }
 }
 
+/// Marks the alerts of unscanned files that may have been in a lost manifest. Only the manifest had their names, so the
+/// earlier alerts are known only by their IDs.
+pub(super) fn mark_relisted(unscanned: &mut [Item]) {
+    for item in unscanned {
+        if let Content::Alert(candidate) = &mut item.content {
+            candidate.previous = Some(Previous { id: candidate.id, first_found: None });
+        }
+    }
+}
+
 /// Returns the fingerprints of the findings of `files`, except for suppressed findings.
 ///
 /// A file that is suppressed by its hash must alert once it is modified, even if the matches stay the same.
@@ -74,8 +84,7 @@ fn reported_fingerprints(rows: &[Finding], files: &BTreeSet<u32>, matcher: &Matc
 
 fn finding(item: &Item) -> Option<&Finding> {
     let Content::Alert(candidate) = &item.content else { return None };
-    let Subject::Finding { finding, .. } = &candidate.alert.subject else { return None };
-    Some(finding)
+    candidate.finding()
 }
 
 /// Returns a digest of a finding's path, rule and matches.

@@ -108,7 +108,7 @@ impl Round {
         Outgoing { keys, alerts }
     }
 
-    /// Returns the round's result, and whether each of the completed findings has alerted.
+    /// Returns the round's result, and whether each of the completed alerts was delivered.
     pub(crate) fn settle(&self, window: &[Item], ledger: &Ledger) -> (RoundResult, Outcomes) {
         let mut settled = RoundResult::default();
         let mut pass = self.start_pass();
@@ -157,7 +157,7 @@ impl Round {
             (verdict, verdict == Verdict::Send)
         };
         let has_alerted = outcome.map_or(has_alerted, |outcome| outcome == Outcome::Delivered);
-        pass.outcomes.extend(candidate.finding.map(|id| (id, has_alerted)));
+        pass.outcomes.insert(candidate.id, has_alerted);
         verdict
     }
 }

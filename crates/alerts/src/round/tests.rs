@@ -38,7 +38,8 @@ impl Delivery {
         let hunt = Arc::new(HuntKey { ruleset: "rules".parse().unwrap(), corpus: "files".parse().unwrap() });
         for _ in 0..count {
             let alert = Arc::new(Alert::finding(Timestamp(minute * MINUTE), finding(rule), discovery));
-            let content = Content::Alert(Candidate { alert, hunt: Arc::clone(&hunt), finding: None, previous: None });
+            let id = alert.id("default");
+            let content = Content::Alert(Candidate { alert, hunt: Arc::clone(&hunt), id, previous: None });
             self.queue.push(Item { position: Cursor::at(self.next_sequence), content });
             self.next_sequence += 1;
         }

@@ -180,8 +180,8 @@ impl<'a> Sender<'a> {
         let triage = state.triage(tenant);
         let is_false_positive = |item: &Item| {
             let Content::Alert(candidate) = &item.content else { return false };
-            let decision =
-                triage.zip(candidate.finding).and_then(|(it, id)| it.get(u128::from_be_bytes(*id.as_bytes())));
+            let id = u128::from_be_bytes(*candidate.id.as_bytes());
+            let decision = candidate.finding().and(triage).and_then(|it| it.get(id));
             decision.is_some_and(|decision| decision.state == TriageState::FalsePositive)
         };
         let items = self.queue.window().iter().zip(suppressed);

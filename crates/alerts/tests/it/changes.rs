@@ -1,8 +1,9 @@
 //! Tests that a changed file is exempt from a new alert only if its previous version has alerted.
 
+use findings::Finding;
 use scheduling::PolicyChange;
 use testkit::asynchronous::eventually;
-use types::{AlertFilter, AlertFormat, DestinationSpec, Digest, Severity, SuppressionTarget};
+use types::{AlertFilter, AlertFormat, DestinationSpec, Digest, Severity, SuppressionTarget, Timestamp};
 
 use crate::{
     cluster::{Cluster, sorted},
@@ -93,4 +94,47 @@ async fn new_leader_repeats_nothing_for_a_destination_that_got_every_alert() {
     eventually("the last alert arrives", async || receiver.ids().contains(&last.ids[0]).then_some(())).await;
     cluster.receipt("hook", [2, 0, 0, 0]).await;
     assert_eq!(receiver.ids(), sorted(&[&first.ids, &last.ids]));
+}
+
+/// Starts a destination after a file's first scan, and then touches the file. The second finding has the time `again`.
+async fn touch_older_file(receiver: &Receiver, again: Timestamp) -> (Cluster, Vec<String>) {
+    let cluster = Cluster::start(3).await;
+    let found_at = |time| move |row: Finding| Finding { sha256: Digest::of(b"same"), first_found: Some(time), ..row };
+    let first = cluster.scan_with(0, &["a"], &[], found_at(Timestamp(1))).await;
+    cluster.add("hook", receiver);
+    cluster.replace(1);
+    cluster.scan_with(1, &["a"], &[], found_at(again)).await;
+    (cluster, first.ids)
+}
+
+#[tokio::test]
+async fn new_leader_alerts_for_the_change_of_a_touched_file_that_never_alerted() {
+    let receiver = Receiver::start(Behavior::Accept).await;
+    let (mut cluster, _) = touch_older_file(&receiver, Timestamp(1)).await;
+    cluster.restart().await;
+    cluster.replace(2);
+    let changed = cluster.scan(2, &["a"], &[]).await;
+    cluster.receipt("hook", [1, 0, 0, 0]).await;
+    assert_eq!(receiver.ids(), changed.ids);
+}
+
+#[tokio::test]
+async fn touched_file_that_never_alerted_does_so_if_its_finding_lost_its_time() {
+    let receiver = Receiver::start(Behavior::Accept).await;
+    let (cluster, ids) = touch_older_file(&receiver, findings::now().plus_ms(60_000)).await;
+    cluster.receipt("hook", [1, 0, 0, 0]).await;
+    assert_eq!(receiver.ids(), ids);
+}
+
+#[tokio::test]
+async fn unscanned_file_of_a_lost_manifest_alerts_once() {
+    let (cluster, receiver) = (Cluster::start(1).await, Receiver::start(Behavior::Accept).await);
+    cluster.put("hook", DestinationSpec { unscanned: true, ..cluster.spec(AlertFormat::Json, &receiver) }, true);
+    cluster.scan(0, &[], &[8]).await;
+    cluster.receipt("hook", [1, 0, 0, 0]).await;
+    cluster.relist(0).await;
+    cluster.scan(1, &[], &[8, 9]).await;
+    cluster.receipt("hook", [2, 0, 0, 0]).await;
+    let paths: Vec<_> = receiver.alerts().iter().map(|alert| alert["data"]["path"].clone()).collect();
+    assert_eq!(paths, ["/data/8", "/data/9"]);
 }

@@ -161,9 +161,10 @@ impl Cluster {
     /// Appends segments, whose files are named by their ordinals.
     pub(crate) async fn list(&self, count: u32) {
         let lease = self.lease(Work::List { corpus: self.corpus });
-        let file = |ordinal: u32| FileEntry { key: ordinal.to_string().into(), size: 7, etag: format!("{lease:?}") };
+        let file = |ordinal: u32| FileEntry { key: ordinal.to_string().into(), size: 7, etag: "1".to_owned() };
+        let first = self.member.state.lock().unwrap().corpus(self.corpus).unwrap().segment_count();
         let mut segments = Vec::new();
-        for discriminator in 0..count {
+        for discriminator in first..first + count {
             let manifest = Manifest { files: (0..FILES_PER_SEGMENT).map(file).collect(), discriminator };
             let (digest, bytes) = manifest.encode();
             self.store.put(&keys::manifest(&digest), bytes).await.unwrap();
@@ -172,6 +173,12 @@ impl Cluster {
         self.member.apply(Command::AppendSegments { lease, segments, gone: Vec::new() });
         self.member
             .apply(Command::SettleListing { lease, result: ListingResult::Done { skipped: Skipped::default() } });
+    }
+
+    /// Appends a segment with the same files as `lost`, as the repair of its manifest does.
+    pub(crate) async fn relist(&self, lost: u32) {
+        self.member.apply(Command::RecordLostManifests { corpus: self.corpus, segments: vec![SegmentOrdinal(lost)] });
+        self.list(1).await;
     }
 
     /// Records that the first file of `segment` is a changed version of the first file of the segment before it.
@@ -184,9 +191,21 @@ impl Cluster {
 
     /// Commits a result in which `rules[n]` matches file `n`, and the `timed_out` files have no result.
     pub(crate) async fn scan(&self, segment: u32, rules: &[&str], timed_out: &[u32]) -> Scanned {
+        self.scan_with(segment, rules, timed_out, |row| row).await
+    }
+
+    /// Like [`Self::scan`], but passes each finding through `edit`.
+    pub(crate) async fn scan_with(
+        &self,
+        segment: u32,
+        rules: &[&str],
+        timed_out: &[u32],
+        edit: impl Fn(Finding) -> Finding,
+    ) -> Scanned {
         let (segment, target) = (SegmentOrdinal(segment), self.target(SegmentOrdinal(segment)));
         let lease = self.lease(Work::Scan { corpus: self.corpus, segment, targets: vec![target] });
-        let rows: Vec<_> = (0..).zip(rules).map(|(file, rule)| finding(target.to.0, segment.0, file, rule)).collect();
+        let rows: Vec<_> =
+            (0..).zip(rules).map(|(file, rule)| edit(finding(target.to.0, segment.0, file, rule))).collect();
         let object = keys::findings(&ruleset_key(), target.to, &corpus_key(), segment, lease);
         self.store.put(&object, findings::encode(&rows).unwrap()).await.unwrap();
         let count = u32::try_from(rows.len()).unwrap();

@@ -1,6 +1,11 @@
 //! Tests the findings and alerts of files that are deleted or keep changing.
 
-use std::{collections::BTreeSet, fs, io::Write as _};
+use std::{
+    collections::BTreeSet,
+    fs,
+    io::Write as _,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use super::{Fixture, NEEDLE, THREAD, receiver::Receiver, text};
 use crate::cluster::eventually;
@@ -103,5 +108,36 @@ fn repair_of_a_lost_manifest_keeps_times_and_triage_and_alerts_only_for_changes(
     fixture.wait_scanned(6);
     fixture.wait_receipt("hook", [4, 0, 0, 0]);
     assert_eq!(describe(&fixture), before);
-    assert_eq!(fixture.finding_ids("--state in_progress"), [before.0].into());
+    assert_eq!(fixture.finding_ids("--state in_progress"), [before.0.clone()].into());
+
+    // The lost segment's findings still have the old namespace.
+    fixture.cluster.write_dir("words", &[("moved.yar", NEEDLE)]);
+    for command in ["rules push words", "hunt rescan words"] {
+        fixture.ok(command);
+        fixture.wait_scanned(6);
+        assert_eq!(describe(&fixture), before, "{command}");
+    }
+}
+
+#[test]
+fn touched_file_keeps_the_id_and_time_of_a_moved_rules_finding() {
+    let fixture = Fixture::start();
+    let rules = fixture.cluster.write_dir("words", &[("a.yar", NEEDLE)]);
+    fixture.ok("rules push words");
+    fixture.add_files("dir", 1, "needle");
+    fixture.wait_scanned(1);
+    let describe = || {
+        let rule = fixture.objects("findings").remove(0)["rules"][0].take();
+        (text(&rule["namespace"]), text(&rule["id"]), rule["first_found_ms"].as_u64().unwrap())
+    };
+    let (_, id, first_found) = describe();
+    fs::rename(rules.join("a.yar"), rules.join("b.yar")).unwrap();
+    fixture.ok("rules push words");
+    fixture.ok("hunt watch --until-caught-up --timeout 60s");
+
+    let file = fs::File::open(fixture.cluster.dir.path().join("files/dir/0")).unwrap();
+    file.set_modified(UNIX_EPOCH + Duration::from_secs(1_000_000_000)).unwrap();
+    eventually("the old entry is gone", || fixture.objects("corpus show files")[0]["gone_files"] == 1);
+    fixture.wait_scanned(2);
+    assert_eq!(describe(), ("b".to_owned(), id, first_found));
 }

@@ -21,6 +21,7 @@ use crate::{
     pool::{AnalyzedRules, FileOutcome, FileResult, TargetRules},
 };
 use incomplete::Incomplete;
+pub(super) use moves::inherit;
 use prior::{Rescan, is_reusable};
 
 /// Context shared by all findings of a segment.

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use findings::Finding;
+use findings::{Finding, FindingId};
 use types::{Digest, Member};
 
 /// A rule's name and what it matched. Members are identified by path and content, because an archive can have several
@@ -53,6 +53,26 @@ pub(super) fn predecessors<'p>(
         predecessors.push(positions.get(&identity(row)).or(moved).map(|position| &prior[*position]));
     }
     predecessors
+}
+
+/// Gives a segment's first findings the ID and `first_found` that they have among the `earlier` ones of other segments.
+/// Findings are paired by path, content, namespace and rule.
+pub(in crate::job) fn inherit(rows: &mut [Finding], earlier: Vec<Finding>) {
+    let mut positions: BTreeMap<FindingId, Vec<usize>> = BTreeMap::new();
+    for (position, row) in rows.iter().enumerate() {
+        positions.entry(row.id()).or_default().push(position);
+    }
+    for mut old in earlier {
+        // New findings have the ID of their own namespace.
+        let id_namespace = old.id_namespace.take();
+        for position in positions.get(&old.id()).into_iter().flatten() {
+            let row = &mut rows[*position];
+            if old.first_found <= row.first_found {
+                (row.first_found, row.id_namespace) = (old.first_found, id_namespace.clone());
+            }
+        }
+    }
+    separate_ids(rows);
 }
 
 /// Gives a moved finding the ID of its own namespace if another finding has the inherited ID, which happens when a rule

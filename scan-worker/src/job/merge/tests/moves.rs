@@ -81,3 +81,16 @@ fn new_rule_in_the_old_namespace_takes_the_id_back() {
     assert_eq!(hunt.update(&["b", "c"], "true"), [("b", "a"), ("c", "b")]);
     assert_eq!(hunt.update(&["a", "b", "c"], "true"), [("a", "a"), ("b", "b"), ("c", "c")]);
 }
+
+#[test]
+fn finding_in_another_segment_inherits_an_id_unless_a_new_rule_has_it() {
+    let mut moved = Hunt::new(&["a"]);
+    moved.update(&["b"], "true");
+    let inherited = |namespaces: &[&str]| -> Vec<String> {
+        let mut rows = Hunt::new(namespaces).rows;
+        inherit(&mut rows, moved.rows.clone());
+        rows.iter().map(|row| row.namespace_in_id().to_owned()).collect()
+    };
+    assert_eq!(inherited(&["b"]), ["a"]);
+    assert_eq!(inherited(&["a", "b"]), ["a", "b"]);
+}

@@ -28,8 +28,7 @@ without an index is read completely. The index helps if the pattern has at least
 bytes.
 
 Exits with 4 if a file that may contain the pattern could not be read, or if nothing was found and a corpus is not \
-fully listed. Incomplete archives, and files that are too large, time out or crash the scanner, are counted but do not \
-change the exit code.
+fully listed. Incomplete archives are counted, but do not change the exit code.
 
 Examples:
   dragnet search evil.example.com

@@ -84,10 +84,6 @@ fn permanent_gaps_allow_not_seen(web: &Web) {
         let (code, lines) = run(cluster, command);
         assert_eq!((code, &lines[0]["summary"]["verdict"]), (0, &json!("not_seen")), "{command:?}");
     }
-    let (code, lines) = run(cluster, &["search", ABSENT, "--corpus", "files"]);
-    let summary = &lines.last().unwrap()["summary"];
-    assert_eq!((code, &summary["verdict"]), (0, &json!("not_seen")));
-    assert_eq!(kinds(summary), ["incomplete_archives", "too_large", "symlinks"]);
 }
 
 fn hashes_are_unknown_unless_they_are_seen(web: &Web) {

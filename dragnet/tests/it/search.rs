@@ -68,18 +68,16 @@ fn write_files(cluster: &Cluster) -> std::path::PathBuf {
     dir
 }
 
-/// Runs a search, and returns the sorted names of the matching files and the counts. Expects exit code 4 only if more
-/// is unreadable than the one file above the size limit.
+/// Runs a search, and returns the sorted names of the matching files and the counts. Expects exit code 4, because the
+/// corpus has a file above the size limit.
 #[track_caller]
 fn search(cluster: &Cluster, args: &[&str]) -> (Vec<String>, Value) {
     let output = cluster.run(&[&["search", "--json"], args].concat());
+    assert_eq!(output.status.code(), Some(4), "{output:?}");
     let lines: Vec<Value> = stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let mut names: Vec<_> = lines.iter().filter_map(|line| line.get("match")).map(name).collect();
     names.sort();
-    let counts = lines.last().unwrap()["summary"]["counts"].clone();
-    let code = if counts["unreadable_files"].as_u64().unwrap() > 1 { 4 } else { 0 };
-    assert_eq!(output.status.code(), Some(code), "{output:?}");
-    (names, counts)
+    (names, lines.last().unwrap()["summary"]["counts"].clone())
 }
 
 fn name(found: &Value) -> String {

@@ -34,7 +34,7 @@ pub(super) fn describe(kind: GapKind, number: u64, hash: Option<HashKind>, corpo
             format!("{} not opened", plural(number, "possible archive"))
         }
         GapKind::TooLarge => format!("{files} above the size limit"),
-        GapKind::ScanFailed => format!("{files} timed out or crashed the scanner"),
+        GapKind::ScanFailed => format!("{files} timed out or crashed before being fully hashed"),
         GapKind::DeletedFiles => format!("{files} deleted before being fully hashed"),
         GapKind::LostRecords => format!("lost records of {}", plural(number, "deleted or changed file")),
         GapKind::Excluded => format!("{files} excluded by patterns"),

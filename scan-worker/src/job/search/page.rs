@@ -1,8 +1,8 @@
 //! Collects the matches and counts of one page of a search, and tracks where the next page starts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use protocol::v1::{self, CoverageGapKind, FileException};
+use protocol::v1;
 use types::{Name, SegmentArchives};
 
 use crate::{
@@ -46,14 +46,15 @@ impl Page {
         self.counts.read_bytes += merged.done.scanned_bytes;
         self.counts.matched_files += u64::from(merged.done.matched);
         let archives = merged.done.archives.clone().and_then(|archives| SegmentArchives::try_from(archives).ok());
-        let unopened: BTreeSet<_> =
-            archives.iter().flat_map(SegmentArchives::incomplete).map(|(file, _)| file.0).collect();
+        let unopened = archives.iter().flat_map(SegmentArchives::incomplete).count() as u64;
+        if unopened > 0 {
+            let gap = v1::CoverageGap::new(v1::CoverageGapKind::IncompleteArchives, &self.corpus, unopened);
+            self.response.gaps.get_or_insert_default().add(gap);
+        }
         for (index, exception) in incomplete {
-            let Some(file) = round.get(index as usize) else { continue };
-            if let Some(kind) = permanent_gap(exception.exception(), unopened.contains(&index)) {
-                self.response.gaps.get_or_insert_default().add(v1::CoverageGap::new(kind, &self.corpus, 1));
+            if let Some(file) = round.get(index as usize) {
+                self.add_unreadable(source, file, exception);
             }
-            self.add_unreadable(source, file, exception);
         }
         self.add_matches(merged.rows.into_iter().map(|finding| sample_match(&self.corpus, finding)).collect());
     }
@@ -73,7 +74,7 @@ impl Page {
         }
     }
 
-    /// Records a batch of files whose scan timed out. They are an open gap, because any one of them may be the cause.
+    /// Records a batch of files whose scan timed out.
     pub(super) fn add_timed_out(&mut self, source: &Origin, round: &[SampledFile]) {
         let exception = v1::SampleException { exception: v1::FileException::TimedOut.into(), ..Default::default() };
         round.iter().for_each(|file| self.add_unreadable(source, file, exception.clone()));
@@ -118,30 +119,9 @@ impl Page {
     }
 }
 
-/// Returns the gap for a file that was not searched completely, unless another search may read it.
-const fn permanent_gap(exception: FileException, is_incomplete_archive: bool) -> Option<CoverageGapKind> {
-    if is_incomplete_archive {
-        return Some(CoverageGapKind::IncompleteArchives);
-    }
-    match exception {
-        FileException::TooLarge => Some(CoverageGapKind::TooLarge),
-        FileException::TimedOut | FileException::Crashed => Some(CoverageGapKind::ScanFailed),
-        FileException::Unspecified | FileException::Unreadable | FileException::Gone | FileException::Abandoned => None,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn gap_is_permanent_only_if_the_file_itself_is_the_cause() {
-        use FileException::{Crashed, Gone, TimedOut, Unreadable};
-        let failed = Some(CoverageGapKind::ScanFailed);
-        let gaps = [TimedOut, Crashed, Unreadable, Gone].map(|exception| permanent_gap(exception, false));
-        assert_eq!(gaps, [failed, failed, None, None]);
-        assert_eq!(permanent_gap(Unreadable, true), Some(CoverageGapKind::IncompleteArchives));
-    }
 
     fn segment(ordinal: u32, first_file: u32, gone: Vec<u32>) -> v1::SearchSegment {
         let segment = Some(v1::Segment { ordinal, files: 10, ..Default::default() });

@@ -108,7 +108,8 @@ test("from a noisy feed to a quiet inbox", async ({ page, cluster, server, signI
   });
 
   await button(page, "Show all").click();
-  await expect(findings(page)).toHaveCount(24);
+  // The disabled rules ran on no later file, and Any_Notes on none at all.
+  await expect(findings(page)).toHaveCount(20);
   await page.getByRole("navigation", { name: "Main" }).getByRole("link", { name: "Suppressions" }).click();
   await expect(
     page.getByRole("row", { name: "vendor/*" }).getByRole("cell", { name: "13", exact: true }),

@@ -99,6 +99,7 @@ fn check_hunt_commands(user: &User<'_>, namespace: &str) -> Result<()> {
         ("triage unassign 0123456789abcdef0123456789abcdef", "unassigned 1 finding"),
         ("triage history 0123456789abcdef0123456789abcdef", "ada"),
         ("triage list", "checked"),
+        ("triage note rechecked 0123456789abcdef0123456789abcdef", "set the note of 1 finding"),
         ("triage prune", "removed the triage of 1 finding"),
         ("audit", "Scan/DeleteCorpus"),
     ] {

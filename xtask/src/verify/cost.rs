@@ -26,14 +26,14 @@ fn cost_of_step(step: Step) -> Cost {
     let (busy, waiting) = match step {
         Step::Bench => (120.0, 0.0),
         Step::Upgrade => (20.0, 20.0),
-        Step::System => (600.0, 120.0),
-        Step::Spark => (240.0, 0.0),
-        Step::Browser => (720.0, 60.0),
-        Step::Schemathesis => (240.0, 0.0),
-        Step::Kubernetes => (1080.0, 240.0),
+        Step::System => (700.0, 100.0),
+        Step::Spark => (120.0, 0.0),
+        Step::Browser => (540.0, 60.0),
+        Step::Schemathesis => (100.0, 0.0),
+        Step::Kubernetes => (780.0, 180.0),
         // A cluster and the shortest timeout. The tests' runner starts only those that fit.
         Step::Faults => (180.0, 300.0),
-        Step::Simulations => (300.0, 0.0),
+        Step::Simulations => (240.0, 0.0),
         // Includes compiling Dragnet's own crates.
         Step::Fuzz => (240.0, 130.0),
         _required => (0.0, 0.0),

@@ -9,7 +9,7 @@ use scheduling::{
     IndexResult, ListingResult, Planner, Rechecks, RescanScope, Reservations, SCALE_FORMAT, State, Work,
     WorkerDatasets,
 };
-use types::{ARCHIVE_FORMATS_VERSION, CorpusId, Exception, LeaseId, SessionId, Tenant, Timestamp, Unpacker};
+use types::{ARCHIVE_FORMATS_VERSION, CorpusId, Exception, LeaseId, RulesetId, SessionId, Tenant, Timestamp, Unpacker};
 
 use super::{archives, identities::IdentityWriters, job, listing, sessions::Sessions};
 use crate::cluster::log_version::NegotiatedVersion;
@@ -28,6 +28,8 @@ pub(super) struct Planning {
     replan: bool,
     /// Whether all rulesets are known to skip their disabled rules. Only an imported or resumed tenant can change that.
     skips_disabled_rules: bool,
+    /// The rulesets whose scans have started since the last check for disabled rules.
+    scanned: BTreeSet<RulesetId>,
 }
 
 impl Planning {
@@ -43,6 +45,7 @@ impl Planning {
             format,
             replan: true,
             skips_disabled_rules: false,
+            scanned: BTreeSet::new(),
         }
     }
 
@@ -102,13 +105,29 @@ impl Planning {
         self.archive_rescans.take_due(state)
     }
 
+    /// Records the rulesets of the scan under `lease` for [`Self::skip_disabled_rules`].
+    pub(super) fn start_scan(&mut self, state: &State, lease: LeaseId) {
+        if !self.skips_disabled_rules
+            && let Some(Work::Scan { targets, .. }) = state.lease(lease).map(|lease| &lease.work)
+        {
+            self.scanned.extend(targets.iter().map(|target| target.ruleset));
+        }
+    }
+
     /// Returns the commands for rules that were disabled before every member could skip them.
+    ///
+    /// Each adds a version, so it waits for the ruleset's next scan. An upgrade alone then changes no receipt.
     pub(super) fn skip_disabled_rules(&mut self, state: &State) -> Vec<Command> {
-        if self.skips_disabled_rules || !self.format.supports(state, DISABLED_RULES_FORMAT) {
+        if self.scanned.is_empty() || !self.format.supports(state, DISABLED_RULES_FORMAT) {
             return Vec::new();
         }
-        let commands = state.skips_due();
+        let mut commands = state.skips_due();
         self.skips_disabled_rules = commands.is_empty() && state.format() >= DISABLED_RULES_FORMAT;
+        commands.retain(|command| {
+            let Command::SkipDisabledRules { key } = command else { return true };
+            state.ruleset_id(key).is_some_and(|id| self.scanned.contains(&id))
+        });
+        self.scanned.clear();
         commands
     }
 
@@ -305,7 +324,7 @@ mod tests {
     #[test]
     fn rule_disabled_before_the_upgrade_is_skipped_and_older_workers_rescan_when_it_is_enabled() {
         use scheduling::{PolicyChange, PolicyCommand, SegmentGrant};
-        use types::{OverrideSpec, RuleRef, RulesetId, SegmentOrdinal};
+        use types::{OverrideSpec, RuleRef, SegmentOrdinal};
 
         use crate::testing::fixtures;
 
@@ -319,18 +338,26 @@ mod tests {
         let spec = OverrideSpec { disabled: true, severity: None, reason: "slow".to_owned() };
         fixtures::commit(&mut state, 100, set_overrides(vec![(rule.clone(), spec)]));
         let mut planning = Planning::new(&state, Arc::clone(&format));
+        let segment = SegmentOrdinal(0);
+        let start_scan = |state: &mut State, index| {
+            let grant = SegmentGrant { session: SESSION, corpus: CorpusId(1), segment, rulesets: vec![RulesetId(1)] };
+            fixtures::commit(state, index, Command::GrantSegments { grants: vec![grant] });
+            LeaseId { index, slot: 0 }
+        };
+        let lease = start_scan(&mut state, 101);
+        planning.start_scan(&state, lease);
         assert_eq!(planning.skip_disabled_rules(&state), []);
         format.set(DISABLED_RULES_FORMAT);
+        let mut idle = Planning { scanned: [RulesetId(2)].into(), ..Planning::new(&state, Arc::clone(&format)) };
+        assert_eq!(idle.skip_disabled_rules(&state), [], "a ruleset without a scan keeps its version");
         let [skip] = planning.skip_disabled_rules(&state).try_into().unwrap();
-        fixtures::commit(&mut state, 101, skip);
+        fixtures::commit(&mut state, 102, skip);
         assert_eq!(planning.skip_disabled_rules(&state), []);
 
-        let segment = SegmentOrdinal(0);
-        fixtures::scan_segment(&mut state, 102, segment, None);
-        fixtures::commit(&mut state, 104, set_overrides(Vec::new()));
-        let grant = SegmentGrant { session: SESSION, corpus: CorpusId(1), segment, rulesets: vec![RulesetId(1)] };
-        fixtures::commit(&mut state, 105, Command::GrantSegments { grants: vec![grant] });
-        let job = job::grant(&state, LeaseId { index: 105, slot: 0 }).unwrap().job;
+        fixtures::scan_segment(&mut state, 103, segment, None);
+        fixtures::commit(&mut state, 105, set_overrides(Vec::new()));
+        let lease = start_scan(&mut state, 106);
+        let job = job::grant(&state, lease).unwrap().job;
         let Some(v1::grant::Job::Scan(mut job)) = job else { panic!("expected a scan") };
         let v1::ScanTarget { from, from_before_enabling, disabled, disabled_before, .. } = job.targets.remove(0);
         assert_eq!((from, from_before_enabling.map(|version| version.number)), (None, Some(2)));

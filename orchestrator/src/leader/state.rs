@@ -530,7 +530,10 @@ impl LeaderState {
                 self.events.start_look_up(state, corpus, lease, job);
             }
             v1::grant::Job::Index(job) => self.planning.restrict_index_job(state, lease, job),
-            v1::grant::Job::Scan(job) => self.changed.add_earlier_findings(state, lease, job),
+            v1::grant::Job::Scan(job) => {
+                self.planning.start_scan(state, lease);
+                self.changed.add_earlier_findings(state, lease, job);
+            }
             v1::grant::Job::Compact(_) => {}
         }
         Some(message)

@@ -77,7 +77,8 @@ impl Model {
             let excepted = self.result_row(segment).into_iter().flat_map(|row| hunts::unscanned(&row.done));
             let unscanned = excepted.filter(|it| row.spec.unscanned && it.1 != Exception::Gone).collect();
             let (findings, replay_for) = (self.findings_object(segment), Some(key.name.clone()));
-            let entry = OutboxEntry { findings, replay_for, ..self.empty_entry(segment, last.version) };
+            let version = findings.map_or(last.version, |object| object.version);
+            let entry = OutboxEntry { findings, replay_for, ..self.empty_entry(segment, version) };
             let entry = self.with_unscanned(corpus, entry, unscanned);
             if self.corpora[&corpus].key.tenant == key.tenant
                 && !self.has_ended(corpus, ruleset)

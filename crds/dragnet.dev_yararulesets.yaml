@@ -171,6 +171,20 @@ spec:
                     x-kubernetes-validations:
                     - message: feed.maxLossPercent must be between 0 and 100
                       rule: self >= 0 && self <= 100
+                  readBudget:
+                    description: |-
+                      The most that an update may read from each corpus's existing files: a size such as `500Gi`, or a share such as
+                      `2%`. Rules that exceed it wait for `dragnet rules approve`. Default: no limit.
+                    maxLength: 20
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: feed.readBudget must be a size such as 500Gi, or a share from 0% to 100%
+                      rule: self.matches('^((100|[0-9]{1,2}([.][0-9]{1,3})?)%|[0-9]{1,18}B?|[0-9]{1,6}[KMGT](i|iB|B))$')
+                  selectiveFirst:
+                    description: 'Whether new rules that read little run before the others. Default: false.'
+                    nullable: true
+                    type: boolean
                   url:
                     description: URL of a rule file, or of a ZIP archive of rule files.
                     maxLength: 1024

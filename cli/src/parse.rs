@@ -72,6 +72,14 @@ pub fn scanners(text: &str) -> Result<NonZeroUsize, String> {
         .ok_or_else(|| format!("must be at most {MAX_SCANNERS}; one per core is best"))
 }
 
+/// Parses a read budget, and returns it as requests have it: empty for `none`.
+pub fn read_budget(text: &str) -> Result<String, String> {
+    if text.trim().is_empty() {
+        return Err("must not be empty; use none for no limit".to_owned());
+    }
+    types::ReadBudget::parse_setting(text).map(protocol::read_budget_text)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

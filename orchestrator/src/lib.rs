@@ -36,6 +36,7 @@ mod node;
 pub mod program;
 mod proposer;
 pub mod raft;
+mod read_budget;
 mod rule_test;
 mod server;
 mod storage;

@@ -1,10 +1,15 @@
 //! Assembles the components of a running member.
 
-use std::sync::{Arc, atomic::AtomicU64};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError, atomic::AtomicU64},
+};
 
 use outbound::Keyring;
+use scheduling::{PendingWork, PendingWorkCache, State, WorkClass};
 use store::Store;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use types::Tenant;
 
 use crate::{
     alerts::Alerts,
@@ -13,7 +18,8 @@ use crate::{
     auth::{Approvals, Authenticator},
     cell::Cell,
     cluster::{
-        LogVersions, Membership, Observations, Readiness, Replica, StateDigests, log_version::NegotiatedVersion,
+        FindingsJournals, LogVersions, Membership, Observations, Readiness, Replica, StateDigests,
+        log_version::NegotiatedVersion,
     },
     config::Config,
     feeds::Feeds,
@@ -22,6 +28,7 @@ use crate::{
     metrics::Metrics,
     proposer::{Proposer, actions::ActionPreparer, corpus_locks::CorpusLocks},
     raft::Term,
+    read_budget::ReadBudgets,
     storage::Storage,
 };
 
@@ -34,6 +41,8 @@ pub(crate) struct Node {
     pub(crate) membership: Membership,
     pub(crate) readiness: Readiness,
     pub(crate) digests: StateDigests,
+    pub(crate) findings_journals: FindingsJournals,
+    pending_work: Mutex<PendingWorkCache>,
     pub(crate) observations: Arc<Observations>,
 
     pub(crate) driver: leader::Handle,
@@ -56,6 +65,7 @@ pub(crate) struct Node {
 
     pub(crate) alerts: Alerts,
     pub(crate) feeds: Feeds,
+    pub(crate) read_budgets: ReadBudgets,
     pub(crate) keyring: Keyring,
     /// Serializes changes to destinations and feeds. Held from reading the stored value until the change is committed.
     pub(crate) outbound_writes: tokio::sync::Mutex<()>,
@@ -127,11 +137,16 @@ impl Node {
             config.proxy.clone(),
         );
 
+        let read_budgets =
+            ReadBudgets::new(replica.clone(), proposer.clone(), on_demand.clone(), storage.store.clone());
+
         let node = Self {
             membership: Membership::new(replica.clone(), log_versions.clone(), tasks.clone(), stop.clone()),
             readiness: Readiness::new(replica.clone()),
             digests: StateDigests::default(),
+            pending_work: Mutex::default(),
             observations: Arc::new(Observations::new(replica.view.clone())),
+            findings_journals: FindingsJournals::default(),
             driver: handle,
             corpus_locks: CorpusLocks::default(),
             on_demand,
@@ -153,6 +168,7 @@ impl Node {
                 metrics.clone(),
             ),
             feeds,
+            read_budgets,
             outbound_writes: tokio::sync::Mutex::default(),
             alerts,
             keyring,
@@ -169,5 +185,10 @@ impl Node {
             tasks,
         };
         (node, driver)
+    }
+
+    /// Returns [`State::pending_work`], at a cost that depends on what has changed since the last call.
+    pub(crate) fn pending_work(&self, state: &State) -> BTreeMap<(Tenant, WorkClass), PendingWork> {
+        self.pending_work.lock().unwrap_or_else(PoisonError::into_inner).update(state)
     }
 }

@@ -210,6 +210,16 @@ spec:
                 default: false
                 description: Suspends reconciliation. Listings and scans continue.
                 type: boolean
+              readBudget:
+                description: |-
+                  The most that a ruleset version may read from existing files: a size such as `500Gi`, or a share such as `2%`.
+                  Rules that exceed it wait for `dragnet rules approve`. Default: no limit.
+                maxLength: 20
+                nullable: true
+                type: string
+                x-kubernetes-validations:
+                - message: readBudget must be a size such as 500Gi, or a share from 0% to 100%
+                  rule: self.matches('^((100|[0-9]{1,2}([.][0-9]{1,3})?)%|[0-9]{1,18}B?|[0-9]{1,6}[KMGT](i|iB|B))$')
               siteRef:
                 description: Site that manages this corpus, instead of an Orchestrator. The Site's `spec.tenants` must list this namespace.
                 nullable: true

@@ -12,6 +12,7 @@ use client::{
     RuleFailures,
     eta::{EtaEstimator, HuntEta},
     names::{self, key_name},
+    reads::{describe_hold, waiting_reason},
     receipt::{Receipt, is_caught_up, state_name},
 };
 use futures::StreamExt as _;
@@ -68,7 +69,7 @@ Examples:
 pub struct Watch {
     /// Rulesets to watch [default: all]
     rulesets: Vec<Name>,
-    /// Exit with code 0 as soon as every file has an outcome
+    /// Exit with code 0 as soon as every file has an outcome, or with code 1 if only rules that need approval remain
     #[arg(long)]
     until_caught_up: bool,
     /// Exit with code 1 if the hunts have not caught up after this time
@@ -206,7 +207,20 @@ async fn list(args: &List, ctx: &mut Context) -> Result<()> {
             ctx.out.line(format!("{ruleset} in {corpus}: {files} not fully scanned ({problems}): {hint}"))?;
         }
     }
-    awaited_datasets::lines(&hunts).iter().try_for_each(|line| ctx.out.line(line))
+    waits(&hunts).iter().try_for_each(|line| ctx.out.line(line))
+}
+
+/// Returns a line for each dataset, estimate or approval that the hunts wait for.
+fn waits(hunts: &[v1::Hunt]) -> Vec<String> {
+    let hold = |hunt: &v1::Hunt| {
+        let command = if hunt.held_rules().is_some() { "approve" } else { "estimate" };
+        Some(format!(
+            "{}; see `dragnet rules {command} {}`",
+            one_line(&describe_hold(hunt)?),
+            key_name(hunt.ruleset.as_ref())
+        ))
+    };
+    awaited_datasets::lines(hunts).into_iter().chain(hunts.iter().filter_map(hold)).collect()
 }
 
 /// Formats a hunt's last error. It is too long for a column, so it is printed below the table.
@@ -220,6 +234,7 @@ fn retry_text(eta: &HuntEta) -> Option<String> {
 fn state(hunt: &v1::Hunt) -> String {
     match (hunt.state(), hunt.listing_error.is_empty()) {
         (v1::HuntState::Running | v1::HuntState::CaughtUp, false) => "listing failed".to_owned(),
+        _ if hunt.awaits_approval() => "held".to_owned(),
         (state, _) => state_name(state).replace('_', " "),
     }
 }
@@ -261,7 +276,7 @@ async fn watch(args: Watch, ctx: &mut Context) -> Result<()> {
                     view.print(&format!("listing corpus {corpus} failed: {error}"), &mut ctx.out)?;
                 }
                 failing = failing_now;
-                let waiting_now = awaited_datasets::lines(&selected);
+                let waiting_now = waits(&selected);
                 for line in waiting_now.iter().filter(|line| !waiting.contains(line)) {
                     view.print(line, &mut ctx.out)?;
                 }
@@ -270,6 +285,11 @@ async fn watch(args: Watch, ctx: &mut Context) -> Result<()> {
                     view.show(&selected, &mut ctx.out)?;
                 }
                 let done = until_caught_up && selected.iter().all(is_caught_up);
+                let is_idle = |hunt: &v1::Hunt| is_caught_up(hunt) || hunt.awaits_approval();
+                if until_caught_up && !done && selected.iter().all(is_idle) {
+                    view.clear();
+                    bail!("only held rules remain: {}", waiting.join("; "));
+                }
                 hunts = Some(selected);
                 if done {
                     break;
@@ -323,7 +343,7 @@ fn timeout_message(hunts: &[v1::Hunt], waited: Duration) -> Option<String> {
     if let Some(hunt) = hunts.iter().find(|hunt| hunt.needs_newer_workers) {
         text.push_str(&format!("; {}", outdated_workers(hunt)));
     }
-    for line in awaited_datasets::lines(hunts) {
+    for line in waits(hunts) {
         text.push_str(&format!("; {line}"));
     }
     (remaining > 0).then_some(text)
@@ -429,7 +449,7 @@ fn progress_line(hunt: &v1::Hunt, speed: &Speed, elapsed: Duration) -> String {
         (_, false) => "listing failed".to_owned(),
         (false, true) if hunt.needs_newer_workers => outdated_workers(hunt).to_owned(),
         (false, true) if !hunt.awaited_datasets.is_empty() => "waiting for a dataset".to_owned(),
-        (false, true) => speed.text(),
+        (false, true) => waiting_reason(hunt).map_or_else(|| speed.text(), str::to_owned),
     };
     let version =
         hunt.version.as_ref().and_then(|version| version.version.as_ref()).map_or(0, |version| version.number);

@@ -1,6 +1,9 @@
 //! Formats receipts as text.
 
-use client::receipt::{FormatsRescan, Receipt};
+use client::{
+    reads::name_rules,
+    receipt::{FormatsRescan, Receipt},
+};
 
 use super::{archives, bytes, count, elapsed, plural, skipped, utc};
 
@@ -27,6 +30,10 @@ pub fn text(receipt: &Receipt<'_>) -> String {
     }
     if let Some(rules) = receipt.disabled_rules {
         lines.push(format!("  not run: {} (dragnet rules overrides)", plural(rules.into(), "disabled rule")));
+    }
+    if let Some(held) = &receipt.held_rules {
+        let rules = super::one_line(&name_rules(held.rules.iter().copied(), held.count.into()));
+        lines.push(format!("  held by the read budget: {rules} (dragnet rules approve {})", receipt.ruleset));
     }
     if receipt.index_excluded > 0 {
         let excluded = plural(receipt.index_excluded, "clean file");

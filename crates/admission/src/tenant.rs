@@ -62,6 +62,8 @@ by_key!(
     SetRulesetStateRequest.key,
     ReadRulesetRequest.key,
     SaveRulesetRequest.key,
+    EstimateReadsRequest.key,
+    ApproveReadsRequest.key,
     SetOverridesRequest.key,
     PutDestinationRequest.key,
     DeleteDestinationRequest.key,

@@ -42,6 +42,8 @@ pub const RPC_RULES: &[RpcRule] = &[
     tenant_scoped("Scan/ReadRuleset", ANALYST_ROLES),
     tenant_scoped("Rules/Test", ANALYST_ROLES),
     tenant_scoped("Rules/Save", ANALYST_ROLES),
+    tenant_scoped("Rules/EstimateReads", USER_ROLES),
+    tenant_scoped("Rules/ApproveReads", &[Curator, Admin]),
     tenant_scoped("Search/Find", ANALYST_ROLES),
     tenant_scoped("Search/LookUp", ANALYST_ROLES),
     tenant_scoped("Discovery/NotifyChanges", ANALYST_ROLES),

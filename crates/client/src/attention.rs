@@ -1,5 +1,5 @@
-//! Lists the problems of a tenant that need a person: failing destinations, held feeds, waiting approvals, failed
-//! listings and unscanned files.
+//! Lists the problems of a tenant that need a person: failing destinations, held feeds and rules, waiting approvals,
+//! failed listings and unscanned files.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +15,7 @@ use crate::{
     feeds::{Feed, FeedState},
     findings::incomplete::relevant_hunts,
     names::key_name,
+    reads::describe_hold,
     text::{error_chain, plural},
 };
 
@@ -31,10 +32,10 @@ pub struct Attention {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct AttentionItem {
     pub kind: AttentionKind,
-    /// The name of the destination, of the feed's ruleset, or of the corpus whose listing failed. For unscanned files,
-    /// the ruleset that has the most.
+    /// The name of the destination, of the ruleset, or of the corpus whose listing failed. For unscanned files, the
+    /// ruleset that has the most.
     pub name: String,
-    /// The corpus of a failed listing or of unscanned files.
+    /// The corpus of a failed listing, of held rules or of unscanned files.
     #[schema(required)]
     pub corpus: Option<String>,
     /// A sentence that names the object and the problem. It may contain untrusted text.
@@ -50,6 +51,7 @@ pub struct AttentionItem {
 pub enum AttentionKind {
     FailingDestination,
     HeldFeed,
+    HeldRules,
     FailingFeed,
     DestinationApproval,
     FeedApproval,
@@ -78,6 +80,7 @@ impl Cluster {
             let mut items: Vec<_> = destinations.iter().flatten().filter_map(of_destination).collect();
             items.extend(feeds.iter().flatten().flat_map(of_feed));
             items.extend(corpora.iter().flatten().filter_map(of_corpus));
+            items.extend(hunts.iter().flatten().filter_map(of_held_rules));
             items.extend(of_hunts(hunts.unwrap_or_default()));
             items.sort_by(|a, b| (a.kind, &a.name).cmp(&(b.kind, &b.name)));
             Ok(Attention { items, errors })
@@ -128,6 +131,11 @@ fn of_corpus(corpus: &v1::Corpus) -> Option<AttentionItem> {
             AttentionItem::new(AttentionKind::FailedListing, name, format!("listing corpus {name} failed: {error}"));
         AttentionItem { corpus: Some(name.to_owned()), ..item }
     })
+}
+
+fn of_held_rules(hunt: &v1::Hunt) -> Option<AttentionItem> {
+    let item = AttentionItem::new(AttentionKind::HeldRules, key_name(hunt.ruleset.as_ref()), describe_hold(hunt)?);
+    Some(AttentionItem { corpus: Some(key_name(hunt.corpus.as_ref()).to_owned()), ..item })
 }
 
 /// Returns an item for each corpus with unscanned files. The hunts of a corpus mostly fail on the same files, so only

@@ -74,9 +74,11 @@ impl EtaEstimator {
         let files_ahead: u64 = self.backlog.range(..own_rank).map(|(_, files)| files).sum();
         let same_rank_files = self.backlog.get(&own_rank).copied().unwrap_or_default();
         // Files that are being scanned are not in the backlog.
-        let files = (files_ahead + same_rank_files).max(hunt.pending_files);
+        let files = (files_ahead + same_rank_files).max(hunt.pending_files.saturating_sub(hunt.held_files));
         let share = hunt.worker_share.unwrap_or_else(|| self.assumed_share());
+        let planned = crate::reads::waiting_reason(hunt);
         let waits_because = match (self.workers, hunt.listed_once) {
+            _ if planned.is_some() => planned.map(str::to_owned),
             (0, _) => Some("no worker is connected".to_owned()),
             _ if hunt.needs_yara_x => Some("the workers are too old to run YARA-X".to_owned()),
             _ if hunt.needs_newer_workers => Some("the workers are too old to open archives".to_owned()),
@@ -97,6 +99,7 @@ impl EtaEstimator {
         };
         let can_estimate = self.files_per_second > 0.0
             && hunt.listed_once
+            && planned.is_none()
             && hunt.retries.is_none()
             && hunt.missing_files == 0
             && hunt.awaited_datasets.is_empty()

@@ -45,6 +45,7 @@ pub mod overrides;
 pub mod policy;
 mod pool;
 pub mod progress;
+pub mod reads;
 pub mod receipt;
 mod rule_failures;
 mod rules;

@@ -52,6 +52,22 @@ pub struct Receipt<'a> {
     /// Number of disabled rule names, which the hunt does not run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disabled_rules: Option<u32>,
+    /// The rules that exceed the read budget. Files count as pending until these rules have been approved and have run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub held_rules: Option<HeldRules<'a>>,
+}
+
+/// The rules of a hunt that wait for a curator's approval.
+#[derive(Debug, Clone, Serialize)]
+pub struct HeldRules<'a> {
+    pub count: u32,
+    /// The 20 most expensive rules.
+    pub rules: Vec<&'a str>,
+    /// Number of pending files that need no other rule.
+    pub files: u64,
+    /// The estimated cost of running the rules.
+    pub bytes: u64,
+    pub requests: u64,
 }
 
 /// The state of the rescan that follows an upgrade to a release that opens more file formats.
@@ -94,6 +110,11 @@ impl<'a> Receipt<'a> {
             archives: hunt.archives.clone().map(Into::into).unwrap_or_default(),
             index_excluded: hunt.index_excluded,
             disabled_rules: hunt.version.as_ref().map(|it| it.disabled_rules).filter(|rules| *rules > 0),
+            held_rules: hunt.read_plan.as_ref().filter(|plan| plan.held_count > 0).map(|plan| {
+                let v1::ReadEstimate { bytes, requests } = plan.held_estimate.unwrap_or_default();
+                let rules = plan.held.iter().map(|it| it.rule.as_str()).collect();
+                HeldRules { count: plan.held_count, rules, files: hunt.held_files, bytes, requests }
+            }),
             bucket_requests: hunt.bucket_requests,
             bucket_bytes: hunt.bucket_bytes,
             formats_rescan: match hunt.formats_rescan() {

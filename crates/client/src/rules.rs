@@ -116,7 +116,7 @@ pub(crate) async fn decode_artifact(ruleset: &Name, bytes: Vec<u8>) -> Result<Ru
 
 /// Extracts the message from a response. Returns `Error::Unsupported` if the leader's release does not implement the
 /// call.
-fn message<T>(operation: &str, response: Result<Response<T>, CallError>) -> Result<T> {
+pub(crate) fn message<T>(operation: &str, response: Result<Response<T>, CallError>) -> Result<T> {
     match response.map_err(Error::request(operation)) {
         Err(error) if error.kind() == ErrorKind::Unsupported => {
             Err(Error::Unsupported { operation: operation.to_owned() })

@@ -255,6 +255,8 @@ pub mod reason {
     pub const INSUFFICIENT_MEMORY: &str = "InsufficientMemory";
     /// Scans of a corpus wait for a dataset that is not served yet.
     pub const WAITING_FOR_DATASET: &str = "WaitingForDataset";
+    /// Some rules exceed a read budget, and wait for `dragnet rules approve`.
+    pub const RULES_HELD: &str = "RulesHeld";
     /// The rules do not compile. The message shows the first error, with line and column.
     pub const RULES_BROKEN: &str = "RulesBroken";
     /// Some rules do not compile and were skipped because of `spec.skipInvalid`.

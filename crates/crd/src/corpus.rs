@@ -81,6 +81,12 @@ pub struct CorpusSpec {
     /// findings always have them. If omitted, this is on for a new corpus, and an existing corpus keeps its setting.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub all_hashes: Option<bool>,
+    /// The most that a ruleset version may read from existing files: a size such as `500Gi`, or a share such as `2%`.
+    /// Rules that exceed it wait for `dragnet rules approve`. Default: no limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 20))]
+    #[x_kube(validation = (schemas::IS_READ_BUDGET, "readBudget must be a size such as 500Gi, or a share from 0% to 100%"))]
+    pub read_budget: Option<String>,
     /// Names of the BatchDatasets in which scanned files are looked up. The datasets must be in this namespace, or in
     /// the Site's namespace if `siteRef` is set. If several datasets contain a file, rules see the values from the
     /// first such dataset in this list.

@@ -41,6 +41,15 @@ pub struct Feed {
     #[serde(default = "default_max_loss_percent")]
     #[x_kube(validation = ("self >= 0 && self <= 100", "feed.maxLossPercent must be between 0 and 100"))]
     pub max_loss_percent: i32,
+    /// The most that an update may read from each corpus's existing files: a size such as `500Gi`, or a share such as
+    /// `2%`. Rules that exceed it wait for `dragnet rules approve`. Default: no limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 20))]
+    #[x_kube(validation = (schemas::IS_READ_BUDGET, "feed.readBudget must be a size such as 500Gi, or a share from 0% to 100%"))]
+    pub read_budget: Option<String>,
+    /// Whether new rules that read little run before the others. Default: false.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub selective_first: Option<bool>,
 }
 
 impl Feed {

@@ -3,6 +3,10 @@
 
 use schemars::{Schema, SchemaGenerator, json_schema};
 
+/// A CEL rule that accepts a read budget: a number of bytes with an optional unit, or a percentage.
+pub(crate) const IS_READ_BUDGET: &str =
+    "self.matches('^((100|[0-9]{1,2}([.][0-9]{1,3})?)%|[0-9]{1,18}B?|[0-9]{1,6}[KMGT](i|iB|B))$')";
+
 /// CEL rule that accepts the URLs of S3 and GCS buckets and of Azure containers.
 pub(crate) const IS_BUCKET: &str = "self.matches('^(s3://[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]|gs://[a-z0-9][a-z0-9._-]{1,61}[a-z0-9]\
     |az://[a-z0-9][a-z0-9-]{1,61}[a-z0-9]@[a-z0-9]{3,24}[.]blob[.]core[.]windows[.]net)(/[^?#]*)?$')";

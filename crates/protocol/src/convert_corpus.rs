@@ -2,7 +2,7 @@
 
 use types::{ArchiveLimits, ArchivePatch, CorpusPatch, CorpusSpec};
 
-use crate::{ConvertError, names, v1};
+use crate::{ConvertError, convert_budget::read_budget, names, v1};
 
 impl<T: ToString> FromIterator<T> for v1::StringList {
     fn from_iter<I: IntoIterator<Item = T>>(values: I) -> Self {
@@ -30,6 +30,7 @@ impl TryFrom<v1::UpdateCorpusRequest> for CorpusPatch {
             index_percent: request.index_percent,
             no_compaction: request.no_compaction,
             all_hashes: request.all_hashes,
+            read_budget: read_budget(request.read_budget.as_deref())?,
         })
     }
 }
@@ -57,6 +58,7 @@ impl v1::PutCorpusRequest {
             index_percent: self.index_percent,
             no_compaction: self.no_compaction,
             all_hashes: self.all_hashes,
+            read_budget: read_budget(self.read_budget.as_deref())?,
         })
     }
 }
@@ -80,6 +82,7 @@ mod tests {
             index: Some(IndexSpec::DEFAULT),
             no_compaction: true,
             all_hashes: false,
+            read_budget: Some(types::ReadBudget::Bytes(7)),
             ..CorpusSpec::new(String::new())
         };
         let before = CorpusSpec {

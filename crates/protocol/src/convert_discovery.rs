@@ -40,6 +40,7 @@ impl From<&CorpusSpec> for v1::CorpusFeatures {
             index_percent: spec.index.map_or(0, |index| index.percent.into()),
             no_compaction: spec.no_compaction,
             all_hashes: spec.all_hashes,
+            read_budget: crate::read_budget_text(spec.read_budget),
         }
     }
 }

@@ -3,7 +3,9 @@
 use types::{CorpusSelection, FeedRevision, FeedSource, FeedSpec, Name};
 
 use crate::{
-    ConvertError, names, non_empty,
+    ConvertError,
+    convert_budget::read_budget,
+    names, non_empty, read_budget_text,
     v1::{self, feed_settings::Source},
 };
 
@@ -46,6 +48,8 @@ impl From<&FeedSpec> for v1::FeedSettings {
             skip_invalid: spec.skip_invalid,
             definitions: spec.definitions.clone(),
             engine: spec.engine.to_string(),
+            read_budget: Some(read_budget_text(spec.read_budget)),
+            selective_first: Some(spec.selective_first),
         }
     }
 }
@@ -74,6 +78,8 @@ impl v1::FeedSettings {
             skip_invalid: self.skip_invalid,
             definitions: self.definitions,
             engine: crate::engine(&self.engine)?,
+            read_budget: read_budget(self.read_budget.as_deref())?.flatten(),
+            selective_first: self.selective_first.unwrap_or_default(),
         })
     }
 }
@@ -100,6 +106,8 @@ mod tests {
             known_good: Some("clean".parse().unwrap()),
             max_loss_percent: 0,
             skip_invalid: true,
+            read_budget: Some(types::ReadBudget::Share(2_500)),
+            selective_first: true,
             engine: types::Engine::YaraX,
             definitions: vec!["owner=soc".to_owned()],
             ..FeedSpec::new(source)

@@ -11,6 +11,7 @@ mod codec;
 mod convert;
 mod convert_alerts;
 mod convert_archives;
+mod convert_budget;
 mod convert_corpus;
 mod convert_discovery;
 mod convert_feeds;
@@ -30,6 +31,7 @@ pub use changes::{MAX_CHANGES, MAX_KEY_BYTES};
 pub use channel::{Channel, WITH_TOKEN, caller_name};
 pub use convert::{ConvertError, engine, names, non_empty};
 pub use convert_archives::{problem_from_number, problem_number};
+pub use convert_budget::read_budget_text;
 pub use convert_policy::OverrideChanges;
 pub use erased_call::{AnyReply, ErasedCall};
 

@@ -9,10 +9,11 @@ use types::{
 
 use crate::{
     ACCESS_FORMAT, ALERTS_FORMAT, APPROVALS_FORMAT, ASSIGNEES_FORMAT, AUTHORS_FORMAT, AccessCommand, AlertCommand,
-    ApprovalCommand, BucketReads, CELLS_FORMAT, CellCommand, CompactionCommand, CompactionResult, DELIVERY_FORMAT,
-    DISABLED_RULES_FORMAT, FeedCommand, HELD_REVIEW_FORMAT, IDENTITIES_FORMAT, INGEST_FORMAT, IndexReport, IndexResult,
-    NewRange, PINS_FORMAT, POLICY_FORMAT, PREDECESSORS_FORMAT, PinFindings, PolicyCommand, Priority, Reasons,
-    RulesetState, SetTriage, Share, TRIAGE_FORMAT, TokenCommand, UpdateTriage,
+    ApprovalCommand, BucketReads, BudgetCommand, CELLS_FORMAT, CellCommand, CompactionCommand, CompactionResult,
+    DELIVERY_FORMAT, DISABLED_RULES_FORMAT, FeedCommand, HASH_INDEX_FORMAT, HELD_REVIEW_FORMAT, HashIndexCommand,
+    IDENTITIES_FORMAT, INGEST_FORMAT, IndexReport, IndexResult, NewRange, PINS_FORMAT, POLICY_FORMAT,
+    PREDECESSORS_FORMAT, PinFindings, PolicyCommand, Priority, READ_BUDGET_FORMAT, Reasons, RulesetState, SetTriage,
+    Share, TRIAGE_FORMAT, TokenCommand, UNIT_CHANGES_FORMAT, UnitChanges, UpdateTriage,
 };
 
 /// Maximum number of grants per command. The limit ensures that lease IDs are unique within a log entry.
@@ -23,6 +24,9 @@ pub const NEWEST_FORMAT: u32 = 13;
 
 /// The log format that introduced [`ScanDone::partly_scanned`].
 pub const PARTLY_SCANNED_FORMAT: u32 = 13;
+
+/// The log format that introduced [`ScanDone::unchanged`].
+pub const UNCHANGED_FORMAT: u32 = 13;
 
 /// The log format that introduced recovery from wrong clocks, lost events and changing files.
 pub const RECOVERY_FORMAT: u32 = 12;
@@ -249,11 +253,20 @@ pub enum Command {
     },
     /// Pins the objects that hold started findings. Added in log format 13.
     PinFindings(PinFindings),
+    /// Compact form of [`Command::PutRuleset`] or of a feed update. Added in log format 13.
+    PushChanges(Box<UnitChanges>),
     /// Adds a version to an active ruleset if its current one does not skip exactly the disabled rules. Added in log
     /// format 13, from which the commands that change a policy or a ruleset do this themselves.
     SkipDisabledRules {
         key: RulesetKey,
     },
+    /// Changes a corpus's hash index. Added in log format 13.
+    HashIndex {
+        corpus: CorpusId,
+        command: HashIndexCommand,
+    },
+    /// Decides or releases the rules that a read budget holds. Added in log format 13.
+    Budget(BudgetCommand),
 }
 
 /// The scope of a rescan.
@@ -292,6 +305,17 @@ impl Command {
     pub fn format(&self) -> u32 {
         match self {
             Self::EnableFormat13 => 13,
+            Self::Budget(_) => READ_BUDGET_FORMAT,
+            Self::PutCorpus { spec, .. } | Self::Approvals(ApprovalCommand::PutCorpus { spec, .. })
+                if spec.read_budget.is_some() =>
+            {
+                READ_BUDGET_FORMAT
+            }
+            Self::Feeds(FeedCommand::Put { spec, .. }) if spec.plans_reads() => READ_BUDGET_FORMAT,
+            Self::SettleIndex { result: IndexResult::MergePrepared, .. } => crate::LARGE_MERGES_FORMAT,
+            Self::Alerts(AlertCommand::Progress(progress)) if progress.lane == crate::Lane::Live => {
+                crate::LIVE_LANE_FORMAT
+            }
             Self::ReplaceManifests { .. } | Self::RecordLostManifests { .. } => PREDECESSORS_FORMAT,
             Self::SettleAttempt { results, .. } if results.iter().any(|it| it.outcome.has_partly_scanned()) => {
                 PARTLY_SCANNED_FORMAT
@@ -301,7 +325,17 @@ impl Command {
             {
                 PARTLY_SCANNED_FORMAT
             }
+            Self::SettleAttempt { results, .. } if results.iter().any(|it| it.outcome.is_unchanged()) => {
+                UNCHANGED_FORMAT
+            }
+            Self::SettleCompact { outcome, others, .. }
+                if outcome.is_unchanged() || others.iter().any(|it| it.outcome.is_unchanged()) =>
+            {
+                UNCHANGED_FORMAT
+            }
             Self::PinFindings(_) => PINS_FORMAT,
+            Self::HashIndex { .. } => HASH_INDEX_FORMAT,
+            Self::PushChanges(changes) => changes.push.format().max(UNIT_CHANGES_FORMAT),
             Self::EnableRecovery | Self::Rewind { .. } => RECOVERY_FORMAT,
             Self::RaiseArchiveFormats { .. } => FORMATS_RESCAN_FORMAT,
             Self::Policy(_) => POLICY_FORMAT,
@@ -433,7 +467,9 @@ impl Command {
             | Self::SetTriage(_)
             | Self::UpdateTriage(_)
             | Self::PinFindings(_)
+            | Self::PushChanges(_)
             | Self::Policy(_)
+            | Self::Budget(_)
             | Self::Tokens(_)
             | Self::Access(_)
             | Self::EnableTriage
@@ -453,6 +489,7 @@ impl Command {
             | Self::Repair { .. }
             | Self::ReplaceManifests { .. }
             | Self::RecordLostManifests { .. }
+            | Self::HashIndex { .. }
             | Self::RescanArchives { .. }
             | Self::SettleCompact { .. }
             | Self::SetShare { .. }
@@ -483,13 +520,16 @@ impl Command {
             Self::Cell(command) => BASE_BYTES + command.estimated_size(),
             Self::SetTriage(command) => BASE_BYTES + command.estimated_size(),
             Self::UpdateTriage(command) => BASE_BYTES + command.estimated_size(),
+            Self::PushChanges(changes) => changes.estimated_size(),
             Self::PinFindings(command) => BASE_BYTES + command.estimated_size(),
             Self::Policy(command) => BASE_BYTES + command.estimated_size(),
+            Self::Budget(command) => BASE_BYTES + command.estimated_size(),
             Self::Tokens(command) => BASE_BYTES + command.estimated_size(),
             Self::Access(command) => BASE_BYTES + command.estimated_size(),
             Self::Alerts(command) => BASE_BYTES + command.estimated_size(),
             Self::Feeds(command) => BASE_BYTES + command.estimated_size(),
             Self::Compaction(command) => BASE_BYTES + command.estimated_size(),
+            Self::HashIndex { command, .. } => BASE_BYTES + command.estimated_size(),
             Self::OpenSession { worker } => BASE_BYTES + worker.len(),
             Self::EndSessions { sessions } => BASE_BYTES + sessions.len() * 32,
             Self::GrantLeases { grants } => grants.iter().map(|grant| 96 + grant.work.estimated_size()).sum(),
@@ -565,6 +605,10 @@ impl AttemptResult {
         matches!(self, Self::Done(done) if !done.partly_scanned.is_empty())
     }
 
+    fn is_unchanged(&self) -> bool {
+        matches!(self, Self::Done(done) if done.unchanged)
+    }
+
     fn has_reasons(&self) -> bool {
         matches!(self, Self::Done(done) if !done.reasons.is_empty())
     }
@@ -579,7 +623,8 @@ impl AttemptResult {
                 let level = if self.has_identities() { 20 } else { 0 };
                 let partly_scanned = if self.has_partly_scanned() { 20 + done.partly_scanned.len() * 20 } else { 0 };
                 let files = done.excepted.len() * 20 + partly_scanned;
-                96 + index + reads + level + files + named + done.reasons.estimated_size() + archives
+                let unchanged = if done.unchanged { 12 } else { 0 };
+                96 + index + reads + level + unchanged + files + named + done.reasons.estimated_size() + archives
             }
             Self::Failed { reason } | Self::TransientFailure { reason } => 64 + reason.len(),
         }
@@ -698,8 +743,12 @@ pub enum AttemptResult {
 pub struct ScanDone {
     /// Number of files with at least one finding. Excludes exceptions.
     pub matched: u32,
-    /// Number of findings written. If it is 0, no object was written.
+    /// Number of findings. If it is 0, the result has no findings object.
     pub findings: u32,
+    /// Whether the findings and rule failures equal the segment's previous ones, whose objects stay in use. Added in
+    /// log format 13.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unchanged: bool,
     /// Files without a result, sorted and without duplicates.
     pub excepted: Vec<(FileOrdinal, Exception)>,
     /// The files that count as matched but were not fully scanned, sorted and without duplicates. Each has the outcome

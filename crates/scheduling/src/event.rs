@@ -213,6 +213,8 @@ pub enum Rejection {
     TooManyFeeds,
     #[error("the feed changed during the poll or is not approved; poll it again")]
     StalePoll,
+    #[error("another push changed the ruleset at the same time; push again")]
+    StaleUnits,
     /// The approval request names an address that differs from the current address of the destination or feed.
     #[error("the address to approve is now {current}; review it and approve again")]
     ApprovalMismatch { current: String },
@@ -224,6 +226,10 @@ pub enum Rejection {
     TooManyOverrides,
     #[error("the override of rule {rule:?} is managed by a YaraRuleset resource; change its spec.overrides instead")]
     OverrideManaged { rule: String },
+    #[error("the ruleset is not active, or has a newer version; check it with `dragnet rules estimate` and try again")]
+    StaleVersion,
+    #[error("no rules are waiting for approval; `dragnet rules estimate` shows the ruleset's corpora")]
+    NothingHeld,
 }
 
 fn not_here_message(moved_to: Option<&Name>) -> String {

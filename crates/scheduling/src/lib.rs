@@ -25,6 +25,7 @@ mod attempts;
 mod audit;
 mod backoff;
 mod bucket_reads;
+mod budget;
 mod cell;
 mod command;
 mod compact;
@@ -36,6 +37,9 @@ mod discovery;
 mod encoding;
 mod event;
 mod feed;
+mod findings_journal;
+mod findings_list;
+mod hash_index;
 mod identities;
 mod index;
 pub mod invariants;
@@ -43,6 +47,7 @@ mod lease;
 pub mod location;
 pub mod model;
 mod paged;
+mod pending_work;
 mod planner;
 mod policy;
 mod predecessors;
@@ -56,6 +61,7 @@ mod state;
 mod token;
 mod transfer;
 mod triage;
+mod unit_changes;
 mod view;
 
 #[cfg(test)]
@@ -66,7 +72,7 @@ pub use access::{
 };
 pub use alerts::{
     ALERTS_FORMAT, AlertCommand, Alerts, CapWindow, Cursor, DELIVERY_FORMAT, Destination, HuntKey, HuntTally,
-    MAX_DESTINATIONS, Outbox, OutboxEntry, Progress, RuleKey, Tallies,
+    LIVE_LANE_FORMAT, Lane, MAX_DESTINATIONS, Outbox, OutboxEntry, Progress, RuleKey, Tallies,
 };
 pub use approval::{APPROVALS_FORMAT, Approval, ApprovalCommand, ApprovalKey, Author, Clearance};
 pub use archive_rescans::ArchiveRescans;
@@ -76,17 +82,18 @@ pub use audit::{
 };
 pub use backoff::Backoff;
 pub use bucket_reads::BucketReads;
+pub use budget::{BudgetChange, BudgetCommand, READ_BUDGET_FORMAT, ReadPlan, ReadStage, WithheldRule};
 pub use cell::{
     CELLS_FORMAT, CellCommand, DRAIN_TIMEOUT_MS, FREEZE_TIMEOUT_MS, MoveStep, Phase, Redirect, Site, Tenancy,
 };
 pub use command::{
     ARCHIVES_FORMAT, AttemptResult, BUCKET_READS_FORMAT, Command, FORMATS_RESCAN_FORMAT, Grant, ListingResult,
     MAX_GRANTS_PER_COMMAND, NEWEST_FORMAT, PARTLY_SCANNED_FORMAT, RECOVERY_FORMAT, RescanScope, RulesetResult,
-    SCALE_FORMAT, ScanDone, SegmentGrant, Stamp, Target, Work, YARA_X_FORMAT,
+    SCALE_FORMAT, ScanDone, SegmentGrant, Stamp, Target, UNCHANGED_FORMAT, Work, YARA_X_FORMAT,
 };
 pub use compaction::{
-    Compaction, CompactionCommand, CompactionJob, CompactionResult, MAX_MERGE_SOURCES, MergeInput, MergePlanner,
-    MergeSource, MergeTarget, MergedResult,
+    Compaction, CompactionCommand, CompactionJob, CompactionResult, LARGE_MERGES_FORMAT, MAX_MERGE_SOURCES, MergeInput,
+    MergePlanner, MergeSource, MergeTarget, MergedResult,
 };
 pub use corpus::Corpus;
 pub use coverage::{Coverage, FindingsObject, Hunt};
@@ -98,9 +105,12 @@ pub use event::{Event, Rejection};
 pub use feed::{
     AppliedRevision, BlockKind, BlockedRevision, Feed, FeedCommand, FeedUpdate, MAX_FEED_REASON_CHARS, MAX_FEEDS,
 };
+pub use findings_journal::FindingsJournal;
+pub use hash_index::{HASH_INDEX_FORMAT, HashIndex, HashIndexCommand, HashRun, IndexedSegment, Lacking, RunMerge};
 pub use identities::{IDENTITIES_FORMAT, IdentityLevels};
 pub use index::{IndexReport, IndexResult, IndexState};
 pub use lease::{Lease, Session};
+pub use pending_work::{PendingWork, PendingWorkCache};
 pub use planner::{Capabilities, FreeSlots, Planner, Reservations, WorkerDatasets, awaited_datasets};
 pub use policy::{MAX_OVERRIDES, MAX_SUPPRESSIONS, POLICY_FORMAT, PolicyChange, PolicyCommand};
 pub use predecessors::{PREDECESSORS_FORMAT, Predecessors};
@@ -110,14 +120,15 @@ pub use retries::RetryTimers;
 pub use review::{HELD_REVIEW_FORMAT, HeldFile, HeldReview, HeldRule};
 pub use ruleset::{AUTHORS_FORMAT, Priority, Ruleset, RulesetState, Version};
 pub use share::Share;
-pub use state::{FAILED_ATTEMPTS_LIMIT, LOST_ATTEMPTS_LIMIT, State};
+pub use state::{FAILED_ATTEMPTS_LIMIT, LOST_ATTEMPTS_LIMIT, MissingHashCauses, State};
 pub use token::{INGEST_FORMAT, Token, TokenCommand};
 pub use transfer::{
-    Chunk, ImportError, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, MAX_STAGE_COMMAND_BYTES, MAX_STAGED_BYTES, ScanAttempt,
-    Staging, StateManifest, TenantObject, TenantState,
+    Chunk, ImportError, LARGE_MOVES_FORMAT, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, MAX_STAGE_COMMAND_BYTES,
+    MAX_STAGED_BYTES, ScanAttempt, Staging, StateManifest, TenantObject, TenantState,
 };
 pub use triage::{
     ASSIGNEES_FORMAT, Decision, MAX_PINS_PER_COMMAND, PINS_FORMAT, Pin, PinFindings, SetTriage, TRIAGE_FORMAT, Triage,
     TriageState, UpdateTriage,
 };
-pub use view::{Backlog, HuntState, HuntView, PendingWork, Retries, WorkClass, WorkerShare};
+pub use unit_changes::{UNIT_CHANGES_FORMAT, UnitChanges};
+pub use view::{Backlog, HuntState, HuntView, Retries, WorkClass, WorkerShare};

@@ -32,7 +32,7 @@ impl fmt::Display for RulesetState {
 /// The scheduling priority of a ruleset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Priority {
-    /// Takes priority over other scans, including scans of new files for other rulesets.
+    /// Takes priority over other scans, including scans of new files for other rulesets unless they fit a live slot.
     Urgent,
     /// Scans new files first, then existing ones.
     #[default]
@@ -69,7 +69,7 @@ pub struct Ruleset {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Version {
     pub number: RulesetVersion,
-    /// The digest of the sources. It equals the previous version's if only the disabled rules have changed.
+    /// The digest of the sources. It equals the previous version's if only the rules that run have changed.
     pub digest: Digest,
     pub put_at: Timestamp,
     pub source_bytes: u64,
@@ -138,6 +138,15 @@ impl Ruleset {
         let Version { digest, source_bytes, feed, engine, .. } = self.current().clone();
         let (units, corpora) = (self.units.clone(), self.corpora.clone());
         Push { digest, units, corpora, source_bytes, state: self.state, feed, engine, by: None }
+    }
+
+    /// Adds a version with the sources and disabled rules of the current one, and returns its number.
+    pub(crate) fn repeat_version(&mut self, by: Option<String>, now: Timestamp) -> RulesetVersion {
+        let current = self.current().clone();
+        let number = RulesetVersion(current.number.0.saturating_add(1));
+        let units_carried = current.units_new.saturating_add(current.units_carried);
+        self.versions.push(Version { number, put_at: now, units_new: 0, units_carried, by, ..current });
+        number
     }
 
     /// Applies a push, and returns whether it added a version. That version does not run the `disabled` rules.

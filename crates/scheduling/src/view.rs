@@ -1,13 +1,13 @@
 //! Derived, user-facing views of the state: hunts with their receipts, and the backlog.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use types::{
     ArchiveTotals, CorpusId, CorpusKey, OutcomeCounts, RuleFailures, RulesetId, RulesetKey, RulesetVersion,
     SegmentOrdinal, Skipped, Tenant, Timestamp,
 };
 
-use crate::{BucketReads, Corpus, Ruleset, RulesetState, Share, State, Version, planner::CorpusBacklog};
+use crate::{BucketReads, Corpus, ReadPlan, Ruleset, RulesetState, Share, State, Version, planner::CorpusBacklog};
 
 /// The status of a hunt. A hunt never ends by itself: once caught up, it scans new files as they arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +41,9 @@ pub struct HuntView {
     /// `outcomes.clean`.
     pub index_excluded: u64,
     pub pending_files: u64,
+    /// Number of pending files that were scanned without the rules that `read_plan` withholds.
+    pub held_files: u64,
+    pub read_plan: Option<Arc<ReadPlan>>,
     /// Number of files that a scan could not find, but whose removal no listing has confirmed yet. Included in
     /// `outcomes.gone`. Always 0 for a superseded ruleset version.
     pub missing_files: u64,
@@ -98,14 +101,6 @@ impl WorkClass {
             Self::Background => "background",
         }
     }
-}
-
-/// The amount of work that is pending and not leased.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct PendingWork {
-    pub segments: u64,
-    pub files: u64,
-    pub bytes: u64,
 }
 
 /// A summary of one hunt's segments that failed and still need a retry.
@@ -212,29 +207,6 @@ impl State {
         self.corpora().filter(|(id, corpus)| due(corpus) && self.is_schedulable(*id)).count() as u64
     }
 
-    /// Returns the pending work by tenant and class, including segments in backoff. Empty entries are omitted.
-    ///
-    /// Runs in O(pending segments).
-    pub fn pending_work(&self) -> BTreeMap<(Tenant, WorkClass), PendingWork> {
-        let mut work: BTreeMap<_, PendingWork> = BTreeMap::new();
-        let end_of_time = Timestamp(u64::MAX);
-        for (id, corpus) in self.corpora() {
-            let pending = CorpusBacklog::new(self, end_of_time, id, corpus);
-            for (class, segments) in WorkClass::ALL.into_iter().zip(&pending.classes) {
-                if segments.is_empty() {
-                    continue;
-                }
-                let sum = work.entry((corpus.key.tenant.clone(), class)).or_default();
-                for segment in segments.iter().filter_map(|ordinal| corpus.segment(SegmentOrdinal(ordinal))) {
-                    sum.segments += 1;
-                    sum.files += u64::from(segment.files);
-                    sum.bytes = sum.bytes.saturating_add(segment.bytes);
-                }
-            }
-        }
-        work
-    }
-
     /// Returns all current and past hunts, sorted by corpus, ruleset and version.
     pub fn hunts(&self) -> impl Iterator<Item = HuntView> {
         self.hunts_where(|_| true)
@@ -251,7 +223,7 @@ impl State {
                         let is_current = version.number == ruleset.current().number;
                         let missing = coverage.missing_at(version.number).map(|(_, files)| files);
                         let missing_files = if is_current { missing.sum::<u64>() } else { 0 };
-                        let caught_up_at = hunt.caught_up_at.filter(|_| missing_files == 0);
+                        let caught_up_at = hunt.caught_up_at.filter(|_| missing_files == 0 && hunt.held_files == 0);
                         let state = self.hunt_state(corpus, ruleset, version.number, caught_up_at);
                         Some(HuntView {
                             ruleset: ruleset.key.clone(),
@@ -267,6 +239,8 @@ impl State {
                             index_excluded: hunt.index_excluded,
                             pending_files: hunt.stored_files(corpus) - hunt.outcomes.total(),
                             missing_files,
+                            held_files: hunt.held_files,
+                            read_plan: hunt.read_plan.clone(),
                             done_bytes: hunt.bytes,
                             scanned_bytes: hunt.scanned_bytes,
                             bucket_reads: hunt.bucket_reads,
@@ -322,14 +296,15 @@ impl State {
         }
     }
 
-    /// Returns whether the segment is pending for any active ruleset, even if it is leased.
+    /// Returns whether the segment is pending for any active ruleset, even if it is leased. A hunt that waits for its
+    /// read budget does not count.
     ///
     /// Runs in O(rulesets).
     pub(crate) fn is_pending(&self, corpus: CorpusId, segment: SegmentOrdinal) -> bool {
         let Some(stored) = self.corpus(corpus).filter(|it| it.segment(segment).is_some()) else { return false };
         self.coverage_of(corpus).any(|(id, coverage)| {
             self.ruleset(id).is_some_and(|ruleset| {
-                coverage.is_pending(segment, ruleset.current().number) && self.hunts_in(ruleset, stored)
+                coverage.is_runnable(segment, ruleset.current().number) && self.hunts_in(ruleset, stored)
             })
         })
     }
@@ -355,7 +330,7 @@ impl State {
                 if let Some(ruleset) = self.ruleset(ruleset)
                     && self.hunts_in(ruleset, corpus)
                 {
-                    pending |= coverage.pending(ruleset.current().number, corpus);
+                    pending |= coverage.runnable(ruleset.current().number, corpus);
                 }
             }
             pending -= &corpus.leased;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::{ArchiveLimits, CorpusSpec, EventSource, IndexSpec, MAX_DATASETS, Name};
+use crate::{ArchiveLimits, CorpusSpec, EventSource, IndexSpec, MAX_DATASETS, Name, ReadBudget};
 
 const DEFAULT_MAX_FILE_BYTES: u64 = 512 << 20;
 const DEFAULT_LISTING_INTERVAL_MS: u64 = 5_000;
@@ -28,6 +28,8 @@ pub struct CorpusPatch {
     pub index_percent: Option<u32>,
     pub no_compaction: Option<bool>,
     pub all_hashes: Option<bool>,
+    /// `Some(None)` removes the budget.
+    pub read_budget: Option<Option<ReadBudget>>,
 }
 
 /// A change to the archive setting of a corpus.
@@ -85,6 +87,7 @@ impl CorpusPatch {
             index: self.index_percent.map_or(Ok(spec.index), index)?,
             no_compaction: self.no_compaction.unwrap_or(spec.no_compaction),
             all_hashes: self.all_hashes.unwrap_or(spec.all_hashes),
+            read_budget: self.read_budget.unwrap_or(spec.read_budget),
         })
     }
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    CorpusSelection, Engine, Name, Sealed,
+    CorpusSelection, Engine, Name, ReadBudget, Sealed,
     endpoint::{check_ca_pem, check_url},
 };
 
@@ -56,6 +56,12 @@ pub struct FeedSpec {
     /// The engine that runs the rules. Added in log format 12.
     #[serde(default, skip_serializing_if = "Engine::is_default")]
     pub engine: Engine,
+    /// The most that a version of the ruleset may read from each corpus without approval. Added in log format 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub read_budget: Option<ReadBudget>,
+    /// Whether new rules that read little run before the others. Added in log format 13.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub selective_first: bool,
 }
 
 /// The origin of a ruleset version that came from a feed.
@@ -139,7 +145,14 @@ impl FeedSpec {
             skip_invalid: false,
             definitions: Vec::new(),
             engine: Engine::default(),
+            read_budget: None,
+            selective_first: false,
         }
+    }
+
+    /// Returns whether the versions of the feed's ruleset are estimated before they run.
+    pub fn plans_reads(&self) -> bool {
+        self.read_budget.is_some() || self.selective_first
     }
 
     /// Checks the form and size of every field. Error messages never quote the URL, which may hold a secret.

@@ -82,6 +82,13 @@ impl CorpusFixture {
         stdout(&output)
     }
 
+    /// Runs a command that must fail with exit code 1, and returns its error output.
+    pub(crate) fn fails(&self, args: &[&str]) -> String {
+        let output = dragnet(args).args(["--cluster", &self.address]).current_dir(self.dir.path()).output().unwrap();
+        assert_eq!(output.status.code(), Some(1), "{args:?}: {}", stdout(&output));
+        stderr(&output)
+    }
+
     pub(crate) fn objects(&self, args: &[&str]) -> Vec<Value> {
         self.ok(&[args, &["--json"]].concat()).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }

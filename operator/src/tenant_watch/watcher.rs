@@ -179,7 +179,7 @@ impl Watcher {
             }
             let done = hunt.stored_files.saturating_sub(hunt.pending_files);
             speed.record(now, done);
-            let is_scanning = hunt.pending_files > 0 && hunt.awaited_datasets.is_empty();
+            let is_scanning = hunt.pending_files > hunt.held_files && hunt.awaited_datasets.is_empty();
             let eta = is_scanning.then(|| speed.estimate(hunt.pending_files)).flatten();
             by_ruleset.entry(name).or_default().push(HuntStatus { hunt, eta });
         }
@@ -242,7 +242,14 @@ fn classify_change(old: Option<&Vec<HuntStatus>>, new: Option<&Vec<HuntStatus>>)
     let summary = |hunt_status: &HuntStatus| {
         let v1::Hunt { state, version, stored_files, outcomes, pending_files, findings, listing_error, gaps, .. } =
             &hunt_status.hunt;
-        let numbers = (*stored_files, *outcomes, *pending_files, *findings, gaps.clone());
+        let numbers = (
+            *stored_files,
+            *outcomes,
+            *pending_files,
+            *findings,
+            gaps.clone(),
+            hunt_status.hunt.held_rules().is_some(),
+        );
         (*state, version.clone(), numbers, listing_error.clone(), hunt_status.hunt.awaited_datasets.clone())
     };
     let phases = |hunt_statuses: &[HuntStatus]| -> Vec<_> {

@@ -9,11 +9,12 @@ use auth::identity::Role;
 use futures::future::BoxFuture;
 use protocol::v1;
 use scheduling::{
-    ARCHIVES_FORMAT, AuditAction, Command, Event, FORMATS_RESCAN_FORMAT, IDENTITIES_FORMAT, SCALE_FORMAT, State,
+    ARCHIVES_FORMAT, AuditAction, Command, Event, FORMATS_RESCAN_FORMAT, IDENTITIES_FORMAT, READ_BUDGET_FORMAT,
+    SCALE_FORMAT, State,
 };
 use tonic::{Code, Status};
 use tracing::Instrument as _;
-use types::{ArchivePatch, CorpusId, CorpusKey, CorpusPatch, CorpusSpec, EventSource};
+use types::{ArchivePatch, CorpusId, CorpusKey, CorpusPatch, CorpusSpec, EventSource, ReadBudget};
 
 use super::{gate, views};
 use crate::{auth::Caller, node::Node};
@@ -130,6 +131,10 @@ impl Change {
         {
             self.node.replica.view.read(|state| self.authorize_queue(state, queue))?;
         }
+        if spec.read_budget != before.and_then(|before| before.read_budget) {
+            authorize_budget_change(&self.caller, before.and_then(|before| before.read_budget))?;
+            log_versions.require_format(READ_BUDGET_FORMAT).await.map_err(|it| explain("set a read budget", it))?;
+        }
         if requests_archives {
             log_versions.require_format(ARCHIVES_FORMAT).await.map_err(|it| explain("turn archives on", it))?;
         } else if before.is_none() && spec.archives.is_some() && !log_versions.supports_archives().await? {
@@ -202,6 +207,16 @@ impl Change {
     async fn enable_formats(&self, is_needed: bool) -> Option<Command> {
         let is_due = is_needed && self.node.replica.view.read(State::format) < FORMATS_RESCAN_FORMAT;
         (is_due && self.node.log_versions.is_readable(FORMATS_RESCAN_FORMAT).await).then_some(Command::EnableRecovery)
+    }
+}
+
+/// Checks that the caller may replace the read budget `before`. Otherwise an analyst could approve expensive rules.
+pub(super) fn authorize_budget_change(caller: &Caller, before: Option<ReadBudget>) -> Result<(), Status> {
+    match before.filter(|_| caller.role() == Some(Role::Analyst)) {
+        Some(budget) => Err(Status::permission_denied(format!(
+            "changing or removing the read budget of {budget} requires the curator role"
+        ))),
+        None => Ok(()),
     }
 }
 

@@ -1,28 +1,34 @@
-//! The `Rules` service: tests draft rules on a worker, and saves drafts. A save fails if the ruleset has changed in the
-//! meantime.
+//! The `Rules` service: tests draft rules on a worker, saves drafts, and reports and approves what a version reads. A
+//! save fails if the ruleset has changed in the meantime.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use protocol::{
     coverage::Subject,
     v1::{self, rules_server},
 };
-use scheduling::{AuditAction, State};
+use scheduling::{AuditAction, BudgetChange, BudgetCommand, Command, Rejection, State};
 use tonic::{Request, Response, Status};
-use types::{CorpusId, Name, Tenant};
+use types::{CorpusId, Name, RulesetKey, RulesetVersion, Tenant};
 
-use super::{coverage, gate, scan};
+use super::{
+    coverage, gate,
+    outbound::{parse_key, writable_state},
+    scan,
+};
 use crate::{
     auth::admit,
     leader::orders,
     node::Node,
+    proposer::rejection_status,
     rule_test::{self, Selection},
 };
 
 const DEFAULT_SECONDS: u32 = 5;
 const MAX_SECONDS: u32 = 60;
 const MAX_CORPORA: usize = 64;
+const MAX_ESTIMATE_WAIT_MS: u32 = 5_000;
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
 
@@ -62,6 +68,46 @@ impl rules_server::Rules for Service {
         let request = v1::PutRulesetRequest { key, artifact, corpora, priority, allow_engine_change };
         scan::Service(Arc::clone(&self.0)).put(&caller, request, Some(base_version)).await
     }
+
+    async fn estimate_reads(
+        &self,
+        request: Request<v1::EstimateReadsRequest>,
+    ) -> Result<Response<v1::EstimateReadsResponse>, Status> {
+        let (_, v1::EstimateReadsRequest { key, wait_ms }) = admit(request)?;
+        let key: RulesetKey = parse_key(key)?;
+        gate::read_snapshot(&self.0, key.tenant.0.as_str()).await?;
+        let wait = Duration::from_millis(wait_ms.min(MAX_ESTIMATE_WAIT_MS).into());
+        self.0.read_budgets.of(&key, wait).await.map(Response::new)
+    }
+
+    async fn approve_reads(
+        &self,
+        request: Request<v1::ApproveReadsRequest>,
+    ) -> Result<Response<v1::ApproveReadsResponse>, Status> {
+        let (caller, v1::ApproveReadsRequest { key, version, corpus }) = admit(request)?;
+        let key: RulesetKey = parse_key(key)?;
+        let corpus = Some(corpus.as_str()).filter(|name| !name.is_empty()).map(parse_name).transpose()?;
+        let current = approvable_version(&writable_state(&self.0, &key.tenant).await?, &key)?;
+        let version = if version == 0 { current } else { RulesetVersion(version) };
+        let action = caller.audit_action("Rules/ApproveReads").about(&key.tenant, &key.name);
+        let change = BudgetChange::Approve { corpus, by: caller.user_name() };
+        self.0.proposer.propose(Command::Budget(BudgetCommand { key, version, change }), Some(action)).await?;
+        Ok(Response::new(v1::ApproveReadsResponse { version: version.0.saturating_add(1) }))
+    }
+}
+
+/// Returns the ruleset's current version. Fails if it has no read plan, so that a mistaken request adds no log entry that
+/// older releases cannot read.
+fn approvable_version(state: &State, key: &RulesetKey) -> Result<RulesetVersion, Status> {
+    let found = state.ruleset_id(key).and_then(|id| Some((id, state.ruleset(id)?)));
+    let (id, ruleset) = found.ok_or_else(|| Status::not_found(format!("there is no ruleset {key}")))?;
+    if ruleset.state != scheduling::RulesetState::Active {
+        let message = format!("ruleset {} is {}; only active rules can be approved", key.name, ruleset.state);
+        return Err(Status::failed_precondition(message));
+    }
+    let version = ruleset.current().number;
+    let has_plan = state.hunted_corpora(id).any(|(.., coverage)| coverage.read_plan(version).is_some());
+    if has_plan { Ok(version) } else { Err(rejection_status(&Rejection::NothingHeld)) }
 }
 
 fn parse_name(name: &str) -> Result<Name, Status> {

@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 use types::{CorpusKey, CorpusPatch, CorpusSelection, Name, RulesetKey, RulesetVersion, Timestamp};
 
-use super::{corpora::Change, findings, gate, kept_findings, replaced_findings, ruleset, segments, views};
+use super::{corpora::Change, findings, findings_list, gate, replaced_findings, ruleset, segments, views};
 use crate::{
     artifacts, audit,
     auth::{Caller, admit},
@@ -214,6 +214,7 @@ impl scan_server::Scan for Service {
         views::explain_waits(&state, self.0.replica.view.time(), &mut response.hunts);
         views::flag_outdated_workers(&state, &self.0.metrics.sessions, &mut response.hunts);
         views::flag_awaited_datasets(&state, &self.0.metrics.sessions, &mut response.hunts);
+        self.0.read_budgets.explain(&mut response.hunts);
         self.0.metrics.sessions.progress.add_to(&state, &mut response.hunts);
         Ok(Response::new(response))
     }
@@ -252,6 +253,7 @@ impl scan_server::Scan for Service {
                 let mut hunts = views::hunts(index, &state, &tenant, include_superseded);
                 views::flag_outdated_workers(&state, &node.metrics.sessions, &mut hunts.hunts);
                 views::flag_awaited_datasets(&state, &node.metrics.sessions, &mut hunts.hunts);
+                node.read_budgets.explain(&mut hunts.hunts);
                 let progress = node.metrics.sessions.progress.add_to(&state, &mut hunts.hunts);
                 Some((Ok(hunts), (node, applied, Some(Unlogged { datasets_revision, progress }))))
             }
@@ -263,19 +265,16 @@ impl scan_server::Scan for Service {
         &self,
         request: Request<v1::ListFindingsRequest>,
     ) -> Result<Response<Self::ListFindingsStream>, Status> {
-        let (caller, v1::ListFindingsRequest { tenant, ruleset, corpus, replaced, kept }) = admit(request)?;
-        let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
-        self.0.read_audit.record_read(caller.audit_action("Scan/ListFindings"), &tenant, &ruleset, &corpus).await?;
-        let store = self.0.storage.store.clone();
-        let filter = views::HuntFilter { tenant: &tenant, ruleset: &ruleset, corpus: &corpus };
-        if replaced {
-            let objects = replaced_findings::list(state, store, &filter);
+        let (caller, request) = admit(request)?;
+        let v1::ListFindingsRequest { tenant, ruleset, corpus, replaced, .. } = &request;
+        let (_, state) = gate::read_snapshot(&self.0, tenant).await?;
+        self.0.read_audit.record_read(caller.audit_action("Scan/ListFindings"), tenant, ruleset, corpus).await?;
+        if *replaced {
+            let (store, filter) = (self.0.storage.store.clone(), views::HuntFilter { tenant, ruleset, corpus });
+            let objects = Box::pin(replaced_findings::list(state, store, &filter)).await?;
             return Ok(Response::new(audit::until_stopped(objects, self.0.stop.clone()).boxed()));
         }
-        let ids = filter.with_findings(&state);
-        let kept = if kept { kept_findings::list(&state, store.url(), &filter) } else { Vec::new() };
-        let objects = ids.into_iter().filter_map(move |id| views::findings(&state, store.url(), id));
-        Ok(Response::new(stream::iter(objects.chain(kept).map(Ok)).boxed()))
+        Ok(Response::new(findings_list::list(self.0.clone(), state, request).await?))
     }
 
     async fn read_findings(
@@ -284,11 +283,11 @@ impl scan_server::Scan for Service {
     ) -> Result<Response<Self::ReadFindingsStream>, Status> {
         let (caller, request) = admit(request)?;
         self.0.replica.ensure_leader().await?;
-        let findings::Object { key, ruleset: RulesetKey { tenant, name }, corpus } =
-            self.0.replica.view.read(|state| findings::find(state, request))?;
+        let object = self.0.replica.view.read(|state| findings::find(state, request))?;
+        let findings::Object { ruleset: RulesetKey { tenant, name }, corpus, .. } = &object;
         let action = caller.audit_action("Scan/ReadFindings");
         self.0.read_audit.record_object_read(action, tenant.0.as_str(), name.as_str(), corpus.as_str()).await?;
-        let chunks = findings::read(self.0.storage.store.clone(), key).await?;
+        let chunks = Box::pin(object.read(self.0.storage.store.clone())).await?;
         Ok(Response::new(audit::until_stopped(chunks, self.0.stop.clone()).boxed()))
     }
 

@@ -7,8 +7,8 @@ use std::{
 
 use protocol::v1;
 use scheduling::{
-    Corpus, Coverage, HuntState, HuntView, Priority, Retries, Ruleset, RulesetState, Session, State, Version,
-    WorkClass, WorkerShare,
+    Corpus, Coverage, HuntState, HuntView, PendingWork, Priority, Retries, Ruleset, RulesetState, Session, State,
+    Version, WorkClass, WorkerShare,
 };
 use tonic::Status;
 use types::{
@@ -26,7 +26,12 @@ use crate::{
 
 /// Returns the status of this node and its cluster. `brief` omits the fields that are expensive on a large state.
 /// `tenant` limits per-tenant data to that tenant.
-pub(crate) async fn status(node: Arc<Node>, brief: bool, tenant: Option<Tenant>) -> Result<v1::StatusResponse, Status> {
+pub(crate) async fn status(
+    node: Arc<Node>,
+    brief: bool,
+    without_digests: bool,
+    tenant: Option<Tenant>,
+) -> Result<v1::StatusResponse, Status> {
     let metrics = openraft::async_runtime::WatchReceiver::borrow_watched(&node.replica.raft.metrics()).clone();
     let (applied_index, state) = node.replica.view.clone_state();
     let (leader_id, leader_address) = node.replica.leader().unwrap_or_default();
@@ -84,17 +89,20 @@ pub(crate) async fn status(node: Arc<Node>, brief: bool, tenant: Option<Tenant>)
         };
         let sessions = state.sessions().map(|(id, session)| session_view(&node, id, session));
         status.open_sessions = sessions.filter(is_visible).collect();
-        let costly = move || {
-            let digest = node.digests.compute(applied_index, &state)?;
-            let digest = digest.map(|digest| digest.as_bytes().to_vec()).unwrap_or_default();
-            Ok::<_, std::io::Error>((digest, pending_work(&state, tenant.as_ref())))
+        let digests = if without_digests {
+            Vec::new()
+        } else {
+            Box::pin(node.digests.recent(applied_index, state.clone())).await
         };
-        let (digest, backlog) = tokio::task::spawn_blocking(costly)
-            .await
-            .map_err(std::io::Error::other)
-            .flatten()
-            .map_err(|error| Status::internal(error.to_string()))?;
-        (status.state_digest, status.backlog) = (digest, backlog);
+        for (index, digest) in digests {
+            let digest = digest.as_bytes().to_vec();
+            if index == applied_index {
+                status.state_digest.clone_from(&digest);
+            }
+            status.recent_digests.push(v1::StateDigest { applied_index: index, digest });
+        }
+        let backlog = tokio::task::spawn_blocking(move || pending_work(node.pending_work(&state), tenant.as_ref()));
+        status.backlog = backlog.await.map_err(|error| Status::internal(error.to_string()))?;
     }
     Ok(status)
 }
@@ -130,9 +138,8 @@ fn session_view(node: &Node, id: SessionId, session: &Session) -> v1::SessionInf
     }
 }
 
-fn pending_work(state: &State, only_tenant: Option<&Tenant>) -> Vec<v1::Backlog> {
-    let pending =
-        state.pending_work().into_iter().filter(|((tenant, _), _)| only_tenant.is_none_or(|own| tenant == own));
+fn pending_work(all: BTreeMap<(Tenant, WorkClass), PendingWork>, only_tenant: Option<&Tenant>) -> Vec<v1::Backlog> {
+    let pending = all.into_iter().filter(|((tenant, _), _)| only_tenant.is_none_or(|own| tenant == own));
     let pending = pending.map(|((tenant, class), work)| {
         let class = match class {
             WorkClass::Urgent => v1::WorkClass::Urgent,
@@ -176,7 +183,10 @@ pub(crate) fn corpus(node: &Node, state: &State, id: CorpusId, corpus: &Corpus) 
         features: Some((&corpus.spec).into()),
         discovery: Some(discovery(node, state, id, corpus)),
         indexed_segments: corpus.index.count(),
+        hash_index: crate::maintenance::hash_index::status(corpus),
+        outdated_index_segments: corpus.index.count_below(content_index::FORMAT),
         dropped_segments: u32::try_from(corpus.dropped().len()).unwrap_or(u32::MAX),
+        merging_into_segments: state.merged_segment_count(id).unwrap_or(0),
     }
 }
 
@@ -258,11 +268,25 @@ fn version(ruleset: Option<&Ruleset>, version: &Version) -> v1::RulesetVersion {
     }
 }
 
+/// Maximum number of held or deferred rules that a hunt lists. Watches send every hunt several times per second.
+const MAX_LISTED_RULES: usize = 20;
+
 pub(crate) fn hunts(index: u64, state: &State, tenant: &str, include_superseded: bool) -> v1::ListHuntsResponse {
     let hunts = state.hunts_where(|owner| is_listed(state, tenant, owner));
     let hunts = hunts.filter(|hunt| include_superseded || hunt.state != HuntState::Superseded);
-    let hunts = hunts.map(|view| hunt(state.ruleset(view.ruleset_id), view));
+    let hunts = hunts
+        .map(|view| v1::Hunt { held_files: held_files(state, &view), ..hunt(state.ruleset(view.ruleset_id), view) });
     v1::ListHuntsResponse { hunts: hunts.collect(), applied_index: index }
+}
+
+/// Counts the pending files that need no work until withheld rules are released.
+pub(super) fn held_files(state: &State, hunt: &HuntView) -> u64 {
+    let holds_all = hunt.read_plan.as_ref().is_some_and(|plan| plan.stage == scheduling::ReadStage::Held);
+    let stored = state.corpus(hunt.corpus_id).zip(state.coverage(hunt.corpus_id, hunt.ruleset_id));
+    let Some((corpus, coverage)) = stored.filter(|_| holds_all) else { return hunt.held_files };
+    let runnable = coverage.runnable(hunt.version.number, corpus);
+    let files = runnable.iter().filter_map(|segment| corpus.segment(SegmentOrdinal(segment)));
+    hunt.pending_files.saturating_sub(files.map(|segment| u64::from(segment.files)).sum())
 }
 
 /// Adds the details that explain why a running hunt may be slow: the segments being retried, and the tenant's share of
@@ -345,6 +369,8 @@ fn hunt(ruleset: Option<&Ruleset>, hunt: HuntView) -> v1::Hunt {
         partly_scanned: hunt.partly_scanned,
         pending_files: hunt.pending_files,
         missing_files: hunt.missing_files,
+        held_files: hunt.held_files,
+        read_plan: hunt.read_plan.as_deref().map(|plan| crate::read_budget::message(plan, MAX_LISTED_RULES)),
         done_bytes: hunt.done_bytes,
         scanned_bytes: hunt.scanned_bytes,
         findings: hunt.findings,
@@ -423,6 +449,15 @@ impl HuntFilter<'_> {
         ids
     }
 
+    /// Returns the storage URL to list with the selected findings objects.
+    ///
+    /// Clients of release 0.4 or earlier derive a wrong key for unchanged findings. An empty URL makes them read
+    /// through the leader. It applies to all objects, because releases 0.1 and 0.2 decide once, at the first.
+    pub(crate) fn storage_url<'u>(&self, state: &State, url: &'u str, knows_stored_version: bool) -> &'u str {
+        let has_unchanged = || self.coverage(state).any(|(.., coverage)| coverage.has_unchanged_findings());
+        if knows_stored_version || !has_unchanged() { url } else { "" }
+    }
+
     /// Returns the results that have [`exceptions`], sorted by corpus, ruleset and segment.
     pub(crate) fn with_exceptions(&self, state: &State) -> Vec<ResultId> {
         let ids = self
@@ -436,11 +471,13 @@ impl HuntFilter<'_> {
 pub(crate) fn findings(state: &State, storage_url: &str, result_id: ResultId) -> Option<v1::FindingsObject> {
     let (corpus_id, segment, ruleset_id) = result_id;
     let (corpus, ruleset) = (state.corpus(corpus_id)?, state.ruleset(ruleset_id)?);
-    let object = state.coverage(corpus_id, ruleset_id)?.findings_of(segment)?;
+    let coverage = state.coverage(corpus_id, ruleset_id)?;
+    let object = coverage.findings_of(segment)?;
     Some(v1::FindingsObject {
         ruleset: Some((&ruleset.key).into()),
         corpus: Some((&corpus.key).into()),
-        version: job::version_ref(ruleset, object.version),
+        version: job::version_ref(ruleset, coverage.findings_version(segment)?),
+        stored_version: object.version.0,
         corpus_id: corpus_id.0,
         ruleset_id: ruleset_id.0,
         segment: Some(v1::Segment::new(segment, corpus.segment(segment)?)),
@@ -448,7 +485,7 @@ pub(crate) fn findings(state: &State, storage_url: &str, result_id: ResultId) ->
         findings: object.findings,
         storage_url: storage_url.to_owned(),
         gone: corpus.gone_of(segment).map(|file| file.0).collect(),
-        kept: Vec::new(),
+        ..Default::default()
     })
 }
 
@@ -590,7 +627,7 @@ mod tests {
         let state = state_with(&[("blue", 3), ("red", 2)]);
         let summary = |tenant: Option<&str>| {
             let tenant = tenant.map(|tenant| tenant.parse().unwrap());
-            let backlog = pending_work(&state, tenant.as_ref());
+            let backlog = pending_work(state.pending_work(), tenant.as_ref());
             backlog.into_iter().map(|it| (it.tenant, it.segments)).collect::<Vec<_>>()
         };
         let (blue, red) = (("blue".to_owned(), 3), ("red".to_owned(), 2));

@@ -29,7 +29,13 @@ pub(crate) fn grant(state: &State, id: LeaseId) -> Option<v1::Grant> {
         Work::Compact { .. } => v1::grant::Job::Compact(super::compaction::job(state, id)?),
         Work::Index { corpus, segment } => v1::grant::Job::Index(index(state, *corpus, *segment)?),
     };
-    Some(v1::Grant { lease: Some(id.into()), attempt: lease.attempt, job: Some(job) })
+    Some(v1::Grant {
+        lease: Some(id.into()),
+        attempt: lease.attempt,
+        job: Some(job),
+        is_live_scan: state.is_live_scan(&lease.work),
+        in_live_slot: false,
+    })
 }
 
 /// Returns the command that ends a lease without a result. For a scan, this does not count as a failed attempt. Other
@@ -97,13 +103,37 @@ fn scan(state: &State, id: CorpusId, segment: SegmentOrdinal, targets: &[Target]
         index_format: corpus.index.format_of(segment).unwrap_or(0),
         identity_level: corpus.identities.level_of(segment).0,
         predecessors: predecessors(state, id, segment, targets),
+        results_epoch: results_epoch(state, id, targets),
     })
 }
 
 fn index(state: &State, id: CorpusId, ordinal: SegmentOrdinal) -> Option<v1::IndexJob> {
-    let v1::ScanJob { corpus, segment, gone, identity_level, predecessors, .. } = scan(state, id, ordinal, &[])?;
+    let v1::ScanJob { corpus, segment, gone, index_format, identity_level, predecessors, .. } =
+        scan(state, id, ordinal, &[])?;
     let findings_keys = identities::findings_keys(state, id, ordinal);
-    Some(v1::IndexJob { corpus, segment, gone, findings_keys, skip_content_index: false, identity_level, predecessors })
+    Some(v1::IndexJob {
+        corpus,
+        segment,
+        gone,
+        findings_keys,
+        skip_content_index: false,
+        identity_level,
+        predecessors,
+        index_format: Some(index_format),
+        merge: Vec::new(),
+    })
+}
+
+/// Returns a value that changes with the versions of `targets`, and whenever their results in a corpus are discarded.
+///
+/// A prefilter false negative is stored before results are discarded because of it. Any job that replaces those results
+/// thus has a new value, for which its worker reads the false negatives again.
+fn results_epoch(state: &State, id: CorpusId, targets: &[Target]) -> Vec<u8> {
+    let of_target = |target: &Target| {
+        let since = state.coverage(id, target.ruleset).map_or(0, |coverage| coverage.results_since().0);
+        [id.0.into(), target.ruleset.0.into(), target.to.0.into(), since]
+    };
+    targets.iter().flat_map(of_target).flat_map(u64::to_le_bytes).collect()
 }
 
 /// Returns the records that a segment's files may have had before a repair, if there are any.
@@ -130,8 +160,7 @@ fn scan_target(state: &State, corpus: CorpusId, segment: SegmentOrdinal, target:
     let prior = coverage.findings_of(segment);
     let repeated = coverage.files_to_repeat(segment, target, state.corpus(corpus)?);
     let from = target.from.and_then(|from| version_ref(ruleset, from));
-    let disabled = ruleset.disabled_rules(target.to);
-    let disabled_before = target.from.map(|from| ruleset.disabled_rules(from)).unwrap_or_default();
+    let (disabled_before, disabled) = coverage.skipped_rules(ruleset, segment, target);
     let (from, from_before_enabling) = if disabled_before.is_subset(&disabled) { (from, None) } else { (None, from) };
     Some(v1::ScanTarget {
         ruleset_id: target.ruleset.0,
@@ -142,6 +171,7 @@ fn scan_target(state: &State, corpus: CorpusId, segment: SegmentOrdinal, target:
         disabled_before: v1::RuleRef::entries_of(&disabled_before),
         to: version_ref(ruleset, target.to),
         prior: prior.map(|object| v1::FindingsRef { version: object.version.0, lease: Some(object.lease.into()) }),
+        prior_findings: prior.map_or(0, |object| object.findings),
         prior_has_gaps: coverage.rule_failures_of(segment) > 0,
         excepted: repeated.iter().map(|file| file.0).collect(),
         archives: coverage.archives_of(segment).cloned().map(Into::into),

@@ -91,6 +91,8 @@ struct Worker {
     kinds: Vec<i32>,
     orders: OrderSender,
     current: Option<ActiveOrder>,
+    /// The ID of the background order that runs beside `current`, and the channel for its result.
+    background: Option<(u64, oneshot::Sender<v1::scan_done_report::Result>)>,
     /// Digests of the rulesets that the worker's scanner has compiled.
     rules: Vec<Digest>,
 }
@@ -189,8 +191,17 @@ impl Dispatcher {
         inner.demand.on_worker(tenant.as_ref());
         inner.last_id += 1;
         let stream = inner.last_id;
-        let worker =
-            Worker { name, tenant, opens_archives, archive_formats, kinds, orders, current: None, rules: Vec::new() };
+        let worker = Worker {
+            name,
+            tenant,
+            opens_archives,
+            archive_formats,
+            kinds,
+            orders,
+            current: None,
+            background: None,
+            rules: Vec::new(),
+        };
         inner.workers.insert(stream, worker);
         drop(inner);
         self.freed.notify_waiters();
@@ -230,6 +241,33 @@ impl Dispatcher {
     pub(crate) fn assign_idle(&self, tenant: &Tenant, kind: v1::OrderKind) -> Option<(Assignment<'_>, ResultReceiver)> {
         let has_waiters = self.lock().waiting > 0;
         if has_waiters { None } else { self.try_assign(tenant, Need::Order(kind)) }
+    }
+
+    /// Sends an order that runs beside a worker's on-demand requests, and replaces its previous such order. Returns the
+    /// worker's name, or `None` if no worker can take the order.
+    ///
+    /// Workers take turns, so that one with a fault does not get every order. The order does not count as demand.
+    pub(crate) fn start_background(
+        &self,
+        tenant: &Tenant,
+        kind: v1::OrderKind,
+        part: v1::scan_order::Part,
+    ) -> Option<(String, ResultReceiver)> {
+        let mut inner = self.lock();
+        inner.last_id += 1;
+        let order = inner.last_id;
+        let mut able: Vec<_> =
+            inner.workers.values_mut().filter(|it| it.serves(tenant) && it.supports(Need::Order(kind))).collect();
+        let worker = able.swap_remove(usize::try_from(order.checked_rem(able.len() as u64)?).ok()?);
+        worker.orders.try_send(v1::ScanOrder { order, part: Some(part) }).ok()?;
+        let (reply, receiver) = oneshot::channel();
+        worker.background = Some((order, reply));
+        Some((worker.name.clone(), receiver))
+    }
+
+    /// Returns whether a worker that serves the tenant supports this kind of order.
+    pub(crate) fn supports(&self, tenant: &Tenant, kind: v1::OrderKind) -> bool {
+        self.has_workers_for(tenant, Need::Order(kind))
     }
 
     /// Returns whether a worker of any release serves the tenant.
@@ -350,7 +388,8 @@ impl Registration<'_> {
         let v1::ScanDoneReport { order, result } = report;
         let mut inner = self.dispatcher.lock();
         let Some(worker) = inner.workers.get_mut(&self.stream) else { return };
-        if let Some(ActiveOrder { reply, .. }) = worker.current.take_if(|current| current.order == order) {
+        let current = worker.current.take_if(|current| current.order == order).map(|current| current.reply);
+        if let Some(reply) = current.or_else(|| worker.background.take_if(|it| it.0 == order).map(|it| it.1)) {
             drop(inner);
             if let Some(result) = result {
                 let _ = reply.send(result); // the caller may have disconnected

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use protocol::client;
 use scheduling::{AuditAction, Command, Event, Rejection};
+use tokio::sync::Mutex;
 use tonic::Status;
 
 use crate::{
@@ -21,6 +22,8 @@ pub(crate) struct Proposer {
     driver: Handle,
     log_versions: Arc<LogVersions>,
     actions: ActionPreparer,
+    /// Held from comparing a push with the current version until the push is applied.
+    pushes: Mutex<()>,
 }
 
 impl Proposer {
@@ -30,7 +33,7 @@ impl Proposer {
         log_versions: Arc<LogVersions>,
         actions: ActionPreparer,
     ) -> Self {
-        Self { replica, driver, log_versions, actions }
+        Self { replica, driver, log_versions, actions, pushes: Mutex::default() }
     }
 
     /// Proposes a command and returns its events, or a status if it is rejected. `action` is the audit record, or
@@ -56,6 +59,10 @@ impl Proposer {
             Some(action) => self.actions.prepare(action, &command).await?,
             None => None,
         };
+        let (_guard, command) = match command.is_push() {
+            true => (Some(self.pushes.lock().await), Box::pin(self.compact_push(command)).await),
+            false => (None, command),
+        };
         let events = self.driver.propose_followed_by(command, action, follow_ups).await;
         let events = events.map_err(|error| self.driver_status(&error))?;
         for event in &events {
@@ -64,6 +71,12 @@ impl Proposer {
             }
         }
         Ok(events)
+    }
+
+    /// Returns the compact form of a push, if it has one that every member can read.
+    async fn compact_push(&self, push: Command) -> Command {
+        let Some(compact) = push.compact_push(&self.replica.view.clone_state().1) else { return push };
+        if self.can_propose(compact.format()).await { compact } else { push }
     }
 
     /// Returns whether every member promptly confirms that it can read commands of the log format `format`.
@@ -95,6 +108,7 @@ pub(crate) fn rejection_status(rejection: &Rejection) -> Status {
         }
         Rejection::NotHere { tenant, moved_to: Some(cell) } => client::moved(tenant.0.as_str(), cell.as_str()),
         Rejection::NotHere { tenant, moved_to: None } => client::moving(tenant.0.as_str()),
+        Rejection::StaleUnits => Status::unavailable(text),
         Rejection::TenancyConflict { .. } => Status::aborted(text),
         Rejection::NotACell | Rejection::TriageFull | Rejection::TooManyTokens => Status::failed_precondition(text),
         Rejection::TooManyDestinations
@@ -105,6 +119,8 @@ pub(crate) fn rejection_status(rejection: &Rejection) -> Status {
         | Rejection::OutboxFull
         | Rejection::StaleProgress
         | Rejection::StalePoll
+        | Rejection::StaleVersion
+        | Rejection::NothingHeld
         | Rejection::ApprovalMismatch { .. } => Status::failed_precondition(text),
         // The rejection's own message is less clear, but it is replicated and cannot change.
         Rejection::UrlImmutable { url } => {

@@ -12,7 +12,7 @@ use crate::{
     cluster::{Replica, monitor::Monitor},
     config::Config,
     leader::watches::tenants_needing_workers,
-    maintenance::{retention, scrub, shared_segments, snapshot_policy, too_large},
+    maintenance::{hash_index, retention, scrub, shared_segments, snapshot_policy, too_large},
     node::Node,
     raft::Raft,
     storage,
@@ -86,11 +86,15 @@ impl Tasks {
         self.spawn_job(node, move |node| async move { scrub::scrub_loop(&node.storage, &node.proposer, rate).await });
         self.spawn_job(node, |node| async move { retention::heartbeat_loop(&node.replica, &node.storage).await });
         self.spawn_job(node, |node| async move { node.cell.prefilter_misses.poll_loop().await });
+        self.spawn_job(node, |node| async move { node.cell.assemble_loop().await });
         self.spawn_job(node, |node| async move {
             too_large::poll_loop(&node.replica, &node.storage.store, &node.rescans).await
         });
         self.spawn_job(node, |node| async move {
             shared_segments::poll_loop(&node.replica, &node.storage.store, &node.proposer, &node.metrics).await
+        });
+        self.spawn_job(node, |node| async move {
+            Box::pin(hash_index::poll_loop(&node.storage, &node.proposer, &node.on_demand)).await
         });
         if let Some(delay) = config.retry_failed_after {
             self.spawn_job(node, move |node| async move { node.rescans.retry_failed_files(delay).await });
@@ -110,10 +114,11 @@ impl Tasks {
         }
     }
 
-    /// Spawns the jobs that deliver alerts and poll feeds. Both are idle unless the node is the leader.
+    /// Spawns the jobs that deliver alerts, poll feeds and estimate reads. They are idle unless the node is the leader.
     pub(super) fn spawn_outbound_jobs(&mut self, node: &Arc<Node>) {
         self.spawn_job(node, |node| async move { Box::pin(node.alerts.run()).await });
         self.spawn_job(node, |node| async move { Box::pin(node.feeds.run()).await });
+        self.spawn_job(node, |node| async move { Box::pin(node.read_budgets.run()).await });
     }
 
     /// Spawns the job that records the demand for workers that events cause, and drops expired demand.

@@ -93,10 +93,15 @@ impl Worker {
 
     pub(crate) async fn next_job(&mut self) -> (Option<v1::LeaseId>, Job) {
         self.send(Message::Ask(v1::Ask { jobs: 1 })).await;
+        let grant = self.next_grant().await;
+        (grant.lease, grant.job.unwrap())
+    }
+
+    async fn next_grant(&mut self) -> v1::Grant {
         let FromLeader::Grant(grant) = self.receive(&|it| matches!(it, FromLeader::Grant(_))).await else {
             unreachable!()
         };
-        (grant.lease, grant.job.unwrap())
+        grant
     }
 
     async fn next_watches(&mut self) -> Vec<v1::Watch> {
@@ -140,6 +145,33 @@ pub(crate) async fn start() -> (Cluster, Channel) {
     cluster.corpora().await;
     let channel = channel(cluster.address(0)).unwrap();
     (cluster, channel)
+}
+
+#[tokio::test]
+async fn new_file_is_looked_up_and_scanned_in_a_live_slot_of_a_busy_worker() {
+    let (cluster, channel) = start().await;
+    put(&channel, with_events("file:///in", EventSourceKind::Webhook, "")).await.unwrap();
+    cluster.put_ruleset("one", "rule one {condition: true}").await;
+    let mut worker = Worker::connect(&cluster, "one").await;
+    let append = |lease, byte, files| {
+        let segments = vec![v1::Segment { ordinal: 0, manifest: vec![byte; 32], files, bytes: 4_096 }];
+        Message::AppendSegments(v1::AppendSegments { request: 2, lease, segments, ..Default::default() })
+    };
+    let (lease, Job::List(_)) = worker.next_job().await else { panic!() };
+    worker.send(append(lease, 1, 4_096)).await;
+    worker.settle(lease, Listed::Done(v1::Skipped::default())).await;
+    assert!(matches!(worker.next_job().await.1, Job::Scan(_)));
+
+    worker.send(Message::AskLive(v1::AskLive { jobs: 2, withdraw: false })).await;
+    let work = async {
+        let look_up = worker.next_grant().await;
+        assert!(look_up.in_live_slot && matches!(look_up.job, Some(Job::LookUp(_))), "{look_up:?}");
+        worker.send(append(look_up.lease, 2, 1)).await;
+        worker.settle(look_up.lease, Listed::LookedUp(v1::LookedUp {})).await;
+        worker.next_grant().await
+    };
+    let (answer, scan) = tokio::join!(notify(&channel, &["new"]), Box::pin(work));
+    assert_eq!((answer.unwrap(), scan.in_live_slot, scan.is_live_scan), ((1, 0), true, true));
 }
 
 #[tokio::test]
@@ -308,6 +340,7 @@ async fn only_an_admin_chooses_a_queue_and_updates_keep_the_settings() {
         index_percent: Some(4),
         no_compaction: Some(true),
         all_hashes: Some(true),
+        read_budget: Some("2.0%".to_owned()),
         ..sqs.clone()
     };
     let expected = v1::CorpusFeatures {
@@ -316,6 +349,7 @@ async fn only_an_admin_chooses_a_queue_and_updates_keep_the_settings() {
         index_percent: 4,
         no_compaction: true,
         all_hashes: true,
+        read_budget: "2%".to_owned(),
     };
     assert_eq!(put(&admin, all).await.unwrap().features.as_ref(), Some(&expected));
     let from_old_client = v1::PutCorpusRequest { events: None, listing_interval_ms: 5_000, ..sqs.clone() };

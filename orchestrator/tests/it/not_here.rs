@@ -138,6 +138,8 @@ async fn reads(cell: &Cluster) -> Replies {
         "Scan/ReadRuleset" =>
             scan.read_ruleset(v1::ReadRulesetRequest { key: Some(key("one")), ..Default::default() }),
         "Rules/Test" => RulesClient::new(channel(cell)).test(of_tenant!(TestRulesRequest)),
+        "Rules/EstimateReads" =>
+            RulesClient::new(channel(cell)).estimate_reads(v1::EstimateReadsRequest { key: Some(key("one")), wait_ms: 0 }),
         "Search/Find" => SearchClient::new(channel(cell)).find(of_tenant!(SearchRequest)),
         "Search/LookUp" => SearchClient::new(channel(cell)).look_up(look_up),
         "Storage/ListDamage" => storage.list_damage(of_tenant!(ListDamageRequest)),
@@ -194,6 +196,8 @@ async fn writes(cell: &Cluster) -> Replies {
             DiscoveryClient::new(channel(cell)).notify_changes(v1::NotifyChangesRequest { corpus: key(), ..Default::default() }),
         "Rules/Save" => RulesClient::new(channel(cell))
             .save(v1::SaveRulesetRequest { key: key(), artifact: artifact.clone(), ..Default::default() }),
+        "Rules/ApproveReads" =>
+            RulesClient::new(channel(cell)).approve_reads(v1::ApproveReadsRequest { key: key(), ..Default::default() }),
         "Scan/PutRuleset" => scan.put_ruleset(v1::PutRulesetRequest { key: key(), artifact, ..Default::default() }),
         "Scan/SetRulesetState" => scan.set_ruleset_state(v1::SetRulesetStateRequest { key: key(), state: 2 }),
         "Scan/HuntAgain" => scan.hunt_again(v1::HuntAgainRequest { ruleset: key(), ..Default::default() }),

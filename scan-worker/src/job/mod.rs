@@ -19,6 +19,7 @@ mod changes;
 mod disabled;
 mod disk_cache;
 mod enrich;
+mod estimate;
 pub mod false_negatives;
 mod identities;
 pub(crate) mod index;
@@ -75,6 +76,7 @@ pub struct Runner {
     pub buckets: Arc<Buckets>,
     pub passwords: CurrentPasswords,
     pub metrics: Metrics,
+    pub false_negatives: false_negatives::Cache,
 }
 
 impl Runner {
@@ -84,11 +86,17 @@ impl Runner {
     /// results.
     pub async fn run(&self, job: &ScanJob, meter: &Meter, cancel: &CancellationToken) -> Vec<v1::RulesetResult> {
         let store = self.inputs.store();
-        let ((), segment, loaded, none_stored) = tokio::join!(
-            Box::pin(store.refresh_marker()),
+        let refresh_marker = async {
+            // Most scans of an indexed segment write nothing, and so need no marker.
+            if job.index_format == 0 {
+                store.refresh_marker().await;
+            }
+        };
+        let ((), segment, loaded, known) = tokio::join!(
+            Box::pin(refresh_marker),
             Box::pin(self.load_segment(job)),
             Box::pin(self.inputs.targets(job)),
-            Box::pin(false_negatives::none_stored(store)),
+            Box::pin(self.false_negatives.load(store, &job.results_epoch)),
         );
         let segment = match segment {
             Ok(segment) => segment,
@@ -96,7 +104,8 @@ impl Runner {
             Err(verdict) => return job.targets.iter().map(|target| ruleset_result(target, verdict.clone())).collect(),
         };
         let (prepared, mut results) = Box::pin(self.prepare_targets(job, loaded, &segment)).await;
-        let unwritten = match Box::pin(self.scan_segment(job, segment, &prepared, none_stored, meter, cancel)).await {
+        let known = known.as_deref();
+        let mut unwritten = match Box::pin(self.scan_segment(job, segment, &prepared, known, meter, cancel)).await {
             Ok(Some(unwritten)) => unwritten,
             Ok(None) => return Vec::new(),
             Err(verdict) => {
@@ -105,6 +114,7 @@ impl Runner {
             }
         };
         let source = unwritten.scanned.files.source.clone();
+        let _memory = unwritten.scanned.memory.take(); // held until the output is written
         let verdicts = Box::pin(self.write_all(job, prepared, unwritten)).await;
         results.extend(verdicts.into_iter().map(|(target, verdict)| ruleset_result(&target, verdict)));
         bucket_reads::charge(&source, &mut results);
@@ -114,33 +124,32 @@ impl Runner {
     /// Runs the scan steps that all rulesets of the job share. Returns `None` if the job was cancelled. On failure,
     /// returns the verdict to report for every ruleset.
     ///
-    /// `none_stored` is the result of [`false_negatives::none_stored`] at the start of the job.
+    /// `known` is the list of prefilter false negatives at the start of the job, if it could be read.
     async fn scan_segment(
         &self,
         job: &ScanJob,
         LoadedSegment { mut files, identities }: LoadedSegment,
         prepared: &[PreparedTarget],
-        none_stored: bool,
+        known: Option<&false_negatives::KnownUnits>,
         meter: &Meter,
         cancel: &CancellationToken,
     ) -> Result<Option<Unwritten>, Verdict> {
         let sync_failed = |error| transient_failure(job, "failed to synchronize prefilter false negatives", &error);
-        if !none_stored || false_negative_count(prepared) > 0 {
-            self.sync_false_negatives(prepared).await.map_err(sync_failed)?;
-        }
+        self.apply_false_negatives(known, prepared).await.map_err(sync_failed)?;
         let (false_negatives_before, stored_hashes) = (false_negative_count(prepared), files.hashes.clone());
 
         let mut passes = plan_passes(&files, prepared);
         let index = Box::pin(self.plan_index(job, &files, &identities.known, prepared)).await;
         let unread = index.restrict(&mut passes, job.lease);
         files.index_percent = index.percent_to_build();
+        files.reindexed = index.reindexed();
         files.copies_changed = true;
         identities.request(job, prepared, &mut files);
         self.skip_unmatchable(&files, prepared, &mut passes).await;
 
-        // Omit the lease to disable work stealing while building an index, because other workers do not return
-        // signatures.
-        let lease = files.index_percent.is_none().then_some(job.lease);
+        // Omit the lease to disable work stealing while building an index. Relaying signatures through the leader pays
+        // only for a large segment.
+        let lease = (files.index_percent.is_none() || job.segment.is_large()).then_some(job.lease);
         let owner = TaskOwner { tenant: job.corpus.key.tenant.clone(), meter: meter.clone(), lease };
         let mut scanned = match self.scan_passes(owner, files, passes, prepared, &job.corpus.datasets, cancel).await {
             Ok(scanned) => scanned,

@@ -56,12 +56,14 @@ const ORDER_KINDS: &[v1::OrderKind] = &[
     v1::OrderKind::YaraX,
     v1::OrderKind::LookUpFiles,
     v1::OrderKind::ReadContent,
+    v1::OrderKind::HashIndex,
+    v1::OrderKind::EstimateReads,
 ];
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 /// Retry delay when the leader runs an older release without on-demand scans.
 const UNSUPPORTED_RETRY_DELAY: Duration = Duration::from_secs(60);
-/// Capacity of the report queue. Only one scan runs at a time.
+/// Capacity of the report queue. Only one scan and one background order run at a time.
 const REPORT_QUEUE_CAPACITY: usize = 4;
 /// Maximum number of received chunks that are waiting to be written.
 const CHUNK_QUEUE_CAPACITY: usize = 4;
@@ -173,6 +175,7 @@ impl Server {
         cached: &mut CachedRunner,
     ) {
         let mut work = Work { order: 0, tasks: JoinSet::new(), reports };
+        let mut background = Work { order: 0, tasks: JoinSet::new(), reports: work.reports.clone() };
         let (mut chunks, mut credits) = (None, Arc::new(Semaphore::new(0)));
         while let Ok(Some(v1::ScanOrder { order, part })) = orders.message().await {
             match part {
@@ -207,6 +210,12 @@ impl Server {
                         Ok(Outcome::Tested(v1::TestRulesResponse { scanners_per_worker, ..response }))
                     });
                 }
+                Some(Part::EstimateReads(request)) => {
+                    let runner = self.runner(&request.storage_url, &request.storage_marker, cached);
+                    work.start(order, async move {
+                        Box::pin(runner?.estimate_reads(request)).await.map(Outcome::Estimated)
+                    });
+                }
                 Some(Part::Search(search)) => {
                     let runner = self.runner(&search.storage_url, &search.storage_marker, cached);
                     work.start(order, async move { Ok(Outcome::Searched(runner?.search(search).await?)) });
@@ -218,10 +227,19 @@ impl Server {
                         look_up::execute(store, request).await.map(Outcome::LookedUp)
                     });
                 }
+                Some(Part::HashIndex(request)) => {
+                    let runner = self.runner(&request.storage_url, &request.storage_marker, cached);
+                    let slot = if look_up::index::is_background(&request) { &mut background } else { &mut work };
+                    slot.start(order, async move {
+                        let store = runner?.inputs.store().clone();
+                        Ok(Outcome::HashIndex(look_up::index::execute(store, request).await))
+                    });
+                }
                 Some(Part::CompileFeed(compile)) => work.start(order, feed::compile(compile)),
                 None => debug!(order, "ignoring unknown on-demand scan message"),
             }
             while work.tasks.try_join_next().is_some() {}
+            while background.tasks.try_join_next().is_some() {}
         }
     }
 
@@ -241,6 +259,7 @@ impl Server {
             buckets: Arc::clone(&self.buckets),
             passwords: self.passwords.clone(),
             metrics: self.metrics.clone(),
+            false_negatives: Default::default(),
         });
         *cached = Some((storage_url.to_owned(), Arc::clone(&runner)));
         Ok(runner)

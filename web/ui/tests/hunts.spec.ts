@@ -25,6 +25,27 @@ test("filters hunts and opens a receipt that adds up", async ({ page, signIn, ch
   await checkAccessibility();
 });
 
+test("approves rules that exceed the read budget", async ({ page, cluster, signIn, checkAccessibility }) => {
+  const tenant = newTenant();
+  cluster.addCorpus(tenant, "samples", series(3, "notes-#.txt", CONTENT.clean));
+  cluster.pushRules(tenant, "phishing");
+  cluster.waitForHunts(tenant);
+  cluster.run("--tenant", tenant, "corpus", "set", "samples", "--read-budget", "10%");
+  cluster.pushRules(tenant, "intrusions");
+
+  await signIn({ tenant, role: "curator", path: "/" });
+  await page
+    .getByRole("table", { name: "Needs attention" })
+    .getByRole("link", { name: /read budget/ })
+    .click();
+  await expect(page.getByText("The whole version runs only on new files")).toBeVisible();
+  await checkAccessibility();
+  await page.getByRole("button", { name: "Approve" }).click();
+  await expect(page.getByText("Estimated reads of version 2")).toContainText("in 3 requests from samples");
+  await expect(page.getByText("Caught up").first()).toBeVisible();
+  expect(cluster.run("--tenant", tenant, "audit", "--json")).toContain("Rules/ApproveReads");
+});
+
 test("rescans exceptions and stays live across a leader change", async ({ page, cluster, signIn }) => {
   const tenant = newTenant();
   const large = Object.fromEntries(

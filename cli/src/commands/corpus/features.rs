@@ -71,6 +71,10 @@ pub(super) struct FeatureArgs {
     /// each file's first scan
     #[arg(long, conflicts_with = "all_hashes")]
     no_all_hashes: bool,
+    /// Hold new rules for a curator's approval if they would read more than this from existing files: a size such as
+    /// 500GiB, a share such as 2%, or none. A new corpus has none
+    #[arg(long, value_name = "LIMIT", value_parser = parse::read_budget)]
+    read_budget: Option<String>,
 }
 
 fn index_size(text: &str) -> Result<IndexSpec, String> {
@@ -109,8 +113,17 @@ impl FeatureArgs {
         (self.all_hashes || self.no_all_hashes).then_some(self.all_hashes)
     }
 
-    /// Fails if the cluster ignored `--all-hashes`, as older releases do.
-    pub(super) fn confirm_hashes(&self, settings: &Settings) -> Result<()> {
+    pub(super) fn read_budget(&self) -> Option<String> {
+        self.read_budget.clone()
+    }
+
+    /// Fails if the cluster ignored `--all-hashes` or `--read-budget`, as older releases do.
+    pub(super) fn confirm_support(&self, settings: &Settings) -> Result<()> {
+        if self.read_budget.as_ref().is_some_and(|budget| !budget.is_empty()) && settings.read_budget.is_none() {
+            bail!(
+                "the corpus was saved, but the cluster's release does not support --read-budget; upgrade the cluster"
+            );
+        }
         if self.all_hashes && !settings.all_hashes {
             bail!("the corpus was saved, but the cluster's release does not support --all-hashes; upgrade the cluster");
         }
@@ -138,7 +151,7 @@ impl FeatureArgs {
             );
         }
         let settings = Settings::new(response.features.as_ref());
-        self.confirm_hashes(&settings)?;
+        self.confirm_support(&settings)?;
         Ok(settings)
     }
 }
@@ -154,6 +167,7 @@ pub(super) struct Settings {
     pub(super) index_percent: Option<u32>,
     pub(super) compaction: bool,
     pub(super) all_hashes: bool,
+    pub(super) read_budget: Option<String>,
 }
 
 impl Settings {
@@ -166,6 +180,7 @@ impl Settings {
             index_percent: Some(features.index_percent).filter(|percent| *percent > 0),
             compaction: !features.no_compaction,
             all_hashes: features.all_hashes,
+            read_budget: protocol::non_empty(features.read_budget.clone()),
         })
     }
 
@@ -216,7 +231,19 @@ pub(super) struct Status {
     last_event_at_ms: Option<u64>,
     token_expires_at_ms: Option<u64>,
     indexed_segments: u32,
+    outdated_index_segments: u32,
     dropped_segments: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hash_index: Option<HashIndex>,
+    merging_into_segments: u32,
+}
+
+/// See [`v1::HashIndexStatus`].
+#[derive(Clone, Copy, Debug, Serialize)]
+struct HashIndex {
+    segments: u32,
+    runs: u32,
+    caught_up: bool,
 }
 
 impl Status {
@@ -236,7 +263,14 @@ impl Status {
             last_event_at_ms: Some(discovery.last_event_at_ms).filter(|at| *at > 0),
             token_expires_at_ms: Some(discovery.token_expires_at_ms).filter(|at| *at > 0),
             indexed_segments: corpus.indexed_segments,
+            outdated_index_segments: corpus.outdated_index_segments,
             dropped_segments: corpus.dropped_segments,
+            hash_index: corpus.hash_index.map(|v1::HashIndexStatus { segments, runs, caught_up }| HashIndex {
+                segments,
+                runs,
+                caught_up,
+            }),
+            merging_into_segments: corpus.merging_into_segments,
         }
     }
 
@@ -259,12 +293,23 @@ impl Status {
             let expiry = self.token_expires_at_ms.map(|at| format!("; its API token is valid until {}", utc(at)));
             lines.push(format!("last event   {}{}", utc(at), expiry.unwrap_or_default()));
         }
-        let indexed = format!("; {} of {}", count(self.indexed_segments.into()), plural(segments.into(), "segment"));
+        let mut indexed =
+            format!("; {} of {}", count(self.indexed_segments.into()), plural(segments.into(), "segment"));
+        if self.outdated_index_segments > 0 {
+            indexed += &format!(", {} to upgrade", count(self.outdated_index_segments.into()));
+        }
         lines.push(format!("index        {}{}", settings.index(), settings.index_percent.map_or("", |_| &indexed)));
         let dropped = format!("; {} merged or expired", plural(self.dropped_segments.into(), "segment"));
         let dropped = if self.dropped_segments > 0 { &dropped } else { "" };
-        lines.push(format!("compaction   {}{dropped}", on_or_off(settings.compaction)));
+        let merging = format!("; merging into about {}", plural(self.merging_into_segments.into(), "segment"));
+        let merging = if self.merging_into_segments > 0 { &merging } else { "" };
+        lines.push(format!("compaction   {}{dropped}{merging}", on_or_off(settings.compaction)));
         lines.push(format!("hashes       {}", settings.hashes()));
+        lines.extend(settings.read_budget.iter().map(|budget| format!("read budget  {budget} per ruleset version")));
+        if let Some(index) = self.hash_index {
+            let (covered, runs) = (count(index.segments.into()), plural(index.runs.into(), "run"));
+            lines.push(format!("hash index   {covered} of {} in {runs}", plural(segments.into(), "segment")));
+        }
         lines.extend(self.events_warning.iter().map(|text| format!("warning      events: {}", one_line(text))));
         lines.extend(self.events_error.iter().map(|error| format!("failed       events: {}", one_line(error))));
         lines

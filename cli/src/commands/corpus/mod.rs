@@ -210,6 +210,7 @@ async fn add(args: Add, ctx: &mut Context) -> Result<()> {
         index_percent: features.index_percent(),
         no_compaction: features.no_compaction(),
         all_hashes: features.all_hashes(),
+        read_budget: features.read_budget(),
     };
     let response = ctx.cluster.put_corpus(request).await?;
     let (limits, settings) = (archives.confirmed(&response)?, features.confirmed(&response)?);
@@ -224,7 +225,7 @@ async fn add(args: Add, ctx: &mut Context) -> Result<()> {
             "dataset_notes": dataset_warnings(&warnings), "archives": limits,
             "adaptive_listing": settings.adaptive_listing, "events": settings.events,
             "index_percent": settings.index_percent, "compaction": settings.compaction,
-            "all_hashes": settings.all_hashes
+            "all_hashes": settings.all_hashes, "read_budget": settings.read_budget
         });
         return ctx.out.value(&response);
     }

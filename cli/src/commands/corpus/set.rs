@@ -75,14 +75,14 @@ pub(super) async fn run(args: Set, ctx: &mut Context) -> Result<()> {
         report_dataset_warnings(&args.name, after.dataset_notes.clone(), ctx).await?;
     }
     let settings = Settings::new(after.features.as_ref());
-    args.features.confirm_hashes(&settings)?;
+    args.features.confirm_support(&settings)?;
     if ctx.out.is_json() {
         return ctx.out.value(&serde_json::json!({
             "name": args.name, "max_file_bytes": after.max_file_bytes, "listing_interval_ms": after.listing_interval_ms,
             "datasets": after.datasets, "include": after.include, "exclude": after.exclude,
             "archives": limits_of(&after), "adaptive_listing": settings.adaptive_listing, "events": settings.events,
             "index_percent": settings.index_percent, "compaction": settings.compaction,
-            "all_hashes": settings.all_hashes
+            "all_hashes": settings.all_hashes, "read_budget": settings.read_budget
         }));
     }
     let list = |values: &[String]| if values.is_empty() { "none".to_owned() } else { one_line(&join_names(values)) };
@@ -95,6 +95,7 @@ pub(super) async fn run(args: Set, ctx: &mut Context) -> Result<()> {
         (request.exclude.is_some(), format!("exclude patterns {}", list(&after.exclude))),
         (request.archives.is_some(), format!("archives are {}{rescan}", setting(limits_of(&after)))),
         (request.all_hashes.is_some(), format!("hashes {}", settings.hashes())),
+        (request.read_budget.is_some(), format!("read budget {}", settings.read_budget.as_deref().unwrap_or("none"))),
         (args.list_every.is_some() || args.features.is_set(), settings.summary(after.listing_interval_ms)),
     ] {
         if is_changed {
@@ -121,6 +122,7 @@ impl Set {
             index_percent: self.features.index_percent(),
             no_compaction: self.features.no_compaction(),
             all_hashes: self.features.all_hashes(),
+            read_budget: self.features.read_budget(),
         })
     }
 
@@ -149,6 +151,7 @@ impl Set {
             index_percent: update.index_percent,
             no_compaction: update.no_compaction,
             all_hashes: update.all_hashes,
+            read_budget: update.read_budget.clone(),
         };
         let response = ctx.cluster.put_corpus(request).await?;
         let archives = self.archives.confirmed(&response)?.map(Into::into);

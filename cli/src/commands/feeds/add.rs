@@ -31,8 +31,8 @@ use crate::{
 Each change at the source becomes a version of the ruleset. An update that does not compile, or that loses most of its \
 rules, leaves the last good version running. Nothing is fetched until an admin adds or approves the feed.
 
-Running the command again replaces all settings. It keeps the credentials unless the URL changes, and the engine \
-unless you pass --engine.
+Running the command again replaces all settings. It keeps the credentials unless the URL changes, and the engine and \
+read budget unless you pass --engine or --read-budget.
 
 Examples:
   dragnet feeds add public --git https://github.com/Neo23x0/signature-base.git --path yara --skip-invalid
@@ -76,6 +76,14 @@ pub struct Args {
     /// Hold an update for review if it removes more than this percentage of the rules [default: 50]
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(0..=100))]
     max_loss: Option<u32>,
+    /// Hold new rules for a curator's approval if they would read more than this from a corpus's existing files: a size
+    /// such as 500GiB, a share such as 2%, or none [default: that of the existing feed, or none]
+    #[arg(long, value_name = "LIMIT", value_parser = parse::read_budget)]
+    read_budget: Option<String>,
+    /// Get results from fast rules sooner. New rules that would read more than 1% of the indexed bytes start once the
+    /// others have finished, or after 1h
+    #[arg(long)]
+    selective_first: bool,
     /// Trust the CAs in this PEM file instead of the system's
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
@@ -129,6 +137,8 @@ impl Args {
             skip_invalid: self.skip_invalid,
             definitions: self.definitions.clone(),
             engine: self.engine.unwrap_or_default(),
+            read_budget: self.read_budget.clone(),
+            selective_first: Some(self.selective_first),
         })
     }
 
@@ -204,6 +214,7 @@ fn removed_settings(before: &Feed, after: &Feed) -> Vec<&'static str> {
             ("--corpus", !feed.settings.corpora.is_empty()),
             ("--known-good", feed.settings.known_good.is_some()),
             ("--skip-invalid", feed.settings.skip_invalid),
+            ("--selective-first", feed.settings.selective_first == Some(true)),
             ("--define", !feed.settings.definitions.is_empty()),
         ]
     };

@@ -7,7 +7,10 @@ use types::{Name, RuleRef};
 
 use super::{short_revision, show};
 use crate::{
-    commands::{Context, rules::overrides},
+    commands::{
+        Context,
+        rules::{overrides, reads},
+    },
     render::{one_line, plural},
     report::notify,
 };
@@ -23,9 +26,13 @@ pub(super) async fn run(name: &Name, accept: Option<&str>, ctx: &mut Context) ->
 /// Prints the outcome of a poll, and the rules that were disabled before it. Fails as [`run`] does.
 pub(super) async fn report(outcome: PollOutcome, feed: Feed, disabled: &[RuleRef], ctx: &mut Context) -> Result<()> {
     let name = &feed.ruleset;
+    let estimates = if outcome == PollOutcome::Updated { reads::brief(&ctx.cluster, name).await } else { None };
     if ctx.out.is_json() {
         let mut object = show::to_json(&feed);
         object["outcome"] = json!(outcome);
+        if let Some(estimates) = &estimates {
+            object["reads"] = json!(estimates.corpora);
+        }
         if !disabled.is_empty() {
             object["disabled"] = json!(disabled);
         }
@@ -55,7 +62,8 @@ pub(super) async fn report(outcome: PollOutcome, feed: Feed, disabled: &[RuleRef
         PollOutcome::Unchanged | PollOutcome::Held | PollOutcome::Rejected => {
             format!("{name} is up to date: version {version}, from revision {revision}")
         }
-    })
+    })?;
+    estimates.iter().flat_map(|it| reads::lines(name, it)).try_for_each(|line| ctx.out.line(line))
 }
 
 /// Returns a message that explains why a feed's newest revision was not applied, with advice on further lines. Returns

@@ -7,7 +7,7 @@ use types::{FeedSource, Name, Timestamp};
 
 use super::{approve_command, held::describe_review, poll::describe_blocked, short_revision};
 use crate::{
-    commands::Context,
+    commands::{Context, rules::reads},
     render::{Align, Table, elapsed, one_line, utc},
 };
 
@@ -53,7 +53,9 @@ pub(super) async fn one(name: &Name, ctx: &mut Context) -> Result<()> {
     let failure = feed.status.error.as_ref().map(|error| format!("the last poll failed: {}", one_line(error)));
     let review = feed.blocked.as_ref().and_then(|it| it.review.as_ref()).filter(|review| !review.rules.is_empty());
     let review = review.map(|it| format!("rules that match known-good files:\n{}", describe_review(it).join("\n")));
-    [approval, failure, review, describe_blocked(&feed)]
+    let estimates = if feed.applied.is_some() { reads::brief(&ctx.cluster, name).await } else { None };
+    let estimates = estimates.map(|it| reads::lines(name, &it).join("\n")).filter(|text| !text.is_empty());
+    [approval, failure, review, describe_blocked(&feed), estimates]
         .into_iter()
         .flatten()
         .try_for_each(|note| ctx.out.line(format!("\n{note}")))
@@ -74,7 +76,7 @@ fn status_rows(feed: &Feed) -> [(&'static str, Option<String>); 7] {
     ]
 }
 
-fn settings_rows(feed: &Feed) -> [(&'static str, Option<String>); 9] {
+fn settings_rows(feed: &Feed) -> [(&'static str, Option<String>); 11] {
     let FeedSettings {
         source: _,
         ca_pem,
@@ -85,6 +87,8 @@ fn settings_rows(feed: &Feed) -> [(&'static str, Option<String>); 9] {
         skip_invalid,
         definitions,
         engine,
+        read_budget,
+        selective_first,
     } = &feed.settings;
     let corpora: Vec<_> = corpora.iter().map(Name::as_str).collect();
     [
@@ -92,6 +96,8 @@ fn settings_rows(feed: &Feed) -> [(&'static str, Option<String>); 9] {
         ("interval", interval.map(elapsed)),
         ("hunts in", Some(if corpora.is_empty() { "all corpora".to_owned() } else { corpora.join(", ") })),
         ("max loss", max_loss_percent.map(|percent| format!("{percent}% of the rules"))),
+        ("read budget", read_budget.clone().and_then(protocol::non_empty)),
+        ("runs first", (*selective_first == Some(true)).then(|| "selective rules".to_owned())),
         ("known good", known_good.as_ref().map(Name::to_string)),
         ("skips", skip_invalid.then(|| "rules that do not compile".to_owned())),
         ("variables", (!definitions.is_empty()).then(|| definitions.join(", "))),
@@ -137,5 +143,7 @@ pub(super) fn to_json(feed: &Feed) -> Value {
         "has_credentials": has_credentials,
         "has_ca": settings.ca_pem.is_some(),
         "engine": settings.engine,
+        "read_budget": settings.read_budget.clone().and_then(protocol::non_empty),
+        "selective_first": settings.selective_first.unwrap_or_default(),
     })
 }

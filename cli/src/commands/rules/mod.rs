@@ -4,6 +4,7 @@ mod catalog;
 mod compile;
 mod explain;
 pub(super) mod overrides;
+pub(super) mod reads;
 mod selective;
 mod test;
 mod weak;
@@ -48,6 +49,14 @@ pub enum Command {
     Test(test::Test),
     /// Compile rules, push them as a new ruleset version, and start hunting
     Push(Push),
+    /// Show how much of each corpus a ruleset's current version reads, and the rules that a read budget holds
+    #[command(after_help = "Examples:\n  dragnet rules estimate public\n  dragnet rules estimate public --json")]
+    Estimate {
+        /// Name of the ruleset
+        name: Name,
+    },
+    /// Let the rules that exceed a read budget run on existing files
+    Approve(reads::Approve),
     /// Write the bundled example rules to a directory
     #[command(after_help = "Example:\n  dragnet rules examples my-rules      and then: dragnet rules push my-rules")]
     Examples {
@@ -147,7 +156,7 @@ pub struct Push {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Priority {
-    /// Scan before all other work, including new files
+    /// Scan before all other work, except small batches of new files
     Urgent,
     /// Scan new files first, then existing files
     Sweep,
@@ -214,6 +223,8 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
         Command::Check { path, options } => check(&path, &options, ctx),
         Command::Test(args) => test::run(args, ctx).await,
         Command::Push(args) => push(args, ctx).await,
+        Command::Estimate { name } => reads::estimate(&name, ctx).await,
+        Command::Approve(args) => reads::approve(args, ctx).await,
         Command::Examples { dir } => write_examples(&dir, &mut ctx.out),
         Command::List => list(ctx).await,
         Command::Show { name, rule: None } => show(&name, ctx).await,
@@ -368,6 +379,7 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
     }
     let version = pushed.version.clone().unwrap_or_default();
     let digest = version.digest().context("the leader sent an invalid response")?;
+    let estimates = reads::brief(&ctx.cluster, &name).await;
     if ctx.out.is_json() {
         return ctx.out.value(&serde_json::json!({
             "name": name,
@@ -383,6 +395,7 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
             "unused_definitions": unused,
             "engine": artifact.engine,
             "engine_before": engine_before,
+            "reads": estimates.map(|it| it.corpora),
         }));
     }
     let version_ref = format!("version {} ({})", version.number, digest.short());
@@ -398,6 +411,8 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
     for line in describe_skipped(&skipped) {
         ctx.out.line(line)?;
     }
+    let estimates = estimates.filter(|it| pushed.created || it.corpora.iter().any(|corpus| corpus.needs_approval));
+    estimates.iter().flat_map(|it| reads::lines(&name, it)).try_for_each(|line| ctx.out.line(line))?;
     let hunts_somewhere = corpora.is_empty() || missing.len() < corpora.len();
     if pushed.created && hunts_somewhere {
         ctx.out.line(format!("hunting; to watch: dragnet hunt watch {name}"))?;

@@ -118,7 +118,7 @@ impl TwoStepPush<'_> {
                 if receipt.ruleset != self.name.as_str() || receipt.version != version {
                     continue;
                 }
-                if hunt.state() != v1::HuntState::Running {
+                if hunt.state() != v1::HuntState::Running || hunt.awaits_approval() {
                     done.insert(receipt.corpus.to_owned());
                 }
                 is_waiting |= !done.contains(receipt.corpus);

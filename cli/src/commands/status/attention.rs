@@ -47,6 +47,7 @@ fn command(AttentionItem { kind, name, corpus, .. }: &AttentionItem) -> String {
         AttentionKind::HeldFeed | AttentionKind::FailingFeed | AttentionKind::FeedApproval => {
             format!("feeds show {name}")
         }
+        AttentionKind::HeldRules => format!("rules estimate {name}"),
         AttentionKind::FailedListing => format!("corpus show {name}"),
         AttentionKind::UnscannedFiles => {
             let corpus = corpus.as_ref().map_or(String::new(), |corpus| format!(" --corpus {corpus}"));

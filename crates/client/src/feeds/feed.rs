@@ -31,6 +31,11 @@ pub struct FeedSettings {
     pub definitions: Vec<String>,
     /// The engine that runs the rules.
     pub engine: Engine,
+    /// The most that a version may read from each corpus without approval, such as `2%`, or an empty string for no
+    /// limit. `None` keeps the feed's setting, and is returned by releases without budgets.
+    pub read_budget: Option<String>,
+    /// Whether new rules that read little run before the others. `None` is as in `read_budget`.
+    pub selective_first: Option<bool>,
 }
 
 /// A feed as the leader reports it.
@@ -112,6 +117,8 @@ impl FeedSettings {
             skip_invalid: false,
             definitions: Vec::new(),
             engine: Engine::default(),
+            read_budget: None,
+            selective_first: None,
         }
     }
 }
@@ -143,6 +150,8 @@ impl From<FeedSettings> for v1::FeedSettings {
             skip_invalid: settings.skip_invalid,
             definitions: settings.definitions,
             engine: settings.engine.to_string(),
+            read_budget: settings.read_budget,
+            selective_first: settings.selective_first,
         }
     }
 }
@@ -161,6 +170,8 @@ impl TryFrom<v1::FeedSettings> for FeedSettings {
             skip_invalid: wire.skip_invalid,
             definitions: wire.definitions,
             engine: protocol::engine(&wire.engine)?,
+            read_budget: wire.read_budget,
+            selective_first: wire.selective_first,
         })
     }
 }

@@ -12,7 +12,7 @@ use protocol::{
     v1::{self, feeds_client::FeedsClient},
 };
 use serde::Serialize;
-use types::{Engine, Name};
+use types::{Engine, Name, ReadBudget};
 
 pub use feed::{AppliedRevision, BlockedRevision, Feed, FeedSettings, FeedState, FeedStatus};
 pub use held::{HeldUpdate, SourceChange, Without};
@@ -83,7 +83,8 @@ impl PutFeed {
 impl Cluster {
     /// Creates a ruleset's feed, or replaces the feed's settings. The ruleset need not exist yet.
     ///
-    /// Fails with [`Error::Unsupported`] if the leader's release would ignore the feed's engine.
+    /// Fails with [`Error::Unsupported`] if the leader's release would ignore the feed's engine, or has ignored its
+    /// read budget.
     pub fn put_feed<'a>(&'a self, ruleset: &'a Name, put: PutFeed) -> BoxFuture<'a, Result<SavedFeed>> {
         Box::pin(async move {
             let engine = put.settings.engine;
@@ -91,6 +92,9 @@ impl Cluster {
             if !self.has_feed_engine(engine).await? {
                 return Err(unsupported());
             }
+            let has_budget =
+                put.settings.read_budget.as_deref().map(ReadBudget::parse_setting).is_some_and(|it| it != Ok(None));
+            let plans_reads = has_budget || put.settings.selective_first == Some(true);
             let request = v1::PutFeedRequest {
                 key: Some(self.key(ruleset)),
                 settings: Some(put.settings.into()),
@@ -111,6 +115,10 @@ impl Cluster {
             // The leader may have changed since the check.
             if feed.settings.engine != engine {
                 return Err(unsupported());
+            }
+            if plans_reads && feed.settings.read_budget.is_none() {
+                let operation = format!("apply a read budget or selective-first to the saved feed of {ruleset}");
+                return Err(Error::Unsupported { operation });
             }
             Ok(SavedFeed { feed, created, changed })
         })

@@ -31,6 +31,7 @@ pub fn reasons(hunts: &[v1::Hunt]) -> Vec<String> {
         // A file may be pending in several hunts.
         with_pending => reasons.push(format!("{} pending, summed over {with_pending} hunts", plural(pending, "file"))),
     }
+    reasons.extend(hunts.iter().filter_map(crate::reads::describe_hold));
     if let Some(missing) = hunts.iter().map(|hunt| hunt.missing_files).max().filter(|missing| *missing > 0) {
         reasons.push(format!("{} missing and not confirmed gone", plural(missing, "file")));
     }

@@ -589,6 +589,7 @@ fn invalid_feed_is_rejected() {
         (merged(&git, &json!({ "interval": "1s" })), "feed.interval must be between"),
         (merged(&git, &json!({ "interval": "often" })), "must be a duration"),
         (merged(&git, &json!({ "maxLossPercent": 101 })), "feed.maxLossPercent must be between"),
+        (merged(&git, &json!({ "readBudget": "101%" })), "feed.readBudget must be a size"),
     ] {
         assert_rejects::<YaraRuleset>(&ruleset, &json!({ "feed": feed }), words);
     }

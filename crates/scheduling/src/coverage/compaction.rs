@@ -20,16 +20,19 @@ impl Coverage {
         found.extend(self.abandoned.keys().map(|segment| segment.0).filter(|segment| segments.contains(*segment)));
         // A segment that has findings but is not done is awaiting a full rescan, which keeps the old findings visible.
         let not_done = self.done.values().fold(segments.clone(), |rest, done| rest - done);
-        found.extend(not_done.iter().filter(|segment| self.findings.contains_key(&SegmentOrdinal(*segment))));
+        found.extend(not_done.iter().filter(|segment| self.findings_of(SegmentOrdinal(*segment)).is_some()));
         found
     }
 
     /// Groups segments by scan progress, because only segments with equal progress can be merged.
     ///
-    /// Scanned segments form one group per ruleset version. Unscanned segments form two groups, depending on whether
-    /// their files arrived before or after the hunt started. Empty groups are omitted.
+    /// Scanned segments form one group per ruleset version, or two if some lack withheld rules. Unscanned segments form
+    /// two groups, depending on whether their files arrived before or after the hunt started. Empty groups are omitted.
     pub(crate) fn split_by_progress(&self, mut segments: RoaringBitmap) -> Vec<RoaringBitmap> {
         let mut parts: Vec<_> = self.done.values().map(|done| &segments & done).collect();
+        if !self.lacking_rules.is_disjoint(&segments) {
+            parts = parts.iter().flat_map(|part| [part & &self.lacking_rules, part - &self.lacking_rules]).collect();
+        }
         parts.push(self.fresh(&segments));
         parts.iter().for_each(|part| segments -= part);
         parts.push(segments);
@@ -91,10 +94,12 @@ impl Coverage {
             return;
         };
         self.move_to(merged, version);
+        if self.lacks_rules(first) {
+            self.lacking_rules.insert(merged.0);
+        }
         let &MergedResult { matched, findings, rule_failures, .. } = reported;
         if findings > 0 {
-            Arc::make_mut(&mut self.findings)
-                .insert(merged, FindingsObject { version, lease, files: matched, findings });
+            self.set_findings(merged, Some((FindingsObject { version, lease, files: matched, findings }, version)));
         }
         if rule_failures > 0 {
             self.rule_failures.insert(merged, rule_failures);
@@ -173,9 +178,11 @@ impl Coverage {
     ) -> u32 {
         let scanned: Vec<_> = segments.iter().copied().filter(|it| self.done_version(*it).is_some()).collect();
         let completed = scanned.iter().filter(|it| !self.is_pending(**it, current)).count();
-        let findings: Vec<_> = scanned.iter().filter_map(|it| Some((*it, *self.findings_of(*it)?))).collect();
+        let findings: Vec<_> = scanned.iter().map(|it| (*it, self.versioned_findings(*it))).collect();
         self.drop_segments(&scanned, current, corpus);
-        Arc::make_mut(&mut self.findings).extend(findings);
+        for (segment, found) in findings {
+            self.set_findings(segment, found);
+        }
         self.backdated.extend(scanned.iter().filter(|it| **it >= self.first_fresh).map(|it| it.0));
         u32::try_from(completed).unwrap_or(u32::MAX)
     }
@@ -191,9 +198,9 @@ impl Coverage {
 
     fn forget(&mut self, segment: SegmentOrdinal) {
         self.set_index_excluded(segment, 0);
+        self.set_findings(segment, None);
         let Self {
             done,
-            findings,
             excepted,
             partly_scanned,
             attempts,
@@ -206,6 +213,9 @@ impl Coverage {
             archive_rescans,
             backdated,
             outdated,
+            lacking_rules,
+            findings: _,
+            unchanged: _,
             index_excluded: _,
             // These fields hold no per-segment data.
             first_fresh: _,
@@ -217,7 +227,6 @@ impl Coverage {
             archive_formats: _,
         } = self;
         done.retain(|_, segments| !segments.remove(segment.0) || !segments.is_empty());
-        remove_shared(findings, segment);
         remove_shared(excepted, segment);
         remove_shared(partly_scanned, segment);
         remove_shared(reasons, segment);
@@ -230,6 +239,7 @@ impl Coverage {
         archive_rescans.remove(&segment);
         backdated.remove(segment.0);
         outdated.remove(segment.0);
+        lacking_rules.remove(segment.0);
     }
 }
 

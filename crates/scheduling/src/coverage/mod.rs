@@ -5,11 +5,13 @@
 //! attempts.
 
 mod archives;
+mod budget;
 mod compaction;
 mod missing;
 mod partly_scanned;
 mod slice;
 mod transfer;
+mod unchanged;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -20,7 +22,7 @@ use types::{
     SegmentArchives, SegmentDescriptor, SegmentOrdinal, Timestamp,
 };
 
-use crate::{Attempts, BucketReads, Corpus, Reasons, ScanDone, attempts::AttemptTable, paged::PagedMap};
+use crate::{Attempts, BucketReads, Corpus, ReadPlan, Reasons, ScanDone, attempts::AttemptTable, paged::PagedMap};
 pub(crate) use archives::ArchiveRescan;
 
 #[derive(Clone, Debug, PartialEq, Default, Serialize, Deserialize)]
@@ -32,9 +34,13 @@ pub struct Coverage {
     pub(crate) first_fresh: SegmentOrdinal,
     /// The findings objects, by segment. Segments without findings have no entry.
     ///
-    /// Like `excepted`, the map has its own `Arc`, so that committing a clean segment does not copy it while a snapshot
-    /// shares the state.
-    findings: Arc<BTreeMap<SegmentOrdinal, FindingsObject>>,
+    /// The map is paged, so that committing a segment does not copy all of it while a snapshot or a
+    /// [`FindingsJournal`](crate::FindingsJournal) shares it.
+    findings: PagedMap<SegmentOrdinal, FindingsObject>,
+    /// The segments whose findings object is valid for a later version than its own, grouped by the latest such
+    /// version. The bitmaps are disjoint and non-empty. Added in log format 13.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    unchanged: BTreeMap<RulesetVersion, RoaringBitmap>,
     /// The files that have an exception in each segment's latest result.
     excepted: Arc<BTreeMap<SegmentOrdinal, BTreeMap<FileOrdinal, Exception>>>,
     /// The [partly scanned](ScanDone::partly_scanned) files of each segment's latest result. Added in log format 13.
@@ -98,12 +104,16 @@ pub struct Coverage {
     /// background priority. Added in log format 12.
     #[serde(default, skip_serializing_if = "RoaringBitmap::is_empty")]
     outdated: RoaringBitmap,
+    /// The segments whose latest result lacks the rules that its version withholds. Added in log format 13.
+    #[serde(default, skip_serializing_if = "RoaringBitmap::is_empty")]
+    lacking_rules: RoaringBitmap,
 }
 
 /// Identifies the object that holds a segment's findings. The object's key includes the lease ID, so a worker that lost
 /// its lease cannot overwrite committed findings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FindingsObject {
+    /// The version in the object's key and rows. See [`Coverage::findings_version`] for the current one.
     pub version: RulesetVersion,
     pub lease: LeaseId,
     /// Number of files that count as matched. Excludes files that have an exception but keep earlier findings.
@@ -151,6 +161,13 @@ pub struct Hunt {
     /// results were replaced. Added in log format 12.
     #[serde(default, skip_serializing_if = "BucketReads::is_empty")]
     pub bucket_reads: BucketReads,
+    /// The rules that run on existing files, if a read budget applied. Added in log format 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub read_plan: Option<Arc<ReadPlan>>,
+    /// Number of files that were scanned without the withheld rules. They are not in `outcomes`, but do not keep
+    /// `caught_up_at` from being set. Added in log format 13.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub held_files: u64,
 }
 
 impl Hunt {
@@ -159,7 +176,7 @@ impl Hunt {
     }
 
     fn is_complete(&self, corpus: &Corpus) -> bool {
-        corpus.listing.last_done_at.is_some() && self.outcomes.total() == self.stored_files(corpus)
+        corpus.listing.last_done_at.is_some() && self.outcomes.total() + self.held_files == self.stored_files(corpus)
     }
 
     /// Returns the number of files that the hunt's receipt accounts for.
@@ -230,11 +247,15 @@ impl Coverage {
     }
 
     pub fn findings(&self) -> impl Iterator<Item = (SegmentOrdinal, &FindingsObject)> {
-        self.findings.iter().map(|(segment, object)| (*segment, object))
+        self.findings.iter()
+    }
+
+    pub(crate) fn findings_map(&self) -> &PagedMap<SegmentOrdinal, FindingsObject> {
+        &self.findings
     }
 
     pub fn findings_of(&self, segment: SegmentOrdinal) -> Option<&FindingsObject> {
-        self.findings.get(&segment)
+        self.findings.get(segment)
     }
 
     pub fn excepted(&self) -> impl Iterator<Item = (SegmentOrdinal, &BTreeMap<FileOrdinal, Exception>)> {
@@ -361,10 +382,10 @@ impl Coverage {
         self.hunts.entry(version).or_insert_with(|| Hunt::new(now, self.opens_archives));
     }
 
-    /// Returns every ruleset version that is referenced by a result or a findings object. A version may appear more
-    /// than once.
+    /// Returns every ruleset version that is referenced by a result or by visible findings. A version may appear
+    /// more than once.
     pub(crate) fn referenced_versions(&self) -> impl Iterator<Item = RulesetVersion> {
-        self.done.keys().copied().chain(self.findings.values().map(|object| object.version))
+        self.done.keys().copied().chain(self.findings_versions())
     }
 
     /// Deletes the receipt of a version that is no longer [referenced](Self::referenced_versions).
@@ -411,13 +432,14 @@ impl Coverage {
         self.archives = Arc::default();
         self.archive_rescans.clear();
         self.backdated.clear();
+        self.lacking_rules.clear();
         self.outdated.clear();
         self.index_excluded = PagedMap::default();
         self.attempts = AttemptTable::default();
         self.abandoned.clear();
         self.first_fresh = corpus.next_ordinal(); // so that the rescan does not delay new files
         if let Some(hunt) = self.hunts.get_mut(&version) {
-            *hunt = Hunt::new(now, self.opens_archives);
+            *hunt = Hunt { read_plan: hunt.read_plan.take(), ..Hunt::new(now, self.opens_archives) };
         }
         u32::try_from(done_segments.len()).unwrap_or(u32::MAX)
     }
@@ -487,8 +509,9 @@ impl Coverage {
     fn adjust_totals(&mut self, segment: SegmentOrdinal, version: RulesetVersion, corpus: &Corpus, add: bool) {
         let index_excluded = u64::from(self.index_excluded_of(segment));
         let partly_scanned = self.partly_scanned_of(segment).count() as u64;
+        let held = corpus.segment(segment).and_then(|descriptor| self.held_part(segment, descriptor.files));
         let (Some(hunt), Some(descriptor)) = (self.hunts.get_mut(&version), corpus.segment(segment)) else { return };
-        let (matched, findings) = self.findings.get(&segment).map_or((0, 0), |found| (found.files, found.findings));
+        let (matched, findings) = self.findings.get(segment).map_or((0, 0), |found| (found.files, found.findings));
         let excepted: Vec<_> = self.excepted.get(&segment).into_iter().flat_map(BTreeMap::values).copied().collect();
         let clean = u64::from(descriptor.files) - u64::from(matched) - excepted.len() as u64;
         let rule_failures = self.rule_failures.get(&segment).copied().unwrap_or_default();
@@ -505,7 +528,9 @@ impl Coverage {
             hunt.rule_failures.files += rule_failures;
             hunt.index_excluded += index_excluded;
             hunt.partly_scanned += partly_scanned;
+            hunt.hold(held);
         } else {
+            hunt.unhold(held);
             hunt.archives.subtract(&archives);
             outcomes.for_each(|(outcome, files)| hunt.outcomes.subtract(outcome, files));
             hunt.segments -= 1;
@@ -523,8 +548,13 @@ impl Coverage {
 
     /// Adds an earlier findings object to the result of a segment that was just abandoned at `version`. Every file has
     /// an exception, so none counts as matched.
-    pub(crate) fn keep_findings(&mut self, segment: SegmentOrdinal, object: FindingsObject, version: RulesetVersion) {
-        Arc::make_mut(&mut self.findings).insert(segment, FindingsObject { files: 0, ..object });
+    pub(crate) fn keep_findings(
+        &mut self,
+        segment: SegmentOrdinal,
+        (object, findings_version): (FindingsObject, RulesetVersion),
+        version: RulesetVersion,
+    ) {
+        self.set_findings(segment, Some((FindingsObject { files: 0, ..object }, findings_version)));
         self.hunts.entry(version).or_default().findings += u64::from(object.findings);
     }
 
@@ -547,6 +577,11 @@ impl Coverage {
         let index_excluded = done.index_excluded.max(earlier);
         self.set_index_excluded(ordinal, index_excluded);
         self.set_partly_scanned(ordinal, done.partly_scanned.iter().copied().collect());
+        if self.withholds(ordinal, version) {
+            self.lacking_rules.insert(ordinal.0);
+        } else {
+            self.lacking_rules.remove(ordinal.0);
+        }
         self.move_to(ordinal, version);
         self.backdated.remove(ordinal.0);
         self.outdated.remove(ordinal.0);
@@ -586,17 +621,14 @@ impl Coverage {
         } else if self.reasons.contains_key(&ordinal) {
             Arc::make_mut(&mut self.reasons).remove(&ordinal);
         }
-        if findings > 0 {
-            let object = FindingsObject { version, lease, files: matched, findings };
-            Arc::make_mut(&mut self.findings).insert(ordinal, object);
-        } else if self.findings.contains_key(&ordinal) {
-            Arc::make_mut(&mut self.findings).remove(&ordinal);
-        }
+        self.record_findings(ordinal, version, lease, done);
         if !excepted.is_empty() {
             Arc::make_mut(&mut self.excepted).insert(ordinal, excepted.iter().copied().collect());
         } else if self.excepted.contains_key(&ordinal) {
             Arc::make_mut(&mut self.excepted).remove(&ordinal);
         }
+        let held = self.held_part(ordinal, segment.files);
+        self.hunts.entry(version).or_default().hold(held);
     }
 
     fn move_to(&mut self, ordinal: SegmentOrdinal, version: RulesetVersion) {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use roaring::RoaringBitmap;
-use types::SegmentOrdinal;
+use types::{RulesetVersion, SegmentOrdinal};
 
 use super::{Coverage, Hunt};
 use crate::{Attempts, Corpus, paged::PagedMap};
@@ -17,14 +17,16 @@ impl Coverage {
     /// Returns a copy that covers only `segments`. `corpus` must consist of exactly those segments. Hunt totals are
     /// recomputed from each segment's latest result.
     pub(crate) fn slice(&self, segments: impl Renumbering, first_fresh: u32, corpus: &Corpus) -> Self {
-        let done = self.done.iter().map(|(version, done)| (*version, copy_bits(done, segments.clone())));
-        let hunts = self.hunts.iter().map(|(version, it)| (*version, Hunt::new(it.started_at, it.archives.enabled)));
+        let hunts = self.hunts.iter().map(|(version, it)| {
+            (*version, Hunt { read_plan: it.read_plan.clone(), ..Hunt::new(it.started_at, it.archives.enabled) })
+        });
         let attempts = segments.clone().map(|(segment, position)| (position, self.attempts.get(segment)));
         let attempts: BTreeMap<_, _> = attempts.filter(|(_, attempts)| *attempts != Attempts::default()).collect();
         let mut sliced = Self {
-            done: done.filter(|(_, done)| !done.is_empty()).collect(),
+            done: copy_groups(&self.done, segments.clone()),
             first_fresh: SegmentOrdinal(first_fresh),
-            findings: Arc::new(copy_rows(&self.findings, segments.clone())),
+            findings: PagedMap::default(),
+            unchanged: copy_groups(&self.unchanged, segments.clone()),
             excepted: Arc::new(copy_rows(&self.excepted, segments.clone())),
             partly_scanned: Arc::new(copy_rows(&self.partly_scanned, segments.clone())),
             attempts: attempts.into(),
@@ -44,9 +46,13 @@ impl Coverage {
             index_excluded: PagedMap::default(),
             archive_formats: self.archive_formats,
             outdated: copy_bits(&self.outdated, segments.clone()),
+            lacking_rules: copy_bits(&self.lacking_rules, segments.clone()),
         };
         for (segment, position) in segments {
             sliced.set_index_excluded(position, self.index_excluded_of(segment));
+            if let Some(object) = self.findings_of(segment) {
+                sliced.findings.insert(position, *object);
+            }
         }
         for (version, done) in sliced.done.clone() {
             for segment in done - &sliced.marked_for_rescan {
@@ -58,6 +64,14 @@ impl Coverage {
         }
         sliced
     }
+}
+
+fn copy_groups(
+    groups: &BTreeMap<RulesetVersion, RoaringBitmap>,
+    segments: impl Renumbering,
+) -> BTreeMap<RulesetVersion, RoaringBitmap> {
+    let copies = groups.iter().map(|(version, bits)| (*version, copy_bits(bits, segments.clone())));
+    copies.filter(|(_, bits)| !bits.is_empty()).collect()
 }
 
 fn copy_bits(bits: &RoaringBitmap, segments: impl Renumbering) -> RoaringBitmap {

@@ -6,7 +6,7 @@ use roaring::RoaringBitmap;
 use types::{ArchiveTotals, Exception, Outcome, OutcomeCounts, RulesetVersion, SegmentOrdinal};
 
 use super::{Coverage, Hunt};
-use crate::{Corpus, FAILED_ATTEMPTS_LIMIT, LOST_ATTEMPTS_LIMIT, Ruleset, cell::MAX_LEASE_FLOOR};
+use crate::{Corpus, FAILED_ATTEMPTS_LIMIT, LOST_ATTEMPTS_LIMIT, ReadPlan, Ruleset, cell::MAX_LEASE_FLOOR};
 
 impl Coverage {
     /// Returns the segments whose results have changed since `earlier`, an older copy of this coverage.
@@ -15,7 +15,7 @@ impl Coverage {
         for (version, done) in &self.done {
             changed |= earlier.done.get(version).map_or_else(|| done.clone(), |before| done - before);
         }
-        changed.extend(differing(&self.findings, &earlier.findings));
+        changed.extend(self.findings.differing(&earlier.findings).map(|segment| segment.0));
         changed.extend(differing(&self.excepted, &earlier.excepted));
         changed.extend(differing(&self.partly_scanned, &earlier.partly_scanned));
         changed
@@ -46,7 +46,10 @@ impl Coverage {
         if versions.any(|version| ruleset.version(version).is_none() || self.hunt(version).is_none()) {
             return Err("results refer to an unknown version");
         }
-        if self.findings.values().any(|found| found.lease.index >= MAX_LEASE_FLOOR) {
+        if !self.are_unchanged_valid() {
+            return Err("unchanged findings have no earlier object");
+        }
+        if self.findings().any(|(_, found)| found.lease.index >= MAX_LEASE_FLOOR) {
             return Err("a lease is out of range");
         }
         if self.attempts().any(|(_, it)| it.failed >= FAILED_ATTEMPTS_LIMIT || it.lost >= LOST_ATTEMPTS_LIMIT) {
@@ -54,10 +57,11 @@ impl Coverage {
         }
         let current = ruleset.current().number;
         for (version, hunt) in self.hunts() {
+            hunt.read_plan.as_deref().map_or(Ok(()), ReadPlan::check)?;
             let sum = self.sum_results(version, corpus);
             // A superseded hunt also counts results that have been replaced.
             let fits = |(total, sum): (u64, u64)| if version == current { total == sum } else { total >= sum };
-            let files = outcomes(&hunt.outcomes).map(u128::from).sum::<u128>();
+            let files = outcomes(&hunt.outcomes).chain([hunt.held_files]).map(u128::from).sum::<u128>();
             if files > u128::from(hunt.stored_files(corpus)) || !totals(hunt).zip(totals(&sum)).all(fits) {
                 return Err("a receipt does not add up");
             }
@@ -81,6 +85,7 @@ impl Coverage {
         let mut of_results = (self.excepted.keys().chain(self.partly_scanned.keys()).chain(self.rule_failures.keys()))
             .chain(self.reasons.keys().chain(self.abandoned.keys()).chain(self.archives.keys()));
         if !self.marked_for_rescan.is_subset(&done)
+            || !self.lacking_rules.is_subset(&done)
             || !of_results.all(|segment| done.contains(segment.0))
             || !self.archive_rescans.keys().all(|segment| self.is_marked_for_rescan(*segment))
         {
@@ -106,7 +111,8 @@ impl Coverage {
             return Err("the index excluded files that are not clean");
         }
         let with_unscanned = self.excepted.keys().chain(self.partly_scanned.keys());
-        match self.findings.keys().chain(with_unscanned).chain(self.rule_failures.keys()).all(fits) {
+        let others = with_unscanned.chain(self.rule_failures.keys()).copied();
+        match self.findings().map(|(segment, _)| segment).chain(others).all(|segment| fits(&segment)) {
             true => Ok(()),
             false => Err("a result has more files than its segment"),
         }
@@ -133,6 +139,7 @@ impl Coverage {
             sum.partly_scanned += self.partly_scanned_of(segment).count() as u64;
             sum.rule_failures.files += self.rule_failures_of(segment);
             self.archives_of(segment).into_iter().for_each(|archives| sum.archives.merge(&archives.totals()));
+            sum.hold(corpus.segment(segment).and_then(|descriptor| self.held_part(segment, descriptor.files)));
         }
         sum
     }
@@ -145,7 +152,7 @@ fn outcomes(counts: &OutcomeCounts) -> impl Iterator<Item = u64> {
 fn totals(hunt: &Hunt) -> impl Iterator<Item = u64> {
     let others =
         [u64::from(hunt.segments), hunt.findings, hunt.rule_failures.files, hunt.index_excluded, hunt.partly_scanned];
-    outcomes(&hunt.outcomes).chain(others)
+    outcomes(&hunt.outcomes).chain(others).chain([hunt.held_files])
 }
 
 /// Returns the segments that differ between two maps. This includes segments that are in only one map.

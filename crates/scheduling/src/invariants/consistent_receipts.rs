@@ -24,14 +24,14 @@ pub(super) fn check(step: &Step<'_>) {
         let segments = coverage.pending(hunt.version.number, corpus);
         let pending = corpus.segments().filter(|(ordinal, _)| segments.contains(ordinal.0));
         let pending: u64 = pending.map(|(_, segment)| u64::from(segment.files)).sum();
-        assert_eq!(hunt.pending_files, pending);
-        assert_eq!(hunt.caught_up_at.is_some(), pending == 0 && hunt.missing_files == 0 && hunt.listed_once);
+        assert_eq!(hunt.pending_files, pending + hunt.held_files);
+        assert_eq!(hunt.caught_up_at.is_some(), hunt.pending_files == 0 && hunt.missing_files == 0 && hunt.listed_once);
         let mut archives = ArchiveTotals::new(coverage.opens_archives());
         let done = coverage.archives().filter(|(segment, _)| !segments.contains(segment.0));
         done.for_each(|(_, segment)| archives.merge(&segment.totals()));
         assert_eq!(hunt.archives, archives);
         assert!(
-            archives.incomplete <= hunt.outcomes.matched + hunt.outcomes.excepted(),
+            archives.incomplete <= hunt.outcomes.matched + hunt.outcomes.excepted() + hunt.held_files,
             "an incomplete archive is clean"
         );
         assert!(!step.after.hunts_in(ruleset, corpus) || archives.enabled == corpus.spec.archives.is_some());

@@ -75,6 +75,7 @@ impl Model {
             Command::SetShare { tenant, .. }
             | Command::Approvals(ApprovalCommand::Approve { tenant, .. } | ApprovalCommand::Revoke { tenant, .. })
             | Command::Cell(CellCommand::SetAllowedPrefixes { tenant, .. }) => fence(tenant),
+            Command::PushChanges(changes) => return self.gate(&mut changes.push),
             Command::SetTriage(command) => fence(&command.tenant),
             Command::UpdateTriage(command) => fence(&command.tenant),
             Command::PinFindings(command) => fence(&command.tenant),
@@ -82,9 +83,11 @@ impl Model {
             Command::Tokens(command) => fence(command.tenant()),
             Command::Alerts(command) => fence(&command.key().tenant),
             Command::Feeds(command) => fence(&command.key().tenant),
+            Command::Budget(command) => fence(&command.key.tenant),
             Command::Repair { corpus, .. }
             | Command::RescanArchives { corpus, .. }
             | Command::Relist { corpus }
+            | Command::HashIndex { corpus, .. }
             | Command::ReplaceManifests { corpus, .. }
             | Command::RecordLostManifests { corpus, .. }
             | Command::RaiseArchiveFormats { corpus, .. } => of_corpus(corpus),

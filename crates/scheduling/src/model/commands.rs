@@ -38,6 +38,7 @@ impl Model {
                 self.skips_disabled_rules = true;
                 self.skip_disabled_rules(key)
             }
+            Command::Budget(command) => self.apply_budget(command),
             Command::Tokens(command) => self.apply_token(command),
             Command::Access(command) => self.apply_access(command),
             Command::EnableTriage => self.enable_triage(),
@@ -47,6 +48,10 @@ impl Model {
             Command::EnableScale | Command::EnableRecovery | Command::EnableFormat13 => Ok(Vec::new()),
             Command::Rewind { from, to } => Ok(self.rewind(from, to)),
             Command::Relist { corpus } => self.relist(corpus),
+            // No other rule depends on a hash index, so the model has none.
+            Command::HashIndex { corpus, .. } => {
+                self.corpora.get(&corpus).map(|_| Vec::new()).ok_or(Rejection::UnknownCorpus)
+            }
             Command::ReplaceManifests { corpus, manifests } => self.replace_manifests(corpus, &manifests),
             Command::RecordLostManifests { corpus, segments } => self.record_lost_manifests(corpus, &segments),
             Command::RaiseArchiveFormats { corpus, version } => self.raise_archive_formats(corpus, version),
@@ -62,6 +67,7 @@ impl Model {
                     Push { digest, units, corpora, source_bytes, state: RulesetState::Active, feed: None, engine, by };
                 self.put_ruleset(key, push)
             }
+            Command::PushChanges(changes) => self.push_changes(stamp, *changes),
             Command::Approvals(command) => self.apply_approval(command),
             Command::SetRulesetState { key, state } => self.set_ruleset_state(&key, state),
             Command::OpenSession { worker } => self.open_session(stamp, worker),
@@ -306,7 +312,8 @@ impl Model {
             }
         }
         if let Some(hunt) = self.hunts.get_mut(&(corpus, ruleset, current)) {
-            *hunt = HuntRow::new(self.now, self.opens_archives[&(corpus, ruleset)]);
+            let read_plan = hunt.read_plan.take();
+            *hunt = HuntRow { read_plan, ..HuntRow::new(self.now, self.opens_archives[&(corpus, ruleset)]) };
         }
         events.push(Event::RescanScheduled { corpus, ruleset, segments });
         events
@@ -368,8 +375,7 @@ impl Model {
         let is_needed = |key: SegmentKey| {
             let is_valid =
                 |last: &ResultRow| last.version == version && !matches!(last.validity, Validity::Discarded { .. });
-            self.last_result(key).is_some_and(is_valid)
-                || self.findings_object(key).is_some_and(|it| it.version == version)
+            self.last_result(key).is_some_and(is_valid) || self.findings_version(key) == Some(version)
         };
         let is_leased = self.leases.values().any(|row| {
             let uses = |t: &Target| t.ruleset == ruleset && (t.to == version || t.from == Some(version));
@@ -553,7 +559,7 @@ impl Model {
             let outcomes: Vec<_> = results.iter().filter(of_target).map(|result| &result.outcome).collect();
             events.extend(match outcomes.as_slice() {
                 [] => Vec::new(),
-                [AttemptResult::Done(done)] => match self.inconsistency(corpus, segment, done) {
+                [AttemptResult::Done(done)] => match self.inconsistency((corpus, target.ruleset, segment), done) {
                     None if !self.follows_setting((corpus, target.ruleset), segment, done) => {
                         let reason = "the worker did not follow the corpus's archive setting; upgrade the worker";
                         self.fail(id, corpus, segment, target, reason, 0)
@@ -562,7 +568,13 @@ impl Model {
                         self.queue_alerts((corpus, target.ruleset, segment), target.to, id, done);
                         done.index.into_iter().for_each(|report| self.record_index(corpus, segment, report));
                         self.record_scanned_identities(corpus, segment, done);
-                        self.commit_result(corpus, segment, target.ruleset, ResultRow::new(target.to, id, done.clone()))
+                        let mut row = ResultRow::new(target.to, id, done.clone());
+                        if let Some(kept) =
+                            self.findings_object((corpus, target.ruleset, segment)).filter(|_| done.unchanged)
+                        {
+                            (row.stored_version, row.lease) = (kept.version, kept.lease);
+                        }
+                        self.commit_result(corpus, segment, target.ruleset, row)
                     }
                     Some(what) => {
                         let reason = format!("the worker's settlement does not add up: {what}");
@@ -577,7 +589,7 @@ impl Model {
         Ok(events)
     }
 
-    fn inconsistency(&self, corpus: CorpusId, segment: SegmentOrdinal, done: &ScanDone) -> Option<&'static str> {
+    fn inconsistency(&self, key @ (corpus, _, segment): SegmentKey, done: &ScanDone) -> Option<&'static str> {
         let files = self.segments[&(corpus, segment)].files;
         let ascending = done.excepted.windows(2).all(|pair| pair[0].0 < pair[1].0);
         let inside = done.excepted.iter().all(|(file, _)| file.0 < files);
@@ -599,7 +611,9 @@ impl Model {
         } else if !are_matches {
             Some("partly scanned files are not ascending ordinals of matched files")
         } else {
+            let differs = done.unchanged && self.findings_object(key).map(|it| it.findings) != Some(done.findings);
             archives::inconsistency(files, done)
+                .or(differs.then_some("unchanged findings differ from the previous ones"))
         }
     }
 
@@ -611,6 +625,7 @@ impl Model {
         mut row: ResultRow,
     ) -> Vec<Event> {
         let (key, version) = ((corpus, ruleset, segment), row.version);
+        row.lacks_rules = self.withholds(key, version);
         self.attempts.remove(&key);
         self.backdated.remove(&key);
         self.outdated.remove(&key);
@@ -653,8 +668,13 @@ impl Model {
         if let Some(previous) = previous {
             // Restore the previous result. Nothing was scanned for it.
             let done = ScanDone { scanned_bytes: 0, bucket_reads: BucketReads::default(), ..previous.done.clone() };
-            let (is_abandoned, findings_version) = (previous.is_abandoned, previous.findings_version);
-            let row = ResultRow { is_abandoned, findings_version, ..ResultRow::new(target.to, previous.lease, done) };
+            let &ResultRow { is_abandoned, findings_version, stored_version, .. } = previous;
+            let row = ResultRow {
+                is_abandoned,
+                findings_version,
+                stored_version,
+                ..ResultRow::new(target.to, previous.lease, done)
+            };
             return self.commit_result(corpus, segment, target.ruleset, row);
         }
         let files = self.segments[&(corpus, segment)].files;
@@ -664,7 +684,8 @@ impl Model {
         let mut row = ResultRow { is_abandoned: true, ..ResultRow::new(target.to, lease, done) };
         if let Some(kept) = self.findings_object((corpus, target.ruleset, segment)).filter(|_| self.is_recovery_enabled)
         {
-            (row.findings_version, row.lease, row.done.findings) = (kept.version, kept.lease, kept.findings);
+            (row.stored_version, row.lease, row.done.findings) = (kept.version, kept.lease, kept.findings);
+            row.findings_version = self.findings_version((corpus, target.ruleset, segment)).unwrap_or(kept.version);
         }
         let mut events = self.commit_result(corpus, segment, target.ruleset, row);
         events.push(Event::SegmentAbandoned { corpus, segment, ruleset: target.ruleset, version: target.to });

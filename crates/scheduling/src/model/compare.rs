@@ -148,14 +148,21 @@ impl Model {
     }
 
     fn compare_alerts(&self, state: &State, differences: &mut Differences) {
-        let ends = state.all_alerts().map(|(tenant, it)| (tenant, (it.outbox().end().sequence, it.outbox().weight())));
-        let rows = self.alerts.tenants.iter().map(|(tenant, rows)| (tenant, (rows.next, rows.weight)));
-        differences.compare_all("end and weight of the outbox of", ends, rows);
+        for lane in crate::Lane::ALL {
+            let outboxes = || state.all_alerts().map(|(tenant, alerts)| (tenant, alerts.outbox_of(lane)));
+            let ends = outboxes().map(|(tenant, it)| (tenant, (it.end().sequence, it.weight())));
+            let rows = self.alerts.tenants.iter().map(|(tenant, rows)| (tenant, &rows.lanes[lane as usize]));
+            let rows = rows.map(|(tenant, rows)| (tenant, (rows.next, rows.weight)));
+            differences.compare_all("end and weight of the outbox of", ends, rows);
+            for (tenant, outbox) in outboxes() {
+                let Some(rows) = self.alerts.tenants.get(tenant) else { continue };
+                let rows = rows.lanes[lane as usize].entries.iter().map(|entry| (entry.sequence, entry));
+                differences.compare_all("outbox entry", outbox.entries().map(|entry| (entry.sequence, entry)), rows);
+            }
+        }
         for (tenant, alerts) in state.all_alerts() {
             let Some(rows) = self.alerts.tenants.get(tenant) else { continue };
             differences.compare_all("destination", alerts.destinations(), rows.destinations.iter());
-            let entries = alerts.outbox().entries().map(|entry| (entry.sequence, entry));
-            differences.compare_all("outbox entry", entries, rows.entries.iter().map(|entry| (entry.sequence, entry)));
         }
         let history: BTreeMap<_, _> = history_rows(state).collect();
         differences.compare_all("alert history", history.iter(), self.alerts.history.iter());
@@ -301,6 +308,11 @@ impl Model {
                         ),
                     );
                     differences.compare(
+                        format_args!("lack of withheld rules {key:?}"),
+                        &coverage.lacks_rules(segment),
+                        &result.is_some_and(|row| row.lacks_rules),
+                    );
+                    differences.compare(
                         format_args!("outdated {key:?}"),
                         &coverage.outdated().contains(segment.0),
                         &self.outdated.contains(&key),
@@ -309,6 +321,11 @@ impl Model {
                         format_args!("partly scanned files {key:?}"),
                         &coverage.partly_scanned_of(segment).collect::<Vec<_>>(),
                         &result.map(|row| row.done.partly_scanned.clone()).unwrap_or_default(),
+                    );
+                    differences.compare(
+                        format_args!("version of findings {key:?}"),
+                        &coverage.findings_version(segment),
+                        &self.findings_version(key),
                     );
                     let excepted: Vec<_> = result.map(|row| row.done.excepted.clone()).unwrap_or_default();
                     let actual = (

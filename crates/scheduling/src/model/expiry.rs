@@ -96,7 +96,7 @@ impl Model {
                     hunt.before.scanned_bytes = hunt.before.scanned_bytes.saturating_add(row.done.scanned_bytes);
                     hunt.before.bucket_reads = hunt.before.bucket_reads.saturating_add(row.done.bucket_reads);
                     if row.version != current && counts(&row) {
-                        hunt.before.add(&row.done, &self.segments[&(corpus, key.2)]);
+                        hunt.before.add(&row, &self.segments[&(corpus, key.2)]);
                     }
                 }
                 self.attempts.remove(&key);

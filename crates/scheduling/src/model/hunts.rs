@@ -20,7 +20,11 @@ impl Model {
         let (corpus_id, ruleset_id, number) = key;
         let (corpus, ruleset) = (&self.corpora[&corpus_id], &self.rulesets[&ruleset_id]);
         let missing_files = if number == self.current(ruleset_id) { self.missing_files(key) } else { 0 };
-        let caught_up_at = if missing_files == 0 { hunt.caught_up_at } else { None };
+        let mut totals = hunt.before.clone();
+        for (segment, row) in self.results_of(key) {
+            totals.add(row, &self.segments[&(corpus_id, segment)]);
+        }
+        let caught_up_at = if missing_files + totals.held_files == 0 { hunt.caught_up_at } else { None };
         let state = if number != self.current(ruleset_id) {
             HuntState::Superseded
         } else if ruleset.state == RulesetState::Paused {
@@ -32,12 +36,9 @@ impl Model {
         } else {
             HuntState::Running
         };
-        let mut totals = hunt.before.clone();
-        for (segment, row) in self.results_of(key) {
-            totals.add(&row.done, &self.segments[&(corpus_id, segment)]);
-        }
         let Totals {
             outcomes,
+            held_files,
             partly_scanned,
             bytes: done_bytes,
             scanned_bytes,
@@ -58,7 +59,9 @@ impl Model {
             stored_bytes: self.bytes(corpus_id).saturating_add(hunt.expired_bytes),
             outcomes,
             partly_scanned,
-            pending_files: self.pending_files(key, hunt),
+            pending_files: self.pending_files(key, hunt) + held_files,
+            held_files,
+            read_plan: hunt.read_plan.clone(),
             done_bytes,
             scanned_bytes: self
                 .all_results_of(key)
@@ -105,11 +108,13 @@ impl Model {
         excepted.filter(|(file, exception)| *exception == Exception::Gone && !self.gone.contains(file)).count() as u64
     }
 
+    /// Counts the files of the segments that have no result for the hunt.
     fn pending_files(&self, key: HuntKey, hunt: &HuntRow) -> u64 {
         let done_segments: BTreeSet<_> = self.results_of(key).map(|(segment, _)| segment).collect();
         let pending = self.segments_of(key.0).filter(|(segment, _)| !done_segments.contains(segment));
         pending.map(|(_, segment)| u64::from(segment.files)).sum::<u64>() + hunt.expired_files
             - hunt.before.outcomes.total()
+            - hunt.before.held_files
     }
 
     pub(super) fn results_since(&self, corpus: CorpusId, ruleset: RulesetId) -> Timestamp {
@@ -140,7 +145,8 @@ impl Model {
             self.outdated.retain(|(corpus, ruleset, _)| (*corpus, *ruleset) != (key.0, key.1));
             let next = self.next_ordinal(key.0);
             self.first_fresh.entry((key.0, key.1)).or_insert(next);
-            self.hunts.insert(key, HuntRow::new(self.now, opens_archives));
+            let read_plan = self.first_read_plan(key);
+            self.hunts.insert(key, HuntRow { read_plan, ..HuntRow::new(self.now, opens_archives) });
             self.changed.insert((key.0, key.1));
         }
     }
@@ -155,7 +161,7 @@ impl Model {
     pub(super) fn update_caught_up_of(&mut self, key: HuntKey) {
         let Some(hunt) = self.hunts.get(&key) else { return };
         let open = self.find_pending_segment(key, hunt.search_from);
-        let has_all_rows = hunt.before.outcomes.total() == 0 && hunt.expired_files == 0;
+        let has_all_rows = hunt.before.outcomes.total() + hunt.before.held_files == 0 && hunt.expired_files == 0;
         let is_done = if has_all_rows { open.is_none() } else { self.pending_files(key, hunt) == 0 };
         let has_caught_up = is_done && self.corpora[&key.0].last_done_at.is_some();
         let since = hunt.caught_up_at.unwrap_or(self.now);
@@ -191,19 +197,28 @@ impl HuntRow {
             expired_files: 0,
             expired_bytes: 0,
             search_from: SegmentOrdinal(0),
+            read_plan: None,
         }
     }
 }
 
 impl Totals {
     /// Adds a segment's result to the totals. Does not update the number of scanned bytes or the bucket reads.
-    pub(super) fn add(&mut self, done: &ScanDone, segment: &SegmentDescriptor) {
-        outcomes_of(done, segment.files).for_each(|(outcome, files)| self.outcomes.add(outcome, files));
+    pub(super) fn add(&mut self, ResultRow { done, lacks_rules, .. }: &ResultRow, segment: &SegmentDescriptor) {
+        for (outcome, files) in outcomes_of(done, segment.files) {
+            if *lacks_rules && matches!(outcome, Outcome::Matched | Outcome::Clean) {
+                self.held_files += files;
+            } else {
+                self.outcomes.add(outcome, files);
+            }
+        }
         self.bytes = self.bytes.saturating_add(segment.bytes);
         self.findings += u64::from(done.findings);
         self.rule_failures += done.rule_failures.files;
-        self.partly_scanned += done.partly_scanned.len() as u64;
-        self.index_excluded += u64::from(done.index_excluded);
+        if !lacks_rules {
+            self.partly_scanned += done.partly_scanned.len() as u64;
+            self.index_excluded += u64::from(done.index_excluded);
+        }
         done.archives.iter().for_each(|archives| self.archives.merge(&archives.totals()));
     }
 }

@@ -132,10 +132,10 @@ fn corpus_row(corpus: &Corpus) -> CorpusRow {
 /// A result that a full rescan discarded still gets a row if it had findings, because they remain visible.
 fn result_row(coverage: &Coverage, segment: SegmentOrdinal, current: RulesetVersion) -> Option<ResultRow> {
     let found = coverage.findings_of(segment);
-    let (version, validity) = match (coverage.done_version(segment), found) {
+    let (version, validity) = match (coverage.done_version(segment), coverage.findings_version(segment)) {
         (Some(version), _) if coverage.is_marked_for_rescan(segment) => (version, Validity::PendingRescan),
         (Some(version), _) => (version, Validity::Valid),
-        (None, Some(found)) => (found.version, Validity::Discarded { counts: false }),
+        (None, Some(version)) => (version, Validity::Discarded { counts: false }),
         (None, None) => return None,
     };
     let done = ScanDone {
@@ -151,10 +151,12 @@ fn result_row(coverage: &Coverage, segment: SegmentOrdinal, current: RulesetVers
     };
     let lease = found.map_or(LeaseId { index: 0, slot: 0 }, |found| found.lease);
     Some(ResultRow {
-        findings_version: found.map_or(version, |found| found.version),
+        findings_version: coverage.findings_version(segment).unwrap_or(version),
+        stored_version: found.map_or(version, |found| found.version),
         validity,
         archive_rescan: coverage.archive_rescan_of(segment).cloned(),
         is_abandoned: coverage.abandon_reason(segment).is_some(),
+        lacks_rules: coverage.lacks_rules(segment),
         is_in_totals: version != current,
         ..ResultRow::new(version, lease, done)
     })
@@ -165,12 +167,13 @@ fn hunt_row(hunt: &Hunt, is_current: bool) -> HuntRow {
     let mut before =
         Totals { scanned_bytes: hunt.scanned_bytes, bucket_reads: hunt.bucket_reads, archives, ..Totals::default() };
     if !is_current {
-        (before.outcomes, before.bytes) = (hunt.outcomes, hunt.bytes);
+        (before.outcomes, before.held_files, before.bytes) = (hunt.outcomes, hunt.held_files, hunt.bytes);
         (before.findings, before.rule_failures) = (hunt.findings, hunt.rule_failures.files);
         (before.index_excluded, before.partly_scanned) = (hunt.index_excluded, hunt.partly_scanned);
     }
     HuntRow {
         caught_up_at: hunt.caught_up_at,
+        read_plan: hunt.read_plan.clone(),
         before,
         expired_files: hunt.expired_files,
         expired_bytes: hunt.expired_bytes,

@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use types::{
-    CorpusId, FileOrdinal, LeaseId, MAX_SEGMENT_BYTES, RuleFailures, RulesetId, SegmentArchives, SegmentDescriptor,
-    SegmentOrdinal,
+    CorpusId, FileOrdinal, LeaseId, RuleFailures, RulesetId, SegmentArchives, SegmentDescriptor, SegmentOrdinal,
 };
 
 use super::{
@@ -73,7 +72,9 @@ impl Model {
                 return None;
             }
         }
-        let is_useful = if sources.len() == 1 { merge.omitted > 0 } else { merge.bytes <= MAX_SEGMENT_BYTES };
+        // Large merges need the same log format as disabled rules.
+        let max_bytes: u64 = if self.skips_disabled_rules { 4 << 30 } else { 256 << 20 };
+        let is_useful = if sources.len() == 1 { merge.omitted > 0 } else { merge.bytes <= max_bytes };
         let agree = self.hunted_rulesets(corpus).into_iter().all(|ruleset| self.results_agree(&merge, ruleset));
         (is_useful && agree && !merge.kept.is_empty()).then_some(merge)
     }
@@ -86,8 +87,9 @@ impl Model {
             Some(row) => row.validity == Validity::Valid && !row.is_abandoned,
             None => self.findings_object(key).is_none(),
         };
-        let progress: BTreeSet<_> =
-            keys().map(|key| (self.result_row(key).map(|row| row.version), self.is_fresh(key))).collect();
+        let progress: BTreeSet<_> = keys()
+            .map(|key| (self.result_row(key).map(|row| (row.version, row.lacks_rules)), self.is_fresh(key)))
+            .collect();
         progress.len() == 1 && keys().all(|key| is_settled(key) && !self.alerts.history.contains_key(&key))
     }
 
@@ -220,11 +222,15 @@ impl Model {
     fn merged_row(&self, lease: LeaseId, merge: &Merge, reported: MergedResult) -> Option<ResultRow> {
         let MergedResult { ruleset, matched, findings, rule_failures } = reported;
         let sum = self.concatenate(merge, ruleset)?;
-        let version = self.result_row((merge.corpus, ruleset, merge.sources[0]))?.version;
+        let &ResultRow { version, lacks_rules, .. } = self.result_row((merge.corpus, ruleset, merge.sources[0]))?;
         let clean = merge.files() - matched - count(sum.excepted.iter());
         let rule_failures = RuleFailures { files: rule_failures, ..RuleFailures::default() };
         let done = ScanDone { matched, findings, rule_failures, index_excluded: sum.index_excluded.min(clean), ..sum };
-        Some(ResultRow { is_in_totals: version != self.current(ruleset), ..ResultRow::new(version, lease, done) })
+        Some(ResultRow {
+            lacks_rules,
+            is_in_totals: version != self.current(ruleset),
+            ..ResultRow::new(version, lease, done)
+        })
     }
 }
 

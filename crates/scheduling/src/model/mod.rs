@@ -11,6 +11,7 @@ mod access;
 mod alerts;
 mod approvals;
 mod archives;
+mod budget;
 mod cells;
 mod commands;
 mod compare;
@@ -31,6 +32,7 @@ mod ranges;
 mod rewind;
 mod slice;
 mod triage;
+mod unit_changes;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -44,7 +46,7 @@ use types::{
 };
 
 use crate::{
-    Approval, ApprovalKey, Attempts, Backlog, BucketReads, RulesetState, ScanDone, Share, Version, Work,
+    Approval, ApprovalKey, Attempts, Backlog, BucketReads, ReadPlan, RulesetState, ScanDone, Share, Version, Work,
     coverage::ArchiveRescan,
 };
 pub use slice::{Slice, SliceCheck, SliceTotals};
@@ -76,6 +78,7 @@ pub(crate) struct RulesetRow {
     corpora: CorpusSelection,
 }
 
+#[derive(Clone)]
 struct VersionRow {
     version: Version,
     units: Vec<Digest>,
@@ -97,12 +100,14 @@ struct HuntRow {
     /// The pending segment that the last search found. The next search starts here, because pending segments are
     /// usually close together.
     search_from: SegmentOrdinal,
+    read_plan: Option<Arc<ReadPlan>>,
 }
 
 #[derive(Clone, Default)]
 struct Totals {
     outcomes: OutcomeCounts,
     partly_scanned: u64,
+    held_files: u64,
     bytes: u64,
     scanned_bytes: u64,
     bucket_reads: BucketReads,
@@ -114,13 +119,17 @@ struct Totals {
 
 struct ResultRow {
     version: RulesetVersion,
-    /// The version in the key of the findings object. Older than `version` if an abandoned segment kept its findings.
+    /// The version for which the findings are valid. Older than `version` if an abandoned segment kept its findings.
     findings_version: RulesetVersion,
+    /// The version in the key of the findings object. Older than `findings_version` if the findings are unchanged.
+    stored_version: RulesetVersion,
     lease: LeaseId,
     done: ScanDone,
     validity: Validity,
     archive_rescan: Option<ArchiveRescan>,
     is_abandoned: bool,
+    /// Whether the scan skipped the rules that its version withholds.
+    lacks_rules: bool,
     /// Whether this result is already counted in [`HuntRow::before`]. This can be true only for a superseded hunt.
     is_in_totals: bool,
 }
@@ -131,11 +140,13 @@ impl ResultRow {
         Self {
             version,
             findings_version: version,
+            stored_version: version,
             lease,
             done,
             validity,
             archive_rescan: None,
             is_abandoned: false,
+            lacks_rules: false,
             is_in_totals: false,
         }
     }
@@ -338,7 +349,9 @@ impl Model {
     /// segment can still be pending.
     pub(crate) fn is_pending(&self, corpus: CorpusId, ruleset: RulesetId, segment: SegmentOrdinal) -> bool {
         let done_segments = self.result_row((corpus, ruleset, segment)).filter(|row| row.validity == Validity::Valid);
-        self.hunts_in(ruleset, corpus) && done_segments.map(|row| row.version) != Some(self.current(ruleset))
+        self.hunts_in(ruleset, corpus)
+            && done_segments.map(|row| row.version) != Some(self.current(ruleset))
+            && !self.awaits_plan((corpus, ruleset, segment))
     }
 
     fn backlog(&self) -> Backlog {

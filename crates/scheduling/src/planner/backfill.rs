@@ -1,4 +1,5 @@
-//! Assigns index jobs, which build content indexes and backfill identities, to otherwise idle workers.
+//! Assigns index jobs, which build content indexes, backfill identities and prepare large merges, to otherwise idle
+//! workers.
 //!
 //! A worker runs one index job at a time, so that its other slots stay free to scan new files. No hunt waits for an
 //! index job.
@@ -8,7 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use roaring::RoaringBitmap;
 use types::{CorpusId, SegmentOrdinal, SessionId};
 
-use super::{Capabilities, FreeSlots, capabilities::Fleet, due::Round, early_retries::EarlyRetries};
+use super::{
+    Capabilities, FreeSlots, capabilities::Fleet, due::Round, early_retries::EarlyRetries, large_merges::LargeMerges,
+};
 use crate::{Corpus, Grant, IDENTITIES_FORMAT, MAX_GRANTS_PER_COMMAND, Work};
 
 /// Maximum number of unindexed segments to examine per worker and corpus in one plan.
@@ -33,6 +36,7 @@ impl Backfill {
         fleet: &Fleet,
         free: &[FreeSlots],
         is_eligible: impl Fn(SessionId, &Work) -> bool,
+        merges: &mut LargeMerges,
         grants: &mut Vec<Grant>,
     ) {
         let state = round.state;
@@ -57,10 +61,12 @@ impl Backfill {
             let mut complete = BTreeSet::new();
             let work = candidates.iter().find_map(|&(id, corpus)| {
                 let work = next_job(round, (id, corpus), self.missing(round, (id, corpus), worker), grants);
-                if work.is_none() {
+                let merge = if work.is_none() { next_merge_job(round, (id, corpus), merges, grants) } else { None };
+                if work.is_none() && merge.is_none() {
                     complete.insert(id);
                 }
-                work.filter(|work| is_eligible(session, work))
+                let merge = merge.filter(|work| is_eligible(session, work)).inspect(|work| merges.on_preparing(work));
+                work.filter(|work| is_eligible(session, work)).or(merge)
             });
             candidates.retain(|(id, _)| !complete.contains(id));
             if let Some(work) = work {
@@ -104,7 +110,7 @@ impl Backfill {
             return segments;
         }
         for (_, version, coverage) in state.active_hunts(id) {
-            segments -= coverage.pending(version, corpus);
+            segments -= coverage.runnable(version, corpus);
         }
         if now < corpus.created_at.plus_ms(self.ruleset_wait_ms) {
             segments &= state.coverage_of(id).fold(RoaringBitmap::new(), |all, (_, coverage)| all | coverage.scanned());
@@ -146,6 +152,17 @@ fn next_job(
     }
     let segment = missing.iter().take(MAX_EXAMINED).map(SegmentOrdinal).find(|it| !state.is_pending(id, *it))?;
     Some(Work::Index { corpus: id, segment })
+}
+
+/// Returns an index job that prepares a large merge, unless one of `grants` has the same segment.
+fn next_merge_job(
+    round: Round<'_>,
+    (id, corpus): (CorpusId, &Corpus),
+    merges: &mut LargeMerges,
+    grants: &[Grant],
+) -> Option<Work> {
+    let work = merges.next_to_prepare(round, id)?;
+    (grants.iter().all(|grant| grant.work != work) && !is_at_quota(round, corpus, grants)).then_some(work)
 }
 
 /// Returns whether the tenant that owns `corpus` has reached its job quota. Both scans and index jobs count towards the

@@ -8,7 +8,7 @@ use std::{cmp::Reverse, collections::BTreeSet};
 use roaring::RoaringBitmap;
 use types::{CorpusId, Engine, RulesetId, RulesetVersion, SegmentOrdinal, Timestamp};
 
-use super::{Reservations, Selectivity};
+use super::{Reservations, Selectivity, live};
 use crate::{Corpus, Priority, State, Target, Work, WorkClass};
 
 /// Number of segments that a sweep saves for last and scans from largest to smallest. Ending with small segments keeps
@@ -16,6 +16,9 @@ use crate::{Corpus, Priority, State, Target, Work, WorkClass};
 ///
 /// The saved segments are taken from the start of the corpus.
 const SWEEP_TAIL_SEGMENTS: u32 = 1_024;
+
+/// Number of a corpus's newest fresh segments that are candidates for live slots.
+const LIVE_WINDOW: usize = 1_024;
 
 const CLASSES: usize = WorkClass::ALL.len();
 
@@ -69,6 +72,11 @@ pub(crate) struct CorpusBacklog {
     /// Pending segments by class. A segment that qualifies for several classes appears only in the class with the
     /// highest priority. Segments that were granted or completed after this backlog was computed are removed lazily.
     pub(crate) classes: [RoaringBitmap; CLASSES],
+    /// The part of each class that goes first, because it is fresh for some ruleset. New files therefore do not wait
+    /// for an urgent or a background sweep. Empty for [`WorkClass::Fresh`].
+    first: [RoaringBitmap; CLASSES],
+    /// The small fresh segments, which may take live slots. They are in `classes` too.
+    live: RoaringBitmap,
     /// The segments that the sweep scans last, in order.
     last: Vec<u32>,
     /// When the earliest backoff ends.
@@ -96,13 +104,15 @@ impl CorpusBacklog {
             rulesets: Vec::new(),
             weak: Vec::new(),
             classes: Default::default(),
+            first: Default::default(),
+            live: RoaringBitmap::new(),
             last: Vec::new(),
             until: Timestamp(u64::MAX),
         };
         if !state.is_schedulable(id) {
             return pending;
         }
-        let mut weak_sweep = RoaringBitmap::new();
+        let (mut weak_sweep, mut all_fresh) = (RoaringBitmap::new(), RoaringBitmap::new());
         for (ruleset_id, coverage) in state.coverage_of(id) {
             let Some(ruleset) = state.ruleset(ruleset_id).filter(|ruleset| state.hunts_in(ruleset, corpus)) else {
                 continue;
@@ -114,7 +124,7 @@ impl CorpusBacklog {
             if blocked.contains(&(id, ruleset_id)) {
                 continue;
             }
-            let mut segments = coverage.pending(version, corpus);
+            let mut segments = coverage.runnable(version, corpus);
             segments -= &corpus.leased;
             for (waiting, end) in coverage.attempts.backing_off(now) {
                 segments.remove(waiting.0);
@@ -127,11 +137,13 @@ impl CorpusBacklog {
             pending.weak.extend(is_weak.then_some(ruleset_id));
             *pending.class_mut(WorkClass::Background) |= &segments & coverage.outdated();
             segments -= coverage.outdated();
+            let fresh = coverage.fresh(&segments);
+            all_fresh |= &fresh;
             match ruleset.priority {
                 Priority::Urgent => *pending.class_mut(WorkClass::Urgent) |= &segments,
                 Priority::Background => *pending.class_mut(WorkClass::Background) |= &segments,
                 Priority::Sweep => {
-                    *pending.class_mut(WorkClass::Fresh) |= coverage.fresh(&segments);
+                    *pending.class_mut(WorkClass::Fresh) |= fresh;
                     *(if is_weak { &mut weak_sweep } else { pending.class_mut(WorkClass::Sweep) }) |= &segments;
                 }
             }
@@ -143,6 +155,7 @@ impl CorpusBacklog {
             *class -= &before;
             before |= &*class;
         }
+        pending.set_fresh(&all_fresh, corpus);
         let bytes = |ordinal: &u32| corpus.segment(SegmentOrdinal(*ordinal)).map_or(0, |segment| segment.bytes);
         pending.last = pending.classes[WorkClass::Sweep as usize].range(..SWEEP_TAIL_SEGMENTS).collect();
         pending.last.sort_by_key(|ordinal| Reverse(bytes(ordinal))); // stable, so equal sizes stay oldest first
@@ -162,22 +175,39 @@ impl CorpusBacklog {
         *self.class_mut(WorkClass::Sweep) |= segments;
     }
 
+    /// Records which of the classified segments are fresh for any ruleset.
+    fn set_fresh(&mut self, fresh: &RoaringBitmap, corpus: &Corpus) {
+        for class in (0..CLASSES).filter(|class| *class != WorkClass::Fresh as usize) {
+            self.first[class] = fresh & &self.classes[class];
+        }
+        let is_small = |ordinal: &u32| corpus.segment(SegmentOrdinal(*ordinal)).is_some_and(live::is_small);
+        self.live = fresh.iter().rev().take(LIVE_WINDOW).filter(is_small).collect();
+    }
+
+    pub(super) fn has_live(&self) -> bool {
+        !self.live.is_empty()
+    }
+
     fn class_mut(&mut self, class: WorkClass) -> &mut RoaringBitmap {
         &mut self.classes[class as usize]
     }
 
     /// Returns the class's next segment in grant order, and advances `cursor`.
     fn next_segment(&self, class: usize, cursor: &mut Cursor) -> Option<u32> {
-        let segments = &self.classes[class];
+        let (segments, fresh) = (&self.classes[class], &self.first[class]);
+        if let Some(ordinal) = fresh.range(cursor.first..).next() {
+            cursor.first = ordinal.saturating_add(1);
+            return Some(ordinal);
+        }
         let last = if class == WorkClass::Sweep as usize { &self.last[..] } else { &[] };
         let first = if last.is_empty() { 0 } else { SWEEP_TAIL_SEGMENTS };
-        if let Some(ordinal) = segments.range(cursor.ordinal.max(first)..).next() {
+        if let Some(ordinal) = segments.range(cursor.ordinal.max(first)..).find(|it| !fresh.contains(*it)) {
             cursor.ordinal = ordinal.saturating_add(1);
             return Some(ordinal);
         }
         while let Some(ordinal) = last.get(cursor.last) {
             cursor.last += 1;
-            if segments.contains(*ordinal) {
+            if segments.contains(*ordinal) && !fresh.contains(*ordinal) {
                 return Some(*ordinal);
             }
         }
@@ -189,7 +219,7 @@ impl CorpusBacklog {
         self.rulesets.iter().filter_map(move |(ruleset, to)| {
             let coverage = state.coverage(self.corpus, *ruleset)?;
             let from = coverage.done_version(segment);
-            let is_pending = from != Some(*to) || coverage.is_marked_for_rescan(segment);
+            let is_pending = coverage.is_runnable(segment, *to);
             (is_pending && !coverage.attempts.is_backing_off(segment, now)).then_some(Target {
                 ruleset: *ruleset,
                 from,
@@ -202,6 +232,8 @@ impl CorpusBacklog {
 /// A plan's cursor within a work class.
 #[derive(Clone, Copy, Debug, Default)]
 struct Cursor {
+    /// The next segment ordinal to examine in `CorpusBacklog::first`.
+    first: u32,
     /// The next segment ordinal to examine. Segments in `CorpusBacklog::last` have a separate cursor.
     ordinal: u32,
     /// The next index to examine in `CorpusBacklog::last`, which lists the segments that a sweep scans last.
@@ -218,6 +250,8 @@ pub(super) struct Candidates<'a> {
     backlog: &'a mut CorpusBacklog,
     cursors: [Cursor; CLASSES],
     next: [Option<SegmentOrdinal>; CLASSES],
+    /// The next segment ordinal to examine for a live slot.
+    next_live: u32,
     /// Whether to skip this corpus when choosing a job for the current worker.
     pub(super) is_hidden: bool,
 }
@@ -232,7 +266,8 @@ impl<'a> Candidates<'a> {
     ) -> Option<Self> {
         let (corpus, reserved) = (state.corpus(pending.corpus)?, reservations.segments(pending.corpus));
         let (cursors, next) = Default::default();
-        let mut candidates = Self { state, now, corpus, reserved, backlog: pending, cursors, next, is_hidden: false };
+        let mut candidates =
+            Self { state, now, corpus, reserved, backlog: pending, cursors, next, next_live: 0, is_hidden: false };
         (0..CLASSES).for_each(|class| candidates.advance(class));
         Some(candidates)
     }
@@ -262,6 +297,27 @@ impl<'a> Candidates<'a> {
         Some(Work::Scan { corpus: self.backlog.corpus, segment, targets })
     }
 
+    pub(super) fn has_live(&self) -> bool {
+        self.backlog.has_live()
+    }
+
+    /// Takes the oldest scan that may run in a live slot. A pass must not also call [`Self::take`].
+    pub(super) fn take_live(&mut self) -> Option<Work> {
+        loop {
+            let ordinal = self.backlog.live.range(self.next_live..).next()?;
+            self.next_live = ordinal.saturating_add(1);
+            if self.reserved.is_some_and(|reserved| reserved.contains(ordinal)) {
+                continue;
+            }
+            let segment = SegmentOrdinal(ordinal);
+            let targets: Vec<_> = self.backlog.targets(self.state, segment, self.now).collect();
+            if !self.corpus.leased.contains(ordinal) && !targets.is_empty() {
+                return Some(Work::Scan { corpus: self.backlog.corpus, segment, targets });
+            }
+            self.backlog.live.remove(ordinal);
+        }
+    }
+
     fn advance(&mut self, class: usize) {
         self.next[class] = None;
         while let Some(ordinal) = self.backlog.next_segment(class, &mut self.cursors[class]) {
@@ -275,6 +331,7 @@ impl<'a> Candidates<'a> {
                 self.next[class] = Some(segment);
                 return;
             }
+            self.backlog.first[class].remove(ordinal);
             self.backlog.classes[class].remove(ordinal); // an event invalidates the cache if it is pending again
         }
     }

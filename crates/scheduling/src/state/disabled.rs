@@ -3,8 +3,6 @@
 //! The new version has the same sources. Every segment becomes pending, and its worker runs only the rules that the
 //! segment's result lacks.
 
-use std::sync::Arc;
-
 use types::{DisabledRules, RulesetId, RulesetKey};
 
 use super::State;
@@ -53,12 +51,8 @@ impl State {
         let (before, push) = (ruleset.current().number, ruleset.same_sources());
         let disables_more = !self.rules_to_skip(key).is_subset(&ruleset.disabled_rules(before));
         self.put_ruleset(key, push, events)?;
-        // A feed must not mistake the new version for a user's push.
         let after = self.ruleset(id).map_or(before, |ruleset| ruleset.current().number);
-        let feed = self.feeds.get_mut(&key.tenant).and_then(|feeds| Arc::make_mut(feeds).get_mut(&key.name));
-        if let Some(applied) = feed.and_then(|feed| feed.applied.as_mut()).filter(|it| it.version == before) {
-            applied.version = after;
-        }
+        self.keep_feed_revision(key, before, after);
         if disables_more {
             self.end_scans_with(id, events);
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use types::{FeedRevision, FeedSpec, Name, RulesetKey, Tenant};
+use types::{FeedRevision, FeedSpec, Name, RulesetKey, RulesetVersion, Tenant};
 
 use super::{State, malformed};
 use crate::{
@@ -129,6 +129,14 @@ impl State {
         let feed = self.feed_mut(&key)?;
         (feed.applied, feed.blocked) = (Some(AppliedRevision { revision, generation, version, rules, at }), None);
         Ok(())
+    }
+
+    /// Records that version `after` has the sources of `before`, so that the feed does not take it for a user's push.
+    pub(super) fn keep_feed_revision(&mut self, key: &RulesetKey, before: RulesetVersion, after: RulesetVersion) {
+        let applied = self.feed_mut(key).ok().and_then(|feed| feed.applied.as_mut());
+        if let Some(applied) = applied.filter(|it| it.version == before) {
+            applied.version = after;
+        }
     }
 
     /// Returns the feed that was polled. Fails if the feed is not approved, or if it changed after the poll began.

@@ -85,12 +85,15 @@ impl State {
                 | ApprovalCommand::Approve { tenant, .. }
                 | ApprovalCommand::Revoke { tenant, .. },
             ) => Some(&*tenant),
+            Command::PushChanges(changes) => return self.check_command(&mut changes.push, events),
             Command::Tokens(command) => Some(command.tenant()),
             Command::Alerts(command) => Some(&command.key().tenant),
             Command::Feeds(command) => Some(&command.key().tenant),
+            Command::Budget(command) => Some(&command.key.tenant),
             Command::Repair { corpus, .. }
             | Command::RescanArchives { corpus, .. }
             | Command::Relist { corpus }
+            | Command::HashIndex { corpus, .. }
             | Command::ReplaceManifests { corpus, .. }
             | Command::RecordLostManifests { corpus, .. }
             | Command::RaiseArchiveFormats { corpus, .. } => self.owner_of(*corpus),

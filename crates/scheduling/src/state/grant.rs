@@ -112,7 +112,7 @@ impl State {
         let ruleset = self.ruleset(id).ok_or(Rejection::UnknownRuleset)?;
         let coverage = self.coverage(corpus, id).ok_or(Rejection::NotPending)?;
         let (from, to) = (coverage.done_version(segment), ruleset.current().number);
-        let is_pending = self.hunts_in(ruleset, stored) && (from != Some(to) || coverage.is_marked_for_rescan(segment));
+        let is_pending = self.hunts_in(ruleset, stored) && coverage.is_runnable(segment, to);
         if is_pending { Ok(Target { ruleset: id, from, to }) } else { Err(Rejection::NotPending) }
     }
 
@@ -167,8 +167,18 @@ impl State {
         }
     }
 
-    /// Removes a lease and all references to it.
+    /// Ends a lease. The hash index stops covering the segment of a scan or an index job, which may have changed its
+    /// objects.
     pub(super) fn take_lease(&mut self, id: LeaseId, events: &mut Vec<Event>) -> Option<Lease> {
+        let lease = self.remove_lease(id, events)?;
+        if let Work::Scan { corpus, segment, .. } | Work::Index { corpus, segment } = lease.work {
+            self.uncover_after_job(corpus, segment, None);
+        }
+        Some(lease)
+    }
+
+    /// Removes a lease and all references to it.
+    pub(super) fn remove_lease(&mut self, id: LeaseId, events: &mut Vec<Event>) -> Option<Lease> {
         let lease = self.leases.remove(&id)?;
         if let Some(session) = self.sessions.get_mut(&lease.session) {
             session.leases.remove(&id);

@@ -5,6 +5,7 @@ mod alerts;
 mod approvals;
 mod archives;
 mod audit;
+mod budget;
 mod cell;
 mod compaction;
 mod disabled;
@@ -13,6 +14,7 @@ mod expiry;
 mod feeds;
 mod gate;
 mod grant;
+mod hash_index;
 mod identities;
 mod index;
 mod listing;
@@ -32,6 +34,7 @@ mod slice;
 mod tokens;
 mod transfer;
 mod triage;
+mod unit_changes;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -50,6 +53,7 @@ use crate::{
     ruleset::Push, token::Tokens, triage::check_user,
 };
 pub(crate) use cell::conflict;
+pub use hash_index::MissingHashCauses;
 pub(crate) use rescan::{TRANSIENT_EXCEPTIONS, retry_delay_ms};
 
 /// Number of non-transient failures after which a segment is abandoned for a ruleset.
@@ -154,6 +158,7 @@ impl State {
                     Push { digest, units, corpora, source_bytes, state: RulesetState::Active, feed: None, engine, by };
                 self.put_ruleset(&key, push, &mut events).map(|id| self.set_priority(id, priority))
             }
+            Command::PushChanges(changes) => self.push_changes(stamp, *changes, &mut events),
             Command::Approvals(command) => self.apply_approval(command, &mut events),
             Command::Cell(command) => self.apply_cell(stamp, command, &mut events),
             Command::SetTriage(command) => self.set_triage(command),
@@ -164,11 +169,13 @@ impl State {
                 self.format = self.format.max(DISABLED_RULES_FORMAT);
                 self.skip_disabled_rules(&key, &mut events)
             }
+            Command::Budget(command) => self.apply_budget(command, &mut events),
             Command::Tokens(command) => self.apply_token(command),
             Command::Access(command) => self.apply_access(command),
             Command::Alerts(command) => self.apply_alert(stamp, command, &mut events),
             Command::Feeds(command) => self.apply_feed(stamp, command, &mut events),
             Command::Relist { corpus } => self.relist(corpus),
+            Command::HashIndex { corpus, command } => self.apply_to_hash_index(corpus, command),
             Command::ReplaceManifests { corpus, manifests } => self.replace_manifests(corpus, &manifests, &mut events),
             Command::RecordLostManifests { corpus, segments } => self.record_lost_manifests(corpus, &segments),
             Command::RaiseArchiveFormats { corpus, version } => self.raise_archive_formats(corpus, version),
@@ -261,6 +268,11 @@ impl State {
 
     pub fn corpus(&self, id: CorpusId) -> Option<&Corpus> {
         self.corpora.get(&id).map(AsRef::as_ref)
+    }
+
+    /// Like [`Self::corpus`], but the corpus can outlive the state without being copied.
+    pub fn shared_corpus(&self, id: CorpusId) -> Option<Arc<Corpus>> {
+        self.corpora.get(&id).cloned()
     }
 
     pub fn corpus_id(&self, key: &CorpusKey) -> Option<CorpusId> {
@@ -415,6 +427,9 @@ impl State {
                 if coverage.hunt(version).is_none() {
                     let coverage = Arc::make_mut(coverage);
                     coverage.open_hunt(version, self.now);
+                    let feed = self.feeds.get(&ruleset.key.tenant).and_then(|feeds| feeds.get(&ruleset.key.name));
+                    let has_budget = corpus.spec.read_budget.is_some() || feed.is_some_and(|it| it.spec.plans_reads());
+                    coverage.await_estimate(version, has_budget);
                     coverage.update_progress(version, corpus, self.now); // a listed, empty corpus is caught up
                 }
             }

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     AlertCommand, BlockKind, CapWindow, Command, Cursor, Destination, FeedCommand, FeedUpdate, HuntKey, HuntTally,
-    Progress, RuleKey, State, Tallies,
+    Lane, Progress, RuleKey, State, Tallies,
 };
 
 const CA_PEM: &str = "-----BEGIN CERTIFICATE-----";
@@ -86,12 +86,15 @@ fn destination_spec(rng: &mut Rng) -> Box<DestinationSpec> {
 }
 
 fn progress(state: &State, key: DestinationKey, destination: &Destination, rng: &mut Rng) -> Progress {
-    let end = state.outbox(&key.tenant).unwrap().end();
-    let from = if rng.one_in(10) { Cursor::default() } else { destination.cursor };
+    let is_live = state.format() >= crate::LIVE_LANE_FORMAT && rng.one_in(2);
+    let lane = if is_live { Lane::Live } else { Lane::Retroactive };
+    let end = state.outbox(&key.tenant, lane).unwrap().end();
+    let from = if rng.one_in(10) { Cursor::default() } else { destination.cursor_in(lane) };
     let to = Cursor { sequence: from.sequence + u64::from(rng.below_u32(4)), offset: rng.below_u32(2) };
     Progress {
         key,
         generation: destination.generation + u64::from(rng.one_in(12)),
+        lane,
         from,
         to: if rng.one_in(8) { to } else { to.min(end) },
         delivered: rng.pick(&[0, 1, 5, u64::MAX]),
@@ -168,5 +171,7 @@ fn feed_spec(rng: &mut Rng) -> Box<FeedSpec> {
         skip_invalid: rng.one_in(2),
         definitions: vec!["a=1".to_owned(); rng.index(2)],
         engine: types::Engine::Libyara,
+        read_budget: None,
+        selective_first: false,
     })
 }

@@ -22,7 +22,8 @@ use crate::{
 };
 pub use chunks::{Chunk, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, StateManifest};
 pub use objects::{ScanAttempt, TenantObject};
-pub use staging::{MAX_STAGE_COMMAND_BYTES, MAX_STAGED_BYTES, Staging};
+pub(crate) use staging::StagingLimits;
+pub use staging::{LARGE_MOVES_FORMAT, MAX_STAGE_COMMAND_BYTES, MAX_STAGED_BYTES, Staging};
 
 /// Maximum nesting of an encoded state, which bounds the decoder's recursion.
 const MAX_DEPTH: usize = 32;
@@ -91,8 +92,8 @@ pub enum ImportError {
     NoManifest,
     #[error("chunk {digest} of the tenant's state is missing")]
     MissingChunk { digest: Digest },
-    #[error("the tenant's state is larger than {MAX_STAGED_BYTES} bytes")]
-    TooLarge,
+    #[error("the tenant's state is larger than {limit} bytes")]
+    TooLarge { limit: usize },
     #[error("the tenant's state cannot be decoded without loss; run the same release in both cells")]
     Undecodable,
     #[error("the tenant's state is inconsistent: {what}")]
@@ -120,7 +121,7 @@ impl TenantState {
         };
         let parts = manifest.chunks.iter().map(find).collect::<Result<Vec<_>, _>>()?;
         if parts.iter().map(|part| part.len()).sum::<usize>() > MAX_STAGED_BYTES {
-            return Err(ImportError::TooLarge);
+            return Err(ImportError::TooLarge { limit: MAX_STAGED_BYTES });
         }
         let mut contents = Contents::decode(&parts.concat()).ok_or(ImportError::Undecodable)?;
         contents.check().map_err(|what| ImportError::Inconsistent { what })?;
@@ -159,10 +160,16 @@ impl Contents {
         let mut hunts = self.corpora.iter().flat_map(|corpus| corpus.hunts.values());
         if self.rulesets.iter().any(|ruleset| !ruleset.disabled.is_empty()) {
             crate::DISABLED_RULES_FORMAT
+        } else if self.alerts.as_deref().is_some_and(Alerts::uses_live_lane) {
+            crate::LIVE_LANE_FORMAT
+        } else if self.uses_read_budgets() {
+            crate::READ_BUDGET_FORMAT
         } else if self.pins().next().is_some() {
             PINS_FORMAT
         } else if hunts.clone().any(|hunt| hunt.coverage.has_partly_scanned()) {
             PARTLY_SCANNED_FORMAT
+        } else if hunts.clone().any(|hunt| hunt.coverage.has_unchanged_findings()) {
+            crate::UNCHANGED_FORMAT
         } else if self.corpora.iter().any(|it| !it.corpus.predecessors.is_empty()) {
             PREDECESSORS_FORMAT
         } else if self.uses_yara_x() {
@@ -203,6 +210,12 @@ impl Contents {
 
     fn reviews(&self) -> impl Iterator<Item = &HeldReview> {
         self.feeds.iter().flat_map(|feeds| feeds.values()).filter_map(|feed| feed.review())
+    }
+
+    fn uses_read_budgets(&self) -> bool {
+        let has_plans = |corpus: &TenantCorpus| corpus.hunts.values().any(|hunt| hunt.coverage.has_read_plans());
+        self.corpora.iter().any(|it| it.corpus.spec.read_budget.is_some() || has_plans(it))
+            || self.feeds.iter().flat_map(|feeds| feeds.values()).any(|feed| feed.spec.plans_reads())
     }
 
     fn uses_yara_x(&self) -> bool {

@@ -42,6 +42,16 @@ impl DisabledRules {
         self.0.get(rule).is_some_and(|files| files.contains(namespace))
     }
 
+    /// Adds the rule of this name in one file.
+    pub fn insert(&mut self, namespace: &str, rule: &str) {
+        let files = self.0.entry(rule.to_owned()).or_default();
+        if files.all {
+            files.exceptions.remove(namespace);
+        } else {
+            files.exceptions.insert(namespace.to_owned());
+        }
+    }
+
     /// Returns whether `other` disables every rule that this set disables, whichever files a ruleset has.
     pub fn is_subset(&self, other: &Self) -> bool {
         self.0.iter().all(|(rule, own)| {

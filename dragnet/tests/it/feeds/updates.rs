@@ -148,9 +148,45 @@ fn nothing_is_fetched_before_approval(fixture: &Fixture) {
     assert!(fixture.cluster.ok(&["rules", "show", "team"]).contains(&commit[..12]));
 }
 
+#[test]
+fn feed_runs_selective_rules_first_and_holds_those_over_its_budget() {
+    let fixture = Fixture::start();
+    let cluster = &fixture.cluster;
+    let files: Vec<_> =
+        (0..20).map(|number| (number.to_string(), if number < 4 { "common" } else { "filler" })).collect();
+    let files: Vec<_> = files.iter().map(|(name, text)| (name.as_str(), *text)).collect();
+    cluster.ok(&["corpus", "add", "many", cluster.write_dir("many", &files).to_str().unwrap(), "--index"]);
+    cluster.ok(&[
+        "rules",
+        "push",
+        "--name",
+        "team",
+        cluster.write_dir("old", &[("a.yar", &rules("older"))]).to_str().unwrap(),
+    ]);
+    cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
+
+    fixture.commit(&(rules("absent common") + "rule weak { condition: true }"));
+    let url = fixture.server.url("rules.git");
+    let add = format!(
+        "add team --git {url} --ref main --path yara --ca-file ca.pem --token-file token --corpus many --selective-first"
+    );
+    fixture.feeds(&format!("{add} --read-budget 50%"), 0);
+    eventually("the deferred rule has run in version 3", || {
+        let receipt = cluster.objects(&["receipt", "team", "--corpus", "many"]).remove(0);
+        (&receipt["version"], &receipt["findings"], &receipt["held_rules"]["files"])
+            == (&json!(3), &json!(4), &json!(20))
+    });
+    fixture.feeds(&add, 0);
+    assert_eq!(fixture.feed("team")["read_budget"], "50%", "an omitted budget is kept");
+    let shown = fixture.feeds("show team", 0);
+    assert!(shown.contains("held in many, over the read budget of 60 B: 1 rule (weak)"), "{shown}");
+}
+
 fn commits_become_versions(fixture: &Fixture) {
     let commit = fixture.commit(&rules("alpha beta gamma delta"));
-    assert_eq!(fixture.feeds("poll team", 0), format!("updated team to version 2, from revision {}\n", &commit[..12]));
+    let polled = fixture.feeds("poll team", 0);
+    let updated = format!("updated team to version 2, from revision {}\n", &commit[..12]);
+    assert!(polled.starts_with(&updated) && polled.contains("estimate for files"), "{polled}");
     let version = fixture.current_version("team");
     assert_eq!((&version["units_new"], &version["units_carried"]), (&json!(1), &json!(3)));
     let has_finding = || fixture.cluster.ok(&["findings", "--json"]).contains(r#""identifier":"delta""#);

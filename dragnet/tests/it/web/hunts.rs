@@ -35,6 +35,29 @@ fn wait_for_event(events: &mut impl Iterator<Item = Value>, condition: impl Fn(&
 }
 
 #[test]
+fn only_a_curator_approves_held_rules_or_lifts_the_budget() {
+    const READS: &str = "/tenants/red/rulesets/words/reads";
+    let web = Web::start();
+    let [viewer, analyst, curator] = ["viewer", "analyst", "curator"].map(|role| web.login(role, Some("red")));
+    start_hunt(&web, &curator);
+    assert!(curator.patch(CORPUS, &json!({"read_budget": "lots"})).error(400).contains("500GiB"));
+    assert_eq!(curator.patch(CORPUS, &json!({"read_budget": "0"})).ok()["read_budget"], "0B");
+    assert!(analyst.patch(CORPUS, &json!({"read_budget": "none"})).error(403).contains("read budget"));
+    let rules = web.cluster.write_dir("changed", &[("words.yar", "rule weak { condition: true }")]);
+    web.cluster.ok(&["rules", "push", rules.to_str().unwrap(), "--name", "words", "--tenant", "red"]);
+
+    let hunt = wait_for_event(&mut viewer.events(EVENTS), |hunt| hunt["awaits_approval"] == true);
+    assert_eq!((&hunt["held_rules"], &hunt["outcomes"]["clean"]), (&json!(1), &json!(0)));
+    assert_eq!(viewer.get(READS).ok()["corpora"][0]["held"][0]["rule"], "weak");
+    assert_eq!(viewer.get("/tenants/red/attention").ok()["items"][0]["kind"], "held_rules");
+    let approve = |user: &Client, version: u32| user.post(&format!("{READS}/approve"), &json!({"version": version}));
+    approve(&analyst, 2).error(403);
+    approve(&curator, 1).error(409);
+    assert_eq!(approve(&curator, 2).ok()["version"], 3);
+    wait_for_event(&mut viewer.events(EVENTS), |hunt| hunt["state"] == "caught_up");
+}
+
+#[test]
 fn hunt_is_managed_and_accounted_for_by_role_and_tenant() {
     let web = Web::start();
     let [viewer, analyst, curator] = ["viewer", "analyst", "curator"].map(|role| web.login(role, Some("red")));

@@ -18,6 +18,13 @@ pub(super) fn apply(spec: &CorpusSpec, request: &mut v1::PutCorpusRequest) {
     request.index_percent = Some(spec.index.as_ref().map_or(0, |index| index.percent.unsigned_abs()));
     request.no_compaction = Some(!spec.compaction);
     request.all_hashes = spec.all_hashes;
+    request.read_budget = Some(read_budget(spec.read_budget.as_deref()));
+}
+
+/// Returns a budget as the orchestrator reports it. Invalid text is left for the orchestrator to reject.
+fn read_budget(text: Option<&str>) -> String {
+    let text = text.unwrap_or_default();
+    types::ReadBudget::parse_setting(text).map_or_else(|_| text.to_owned(), protocol::read_budget_text)
 }
 
 fn queue_of(spec: &CorpusSpec) -> Option<&str> {
@@ -35,6 +42,7 @@ pub(super) fn is_same(wanted: &v1::PutCorpusRequest, existing: Option<&v1::Corpu
         index_percent: wanted.index_percent.unwrap_or_default(),
         no_compaction: existing.is_some() && wanted.no_compaction.unwrap_or_default(),
         all_hashes: wanted.all_hashes.unwrap_or(existing.is_some_and(|features| features.all_hashes)),
+        read_budget: wanted.read_budget.clone().unwrap_or_default(),
     };
     wanted == existing.cloned().unwrap_or_default()
 }
@@ -46,6 +54,9 @@ pub(super) fn check_supported(spec: &CorpusSpec, stored: Option<&v1::CorpusFeatu
     }
     if spec.all_hashes == Some(true) && !stored.is_some_and(|features| features.all_hashes) {
         return Err("spec.allHashes needs a newer release of the Orchestrator; upgrade it, or remove the field");
+    }
+    if spec.read_budget.is_some() && stored.is_none_or(|features| features.read_budget.is_empty()) {
+        return Err("spec.readBudget needs a newer release of the Orchestrator; upgrade it, or remove the field");
     }
     Ok(())
 }
@@ -94,6 +105,7 @@ mod tests {
             index_percent: 4,
             no_compaction: true,
             all_hashes: false,
+            read_budget: String::new(),
         };
         let without = v1::CorpusFeatures { adaptive_listing: true, ..Default::default() };
         let clusters = [Some(&with), Some(&without), None];
@@ -114,6 +126,16 @@ mod tests {
         let too_old = Err("spec.allHashes needs a newer release of the Orchestrator; upgrade it, or remove the field");
         assert_eq!(clusters.map(|it| check_supported(&spec(on.clone()), it)), [Ok(()), too_old, too_old]);
         assert_eq!(clusters.map(|it| check_supported(&spec(off.clone()), it)), [Ok(()); 3]);
+    }
+
+    #[test]
+    fn read_budget_is_compared_by_value_and_needs_a_newer_orchestrator() {
+        let without = v1::CorpusFeatures { adaptive_listing: true, ..Default::default() };
+        let with = v1::CorpusFeatures { read_budget: "2GiB".to_owned(), ..without.clone() };
+        let (clusters, fields) = ([Some(&with), Some(&without)], json!({"readBudget": "2048Mi"}));
+        assert_eq!(clusters.map(|it| is_same(&request(fields.clone()), it)), [true, false]);
+        assert_eq!(clusters.map(|it| is_same(&request(json!({})), it)), [false, true]);
+        assert_eq!(clusters.map(|it| check_supported(&spec(fields.clone()), it).is_ok()), [true, false]);
     }
 
     #[test]

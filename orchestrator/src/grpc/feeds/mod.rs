@@ -12,6 +12,7 @@ use tonic::{Request, Response, Status};
 use types::{Engine, RulesetKey};
 
 use super::{
+    corpora::authorize_budget_change,
     gate,
     outbound::{approves, lock_for_put, parse_key, parse_mode, sees_details, with_keyring, writable_state},
     ruleset::current_engine,
@@ -39,8 +40,15 @@ impl feeds_server::Feeds for Service {
             let kept = stored.map(|stored| stored.spec.engine).or_else(|| current_engine(&state, &key));
             settings.engine = kept.unwrap_or_default().to_string();
         }
+        if let Some((settings, stored)) = request.settings.as_mut().zip(stored) {
+            settings.read_budget.get_or_insert_with(|| protocol::read_budget_text(stored.spec.read_budget));
+            settings.selective_first.get_or_insert(stored.spec.selective_first);
+        }
         let (tenant, old) = (key.tenant.clone(), stored.map(|stored| stored.spec.clone()));
         let spec = with_keyring(&self.0, move |keyring| put::plan(keyring, &tenant, old.as_ref(), request)).await?;
+        if let Some(stored) = stored.filter(|stored| stored.spec.read_budget != spec.read_budget) {
+            authorize_budget_change(&caller, stored.spec.read_budget)?;
+        }
         let changed = stored.is_none_or(|stored| stored.spec != spec || (approve && !stored.is_approved()));
         if changed && mode == v1::PutMode::Create && stored.is_some() {
             return Err(Status::already_exists(format!(
@@ -63,7 +71,9 @@ impl feeds_server::Feeds for Service {
         let key: RulesetKey = parse_key(request.key)?;
         writable_state(&self.0, &key.tenant).await?;
         let _lock = self.0.outbound_writes.lock().await;
-        let deleted = self.0.replica.view.read(|state| state.feed(&key).is_some());
+        let budget = self.0.replica.view.read(|state| state.feed(&key).map(|feed| feed.spec.read_budget));
+        authorize_budget_change(&caller, budget.flatten())?;
+        let deleted = budget.is_some();
         if deleted {
             self.propose(&caller, "Feeds/DeleteFeed", FeedCommand::Delete { key }).await?;
         }

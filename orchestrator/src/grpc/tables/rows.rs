@@ -10,7 +10,10 @@ use scheduling::{Corpus, HuntState, Priority, State, Work};
 use serde_json::json;
 use types::{CorpusId, CorpusSelection, Name};
 
-use super::super::{gate::is_listed, views::units_dropped};
+use super::super::{
+    gate::is_listed,
+    views::{held_files, units_dropped},
+};
 use crate::cluster::Member;
 
 /// The snapshot from which rows are generated.
@@ -68,6 +71,7 @@ pub(super) const TABLES: &[Table] = &[
             "index_percent#",
             "compaction#",
             "all_hashes#",
+            "read_budget",
         ],
         rows: corpora,
     },
@@ -148,6 +152,7 @@ pub(super) const TABLES: &[Table] = &[
             "bucket_requests#",
             "bucket_bytes#",
             "partly_scanned#",
+            "held_files#",
         ],
         rows: hunts,
     },
@@ -281,6 +286,7 @@ fn corpora(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
             or_null(spec.index, |index| integer(index.percent)),
             integer(!spec.no_compaction),
             integer(spec.all_hashes),
+            or_null(spec.read_budget, text),
         ])?;
     }
     ControlFlow::Continue(())
@@ -410,6 +416,7 @@ fn hunts(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
             integer(hunt.bucket_reads.requests),
             integer(hunt.bucket_reads.bytes),
             integer(hunt.partly_scanned),
+            integer(held_files(source.state, &hunt)),
         ])?;
     }
     ControlFlow::Continue(())

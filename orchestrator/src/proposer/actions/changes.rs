@@ -3,8 +3,8 @@
 use std::fmt::Display;
 
 use scheduling::{
-    ApprovalCommand, Command, CompactionCommand, Priority, RescanScope, Ruleset, Share, State, TokenCommand,
-    UpdateTriage,
+    ApprovalCommand, BudgetChange, BudgetCommand, Command, CompactionCommand, Priority, RescanScope, Ruleset, Share,
+    State, TokenCommand, UpdateTriage,
 };
 use types::{ArchiveLimits, CorpusId, CorpusSelection, CorpusSpec, Digest, Engine, RulesetId, RulesetVersion};
 
@@ -71,6 +71,7 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         Command::SetTriage(command) => describe_triage(&command.clone().into()),
         Command::UpdateTriage(command) => describe_triage(command),
         Command::Policy(command) => describe_policy(state, command),
+        Command::Budget(command) => describe_budget(state, command),
         Command::Tokens(TokenCommand::Create { name, role, lifetime_ms, ingest_only, .. }) => {
             let lifetime = match lifetime_ms / 1_000 {
                 seconds if seconds > 0 && seconds % 86_400 == 0 => format!("{}d", seconds / 86_400),
@@ -95,9 +96,11 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         | Command::Repair { .. }
         | Command::ReplaceManifests { .. }
         | Command::RecordLostManifests { .. }
+        | Command::HashIndex { .. }
         | Command::RescanArchives { .. }
         | Command::Cell(_) // described by the caller
         | Command::Access(_) // described by the caller
+        | Command::PushChanges(_) // described in its full form
         | Command::PinFindings(_)
         | Command::EnableTriage
         | Command::EnableAlerts
@@ -112,6 +115,20 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         | Command::Compaction(CompactionCommand::Settle { .. })
         | Command::AllocateNode => String::new(),
     }
+}
+
+/// Describes an approval: the rules that it releases in each corpus, and their estimated cost.
+fn describe_budget(state: &State, BudgetCommand { key, version, change }: &BudgetCommand) -> String {
+    let (BudgetChange::Approve { corpus: wanted, .. }, Some(id)) = (change, state.ruleset_id(key)) else {
+        return String::new();
+    };
+    let hunts = state.hunted_corpora(id).filter(|(_, it, _)| wanted.as_ref().is_none_or(|name| *name == it.key.name));
+    let released = hunts.filter_map(|(_, corpus, coverage)| {
+        let plan = coverage.read_plan(*version).filter(|plan| plan.needs_approval())?;
+        let rules = list(plan.held.iter().map(|it| &it.rule));
+        Some(format!("corpus {}; estimated_bytes {}; rules {rules}", corpus.key.name, plan.held_estimate.bytes))
+    });
+    format!("approved version {version}: {}", list(released))
 }
 
 /// Describes a triage change. Lists every finding, and truncates the note.
@@ -175,6 +192,7 @@ fn corpus_settings(spec: &CorpusSpec) -> Vec<Setting> {
         ("index", spec.index.map_or_else(|| "off".to_owned(), |index| format!("{}%", index.percent))),
         ("no_compaction", if spec.no_compaction { "on" } else { "off" }.to_owned()),
         ("all_hashes", if spec.all_hashes { "on" } else { "off" }.to_owned()),
+        ("read_budget", spec.read_budget.map_or_else(|| "off".to_owned(), |budget| budget.to_string())),
     ]
 }
 

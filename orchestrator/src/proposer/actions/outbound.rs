@@ -114,6 +114,8 @@ fn feed_settings(spec: &FeedSpec) -> Vec<Setting> {
         ("engine", spec.engine.to_string()),
         ("corpora", corpora),
         ("definitions", list(&spec.definitions)),
+        ("read_budget", or_off(spec.read_budget.as_ref())),
+        ("selective_first", switch(spec.selective_first)),
     ]
 }
 

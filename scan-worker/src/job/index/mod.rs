@@ -10,14 +10,16 @@
 mod build;
 mod by_hash;
 mod check;
+mod members;
 mod plan;
 mod read;
+mod rows;
 mod trust;
 
 pub(super) use build::report_written;
 pub(super) use by_hash::required_hashes;
 pub(super) use plan::IndexPlan;
-pub(crate) use read::candidates;
+pub(crate) use read::{candidates, signatures};
 
 /// A failure to read or write a content index. If an index cannot be read, the job scans all files.
 #[derive(Debug, thiserror::Error)]
@@ -31,8 +33,13 @@ pub(crate) enum Error {
 }
 
 impl Error {
+    /// Returns whether there is no index in the format that was asked for.
+    pub(crate) fn is_not_found(&self) -> bool {
+        matches!(self, Self::Store(store::Error::NotFound { .. }))
+    }
+
     /// Returns whether the index is missing or damaged, so that it must be built again.
-    fn is_lost(&self) -> bool {
+    pub(crate) fn is_lost(&self) -> bool {
         matches!(self, Self::Store(store::Error::NotFound { .. }) | Self::Damaged(_))
     }
 }

@@ -168,6 +168,7 @@ fn put_request(key: v1::Key, settings: PutCorpus) -> Result<v1::PutCorpusRequest
         index_percent: settings.index_percent,
         no_compaction: settings.compaction.map(|compaction| !compaction),
         all_hashes: settings.all_hashes,
+        read_budget: settings.read_budget,
     })
 }
 
@@ -188,6 +189,7 @@ fn update_request(settings: UpdateCorpus) -> Result<v1::UpdateCorpusRequest, Api
         index_percent: settings.index_percent,
         no_compaction: settings.compaction.map(|compaction| !compaction),
         all_hashes: settings.all_hashes,
+        read_budget: settings.read_budget,
     })
 }
 
@@ -261,8 +263,11 @@ impl From<v1::Corpus> for Corpus {
             index_percent: features.index_percent,
             compaction: !features.no_compaction,
             all_hashes: features.all_hashes,
+            read_budget: non_empty(features.read_budget),
             segments: corpus.segments.into(),
             indexed_segments: corpus.indexed_segments.into(),
+            outdated_index_segments: corpus.outdated_index_segments.into(),
+            merging_into_segments: corpus.merging_into_segments.into(),
             discovery: corpus.discovery.unwrap_or_default().into(),
             warnings: Vec::new(),
         }

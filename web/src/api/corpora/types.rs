@@ -42,9 +42,16 @@ pub(crate) struct Corpus {
     pub(crate) compaction: bool,
     /// Whether MD5 and SHA-1 are stored for all files, not only for those with findings.
     pub(crate) all_hashes: bool,
+    /// The most that a ruleset version may read from existing files without approval. Null if there is no limit.
+    #[schema(required)]
+    pub(crate) read_budget: Option<String>,
     pub(crate) segments: u64,
     /// The number of segments that have a content index.
     pub(crate) indexed_segments: u64,
+    /// The number of indexed segments whose index has yet to be upgraded to cover archive members.
+    pub(crate) outdated_index_segments: u64,
+    /// The approximate number of segments that remain once they are merged into larger ones, or 0 if none are due.
+    pub(crate) merging_into_segments: u64,
     pub(crate) discovery: CorpusDiscovery,
     /// The defaults that the cluster could not apply. Present only in the response that adds the corpus, if there are
     /// any.
@@ -179,6 +186,9 @@ pub(crate) struct PutCorpus {
     /// Store MD5 and SHA-1 for all files, not only for those with findings. If omitted, this is on for a new corpus
     /// and an existing corpus keeps its setting.
     pub(crate) all_hashes: Option<bool>,
+    /// The most that a ruleset version may read from existing files without approval: a size such as `500GiB`, a share
+    /// such as `2%`, or `none`. If omitted, an existing corpus keeps its setting.
+    pub(crate) read_budget: Option<String>,
 }
 
 /// Changes to the settings of a corpus. A setting that is omitted or null keeps its value. A list replaces the current
@@ -215,6 +225,8 @@ pub(crate) struct UpdateCorpus {
     pub(crate) compaction: Option<bool>,
     /// Store MD5 and SHA-1 for all files. Turning it on reads the files that lack them again, in the background.
     pub(crate) all_hashes: Option<bool>,
+    /// A size such as `500GiB`, a share such as `2%`, or `none`. Only a curator or an admin can change an existing budget.
+    pub(crate) read_budget: Option<String>,
 }
 
 /// The effect of removing a corpus.

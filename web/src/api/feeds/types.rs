@@ -42,6 +42,9 @@ pub(super) struct Feed {
     #[schema(required)]
     pub(super) known_good: Option<String>,
     pub(super) max_loss_percent: u32,
+    #[schema(required)]
+    pub(super) read_budget: Option<String>,
+    pub(super) selective_first: bool,
     pub(super) engine: Engine,
     pub(super) skip_invalid: bool,
     pub(super) definitions: Vec<String>,
@@ -156,6 +159,11 @@ pub(super) struct PutFeed {
     /// Default: 50.
     #[schema(maximum = 100)]
     pub(super) max_loss_percent: Option<u32>,
+    /// The most that a version may read from each corpus's existing files without approval: a size such as `500GiB`, a
+    /// share such as `2%`, or `none`. If omitted, an existing feed keeps its setting.
+    pub(super) read_budget: Option<String>,
+    /// Run the new rules that read little before the others. If omitted, an existing feed keeps its setting.
+    pub(super) selective_first: Option<bool>,
     /// If omitted, an existing feed keeps its engine. A new feed gets the engine of its ruleset, or `libyara` if the
     /// ruleset does not exist. Changing it rescans every file.
     pub(super) engine: Option<Engine>,

@@ -81,6 +81,10 @@ pub(crate) struct Hunt {
     /// The reason why a running hunt is delayed, such as `no worker is connected`.
     #[schema(required)]
     pub(crate) waiting_reason: Option<String>,
+    /// The number of rules that exceed the read budget. Existing files stay pending until a curator approves them.
+    pub(crate) held_rules: u32,
+    /// Whether only the held rules remain to be run.
+    pub(crate) awaits_approval: bool,
     /// Problems that need attention, such as a failed listing.
     pub(crate) warnings: Vec<String>,
 }

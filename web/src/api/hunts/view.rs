@@ -91,6 +91,8 @@ fn convert(hunt: &v1::Hunt, receipt: &Receipt<'_>, measured: Measurement, eta: O
         bucket_requests: receipt.bucket_requests,
         bucket_bytes: receipt.bucket_bytes,
         findings: receipt.findings,
+        held_rules: hunt.held_rules().map_or(0, |plan| plan.held_count),
+        awaits_approval: hunt.awaits_approval(),
         partial_files: partial_files(receipt),
         partly_scanned: receipt.partly_scanned,
         skipped: hunt.skipped.unwrap_or_default().into(),
@@ -130,6 +132,7 @@ fn warnings(hunt: &v1::Hunt, receipt: &Receipt<'_>) -> Vec<String> {
         receipt.listing_error.map(|error| format!("the last listing failed, so files may be missing: {error}")),
         (unreadable > 0).then(|| format!("the listing could not read {}", plural(unreadable, "path"))),
         hunt.retries.as_ref().map(retries),
+        client::reads::describe_hold(hunt),
         receipt.without_some_rules.as_ref().map(client::RuleFailures::text),
         (archives.incomplete > 0)
             .then(|| format!("{} not fully scanned ({})", plural(archives.incomplete, "archive"), problems.join(", "))),

@@ -5,6 +5,7 @@ mod details;
 mod drafts;
 mod names;
 mod overrides;
+mod reads;
 mod rulesets;
 mod types;
 
@@ -25,6 +26,8 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(rulesets::list))
         .routes(routes!(rulesets::get, rulesets::save, rulesets::update).layer(json_limit(MAX_BODY_BYTES)))
         .routes(routes!(rulesets::get_version))
+        .routes(routes!(reads::get))
+        .routes(routes!(reads::approve))
         .routes(routes!(names::find))
         .routes(routes!(details::get))
         .routes(routes!(overrides::list))

@@ -1180,6 +1180,46 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/tenants/{tenant}/rulesets/{name}/reads": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Estimate what a ruleset reads
+         * @description Waits up to 1 s for missing estimates. They continue in the background, so a later request may return them.
+         */
+        get: operations["get_ruleset_reads"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/rulesets/{name}/reads/approve": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Approve the rules that exceed a read budget
+         * @description Adds a version with the same sources, which runs the held rules on the existing files. Needs the curator role.
+         */
+        post: operations["approve_ruleset_reads"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/tenants/{tenant}/rulesets/{name}/rules/{rule}": {
         parameters: {
             query?: never;
@@ -1571,6 +1611,15 @@ export interface components {
             /** @description The `source` that the admin reviewed. The request fails if the feed now has a different source. */
             source: string;
         };
+        ApproveReads: {
+            /** @description Default: all corpora. */
+            corpus?: string | null;
+            /**
+             * Format: int32
+             * @description The version that was reviewed. Default: the current one.
+             */
+            version?: number | null;
+        };
         /** @description The problems that need attention. All is well only if both lists are empty. */
         Attention: {
             /** @description The reasons why some checks could not be made. */
@@ -1580,7 +1629,7 @@ export interface components {
         };
         /** @description One problem that needs attention. */
         AttentionItem: {
-            /** @description The corpus of a failed listing or of unscanned files. */
+            /** @description The corpus of a failed listing, of held rules or of unscanned files. */
             corpus: string | null;
             /**
              * Format: int64
@@ -1591,8 +1640,8 @@ export interface components {
             /** @description A sentence that names the object and the problem. It may contain untrusted text. */
             message: string;
             /**
-             * @description The name of the destination, of the feed's ruleset, or of the corpus whose listing failed. For unscanned files,
-             *     the ruleset that has the most.
+             * @description The name of the destination, of the ruleset, or of the corpus whose listing failed. For unscanned files, the
+             *     ruleset that has the most.
              */
             name: string;
         };
@@ -1600,7 +1649,7 @@ export interface components {
          * @description The kind of a problem, most urgent first.
          * @enum {string}
          */
-        AttentionKind: "failing_destination" | "held_feed" | "failing_feed" | "destination_approval" | "feed_approval" | "failed_listing" | "unscanned_files";
+        AttentionKind: "failing_destination" | "held_feed" | "held_rules" | "failing_feed" | "destination_approval" | "feed_approval" | "failed_listing" | "unscanned_files";
         /** @description A change, a read of findings or files, a refused call, or a gap in the log. */
         AuditRecord: {
             /** @description The gRPC call, such as `Scan/PutCorpus`, or `Audit/Gap`. */
@@ -1714,7 +1763,19 @@ export interface components {
             listing_now: boolean;
             /** Format: int64 */
             max_file_bytes: number;
+            /**
+             * Format: int64
+             * @description The approximate number of segments that remain once they are merged into larger ones, or 0 if none are due.
+             */
+            merging_into_segments: number;
             name: string;
+            /**
+             * Format: int64
+             * @description The number of indexed segments whose index has yet to be upgraded to cover archive members.
+             */
+            outdated_index_segments: number;
+            /** @description The most that a ruleset version may read from existing files without approval. Null if there is no limit. */
+            read_budget: string | null;
             /** Format: int64 */
             segments: number;
             skipped: components["schemas"]["SkippedEntries"];
@@ -1782,6 +1843,32 @@ export interface components {
             /** @description The URL of the queue. It is required for `sqs`, and only an admin can choose it. */
             queue_url?: string | null;
             source: components["schemas"]["CorpusEventSource"];
+        };
+        /** @description The data that a ruleset version is expected to read from the existing files of one corpus. */
+        CorpusReads: {
+            /**
+             * Format: int64
+             * @description The read budget in bytes, if one applied.
+             */
+            budget_bytes: number | null;
+            corpus: string;
+            /**
+             * Format: int64
+             * @description The total size of the corpus's files.
+             */
+            corpus_bytes: number;
+            /** @description The rules that start by themselves once the others have finished. */
+            deferred: components["schemas"]["WithheldRule"][];
+            /** @description The reason why the estimate is not ready, if it is known. */
+            error: string | null;
+            estimate: components["schemas"]["ReadEstimate"] | null;
+            /** @description The rules that wait for approval, most expensive first. */
+            held: components["schemas"]["WithheldRule"][];
+            held_estimate: components["schemas"]["ReadEstimate"];
+            /** @description Whether the whole version waits, because no rule fits the budget or over 2,000 exceed it. */
+            holds_version: boolean;
+            /** @description Whether existing files wait for an approval or for the estimate. An approval ends either wait. */
+            needs_approval: boolean;
         };
         /** @description A suppression with the number of its findings. */
         CountedSuppression: components["schemas"]["Suppression"] & {
@@ -1969,8 +2056,10 @@ export interface components {
             /** Format: int32 */
             max_loss_percent: number;
             path: string | null;
+            read_budget: string | null;
             reference: string | null;
             ruleset: string;
+            selective_first: boolean;
             skip_invalid: boolean;
             /** @description The URL, reference and path as one line of text. */
             source: string;
@@ -2607,6 +2696,13 @@ export interface components {
         HashResult: {
             /**
              * Format: int64
+             * @description Number of places that still have the content, including those that are not listed.
+             */
+            copies: number;
+            /** @description Whether the content is so common that counting stopped. `copies` and `place_count` are then lower bounds. */
+            copies_capped: boolean;
+            /**
+             * Format: int64
              * @description Number of stored files that lack this kind of hash. Any of them may have the content.
              */
             files_without_kind: number;
@@ -2673,6 +2769,8 @@ export interface components {
         /** @description The current version of a ruleset running over one corpus, with its receipt. */
         Hunt: {
             archives: components["schemas"]["HuntArchives"] | null;
+            /** @description Whether only the held rules remain to be run. */
+            awaits_approval: boolean;
             /**
              * Format: int64
              * @description The number of bytes that those requests returned.
@@ -2726,6 +2824,11 @@ export interface components {
              */
             findings: number;
             formats_rescan: components["schemas"]["FormatsRescan"] | null;
+            /**
+             * Format: int32
+             * @description The number of rules that exceed the read budget. Existing files stay pending until a curator approves them.
+             */
+            held_rules: number;
             /**
              * Format: int64
              * @description The number of clean files that were not read, because the content index excluded them.
@@ -2874,7 +2977,7 @@ export interface components {
             cursor?: string | null;
             /**
              * Format: int64
-             * @description Maximum number of places to list for each hash, or 0 for all. Default: 100.
+             * @description Maximum number of places to list for each hash, or 0 for all, which is slow for a common file. Default: 100.
              */
             max_places?: number | null;
             /**
@@ -3104,7 +3207,19 @@ export interface components {
                 listing_now: boolean;
                 /** Format: int64 */
                 max_file_bytes: number;
+                /**
+                 * Format: int64
+                 * @description The approximate number of segments that remain once they are merged into larger ones, or 0 if none are due.
+                 */
+                merging_into_segments: number;
                 name: string;
+                /**
+                 * Format: int64
+                 * @description The number of indexed segments whose index has yet to be upgraded to cover archive members.
+                 */
+                outdated_index_segments: number;
+                /** @description The most that a ruleset version may read from existing files without approval. Null if there is no limit. */
+                read_budget: string | null;
                 /** Format: int64 */
                 segments: number;
                 skipped: components["schemas"]["SkippedEntries"];
@@ -3168,8 +3283,10 @@ export interface components {
                 /** Format: int32 */
                 max_loss_percent: number;
                 path: string | null;
+                read_budget: string | null;
                 reference: string | null;
                 ruleset: string;
+                selective_first: boolean;
                 skip_invalid: boolean;
                 /** @description The URL, reference and path as one line of text. */
                 source: string;
@@ -3198,6 +3315,8 @@ export interface components {
         Page_Hunt: {
             items: {
                 archives: components["schemas"]["HuntArchives"] | null;
+                /** @description Whether only the held rules remain to be run. */
+                awaits_approval: boolean;
                 /**
                  * Format: int64
                  * @description The number of bytes that those requests returned.
@@ -3251,6 +3370,11 @@ export interface components {
                  */
                 findings: number;
                 formats_rescan: components["schemas"]["FormatsRescan"] | null;
+                /**
+                 * Format: int32
+                 * @description The number of rules that exceed the read budget. Existing files stay pending until a curator approves them.
+                 */
+                held_rules: number;
                 /**
                  * Format: int64
                  * @description The number of clean files that were not read, because the content index excluded them.
@@ -3451,6 +3575,11 @@ export interface components {
              */
             max_file_bytes?: number | null;
             /**
+             * @description The most that a ruleset version may read from existing files without approval: a size such as `500GiB`, a share
+             *     such as `2%`, or `none`. If omitted, an existing corpus keeps its setting.
+             */
+            read_budget?: string | null;
+            /**
              * @description An absolute path on the workers, or a URL that begins with `file://`, `s3://`, `gs://` or `az://`. The location
              *     of an existing corpus cannot be changed.
              * @example /srv/samples
@@ -3541,6 +3670,11 @@ export interface components {
             password?: string | null;
             /** @description For git, a directory or file in the repository. Default: the whole repository. */
             path?: string | null;
+            /**
+             * @description The most that a version may read from each corpus's existing files without approval: a size such as `500GiB`, a
+             *     share such as `2%`, or `none`. If omitted, an existing feed keeps its setting.
+             */
+            read_budget?: string | null;
             /** @description A branch or tag, for git. Default: the repository's default branch. */
             reference?: string | null;
             /**
@@ -3548,6 +3682,8 @@ export interface components {
              *     withdraws the feed's approval.
              */
             request_approval?: boolean;
+            /** @description Run the new rules that read little before the others. If omitted, an existing feed keeps its setting. */
+            selective_first?: boolean | null;
             /** @description Skip the rules that do not compile, instead of rejecting the update. */
             skip_invalid?: boolean;
             /**
@@ -3569,6 +3705,23 @@ export interface components {
             expires_at?: components["schemas"]["Time"] | null;
             reason: string;
             target: components["schemas"]["SuppressionTarget"];
+        };
+        /** @description An amount of data to read from a corpus. */
+        ReadEstimate: {
+            /** Format: int64 */
+            bytes: number;
+            /**
+             * Format: int64
+             * @description The number of files to open, or of requests to a bucket.
+             */
+            requests: number;
+        };
+        /** @description The data that the current version of a ruleset is expected to read. */
+        Reads: {
+            /** @description The corpora in which the ruleset is active, sorted by name. */
+            corpora: components["schemas"]["CorpusReads"][];
+            /** Format: int32 */
+            version: number;
         };
         /** @description The effect of removing a user. */
         RemovedUser: {
@@ -4487,6 +4640,8 @@ export interface components {
              * @description The maximum size of a file to scan. Raising it rescans the files that were too large.
              */
             max_file_bytes?: number | null;
+            /** @description A size such as `500GiB`, a share such as `2%`, or `none`. Only a curator or an admin can change an existing budget. */
+            read_budget?: string | null;
         };
         UpdateDestination: {
             paused: boolean;
@@ -4537,6 +4692,16 @@ export interface components {
          * @enum {string}
          */
         Verdict: "seen" | "not_seen" | "unknown";
+        /** @description A rule that does not run on a corpus's existing files yet. */
+        WithheldRule: {
+            /**
+             * Format: int64
+             * @description The bytes that the rule alone would read.
+             */
+            bytes: number;
+            namespace: string;
+            rule: string;
+        };
     };
     responses: never;
     parameters: never;
@@ -12209,6 +12374,252 @@ export interface operations {
             };
             /** @description The override is managed */
             409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    get_ruleset_reads: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /**
+                 * @description The name of the ruleset.
+                 * @example webshells
+                 */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The estimates for the current version */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Reads"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such ruleset */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    approve_ruleset_reads: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /**
+                 * @description The name of the ruleset.
+                 * @example webshells
+                 */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["ApproveReads"];
+            };
+        };
+        responses: {
+            /** @description The estimates for the new version */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Reads"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such ruleset */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body stalled */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description No rule is held, the ruleset is not active, or `version` is not the current one */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body has the wrong Content-Type */
+            415: {
                 headers: {
                     [name: string]: unknown;
                 };

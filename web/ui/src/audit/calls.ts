@@ -3,6 +3,7 @@ export const CALLS = new Map([
   ["Scan/PutRuleset", "Deploy rules"],
   ["Rules/Save", "Deploy rules in the editor"],
   ["Rules/Test", "Test rules"],
+  ["Rules/ApproveReads", "Approve held rules"],
   ["Scan/SetRulesetState", "Change ruleset state"],
   ["Scan/HuntAgain", "Rescan"],
   ["Scan/PutCorpus", "Add or change corpus"],

@@ -134,7 +134,11 @@ function UpdateFields({ form }: { form: Form<Values> }) {
         <Field label="Maximum loss of rules (%)" hint="An update that loses more is held.">
           <input type="number" min={0} max={100} placeholder="50" {...form.text("maxLoss")} />
         </Field>
+        <Field label="Read budget" hint="Rules that would read more of a corpus wait for a curator.">
+          <input spellCheck={false} placeholder="None, 2% or 500GiB" {...form.text("readBudget")} />
+        </Field>
       </div>
+      <Checkbox label="Run selective rules before the others" {...form.flag("selectiveFirst")} />
       <Checkbox label="Skip rules that do not compile, instead of rejecting the update" {...form.flag("skipInvalid")} />
       <Field label="External variables" hint="One per line.">
         <textarea className="mono" spellCheck={false} placeholder="NAME=VALUE" {...form.text("definitions")} />

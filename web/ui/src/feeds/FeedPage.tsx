@@ -7,6 +7,7 @@ import { useState } from "react";
 import { api, unwrap } from "../api/client";
 import { useGo } from "../lib/url";
 import { ENGINES } from "../rules/engine";
+import { Reads } from "../rules/Reads";
 import { useTenant } from "../session/tenant";
 import {
   Approval,
@@ -48,6 +49,7 @@ export function FeedPage({ ruleset }: { ruleset: string }) {
             <>
               <FeedNotices feed={feed} />
               <HeldReview feed={feed} />
+              {feed.applied && <Reads ruleset={ruleset} version={feed.applied.version} />}
               <div className="columns">
                 <UpdatesCard feed={feed} />
                 <SettingsCard feed={feed} />
@@ -148,6 +150,8 @@ function SettingsCard({ feed }: { feed: Feed }) {
           ["Corpora", feed.corpora.join(", ") || "All"],
           ["Known-good corpus", feed.known_good ?? "None"],
           ["Maximum loss", `${feed.max_loss_percent}% of the rules`],
+          ["Read budget", feed.read_budget ?? "None"],
+          feed.selective_first && ["Order", "Selective rules first"],
           ["Invalid rules", feed.skip_invalid ? "Are skipped" : "Reject the update"],
           feed.definitions.length > 0 && ["Variables", <Text value={feed.definitions.join(", ")} mono />],
         ]}

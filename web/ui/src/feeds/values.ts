@@ -37,6 +37,8 @@ export function initialValues(feed: Feed | undefined) {
     corpora: feed?.corpora.join(", ") ?? "",
     knownGood: feed?.known_good ?? "",
     maxLoss: String(feed?.max_loss_percent ?? ""),
+    readBudget: feed?.read_budget ?? "",
+    selectiveFirst: feed?.selective_first ?? false,
     skipInvalid: feed?.skip_invalid ?? false,
     definitions: feed?.definitions.join("\n") ?? "",
     username: "",
@@ -56,6 +58,8 @@ export function putRequest(values: Values, feed: Feed | undefined): Schemas["Put
     corpora: words(values.corpora),
     known_good: optional(values.knownGood),
     max_loss_percent: optionalNumber(values.maxLoss),
+    read_budget: optional(values.readBudget) ?? "none",
+    selective_first: values.selectiveFirst,
     engine: values.engine,
     skip_invalid: values.skipInvalid,
     // Trimming text that the user did not edit would change a variable, or withdraw the approval.

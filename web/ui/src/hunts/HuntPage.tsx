@@ -5,6 +5,7 @@ import { useState } from "react";
 
 import { formatBytes, formatCount, formatDuration, formatPercent, plural } from "../lib/format";
 import { useUrlParams } from "../lib/url";
+import { Reads } from "../rules/Reads";
 import { Button, Card, ConfirmDialog, EmptyState, LinkButton, Notice, Page, Query, Stat, Text, Time } from "../ui";
 import { isPart, PartCard, partToShow } from "./PartCard";
 import { progress, receiptParts } from "./outcomes";
@@ -20,7 +21,7 @@ export function HuntPage({ ruleset, corpus }: { ruleset: string; corpus: string 
   const meta = hunt && (
     <>
       <span className="muted num">v{hunt.version}</span>
-      <HuntBadge state={hunt.state} />
+      <HuntBadge hunt={hunt} />
     </>
   );
   const actions = (
@@ -88,6 +89,7 @@ function Details({ hunt }: { hunt: Hunt }) {
           <Text value={warning} />
         </Notice>
       ))}
+      <Reads key={hunt.held_rules} ruleset={hunt.ruleset} version={hunt.version} corpus={hunt.corpus} />
       <Progress hunt={hunt} />
       <Card title="Receipt" actions={<span className="hunts-total muted num">{plural(hunt.files, "file")}</span>}>
         <Receipt hunt={hunt} selected={part} onSelect={select} />
@@ -113,7 +115,11 @@ function Progress({ hunt }: { hunt: Hunt }) {
         value={formatPercent(progress(hunt))}
         hint={`${formatBytes(hunt.done_bytes + hunt.uncommitted_bytes)} of ${formatBytes(hunt.bytes)}`}
       />
-      <Stat label="Findings" value={formatCount(hunt.findings)} hint={`in ${plural(hunt.outcomes.matched, "file")}`} />
+      <Stat
+        label="Findings"
+        value={formatCount(hunt.findings)}
+        hint={hunt.held_rules > 0 ? "without the held rules" : `in ${plural(hunt.outcomes.matched, "file")}`}
+      />
       <Stat
         label="Rate"
         value={hunt.state !== "running" ? "Idle" : rate === null ? "–" : `${formatBytes(rate)}/s`}

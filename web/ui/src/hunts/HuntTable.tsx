@@ -46,7 +46,7 @@ function HuntRow({ hunt }: { hunt: Hunt }) {
       <td>{hunt.corpus}</td>
       <td>
         <div className="row">
-          <HuntBadge state={hunt.state} />
+          <HuntBadge hunt={hunt} />
           {hunt.warnings.length > 0 && <TriangleAlert className="hunts-warning" role="img" aria-label="Has warnings" />}
         </div>
       </td>

@@ -7,6 +7,7 @@ const STATES = {
   running: { tone: "accent", label: "Running" },
   caught_up: { tone: "success", label: "Caught up" },
   paused: { tone: "warning", label: "Paused" },
+  held: { tone: "warning", label: "Held" },
   retired: { tone: "neutral", label: "Retired" },
 } as const;
 
@@ -16,7 +17,8 @@ const CONNECTIONS = {
   reconnecting: { tone: "warning", label: "Reconnecting" },
 };
 
-export function HuntBadge({ state }: { state: Hunt["state"] }) {
+export function HuntBadge({ hunt }: { hunt: Hunt }) {
+  const state = hunt.awaits_approval ? "held" : hunt.state;
   return (
     <Badge tone={STATES[state].tone} dot>
       {STATES[state].label}

@@ -16,6 +16,7 @@ const feedPage = ({ name }: Item) => `/feeds/${name}`;
 const KINDS: Record<Item["kind"], { label: string; tone: Tone; page: (item: Item) => string }> = {
   failing_destination: { label: "Failing destination", tone: "danger", page: destinationPage },
   held_feed: { label: "Held update", tone: "warning", page: feedPage },
+  held_rules: { label: "Held rules", tone: "warning", page: ({ name, corpus }) => `/hunts/${name}/${corpus}` },
   failing_feed: { label: "Failing feed", tone: "danger", page: feedPage },
   destination_approval: { label: "Needs approval", tone: "accent", page: destinationPage },
   feed_approval: { label: "Needs approval", tone: "accent", page: feedPage },

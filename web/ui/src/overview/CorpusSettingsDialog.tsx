@@ -22,6 +22,7 @@ export function CorpusSettingsDialog({ corpus, onClose }: { corpus: Corpus; onCl
     adaptive: corpus.adaptive_listing,
     compaction: corpus.compaction,
     allHashes: corpus.all_hashes,
+    readBudget: corpus.read_budget ?? "",
   }));
 
   const save = useMutation({
@@ -35,6 +36,7 @@ export function CorpusSettingsDialog({ corpus, onClose }: { corpus: Corpus; onCl
         compaction: values.compaction,
         // A cluster that is being upgraded may refuse this setting.
         all_hashes: values.allHashes === corpus.all_hashes ? undefined : values.allHashes,
+        read_budget: values.readBudget.trim() || "none",
       };
       return unwrap(api.PUT("/tenants/{tenant}/corpora/{name}", { params: { path: { tenant, name } }, body }));
     },
@@ -74,6 +76,9 @@ export function CorpusSettingsDialog({ corpus, onClose }: { corpus: Corpus; onCl
           ))}
         </select>
       </Field>
+      <Field label="Read budget" hint="New rules that would read more of the existing files wait for a curator.">
+        <input spellCheck={false} placeholder="None, 2% or 500GiB" {...text("readBudget")} />
+      </Field>
       <Field label="Change events" hint={eventsHint}>
         <select {...text("source")}>
           <option value="off">Off</option>
@@ -102,7 +107,8 @@ export function CorpusSettingsDialog({ corpus, onClose }: { corpus: Corpus; onCl
   );
 }
 
-function Status({ corpus: { discovery, events, segments, indexed_segments, index_percent } }: { corpus: Corpus }) {
+function Status({ corpus }: { corpus: Corpus }) {
+  const { discovery, events, segments, indexed_segments, outdated_index_segments, index_percent } = corpus;
   const { ranges, pending_ranges, next_listing_at, files_from_events, files_missed_by_events } = discovery;
   const { last_event_at, token_expires_at } = discovery;
   return (
@@ -112,6 +118,11 @@ function Status({ corpus: { discovery, events, segments, indexed_segments, index
           [
             "Segments",
             `${formatCount(segments)}${index_percent > 0 ? `, ${formatCount(indexed_segments)} indexed` : ""}`,
+          ],
+          outdated_index_segments > 0 && ["Index upgrade", `${plural(outdated_index_segments, "segment")} left`],
+          corpus.merging_into_segments > 0 && [
+            "Merging",
+            `into about ${plural(corpus.merging_into_segments, "segment")}`,
           ],
           ranges > 0 && ["Key ranges", `${formatCount(ranges)}, ${formatCount(pending_ranges)} pending`],
           next_listing_at !== null && ["Next listing", <Time key="time" value={next_listing_at} />],

@@ -13,6 +13,7 @@ import { Button, LinkButton, Notice, Text } from "../ui";
 import { EngineSwitchNotice } from "./engine";
 import { SkippedLines } from "./HashListSummary";
 import type { Ruleset } from "./queries";
+import { Reads } from "./Reads";
 import type { Workspace } from "./workspace";
 
 interface RulesetNoticesProps {
@@ -54,6 +55,7 @@ export function RulesetNotices({ ruleset, workspace, saved }: RulesetNoticesProp
           files that you edited.
         </Notice>
       )}
+      {ruleset && <Reads ruleset={name} version={ruleset.version} onlyHeld={!fresh} />}
       <EngineSwitchNotice from={ruleset && deployed.engine} to={engine} />
       <FeedNotice ruleset={name} />
       {deployed.skipped.length > 0 && <Skipped skipped={deployed.skipped} />}

@@ -71,10 +71,15 @@ impl Slice {
                 let segments = segments.iter().filter_map(|it| self.position(*corpus, *it)).collect();
                 Some(Command::RecordLostManifests { corpus: *corpus, segments })
             }
+            // A slice has no hash index, but must follow the log format.
+            Command::HashIndex { .. } => effect.events.is_empty().then_some(Command::EnableFormat13),
             Command::DeleteExpired { .. } => Some(deletions(effect.events)),
             // Skip a command that the whole state rejected. The cause may be a job in another slice, which this slice
             // cannot see.
             Command::Cell(_) if matches!(effect.events, [Event::Rejected { .. }]) => None,
+            Command::Alerts(AlertCommand::Progress(progress)) if progress.lane == crate::Lane::Live => {
+                (!matches!(effect.events, [Event::Rejected { .. }])).then_some(Command::EnableFormat13)
+            }
             // Skip commands that depend on positions in the whole state's outbox. A slice has its own outbox, with
             // different positions.
             Command::Alerts(AlertCommand::Progress(_) | AlertCommand::Replay { .. }) => None,
@@ -83,6 +88,7 @@ impl Slice {
             | Command::DeleteCorpus { .. }
             | Command::Approvals(_)
             | Command::PutRuleset { .. }
+            | Command::PushChanges(_)
             | Command::SetRulesetState { .. }
             | Command::OpenSession { .. }
             | Command::EndSessions { .. }
@@ -95,6 +101,7 @@ impl Slice {
             | Command::PinFindings(_)
             | Command::Policy(_)
             | Command::SkipDisabledRules { .. }
+            | Command::Budget(_)
             | Command::Tokens(_)
             | Command::Access(_)
             | Command::EnableTriage

@@ -11,10 +11,14 @@ use super::{
     harness::{join, name, random_kind, random_restriction},
 };
 use crate::{
-    AccessCommand, ApprovalCommand, AttemptResult, Author, CellCommand, Command, FeedCommand, ListingResult, Pin,
-    PinFindings, SetTriage, State, TriageState,
+    AccessCommand, AlertCommand, ApprovalCommand, AttemptResult, Author, BudgetChange, BudgetCommand, CapWindow,
+    CellCommand, Command, Cursor, FeedCommand, Lane, ListingResult, Pin, PinFindings, Progress, RuleKey, SetTriage,
+    State, Tallies, TriageState,
     tests::{
-        harness::{Scenario, create_token, disable_only, partly_scanned, put_destination, spec_with_header},
+        harness::{
+            Scenario, create_token, destination_key, disable_only, found, partly_scanned, put_destination, ruleset_key,
+            spec_with_header, unchanged,
+        },
         history::{Kind, Leader},
     },
 };
@@ -59,8 +63,11 @@ fn snapshots_backups_and_moves_keep_all_tenant_state() {
             pinning_cell(),
             repaired_cell(),
             partly_scanned_cell(),
+            cell_with_unchanged_findings(),
             restricted_cell(),
+            cell_with_live_alerts(),
             cell_with_disabled_rules(),
+            cell_with_held_rules(),
         ])
         .enumerate()
     {
@@ -82,6 +89,8 @@ fn snapshots_backups_and_moves_keep_all_tenant_state() {
         let [left, nothing] = [&source.state, &State::default()].map(|it| tenant_state(it, &mut FieldValues::new()));
         assert_eq!(left, nothing, "a move left state behind; seed {seed}");
     }
+    // The target of a move rebuilds the hash index. Its own scenarios test snapshots.
+    values.retain(|field, _| field != "Corpus.hash_index" && !field.starts_with("HashIndex."));
     let constant: Vec<_> = values.iter().filter(|(_, values)| values.len() < 2).map(|(field, _)| field).collect();
     assert_eq!(constant, LEASE_FIELDS, "a field is not tested; make the histories change it");
 }
@@ -142,6 +151,16 @@ fn rescanning_cell() -> Scenario {
     scenario
 }
 
+/// Returns a cell with a findings object that a later version did not change.
+fn cell_with_unchanged_findings() -> Scenario {
+    let (mut scenario, ..) = Scenario::with_segments(1);
+    scenario.scan_next(&found(1, 1, &[]));
+    scenario.push("rules", &["a", "b"]);
+    scenario.scan_next(&unchanged(1, 1, &[]));
+    scenario.accept(join("source"));
+    scenario
+}
+
 /// Returns a cell with a file that matched, but was not fully scanned.
 fn partly_scanned_cell() -> Scenario {
     let (mut scenario, ..) = Scenario::with_segments(1);
@@ -172,12 +191,46 @@ fn restricted_cell() -> Scenario {
     scenario
 }
 
+/// Returns a cell whose destination has handled one of two live results.
+fn cell_with_live_alerts() -> Scenario {
+    let (mut scenario, corpus, _) = Scenario::with_segments(0);
+    scenario.accept(Command::EnableFormat13);
+    scenario.accept(put_destination("hook", spec_with_header(), true));
+    scenario.list(corpus, &[10, 10]);
+    (0..2).for_each(|_| scenario.scan_next(&found(1, 2, &[])));
+    let rule = RuleKey { ruleset: name("rules"), rule: "a".to_owned() };
+    scenario.accept(Command::Alerts(AlertCommand::Progress(Progress {
+        key: destination_key("hook"),
+        generation: scenario.destination("hook").generation,
+        lane: Lane::Live,
+        from: Cursor::at(0),
+        to: Cursor::at(1),
+        delivered: 2,
+        held_back: 0,
+        failed: 0,
+        tallies: Some(Tallies { windows: [(rule, CapWindow::default())].into(), ..Tallies::default() }),
+    })));
+    scenario.accept(join("source"));
+    scenario
+}
+
 /// Returns a cell whose ruleset has skipped different rules in different versions.
 fn cell_with_disabled_rules() -> Scenario {
     let (mut scenario, ..) = Scenario::with_segments(1);
     for command in [Command::EnableFormat13, disable_only(&["a"]), disable_only(&["b"]), join("source")] {
         scenario.accept(command);
     }
+    scenario
+}
+
+/// Returns a cell with held and deferred rules, a version that had no estimate yet, and an approval.
+fn cell_with_held_rules() -> Scenario {
+    let (mut scenario, ..) = Scenario::with_held_rules();
+    scenario.push("rules", &["later"]);
+    let change = BudgetChange::Approve { corpus: None, by: "ada".to_owned() };
+    let (key, version) = (ruleset_key("rules"), RulesetVersion(2));
+    scenario.accept(Command::Budget(BudgetCommand { key, version, change }));
+    scenario.accept(join("source"));
     scenario
 }
 

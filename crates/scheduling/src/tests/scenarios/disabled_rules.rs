@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// Commits a command, and checks that the reference model agrees.
-fn commit(scenario: &mut Scenario, command: Command) -> Vec<Event> {
+pub(super) fn commit(scenario: &mut Scenario, command: Command) -> Vec<Event> {
     let mut model = Model::from_state(&scenario.state);
     let expected = model.apply(Stamp { index: 0, at: scenario.now(), first_slot: 0 }, command.clone());
     let events = scenario.accept(command);

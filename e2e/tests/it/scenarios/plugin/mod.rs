@@ -74,6 +74,7 @@ fn check_hunt_commands(user: &User<'_>, namespace: &str) -> Result<()> {
         ("rules list", "marks"),
         ("rules show own", "files-0"),
         ("rules explain own", "numbered"),
+        ("rules estimate own", "estimate for files-0"),
         ("findings --ruleset own", "3 findings by 2 rules"),
         ("receipt own --corpus files-0", "the sum adds up"),
         ("receipt own --exceptions", "too_large   small/000008.txt"),
@@ -105,6 +106,7 @@ fn check_hunt_commands(user: &User<'_>, namespace: &str) -> Result<()> {
     ] {
         user.expect_output(line, expected)?;
     }
+    user.expect_error("rules approve marks", "no rules are waiting")?;
     let token = user.objects("token create export --role viewer")?.pop().context("no token was printed")?;
     let id = token["id"].as_str().context("the token has no ID")?;
     user.expect_output("token list", id)?;

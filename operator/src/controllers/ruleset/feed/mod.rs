@@ -69,6 +69,14 @@ pub(super) async fn sync(
         if let Some(source) = synced.put(key, step, wanted, resolved, sent).await? {
             ctx.event(ruleset, "FeedChanged", format!("rules are now fetched from {source}")).await;
         }
+        let reported = synced.feed.as_ref().and_then(|feed| feed.settings.as_ref());
+        if (feed.read_budget.is_some() || feed.selective_first == Some(true))
+            && reported.is_some_and(|it| it.read_budget.is_none())
+        {
+            let message =
+                "spec.feed.readBudget and selectiveFirst need a newer release of the Orchestrator; upgrade it";
+            return Err(Problem::new(crd::reason::INVALID_SPEC, message.to_owned()));
+        }
         Ok(())
     };
     let problem = result.await.err();

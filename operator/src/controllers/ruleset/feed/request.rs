@@ -34,6 +34,8 @@ pub(super) fn request(
         skip_invalid: spec.skip_invalid,
         definitions: spec.variables.iter().map(|it| format!("{}={}", it.name, it.value)).collect(),
         engine: Engine::from(spec.engine).to_string(),
+        read_budget: Some(feed.read_budget.clone().unwrap_or_default()),
+        selective_first: Some(feed.selective_first.unwrap_or_default()),
     };
     Ok(v1::PutFeedRequest {
         settings: Some(settings),

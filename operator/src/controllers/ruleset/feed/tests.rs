@@ -40,6 +40,8 @@ fn request_has_the_spec_and_approves_only_an_allowed_feed() {
         skip_invalid: true,
         definitions: vec!["owner=a=b".to_owned()],
         engine: "yara-x".to_owned(),
+        read_budget: Some(String::new()),
+        selective_first: Some(false),
     };
     let expected = v1::PutFeedRequest { settings: Some(settings), clear_credentials: true, ..Default::default() };
     assert_eq!(request_with(None, true).unwrap(), expected);

@@ -404,6 +404,14 @@ fn completeness_condition(
                     );
                     no(reason::WAITING_FOR_DATASET, message)
                 }
+                _ if let Some(held) = running.iter().find(|it| it.hunt.held_rules().is_some()) => {
+                    let message = format!(
+                        "some rules exceed the read budget in corpus {}; see `dragnet rules estimate`, and approve \
+                         them with `dragnet rules approve`",
+                        corpus_of(held)
+                    );
+                    no(reason::RULES_HELD, message)
+                }
                 _ if running.iter().any(|it| it.hunt.needs_yara_x) => {
                     let message =
                         "files are pending, but all workers are too old to run YARA-X; upgrade the ScanWorkers";

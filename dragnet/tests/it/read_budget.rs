@@ -1,0 +1,114 @@
+//! Tests read estimates, and the rules that a corpus's read budget holds until they are approved.
+
+use serde_json::{Value, json};
+
+use crate::{cluster::eventually, corpus_fixture::CorpusFixture};
+
+const CHEAP: &str = r#"rule cheap { strings: $a = "needle" condition: $a }"#;
+const WEAK: &str = "rule weak { condition: true }";
+const WATCH: [&str; 5] = ["hunt", "watch", "--until-caught-up", "--timeout", "60s"];
+
+/// Writes 10 files of 6 bytes, of which `cheap` matches one.
+fn write_files(fixture: &CorpusFixture) {
+    fixture.write("files/match", "needle");
+    (0..9).for_each(|number| fixture.write(&format!("files/{number}"), "clean!"));
+}
+
+/// Pushes the ruleset `team`, and returns its reads in the corpus.
+fn push(fixture: &CorpusFixture, rules: &[&str]) -> Value {
+    fixture.write("team.yar", &rules.join("\n"));
+    fixture.ok(&["rules", "push", "team.yar"]);
+    let reads = || fixture.objects(&["rules", "estimate", "team"]).remove(0)["corpora"][0].clone();
+    eventually("the estimate is ready", || !reads()["estimate"].is_null());
+    reads()
+}
+
+fn findings(fixture: &CorpusFixture, ruleset: &str) -> String {
+    fixture.ok(&["sql", &format!("select path, rule from findings where ruleset = '{ruleset}' order by 1, 2")])
+}
+
+fn count_findings(fixture: &CorpusFixture) -> Value {
+    fixture.objects(&["receipt", "team"]).remove(0)["findings"].clone()
+}
+
+#[test]
+fn estimates_follow_the_index_and_need_no_worker_to_push() {
+    let fixture = CorpusFixture::start();
+    write_files(&fixture);
+    let worker = fixture.worker("worker-a");
+    fixture.list_every("100ms");
+    fixture.next_listing();
+    let estimate = |rules: &[&str]| {
+        let estimate = push(&fixture, rules)["estimate"].clone();
+        fixture.catch_up();
+        [&estimate["bytes"], &estimate["requests"]].map(|number| number.as_u64().unwrap())
+    };
+    assert_eq!(estimate(&[WEAK]), [60, 10]);
+    let list = format!(r#"import "hash" rule listed {{ condition: hash.md5(0, filesize) == "{}" }}"#, "1".repeat(32));
+    assert_eq!(estimate(&[&list]), [0, 0]);
+    fixture.ok(&["corpus", "set", "files", "--index"]);
+    eventually("the index is built", || fixture.corpus()["indexed_segments"] == 1);
+    assert_eq!(estimate(&[CHEAP]), [6, 1]);
+    assert_eq!(estimate(&[CHEAP, "// a comment"]), [0, 0]);
+
+    drop(worker);
+    fixture.write("team.yar", WEAK);
+    assert!(fixture.ok(&["rules", "push", "team.yar"]).contains("no estimate for files yet"));
+}
+
+#[test]
+fn held_rules_run_on_new_files_and_equal_a_full_scan_after_approval() {
+    let fixture = CorpusFixture::start();
+    write_files(&fixture);
+    let _worker = fixture.worker("worker-a");
+    fixture.ok(&["corpus", "add", "files", "files", "--list-every", "100ms", "--index"]);
+    fixture.hunt("first");
+    fixture.ok(&["rules", "retire", "first"]);
+    fixture.ok(&["corpus", "set", "files", "--read-budget", "50%"]);
+
+    let reads = push(&fixture, &[CHEAP, WEAK]);
+    assert_eq!(reads["held"], json!([{"namespace": "team", "rule": "weak", "bytes": 60}]));
+    assert_eq!((&reads["estimate"]["bytes"], &reads["budget_bytes"]), (&json!(6), &json!(30)));
+    assert!(fixture.fails(&WATCH).contains("1 rule (weak) held until a curator approves"));
+    let receipt = fixture.objects(&["receipt", "team"]).remove(0);
+    assert_eq!([&receipt["pending_files"], &receipt["clean"], &receipt["findings"]], [10, 0, 1]);
+    assert!(fixture.ok(&["status"]).contains("1 rule (weak)"));
+
+    fixture.write("staged", "recent");
+    fixture.rename("staged", "files/new");
+    eventually("the held rule matches the new file", || count_findings(&fixture) == 2);
+
+    // Neither a later version without a budget nor a rescan releases the rule, or loses its finding.
+    fixture.ok(&["corpus", "set", "files", "--read-budget", "none"]);
+    assert_eq!(push(&fixture, &[CHEAP, WEAK, "// a comment"])["held"][0]["rule"], "weak");
+    fixture.ok(&["hunt", "rescan", "team"]);
+    fixture.fails(&WATCH);
+    assert_eq!(count_findings(&fixture), 2);
+
+    assert!(fixture.fails(&["rules", "approve", "team", "--version", "1"]).contains("newer version"));
+    assert!(fixture.ok(&["rules", "approve", "team"]).contains("approved in files: 1 rule (weak)"));
+    fixture.ok(&["rules", "push", "team.yar", "--name", "full"]);
+    fixture.ok(&WATCH);
+    assert_eq!((count_findings(&fixture), findings(&fixture, "team")), (json!(12), findings(&fixture, "full")));
+    assert!(fixture.ok(&["audit"]).contains("Rules/ApproveReads"));
+    assert!(fixture.fails(&["rules", "approve", "team"]).contains("no rules are waiting"));
+}
+
+#[test]
+fn estimate_does_not_need_the_sources_of_the_previous_version() {
+    let fixture = CorpusFixture::start();
+    write_files(&fixture);
+    let worker = fixture.worker("worker-a");
+    fixture.list_every("100ms");
+    fixture.next_listing();
+    push(&fixture, &[CHEAP]);
+    fixture.catch_up();
+    drop(worker);
+    std::fs::remove_dir_all(fixture.path("objects/rulesets")).unwrap();
+
+    let _worker = fixture.worker("worker-b");
+    fixture.ok(&["corpus", "set", "files", "--read-budget", "100%"]);
+    assert_eq!(push(&fixture, &[CHEAP, WEAK])["estimate"]["bytes"], 60);
+    fixture.catch_up();
+    assert_eq!(count_findings(&fixture), 11);
+}

@@ -1,0 +1,154 @@
+//! Builds the request that makes a worker estimate a hunt, and converts read plans to and from messages.
+
+use protocol::v1;
+use scheduling::{Corpus, ReadPlan, ReadStage, State, WithheldRule};
+use tonic::Status;
+use types::{CorpusId, Digest, ReadEstimate, RulesetId, SegmentDescriptor, SegmentOrdinal};
+
+use crate::leader::job;
+
+/// Maximum number of segments whose content index one estimate reads.
+const SAMPLED_SEGMENTS: u64 = 16;
+
+/// Returns the request for the hunt of a ruleset's current version, without the storage's address. It applies the budget
+/// only if the hunt waits for the result.
+///
+/// Returns `None` if the hunt has nothing to read, so that no worker is needed. Runs in O(segments).
+pub(super) fn build(state: &State, id: CorpusId, ruleset: RulesetId) -> Result<Option<v1::EstimateReadsOrder>, Status> {
+    let unavailable = || Status::failed_precondition("the corpus is suspended, or the hunt has ended");
+    let (corpus, coverage) = state.corpus(id).zip(state.coverage(id, ruleset)).ok_or_else(unavailable)?;
+    let (ruleset_id, ruleset) = (ruleset.0, state.ruleset(ruleset).ok_or_else(unavailable)?);
+    let current = ruleset.current();
+    let from = coverage.last_admitted(current.number);
+    let disabled = ruleset.disabled_rules(current.number);
+    let disabled_before = from.map(|from| coverage.rules_not_run(ruleset, from)).unwrap_or_default();
+    let adds_no_units = current.units_new == 0 && from.is_some_and(|from| from.0 + 1 == current.number.0);
+    let existing = coverage.existing(corpus);
+    if existing.is_empty() || (adds_no_units && disabled_before.is_subset(&disabled)) {
+        return Ok(None);
+    }
+    let has_index =
+        |it: SegmentOrdinal| corpus.spec.index.is_some() && corpus.index.format_of(it).is_some_and(|it| it > 0);
+    // A segment without files left is not read, and its manifest may be lost for good.
+    let segments = || corpus.segments().filter(|(it, _)| existing.contains(it.0) && !corpus.is_all_gone(*it));
+    let indexed: Vec<_> = segments().filter(|(ordinal, _)| has_index(*ordinal)).collect();
+    let waiting = coverage.read_plan(current.number).filter(|plan| plan.stage == ReadStage::Estimating);
+    Ok(Some(v1::EstimateReadsOrder {
+        target: Some(v1::ScanTarget {
+            ruleset_id,
+            ruleset: Some((&ruleset.key).into()),
+            from: from.and_then(|from| job::version_ref(ruleset, from)),
+            to: job::version_ref(ruleset, current.number),
+            disabled: v1::RuleRef::entries_of(&disabled),
+            disabled_before: v1::RuleRef::entries_of(&disabled_before),
+            ..v1::ScanTarget::default()
+        }),
+        corpus: Some(job::corpus_ref(state, id).ok_or_else(unavailable)?),
+        segments: sample(corpus, &indexed),
+        unindexed: Some(totals(corpus, segments().filter(|(ordinal, _)| !has_index(*ordinal)))),
+        budget_bytes: waiting.and_then(|_| state.read_budget(corpus, &ruleset.key)),
+        selective_first: waiting.is_some() && state.feed(&ruleset.key).is_some_and(|feed| feed.spec.selective_first),
+        held_units: waiting.iter().flat_map(|plan| &plan.held).map(|rule| rule.unit.as_bytes().to_vec()).collect(),
+        all_hashes: corpus.spec.all_hashes,
+        ..v1::EstimateReadsOrder::default()
+    }))
+}
+
+fn sample(corpus: &Corpus, segments: &[(SegmentOrdinal, &SegmentDescriptor)]) -> Vec<v1::WeightedSegment> {
+    let mut picked = pick(&segments.iter().map(|(_, segment)| segment.bytes).collect::<Vec<_>>());
+    // Sorting by digest shuffles the segments, so the sample stays random if the worker's time runs out.
+    picked.sort_by_key(|(position, _)| segments[*position].1.manifest);
+    let describe = |(position, represented_bytes): (usize, u64)| {
+        let (ordinal, segment) = segments[position];
+        let gone = corpus.gone_of(ordinal).map(|file| file.0).collect();
+        v1::WeightedSegment { segment: Some(v1::Segment::new(ordinal, segment)), represented_bytes, gone }
+    };
+    picked.into_iter().map(describe).collect()
+}
+
+/// Picks segments at regular intervals of bytes. Returns the position of each, and the bytes that it stands for.
+fn pick(sizes: &[u64]) -> Vec<(usize, u64)> {
+    if sizes.len() as u64 <= SAMPLED_SEGMENTS {
+        return sizes.iter().copied().enumerate().collect();
+    }
+    let step = sizes.iter().copied().fold(0, u64::saturating_add).div_ceil(SAMPLED_SEGMENTS).max(1);
+    let (mut picked, mut end) = (Vec::new(), step / 2);
+    for (position, bytes) in sizes.iter().enumerate() {
+        let start = end;
+        end = end.saturating_add(*bytes);
+        let hits = end / step - start / step;
+        picked.extend((hits > 0).then_some((position, hits.saturating_mul(step))));
+    }
+    picked
+}
+
+/// Returns the cost of reading whole segments. The state has no sizes of single files, so a gone file counts as average.
+fn totals<'s>(
+    corpus: &Corpus,
+    segments: impl Iterator<Item = (SegmentOrdinal, &'s SegmentDescriptor)>,
+) -> v1::ReadEstimate {
+    let mut total = v1::ReadEstimate::default();
+    for (ordinal, segment) in segments.filter(|(_, it)| it.files > 1 || it.bytes <= corpus.spec.max_file_bytes) {
+        let gone = corpus.gone_of(ordinal).count() as u64;
+        let gone_bytes = (segment.bytes / u64::from(segment.files.max(1))).saturating_mul(gone);
+        total.bytes = total.bytes.saturating_add(segment.bytes.saturating_sub(gone_bytes));
+        total.requests += u64::from(segment.files).saturating_sub(gone);
+    }
+    total
+}
+
+/// Converts a worker's result.
+pub(super) fn plan(plan: v1::ReadPlan) -> Result<ReadPlan, Status> {
+    let rule = |v1::WithheldRule { namespace, rule, unit, bytes }| {
+        let unit = Digest::try_from(unit.as_slice()).map_err(|error| Status::internal(error.to_string()))?;
+        Ok::<_, Status>(WithheldRule { namespace, rule, unit, bytes })
+    };
+    Ok(ReadPlan {
+        stage: if plan.stage() == v1::ReadStage::Held { ReadStage::Held } else { ReadStage::Running },
+        estimate: plan.estimate.map(ReadEstimate::from).unwrap_or_default(),
+        held_estimate: plan.held_estimate.map(ReadEstimate::from).unwrap_or_default(),
+        budget_bytes: plan.budget_bytes,
+        held: plan.held.into_iter().map(rule).collect::<Result<_, _>>()?,
+        deferred: plan.deferred.into_iter().map(rule).collect::<Result<_, _>>()?,
+        ..ReadPlan::default()
+    })
+}
+
+/// Converts a plan for clients, and lists at most `max_rules` rules of each kind.
+pub(crate) fn message(plan: &ReadPlan, max_rules: usize) -> v1::ReadPlan {
+    let describe = |WithheldRule { namespace, rule, unit, bytes }| v1::WithheldRule {
+        namespace,
+        rule,
+        unit: unit.as_bytes().to_vec(),
+        bytes,
+    };
+    let list = |rules: &[WithheldRule]| rules.iter().take(max_rules).cloned().map(describe).collect();
+    let stage = match plan.stage {
+        ReadStage::Estimating => v1::ReadStage::Estimating,
+        ReadStage::Running => v1::ReadStage::Running,
+        ReadStage::Held => v1::ReadStage::Held,
+    };
+    v1::ReadPlan {
+        stage: stage.into(),
+        estimate: Some(plan.estimate.into()),
+        held_estimate: Some(plan.held_estimate.into()),
+        budget_bytes: plan.budget_bytes,
+        held: list(&plan.held),
+        held_count: u32::try_from(plan.held.len()).unwrap_or(u32::MAX),
+        deferred: list(&plan.deferred),
+        deferred_count: u32::try_from(plan.deferred.len()).unwrap_or(u32::MAX),
+        error: String::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sample_is_bounded_and_stands_for_all_bytes() {
+        assert_eq!(pick(&[5, 0, 7]), [(0, 5), (1, 0), (2, 7)]);
+        let picked = pick(&[vec![1; 800], vec![800]].concat());
+        assert_eq!((picked.len(), picked[0], picked[8]), (9, (49, 100), (800, 800)));
+    }
+}

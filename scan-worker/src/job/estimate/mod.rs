@@ -1,0 +1,97 @@
+//! Estimates what a ruleset version reads from a corpus, and chooses the rules that fit its budget.
+//!
+//! Reads the content indexes of a few segments, but none of the corpus's files.
+
+mod choose;
+mod sample;
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use content_index::Query;
+use protocol::v1;
+use rules::{Unit, Units};
+use telemetry::chain;
+use tokio::task::spawn_blocking;
+use types::MAX_WITHHELD_RULES;
+
+use self::choose::{Candidate, Choice, Limits};
+use super::{Corpus, InputError, Runner, Target};
+
+impl Runner {
+    /// Returns the plan for a version's hunt in one corpus, or the reason why there is none yet.
+    pub async fn estimate_reads(&self, order: v1::EstimateReadsOrder) -> Result<v1::ReadPlan, String> {
+        let v1::EstimateReadsOrder { budget_bytes, selective_first, all_hashes, .. } = order;
+        let mut target = Target::from_wire(order.target.unwrap_or_default()).map_err(|error| chain(&error))?;
+        let corpus = Corpus::from_wire(order.corpus.unwrap_or_default()).map_err(|error| chain(&error))?;
+        let mut parts = self.inputs.parts(&target).await;
+        // Without the sources of the previous version, the hunt runs all rules.
+        if parts.as_ref().err().and_then(InputError::lost_ruleset).is_some_and(|lost| lost != target.to.digest) {
+            target.from = None;
+            parts = self.inputs.parts(&target).await;
+        }
+        let units = parts.map_err(|error| chain(&error))?.delta.units.snapshot();
+        let held: BTreeSet<_> = order.held_units.into_iter().collect();
+        let is_held = |unit: &Unit| held.contains(unit.digest.as_bytes().as_slice());
+
+        // Stored hashes answer a hash list, unless it has a kind of hash that the corpus does not store.
+        let has_hashes = all_hashes || !units.needs_all_hashes();
+        let is_free = |unit: &Unit| has_hashes && !is_held(unit) && requires_hash(unit);
+        let positions: Vec<_> = (0..units.len()).filter(|position| !is_free(units.get(*position))).collect();
+        let has_free = positions.len() < units.len();
+        let mut plan = v1::ReadPlan { stage: v1::ReadStage::Running.into(), budget_bytes, ..v1::ReadPlan::default() };
+        if positions.is_empty() {
+            return Ok(plan);
+        }
+        let unindexed = order.unindexed.unwrap_or_default();
+        if budget_bytes.is_none() && !selective_first && held.is_empty() {
+            let queries = vec![Query::any_unit(Arc::clone(&units))];
+            let sample = Box::pin(self.sample_index(&corpus, order.segments, unindexed, queries)).await?;
+            plan.estimate = Some(sample.cost([0]).into());
+            return Ok(plan);
+        }
+
+        let queries = positions.iter().map(|position| Query::unit(Arc::clone(&units), *position)).collect();
+        let sample = Box::pin(self.sample_index(&corpus, order.segments, unindexed, queries)).await?;
+        let candidate = |position: &usize| {
+            let unit = units.get(*position);
+            Candidate { rules: unit.rules.len(), is_held: is_held(unit), is_private: unit.is_private }
+        };
+        let candidates: Vec<_> = positions.iter().map(candidate).collect();
+        let limits = Limits { budget_bytes, selective_first, has_free, is_first: target.from.is_none() };
+        let decide = move || {
+            let Choice { admitted, deferred, held, holds_all } = choose::choose(&sample, &candidates, limits);
+            let describe = |queries: &[usize]| {
+                let rules = queries.iter().flat_map(|it| withheld(&units, positions[*it], sample.bytes_alone(*it)));
+                rules.take(MAX_WITHHELD_RULES).collect()
+            };
+            (plan.held, plan.deferred) = (describe(&held), describe(&deferred));
+            if holds_all {
+                plan.set_stage(v1::ReadStage::Held);
+                plan.held_estimate = Some(sample.cost(0..candidates.len()).into());
+            } else {
+                let (first, second) = (sample.cost(admitted), sample.cost(deferred));
+                let (bytes, requests) = (first.bytes + second.bytes, first.requests + second.requests);
+                plan.estimate = Some(v1::ReadEstimate { bytes, requests });
+                plan.held_estimate = Some(sample.cost(held).into());
+            }
+            plan
+        };
+        spawn_blocking(decide).await.map_err(|error| chain(&error))
+    }
+}
+
+/// Returns whether the unit can match only files with certain hashes.
+fn requires_hash(unit: &Unit) -> bool {
+    let mut hashes = Vec::new();
+    !unit.is_private && unit.precondition.required_hashes(&mut hashes) && !hashes.is_empty()
+}
+
+fn withheld(units: &Units, position: usize, bytes: u64) -> impl Iterator<Item = v1::WithheldRule> {
+    let unit = units.get(position);
+    unit.rules.iter().map(move |rule| v1::WithheldRule {
+        namespace: units.namespace(unit).to_owned(),
+        rule: rule.clone(),
+        unit: unit.digest.as_bytes().to_vec(),
+        bytes,
+    })
+}

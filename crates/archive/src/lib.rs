@@ -93,6 +93,17 @@ pub type Visit<'a> = dyn FnMut(&[String], &[u8], bool) -> ControlFlow<ArchivePro
 /// `name` is the last component of the file's path. It identifies formats that have no signature, and names the single
 /// member of a compressed file.
 pub fn unpack(bytes: &[u8], name: &str, options: &Options<'_>, visit: &mut Visit<'_>) -> Option<ArchiveReport> {
+    unpack_noting_passwords(bytes, name, options, visit).map(|(report, _)| report)
+}
+
+/// Like [`unpack`], but also returns whether [`Options::passwords`] were consulted. If not, the result is the same with
+/// any passwords.
+pub fn unpack_noting_passwords(
+    bytes: &[u8],
+    name: &str,
+    options: &Options<'_>,
+    visit: &mut Visit<'_>,
+) -> Option<(ArchiveReport, bool)> {
     let layout = Layout::detect(bytes, name)?;
     Some(Walker::new(name, options, visit).run(&layout))
 }

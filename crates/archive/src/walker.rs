@@ -41,6 +41,7 @@ pub(crate) struct Walker<'a> {
     opened: Vec<Range<*const u8>>,
     report: ArchiveReport,
     password_search: PasswordSearch<'a>,
+    uses_passwords: bool,
     unused: Vec<Content>,
     /// The total length of all buffers, whether in use or not.
     memory: Rc<Cell<usize>>,
@@ -58,15 +59,17 @@ impl<'a> Walker<'a> {
             opened: Vec::new(),
             report: ArchiveReport::default(),
             password_search: PasswordSearch::new(options.passwords),
+            uses_passwords: false,
             unused: Vec::new(),
             memory: Rc::default(),
         }
     }
 
-    pub(crate) fn run(mut self, layout: &Layout<'_>) -> ArchiveReport {
+    /// Unpacks the file. Returns the report, and whether the password list was consulted.
+    pub(crate) fn run(mut self, layout: &Layout<'_>) -> (ArchiveReport, bool) {
         let result = self.open(layout);
         debug_assert!(result.is_ok() || !self.report.problems.is_empty(), "stopped without a reason");
-        self.report
+        (self.report, self.uses_passwords)
     }
 
     /// Returns the last component of the current archive's path.
@@ -245,6 +248,7 @@ impl<'a> Walker<'a> {
         &mut self,
         mut attempt: impl FnMut(&mut Self, &[u8]) -> Result<Option<T>>,
     ) -> Result<Option<T>> {
+        self.uses_passwords = true;
         let mut index = 0;
         while let Some(password) = self.password_search.candidate(index) {
             self.check_deadline()?;

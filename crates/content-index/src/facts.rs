@@ -62,6 +62,11 @@ impl Facts {
         self.has(IS_ARCHIVE)
     }
 
+    /// Marks the file as a possible archive.
+    pub(crate) fn assume_archive(&mut self) {
+        self.flags |= IS_ARCHIVE;
+    }
+
     pub(crate) fn has_content(&self, sha256: &Digest) -> bool {
         sha256.as_bytes().starts_with(&self.sha256)
     }
@@ -119,7 +124,7 @@ pub(crate) fn take<const N: usize>(input: &mut &[u8]) -> Option<[u8; N]> {
 }
 
 /// Returns the `N` bytes at `offset`, padded with zeros.
-fn bytes_at<const N: usize>(bytes: &[u8], offset: u64) -> [u8; N] {
+pub(crate) fn bytes_at<const N: usize>(bytes: &[u8], offset: u64) -> [u8; N] {
     let rest = usize::try_from(offset).ok().and_then(|offset| bytes.get(offset..)).unwrap_or_default();
     std::array::from_fn(|at| rest.get(at).copied().unwrap_or(0))
 }

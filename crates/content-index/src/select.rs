@@ -7,8 +7,9 @@ use rules::{Literal, Precondition};
 
 use crate::{
     Index, Query, ROWS, bits,
-    conditions::Subject,
+    conditions::may_satisfy,
     keys::{self, Key, scale},
+    members::Layout,
     object::Record,
 };
 
@@ -43,15 +44,18 @@ pub struct Selection {
 }
 
 impl Index {
-    /// Returns the files that may match `query`.
+    /// Returns the files that may match `query`, or that have an indexed member that may. See also
+    /// [`Self::lacks_members`].
     ///
     /// `texts` holds the string variables of each file. Pass an empty slice if the variables are not known.
     pub fn select(&self, query: &Query, texts: &[TextVariables<'_>], fetch: Fetch) -> Selection {
-        let records = self.files.iter().enumerate();
-        let mut excluded: Vec<File<'_>> = records.filter_map(|(file, it)| Some((file, it.as_ref()?))).collect();
-        let steps = excluded.iter().map(|(_, record)| record.size.saturating_add(FILE_BYTES) / BYTES_PER_STEP);
+        let parts = self.archives.values().flat_map(|archive| &archive.parts);
+        let mut excluded: Vec<File<'_>> = self.files.iter().flatten().chain(parts).enumerate().collect();
+        let sizes = excluded.iter().map(|(_, record)| record.layout.content.size());
+        let steps = sizes.map(|size| size.saturating_add(FILE_BYTES) / BYTES_PER_STEP);
         let mut evaluation = Evaluation {
             index: self,
+            records: excluded.len(),
             literals: query.literals(),
             texts,
             fetch,
@@ -61,27 +65,27 @@ impl Index {
             requests: 0,
             steps_left: steps.fold(MIN_STEPS, u64::saturating_add),
         };
+        let mut is_candidate: Vec<_> = self.files.iter().map(Option::is_none).collect();
         for alternative in query.alternatives() {
             let mut matching = excluded.clone();
             evaluation.narrow(alternative, &mut matching);
             if !matching.is_empty() {
-                excluded.retain(|(file, _)| !contains(&matching, *file));
+                matching.iter().for_each(|(_, record)| is_candidate[record.file] = true);
+                excluded.retain(|(_, record)| !is_candidate[record.file]);
             }
         }
-        let candidates = (0..self.files.len()).filter(|file| !contains(&excluded, *file)).collect();
+        let candidates = (0..self.files.len()).filter(|file| is_candidate[*file]).collect();
         Selection { candidates, missing_rows: evaluation.missing_rows }
     }
 }
 
-/// A file's position in the segment, and its record. Lists of files are sorted.
+/// The record of a stored file or of a part of an archive, with a number below [`Evaluation::records`].
 type File<'i> = (usize, &'i Record);
-
-fn contains(files: &[File<'_>], wanted: usize) -> bool {
-    files.binary_search_by_key(&wanted, |(file, _)| *file).is_ok()
-}
 
 struct Evaluation<'e> {
     index: &'e Index,
+    /// Number of records that the query started with.
+    records: usize,
     literals: &'e [Literal],
     texts: &'e [TextVariables<'e>],
     fetch: Fetch,
@@ -133,8 +137,10 @@ impl Evaluation<'_> {
     }
 
     fn narrow_by_facts(&self, precondition: &Precondition, files: &mut Vec<File<'_>>) {
-        files.retain(|(file, Record { facts, size, .. })| {
-            Subject::File { facts, size: *size }.may_satisfy(precondition, self.literals, self.texts.get(*file))
+        files.retain(|(_, record)| {
+            // The names of members are not stored.
+            let texts = self.texts.get(record.file).filter(|_| !record.is_member);
+            may_satisfy(&record.layout.content, precondition, self.literals, texts)
         });
     }
 
@@ -150,7 +156,7 @@ impl Evaluation<'_> {
     }
 
     fn narrow_by_count(&mut self, wanted: usize, operands: &[Precondition], files: &mut Vec<File<'_>>) {
-        let mut counts = vec![0; self.index.files.len()];
+        let mut counts = vec![0; self.records];
         let (mut undecided, mut satisfying) = (files.clone(), Vec::new());
         for (operand, remaining) in operands.iter().zip((0..operands.len()).rev()) {
             satisfying.clone_from(&undecided);
@@ -176,7 +182,7 @@ impl Evaluation<'_> {
                 files.retain(|(_, record)| may_have(record, *key, row));
             }
         }
-        let Some(last_tier) = files.iter().map(|(_, record)| record.last_tier).max() else { return };
+        let Some(last_tier) = files.iter().map(|(_, record)| record.layout.last_tier).max() else { return };
         let missing = keys.iter().filter(|key| key.tier <= last_tier && rows[key.row()].is_none());
         let limit = match self.fetch {
             _ if !self.may_request => 0,
@@ -192,8 +198,9 @@ impl Evaluation<'_> {
 
 /// Returns whether the file may contain the n-gram that `key` identifies. `row` is the index row for `key`.
 fn may_have(record: &Record, key: Key, row: &[u8]) -> bool {
-    let column = |position| scale(position, record.width * ROWS) - key.row() * record.width;
-    key.tier > record.last_tier || key.positions.iter().all(|position| bits::get(row, record.start + column(*position)))
+    let Layout { width, last_tier, .. } = record.layout;
+    let column = |position| scale(position, width * ROWS) - key.row() * width;
+    key.tier > last_tier || key.positions.iter().all(|position| bits::get(row, record.start + column(*position)))
 }
 
 /// Returns whether `precondition` can be evaluated from the index header alone, without loading any rows.

@@ -1,74 +1,71 @@
 //! Builds a file's signature, which is its entry in the content index. A signature consists of a bitmap of the file's
-//! 4-grams and a few facts, such as the file's first bytes.
+//! 4-grams and a few facts, such as the file's first bytes. That of an archive also describes the members.
 
 use types::Digest;
 
 use crate::{
-    ROWS, bits,
+    Members, Unpacking,
+    bitmap::{Bitmap, BitmapBuilder, byte_len, width},
     facts::{Facts, take},
-    grams::{STRIDE, Window},
-    keys::{Key, LAST_TIER, TEXT_TIER, scale},
+    keys::LAST_TIER,
 };
-
-/// Maximum size of a file's bitmap, as a percentage of the file's size.
-pub(crate) const MAX_PERCENT: u8 = 8;
-/// Maximum number of bits per row. It limits a bitmap to 4 MiB, and the builder's scratch space to 32 MiB.
-const MAX_WIDTH: usize = 32 << 10;
-/// Maximum percentage of set bits in a file's bitmap. A fuller bitmap would rule out too few literals, so groups of
-/// 4-grams (tiers) are omitted to stay within this limit.
-const MAX_FILL_PERCENT: usize = 60;
-/// Number of bytes between two checks of the deadline, which is about 1 MB.
-const CHECK_BYTES: usize = STRIDE << 14;
-/// Scratch space beyond this size is released after each file.
-const MAX_RETAINED_BYTES: usize = 2 << 20;
 
 /// The part of an index that describes one file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Signature {
     pub(crate) facts: Facts,
-    /// The highest tier whose grams are in the bitmap.
-    pub(crate) last_tier: u8,
-    /// The bitmap of the file's 4-grams, made up of [`ROWS`] slices of equal width.
-    pub(crate) bitmap: Vec<u8>,
+    pub(crate) bitmap: Bitmap,
+    /// `None` unless the file is an archive that was unpacked completely.
+    pub(crate) members: Option<Box<Members>>,
 }
 
 impl Signature {
+    /// Adds the members of an archive to its signature.
+    #[must_use]
+    pub fn with_members(self, members: Option<Members>) -> Self {
+        Self { members: members.map(Box::new), ..self }
+    }
+
+    /// Records the settings with which the members were unpacked. Drops the members if `unpacking` is `None`.
+    #[must_use]
+    pub fn unpacked_with(self, unpacking: Option<Unpacking>) -> Self {
+        let members = self.members.zip(unpacking).map(|(mut members, unpacking)| {
+            members.summary.unpacking = unpacking;
+            members
+        });
+        Self { members, ..self }
+    }
+
+    /// Returns whether the file is an archive whose members the signature does not describe.
+    pub fn lacks_members(&self) -> bool {
+        self.facts.is_archive() && self.members.is_none()
+    }
+
     /// Encodes the signature so that a scanner can send it to its worker.
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = vec![self.last_tier];
+        let mut bytes = vec![self.bitmap.last_tier];
         self.facts.encode(&mut bytes);
-        bytes.extend_from_slice(&self.bitmap);
+        bytes.extend_from_slice(&self.bitmap.bytes);
+        if let Some(members) = &self.members {
+            members.encode_layout(&mut bytes);
+            members.parts.iter().for_each(|part| bytes.extend_from_slice(&part.bitmap.bytes));
+        }
         bytes
     }
 
-    /// Decodes the signature of a file of `size` bytes. Returns `None` if the encoding is invalid, or if the bitmap's
-    /// length does not fit `size` and `percent`.
+    /// Decodes the signature of a file of `size` bytes. Returns `None` if the encoding is invalid, or if the bitmaps'
+    /// lengths do not fit `size` and `percent`.
     pub fn decode(mut bytes: &[u8], size: u64, percent: u8) -> Option<Self> {
         let ([last_tier], facts) = (take(&mut bytes)?, Facts::decode(&mut bytes)?);
-        let is_valid = last_tier <= LAST_TIER && bytes.len() == width(size, percent) * ROWS / 8;
-        is_valid.then(|| Self { facts, last_tier, bitmap: bytes.to_vec() })
+        let (bitmap, rest) = bytes.split_at_checked(byte_len(width(size, percent)))?;
+        let members = if rest.is_empty() { None } else { Some(Box::new(Members::decode(rest, size, percent)?)) };
+        (last_tier <= LAST_TIER).then(|| Self { facts, bitmap: Bitmap { last_tier, bytes: bitmap.to_vec() }, members })
     }
-
-    /// Returns the number of bits per row.
-    pub(crate) fn width(&self) -> usize {
-        self.bitmap.len() * 8 / ROWS
-    }
-}
-
-/// Returns the number of bits per row for a file of `size` bytes.
-pub(crate) fn width(size: u64, percent: u8) -> usize {
-    const DIVISOR: u64 = 100 * ROWS as u64;
-    let rounded = size.saturating_mul(8 * u64::from(percent.min(MAX_PERCENT))).saturating_add(DIVISOR / 2) / DIVISOR;
-    usize::try_from(rounded).unwrap_or(MAX_WIDTH).clamp(1, MAX_WIDTH)
 }
 
 /// Builds signatures, and reuses its scratch space between files.
 #[derive(Debug, Default)]
-pub struct Builder {
-    /// An expanded bitmap, in which each bit is a byte with one flag per tier (group of 4-grams). Keeping the tiers
-    /// apart lets the builder decide afterwards which ones to include, without reading the file again.
-    tiers: Vec<u8>,
-}
+pub struct Builder(BitmapBuilder);
 
 impl Builder {
     /// Returns the signature of `content`. The bitmap's size is `percent` percent of the content's size.
@@ -82,67 +79,7 @@ impl Builder {
         percent: u8,
         is_expired: &dyn Fn() -> bool,
     ) -> Option<Signature> {
-        self.tiers.clear();
-        self.tiers.resize(width(content.len() as u64, percent) * ROWS, 0);
-        let signature = mark(content, &mut self.tiers, is_expired).then(|| {
-            let last_tier = last_tier_that_fits(&self.tiers);
-            Signature { facts: Facts::of(content, sha256, is_archive), last_tier, bitmap: pack(&self.tiers, last_tier) }
-        });
-        if self.tiers.capacity() > MAX_RETAINED_BYTES {
-            self.tiers = Vec::new();
-        }
-        signature
+        let bitmap = self.0.build(content, width(content.len() as u64, percent), is_expired)?;
+        Some(Signature { facts: Facts::of(content, sha256, is_archive), bitmap, members: None })
     }
-}
-
-/// Hashes every 4-gram of `content` into `tiers`, which has one byte for each bit of the final bitmap. Bit N of a byte
-/// records that a gram of tier N hashed to that position.
-///
-/// Returns `false` if the deadline expires.
-fn mark(content: &[u8], tiers: &mut [u8], is_expired: &dyn Fn() -> bool) -> bool {
-    let bits = tiers.len();
-    for start in (0..content.len()).step_by(STRIDE) {
-        if start.is_multiple_of(CHECK_BYTES) && is_expired() {
-            return false;
-        }
-        if Window::repeats(&content[start..]) {
-            continue;
-        }
-        let window = Window::new(&content[start..]);
-        if !window.is_text() {
-            // Marking text grams here too is faster than skipping them, and sets no additional bit.
-            window.for_each_gram(|gram| {
-                let Key { tier, positions: [position, _] } = Key::binary(gram);
-                tiers[scale(position, bits)] |= 1_u8.wrapping_shl(tier.into());
-            });
-        }
-        window.for_each_text_gram(|gram| {
-            let [first, second] = Key::text(gram).positions;
-            tiers[scale(first, bits)] |= 1 << TEXT_TIER;
-            tiers[scale(second, bits)] |= 1 << TEXT_TIER;
-        });
-    }
-    true
-}
-
-/// Returns the last tier (group of 4-grams) to include in the bitmap. Tiers are included in order, as long as the share
-/// of set bits stays within `MAX_FILL_PERCENT`. The text tier is always included.
-fn last_tier_that_fits(tiers: &[u8]) -> u8 {
-    let set_bits = |last_tier: u8| -> usize {
-        let kept = flags_up_to(last_tier);
-        let count = |chunk: &[u8; 128]| chunk.iter().fold(0_u8, |sum, it| sum.wrapping_add(u8::from(it & kept != 0)));
-        tiers.as_chunks().0.iter().map(|chunk| usize::from(count(chunk))).sum()
-    };
-    let fits = |last_tier: &u8| set_bits(*last_tier) * 100 <= tiers.len() * MAX_FILL_PERCENT;
-    (TEXT_TIER + 1..=LAST_TIER).rev().find(fits).unwrap_or(TEXT_TIER)
-}
-
-fn pack(tiers: &[u8], last_tier: u8) -> Vec<u8> {
-    let kept = flags_up_to(last_tier);
-    let (groups, _) = tiers.as_chunks::<8>();
-    groups.iter().map(|group| bits::pack(group.map(|flags| u8::from(flags & kept != 0)))).collect()
-}
-
-fn flags_up_to(last_tier: u8) -> u8 {
-    u8::MAX >> (LAST_TIER - last_tier)
 }

@@ -32,6 +32,9 @@ pub enum IndexResult {
     Failed {
         reason: String,
     },
+    /// The job wrote the content index for an upcoming merge, and left its own segment as it was. Added in log format
+    /// 13.
+    MergePrepared,
 }
 
 /// Tracks the content indexes of a corpus, and its index jobs. No indexes are recorded while indexing is disabled for
@@ -57,6 +60,11 @@ impl IndexState {
     /// Returns the number of segments that have an index.
     pub fn count(&self) -> u32 {
         u32::try_from(self.indexed.values().map(RoaringBitmap::len).sum::<u64>()).unwrap_or(u32::MAX)
+    }
+
+    /// Returns the number of segments whose index has an older format than `format`.
+    pub fn count_below(&self, format: u32) -> u32 {
+        u32::try_from(self.indexed.range(..format).map(|(_, segments)| segments.len()).sum::<u64>()).unwrap_or(u32::MAX)
     }
 
     /// Returns the segments that have an index in `format` or a newer format.

@@ -79,6 +79,7 @@ impl Runner {
             hashes: Some(hashes.clone()),
             unpack,
             index_percent: None,
+            reindexed: BTreeMap::new(),
             identifies: false,
             ..files.clone()
         };

@@ -7,9 +7,10 @@ use std::{
     sync::Arc,
 };
 
+use content_index::Unpacking;
 use corpus::{Ctimes, Hashes, Manifest};
 use scanner::wire::{EnrichmentVars, HashPolicy, Unpack};
-use types::{Digest, Exception, FileOrdinal, UnpackSettings};
+use types::{Digest, Exception, FileOrdinal, SegmentDescriptor, UnpackSettings};
 
 use crate::{
     origin::{Copied, OpenError, Origin},
@@ -44,6 +45,8 @@ pub struct SegmentFiles {
     /// If set, the scan also builds the content index. The value is the index's size as a percentage of the files'
     /// size.
     pub index_percent: Option<u8>,
+    /// The files that get a new signature in an existing content index, each with the index's size as a percentage.
+    pub reindexed: BTreeMap<FileOrdinal, u8>,
     /// The change times (ctime) at which listings last verified the files. `None` if they are unknown.
     pub ctimes: Option<Arc<Ctimes>>,
     /// Whether to scan a private copy of each file that has changed since it was listed. If not, such a file is `gone`.
@@ -69,6 +72,7 @@ impl SegmentFiles {
             member_enrichment: BTreeMap::new(),
             gone: BTreeSet::new(),
             index_percent: None,
+            reindexed: BTreeMap::new(),
             ctimes: None,
             copies_changed: false,
             identifies: false,
@@ -86,6 +90,32 @@ impl SegmentFiles {
     /// Returns the [`corpus::unpack_settings`] that identities record, or `None` if archives are not opened.
     pub fn unpack_fingerprint(&self) -> Option<u64> {
         self.unpack.as_ref().map(|unpack| corpus::unpack_settings(&unpack.limits, unpack.max_member_bytes))
+    }
+
+    /// Returns the settings that the content index records for archive members, or `None` if archives are not opened.
+    pub fn unpacking(&self) -> Option<Unpacking> {
+        self.unpack_fingerprint().map(|settings| Unpacking { settings, passwords: self.password_id })
+    }
+
+    /// Returns the size of the file's signature as a percentage of its own, or `None` if the scan builds none.
+    pub(super) fn signature_percent(&self, file: FileOrdinal) -> Option<u8> {
+        self.index_percent.or_else(|| self.reindexed.get(&file).copied())
+    }
+
+    /// Returns the segment's [scale](SegmentDescriptor::scale).
+    pub fn scale(&self) -> usize {
+        self.scale_of(self.ordinals())
+    }
+
+    /// Returns the scale of a segment that has only those of `files` that a scan opens.
+    pub fn scale_of(&self, files: impl Iterator<Item = FileOrdinal>) -> usize {
+        let sizes: Vec<_> = files.filter(|file| self.is_opened(*file)).map(|file| self.size(file)).collect();
+        SegmentDescriptor::scale_of(sizes.len(), sizes.into_iter().fold(0, u64::saturating_add))
+    }
+
+    /// Returns the size of each file.
+    pub fn sizes(&self) -> Vec<u64> {
+        self.manifest.files.iter().map(|entry| entry.size).collect()
     }
 
     pub(super) fn enrichment(&self, file: FileOrdinal) -> Option<EnrichmentVars> {

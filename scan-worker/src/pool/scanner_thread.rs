@@ -178,7 +178,7 @@ impl ScannerThread {
         }
         let Some(batch) = self.waiting.take() else { return true };
         let (is_idle, is_isolated) = (self.scanner.driver.is_idle(), batch.isolated);
-        match self.scanner.loaded.find(&batch.program.key()) {
+        match self.scanner.loaded.find(&batch.program) {
             Some(program) if is_idle || !is_isolated => {
                 self.send_files(program, batch);
                 return !is_isolated;
@@ -464,7 +464,7 @@ fn scan_input(batch: &Batch, file: FileOrdinal, open: File, copied: Option<Copie
         all_hashes: files.all_hashes_policy(file),
         enrichment: files.enrichment(file),
         unpack: files.unpack(file),
-        index_percent: files.index_percent,
+        index_percent: files.signature_percent(file),
     }
 }
 

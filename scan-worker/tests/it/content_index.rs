@@ -65,7 +65,7 @@ async fn index_excludes_only_files_that_are_known_to_be_clean() {
 
     let mut with_archives = update.clone();
     with_archives.corpus.as_mut().unwrap().archives = Some(ArchiveLimits::DEFAULT.into());
-    assert_eq!(summary(run(&fixture, with_archives).await.1.done(1)), (3, 1, false));
+    assert_eq!(summary(run(&fixture, with_archives).await.1.done(1)), (3, 1, true), "the members are added");
 
     let (_, results) = run(&fixture, v1::ScanJob { gone: vec![segment.ordinal_of("hay")], ..update.clone() }).await;
     assert_eq!(results.excepted(1, &segment), [("hay".to_owned(), FileException::Gone)].into());
@@ -96,7 +96,7 @@ async fn missing_or_damaged_index_is_rebuilt_and_hides_nothing() {
     };
     assert_eq!(scan(0).await, (1, 0, true));
     assert_eq!(scan(FORMAT).await, (1, 2, false));
-    assert_eq!(scan(FORMAT - 1).await, (1, 0, true), "an older index may not know that a file is an archive");
+    assert_eq!(scan(FORMAT - 1).await, (1, 0, true), "there is no index in the older format");
 
     let key = index_key(&segment);
     let intact = fixture.store.get(&key).await.unwrap();

@@ -66,7 +66,7 @@ async fn with_files() -> (Fixture, Segment) {
     (fixture, segment)
 }
 
-async fn run_index(fixture: &Fixture, job: v1::IndexJob) -> v1::IndexDone {
+pub(crate) async fn run_index(fixture: &Fixture, job: v1::IndexJob) -> v1::IndexDone {
     let lease = Some(fixture.leader.grant(v1::grant::Job::Index(job)));
     let settled = fixture.leader.until("the index job's result", |state| {
         state.settled_jobs.iter().find(|settle| settle.lease == lease)?.result.clone()

@@ -17,6 +17,7 @@ mod fixture;
 mod hash_hunts;
 mod health;
 mod identities;
+mod indexed_archives;
 mod listings;
 mod look_up;
 mod processes;

@@ -1,6 +1,7 @@
 //! `dragnet status`: shows the members, the leader and the backlog, even while some members are unreachable.
 
 mod attention;
+mod background;
 mod clocks;
 mod survey;
 
@@ -49,6 +50,8 @@ struct Row {
     lag: Option<u64>,
     version: Option<String>,
     state_digest: Option<String>,
+    /// The member's latest state digests, by log index. On a large state, a digest takes longer than a status request.
+    recent_digests: BTreeMap<u64, String>,
     /// The member's clock minus cluster time.
     clock_skew_ms: Option<i64>,
 }
@@ -136,12 +139,16 @@ pub(super) async fn run(ctx: &mut Context) -> Result<()> {
     let summary = summary(reference, &rows);
     let client_clock_skew_ms = summary.time_ms.map(|time_ms| clocks::client_skew_ms(&surveyed_ms, time_ms));
     let summary = Summary { missing_cells, client_clock_skew_ms, ..summary };
-    let (destinations, attention, hunts) = if summary.leader_answers {
-        let (destinations, attention, hunts) =
-            tokio::join!(destinations(ctx), attention::read(&ctx.cluster), attention::hunts(&ctx.cluster));
-        (destinations, Some(attention), hunts)
+    let (destinations, attention, hunts, background) = if summary.leader_answers {
+        let (destinations, attention, hunts, background) = tokio::join!(
+            destinations(ctx),
+            attention::read(&ctx.cluster),
+            attention::hunts(&ctx.cluster),
+            background::read(&ctx.cluster)
+        );
+        (destinations, Some(attention), hunts, background)
     } else {
-        (Vec::new(), None, Vec::new())
+        (Vec::new(), None, Vec::new(), Vec::new())
     };
     if ctx.out.is_json() {
         let mut cluster = serde_json::json!({ "cluster": &summary, "attention": attention });
@@ -152,11 +159,14 @@ pub(super) async fn run(ctx: &mut Context) -> Result<()> {
         if !awaited.is_empty() {
             cluster["awaited_datasets"] = serde_json::json!(awaited);
         }
+        if !background.is_empty() {
+            cluster["background"] = serde_json::json!(background);
+        }
         ctx.out.value(&cluster)?;
         rows.iter().try_for_each(|row| ctx.out.value(&serde_json::json!({ "member": row })))?;
     } else {
         attention.iter().flat_map(|it| attention::lines(it, &hunts)).try_for_each(|line| ctx.out.line(line))?;
-        show(&summary, &destinations, &rows, &mut ctx.out)?;
+        show(&summary, &destinations, &background, &rows, &mut ctx.out)?;
     }
     match (summary.leader_id, summary.leader_answers) {
         (Some(_), true) => Ok(check_missing_cells(summary.missing_cells)?),
@@ -254,6 +264,9 @@ fn row(
         (Some(_), None) => "joining",
     };
     let digest = status.and_then(|status| Digest::try_from(status.state_digest.as_slice()).ok());
+    let recent = status.into_iter().flat_map(|status| &status.recent_digests);
+    let recent =
+        recent.filter_map(|it| Some((it.applied_index, Digest::try_from(it.digest.as_slice()).ok()?.to_string())));
     Row {
         address,
         node_id: member.map(|member| member.node_id).or(status.map(|status| status.node_id)).filter(|id| *id != 0),
@@ -270,6 +283,7 @@ fn row(
         lag: member.and_then(|member| member.lag),
         version: status.map(|status| status.program_version.clone()),
         state_digest: digest.map(|digest| digest.to_string()),
+        recent_digests: recent.collect(),
         clock_skew_ms: status.and_then(clocks::own_skew_ms).or(member.and_then(|member| member.clock_skew_ms)),
     }
 }
@@ -338,7 +352,13 @@ fn show_cluster(summary: &Summary<'_>, out: &mut Out) -> Result<()> {
     out.line(format!("storage  {}", summary.storage_url))
 }
 
-fn show(summary: &Summary<'_>, destinations: &[Destination], rows: &[Row], out: &mut Out) -> Result<()> {
+fn show(
+    summary: &Summary<'_>,
+    destinations: &[Destination],
+    background: &[background::Work],
+    rows: &[Row],
+    out: &mut Out,
+) -> Result<()> {
     if summary.router {
         show_site(summary, out)?;
     } else {
@@ -370,6 +390,7 @@ fn show(summary: &Summary<'_>, destinations: &[Destination], rows: &[Row], out: 
         count(summary.leased_segments),
         plural(summary.listings, "listing")
     ))?;
+    background.iter().try_for_each(|work| out.line(work.line()))?;
     if let Some(failures) = &summary.without_some_rules {
         out.line(format!("rules    {}: dragnet receipt --exceptions", failures.text()))?;
     }
@@ -448,12 +469,12 @@ fn show_members(rows: &[Row], out: &mut Out) -> Result<()> {
     Ok(())
 }
 
-/// Returns whether two members have the same applied index but different state digests, which would be a serious bug.
+/// Returns whether two members have different state digests at the same log index, which would be a serious bug.
 fn diverged(rows: &[Row]) -> bool {
     let mut by_index: BTreeMap<u64, BTreeSet<&str>> = BTreeMap::new();
     for row in rows {
-        if let (Some(index), Some(digest)) = (row.applied_index, &row.state_digest) {
-            by_index.entry(index).or_default().insert(digest);
+        for (index, digest) in row.applied_index.iter().zip(&row.state_digest).chain(&row.recent_digests) {
+            by_index.entry(*index).or_default().insert(digest);
         }
     }
     by_index.values().any(|digests| digests.len() > 1)
@@ -563,6 +584,18 @@ mod tests {
             row.state_digest = Some(digest.to_owned());
         }
         assert!(diverged(&rows));
+    }
+
+    #[test]
+    fn earlier_digest_is_compared_with_the_current_one_of_release_0_4() {
+        let diverges = |byte| {
+            let recent_digests = vec![v1::StateDigest { applied_index: 80, digest: vec![byte; 32] }];
+            let new = v1::StatusResponse { recent_digests, ..status(1, 1, 90) };
+            let old = v1::StatusResponse { state_digest: vec![1; 32], ..status(2, 1, 80) };
+            let responses = Responses::from([("h:1".to_owned(), Ok(new)), ("h:2".to_owned(), Ok(old))]);
+            diverged(&rows(&responses, most_recent_status(&responses).unwrap()))
+        };
+        assert_eq!([diverges(1), diverges(2)], [false, true]);
     }
 
     #[test]

@@ -23,7 +23,7 @@ fn file_is_a_candidate_for_every_part_of_itself() {
         // Padding makes the bitmap larger, so that it keeps more tiers.
         files[5].resize(4_000 + rng.index(12_000), 0);
         let index = index_of(&files, 2 + rng.byte() % 7);
-        tiers.extend(index.files.iter().flatten().map(|record| record.last_tier));
+        tiers.extend(index.files.iter().flatten().map(|record| record.layout.last_tier));
         for _ in 0..1_000 {
             let file = rng.index(files.len());
             let max_len = rng.pick(&[4, 8, 16, 130]);

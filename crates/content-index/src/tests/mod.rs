@@ -1,6 +1,7 @@
 //! Tests of building, storing and querying indexes. `crates/engine/tests/it` compares queries with libyara.
 
 mod literals;
+mod members;
 mod object;
 mod preconditions;
 

@@ -14,11 +14,12 @@ fn open_fully(object: &[u8], sizes: &[u64]) -> Result<Index, Error> {
     Ok(index)
 }
 
-/// If the encoding changed, existing indexes would cause false negatives. Increase `ENCODING_VERSION` before
-/// updating the expected digest.
+/// If the encoding changed, existing indexes would cause false negatives. This digest is that of release 0.4,
+/// whose signatures are still in use.
 #[test]
 fn encoding_is_stable() {
-    assert_eq!((crate::ENCODING_VERSION, Digest::of(&object_of(&files(), 4)).short().as_str()), (1, "e2209b5f3619"));
+    let signatures: Vec<_> = files().iter().map(|file| Some(signature(file, 4))).collect();
+    assert_eq!(Digest::of(&crate::encode_as(2, &manifest(), &signatures)).short().as_str(), "e2209b5f3619");
 }
 
 #[test]
@@ -65,7 +66,7 @@ fn file_without_a_signature_is_always_a_candidate() {
     let object = encode(&manifest(), &[Some(signature(b"one", 4)), None]);
     let index = Index::open(&object, &manifest(), &[3, 3]).unwrap();
     assert_eq!(containing(&index, exact(b"something else")), [1]);
-    assert_eq!([0, 1].map(|file| index.may_be_archive(file)), [false, true]);
+    assert_eq!([0, 1].map(|file| index.lacks_members(file)), [false, true]);
     assert_eq!([0, 1].map(|file| index.has_content(file, &Digest::of(b"one"))), [true, false]);
     assert!(!index.has_content(0, &Digest::of(b"two")));
 }

@@ -8,7 +8,7 @@ use super::*;
 use crate::TextVariables;
 
 /// Returns a PE file with one section that ends at byte 512, followed by `overlay`.
-fn program(overlay: &[u8]) -> Vec<u8> {
+pub(super) fn program(overlay: &[u8]) -> Vec<u8> {
     let mut file = vec![0; 512];
     let section = 0x58 + 224;
     let fields = [(0, 0x5a4d), (0x3c, 0x40), (0x40, 0x4550), (0x46, 1), (0x54, 224), (0x58, 0x10b)];
@@ -18,7 +18,7 @@ fn program(overlay: &[u8]) -> Vec<u8> {
     [&file, overlay].concat()
 }
 
-fn query(text: &str) -> Query {
+pub(super) fn query(text: &str) -> Query {
     let source = RulesetSource { namespace: "n".to_owned(), text: format!("import \"pe\" {text}") };
     Query::any_unit(Arc::new(rules::program(&rules::split(vec![source]), None).units))
 }

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use content_index::{Builder, Fetch, Index, Query};
+use content_index::{Builder, Fetch, Index, MembersBuilder, Query, Signature};
 use engine::{FileVars, Hit};
 use rules::Units;
-use types::Digest;
+use types::{ArchiveReport, Digest};
 
 pub(crate) struct IndexCheck(Arc<Units>);
 
@@ -15,16 +15,19 @@ impl IndexCheck {
         Self(Arc::new(units.clone()))
     }
 
-    /// Asserts that the file is a candidate for the unit of each hit, and for all units together.
+    /// Asserts that the file is a candidate for the unit of each hit, and for all units together. Asserts the same
+    /// for an archive that has the file as a member.
     pub(crate) fn assert_finds(&self, hits: &[Hit], bytes: &[u8], vars: &FileVars) {
         if hits.is_empty() {
             return;
         }
         let (units, digest) = (&self.0, Digest::of(bytes));
-        let signature = Builder::default().build(bytes, &digest, false, 4, &|| false).unwrap();
-        let object = content_index::encode(&digest, &[Some(signature)]);
-        let index = Index::open(&object, &digest, &[bytes.len() as u64]).unwrap();
-        let selects = |query: Query| index.select(&query, &[vars.texts()], Fetch::All).candidates == [0];
+        let signature = Builder::default().build(bytes, &digest, false, 4, &|| false);
+        let object = content_index::encode(&digest, &[signature, Some(archive_of(bytes))]);
+        let index = Index::open(&object, &digest, &[bytes.len() as u64, 0]).unwrap();
+        let archive_vars = FileVars::new(b"/unrelated.zip", 0);
+        let texts = [vars.texts(), archive_vars.texts()];
+        let selects = |query: Query| index.select(&query, &texts, Fetch::All).candidates == [0, 1];
         for (position, unit) in units.iter().enumerate() {
             if hits.iter().any(|hit| hit.namespace == units.namespace(unit) && unit.owns(&hit.rule)) {
                 let is_candidate = selects(Query::unit(Arc::clone(units), position));
@@ -33,4 +36,14 @@ impl IndexCheck {
         }
         assert!(selects(Query::any_unit(Arc::clone(units))), "the index excludes {}", bytes.escape_ascii());
     }
+}
+
+/// Returns the signature of an archive with `member` and a short text. The archive itself counts as empty, so the
+/// bitmap of a large member has to shrink.
+fn archive_of(member: &[u8]) -> Signature {
+    let mut members = MembersBuilder::new(0, 4);
+    members.add(b"another member", &|| false);
+    members.add(member, &|| false);
+    let members = members.finish(&ArchiveReport { members: 2, ..ArchiveReport::default() }, false, &|| false).unwrap();
+    Builder::default().build(b"", &Digest::of(b""), true, 4, &|| false).unwrap().with_members(Some(members))
 }

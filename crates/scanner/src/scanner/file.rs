@@ -45,7 +45,8 @@ impl FileScan<'_> {
             *buffer = Vec::new();
         }
         let (path, size, deadline) = (&self.request.path[..], self.request.size, Instant::now() + self.limit.timeout());
-        let indexer = self.request.index_percent.map(|percent| Indexer { builder, percent, path, size, deadline });
+        let indexer =
+            self.request.index_percent.map(|percent| Indexer { builder, percent, path, size, deadline, members: None });
         // If probing fails, fall through to the read path, which reports the error.
         let is_large = size > MAX_READ_BYTES && matches!(content::has_wrong_size(self.file, size), Ok(false));
         if is_large { self.scan_large(scanner, buffer, indexer) } else { self.scan_small(scanner, buffer, indexer) }
@@ -100,13 +101,13 @@ impl FileScan<'_> {
         scanner: &mut ProgramScanner<'_>,
         bytes: &[u8],
         size: u64,
-        indexer: Option<Indexer<'_>>,
+        mut indexer: Option<Indexer<'_>>,
     ) -> Result<ScanOutcome, ScanError> {
         let hasher = Hasher::new(self.request.all_hashes, self.limit);
         let container = self.container(hasher);
         let hits = scanner.scan_mem_within(bytes, &self.vars(size), self.limit)?;
         let (mut results, mut known) = (results(scanner, hits), scanner.take_hashes());
-        let unpacked = container.and_then(|container| container.scan_members(scanner, bytes, &mut results));
+        let unpacked = container.and_then(|it| it.scan_members(scanner, bytes, &mut results, indexer.as_mut()));
         let is_archive = self.request.unpack.is_some().then_some(unpacked.is_some());
         let (indexed_hash, signature) = indexer.and_then(|indexer| indexer.run(bytes, &known, is_archive)).unzip();
         known.extend(indexed_hash.map(FileHash::Sha256));

@@ -16,6 +16,7 @@ use types::{
 use super::{
     estimated_hit_size,
     hashes::{self, Hasher, MemberList},
+    signature::Indexer,
 };
 use crate::{
     Passwords, SharedBudget,
@@ -48,12 +49,13 @@ pub(super) struct Results {
 
 impl Container<'_> {
     /// Scans the members of the archive in `bytes`, and appends their results to `results`. Returns `None` if `bytes`
-    /// is not an archive.
+    /// is not an archive. Also indexes the members if there is an `indexer`.
     pub(super) fn scan_members(
         &self,
         scanner: &mut ProgramScanner<'_>,
         bytes: &[u8],
         results: &mut Results,
+        indexer: Option<&mut Indexer<'_>>,
     ) -> Option<Box<Unpacked>> {
         let options = archive::Options {
             limits: self.unpack.limits,
@@ -66,9 +68,17 @@ impl Container<'_> {
         let (detail_budget, hit_budget) = (SharedBudget::new(DETAILED_HIT_BYTES), SharedBudget::new(MAX_HIT_BYTES));
         let mut scan =
             MemberScan { container: self, results, detail_budget, hit_budget, hashes, list, failures, open_archives };
-        let mut report = archive::unpack(bytes, &file_name(self.path), &options, &mut |path, content, is_archive| {
+        let mut members = indexer.as_ref().map(|indexer| indexer.start_members(self.limit.timeout()));
+        let mut visit = |path: &[String], content: &[u8], is_archive: bool| {
+            members.iter_mut().for_each(|members| members.add(content));
             scan.visit(scanner, path, content, is_archive)
-        })?;
+        };
+        let (mut report, uses_passwords) =
+            archive::unpack_noting_passwords(bytes, &file_name(self.path), &options, &mut visit)?;
+        // The index does not depend on the rules, so their failures do not concern it.
+        if let Some((indexer, members)) = indexer.zip(members) {
+            indexer.members = members.finish(&report, uses_passwords);
+        }
         scan.failures.problems.into_iter().for_each(|failure| report.add(failure));
         Some(Box::new(Unpacked {
             report,

@@ -1,10 +1,16 @@
 //! Builds a file's signature for the content index.
 
-use content_index::Builder;
+use std::time::Duration;
+
+use content_index::{Builder, Members, MembersBuilder};
 use tokio::time::Instant;
-use types::{Digest, FileHash};
+use types::{ArchiveReport, Digest, FileHash};
 
 use super::{hashes::sha256, members::file_name};
+
+/// Indexing an archive's members may take 1/8 of its timeout. Each member is in memory only during the scan, so this
+/// work cannot wait for the time that the scan leaves.
+const MEMBER_TIME_RATIO: u32 = 8;
 
 /// The request to index one file.
 pub(super) struct Indexer<'a> {
@@ -15,6 +21,8 @@ pub(super) struct Indexer<'a> {
     pub(super) size: u64,
     /// The deadline for both scanning and indexing the file. Indexing gets only the time that remains after the scan.
     pub(super) deadline: Instant,
+    /// The file's members, once it has been unpacked completely.
+    pub(super) members: Option<Members>,
 }
 
 impl Indexer<'_> {
@@ -30,6 +38,31 @@ impl Indexer<'_> {
         let sha256 = sha256(content, known);
         let is_archive = is_archive.unwrap_or_else(|| archive::is_archive(content, &file_name(self.path)));
         let signature = self.builder.build(content, &sha256, is_archive, self.percent, &is_expired)?;
-        Some((sha256, signature.encode()))
+        Some((sha256, signature.with_members(self.members).encode()))
+    }
+
+    /// Starts to index the members of the file, whose scan has the given `timeout`.
+    pub(super) fn start_members(&self, timeout: Duration) -> MemberIndexer {
+        MemberIndexer { builder: MembersBuilder::new(self.size, self.percent), time_left: timeout / MEMBER_TIME_RATIO }
+    }
+}
+
+/// Indexes the members of one archive while it is scanned.
+pub(super) struct MemberIndexer {
+    builder: MembersBuilder,
+    time_left: Duration,
+}
+
+impl MemberIndexer {
+    pub(super) fn add(&mut self, content: &[u8]) {
+        let (started, time_left) = (Instant::now(), self.time_left);
+        self.builder.add(content, &|| started.elapsed() >= time_left);
+        self.time_left = time_left.saturating_sub(started.elapsed());
+    }
+
+    /// Returns the members, or `None` if the archive was not unpacked or indexed completely.
+    pub(super) fn finish(self, report: &ArchiveReport, uses_passwords: bool) -> Option<Members> {
+        // At most one pool is left, which takes a few milliseconds.
+        self.builder.finish(report, uses_passwords, &|| false)
     }
 }

@@ -40,8 +40,9 @@ pub const MAX_BYTES_PER_BATCH: u64 = 2 << 20;
 const MAX_FRAME_BYTES: usize = 1 << 30;
 
 /// Maximum size of a scanner's reply. The limit keeps a compromised scanner from exhausting the worker's memory. One
-/// file scanned with thousands of rules produces about 1% of this size. An archive's member list takes up to 20 MiB.
-const MAX_REPLY_BYTES: usize = (64 + 20) << 20;
+/// file scanned with thousands of rules produces about 1% of this size. An archive's member list takes up to 20 MiB,
+/// and the signature of its members up to 32 MiB.
+const MAX_REPLY_BYTES: usize = ((64 + 20) << 20) + content_index::MAX_MEMBERS_BYTES;
 
 /// Size threshold for partial replies. Once a scanner's results exceed this size, it sends them without waiting for the
 /// rest of the batch.

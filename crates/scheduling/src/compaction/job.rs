@@ -17,7 +17,7 @@ pub struct CompactionJob {
     pub sources: Vec<MergeSource>,
     /// The rulesets that have findings or rule failures in any source, sorted.
     pub targets: Vec<MergeTarget>,
-    /// The content index format of the segments to merge. `None` if their formats differ or any segment has no index.
+    /// The oldest content index format of the segments to merge. `None` if any segment has no index.
     pub index_format: Option<u32>,
     /// The level that all sources' identities objects have in common. `None` if no source has such an object.
     pub identity_level: Option<IdentityLevel>,
@@ -55,13 +55,17 @@ pub struct MergeInput {
 }
 
 impl State {
+    /// Returns the segments of a corpus as the sources of a merge, or `None` if one of them is not live.
+    pub fn merge_sources(&self, id: CorpusId, sources: &[SegmentOrdinal]) -> Option<Vec<MergeSource>> {
+        Layout::new(self.corpus(id)?, sources).map(Layout::into_sources)
+    }
+
     /// Returns the inputs of a running compaction, or `None` if `lease` does not belong to a compaction.
     pub fn compaction_job(&self, lease: LeaseId) -> Option<CompactionJob> {
         let Work::Compact { corpus: id, sources } = &self.lease(lease)?.work else { return None };
         let corpus = self.corpus(*id)?;
         let targets = self.coverage_of(*id).filter_map(|(ruleset, coverage)| target(ruleset, coverage, sources));
-        let mut formats = sources.iter().map(|source| corpus.index.format_of(*source));
-        let index_format = formats.next()?.filter(|first| formats.all(|format| format == Some(*first)));
+        let index_format = sources.iter().map(|source| corpus.index.format_of(*source)).min()?;
         let levels = sources.iter().map(|source| corpus.identities.level_of(*source));
         let has_identities = sources.iter().any(|source| corpus.identities.get(*source).is_some());
         Some(CompactionJob {

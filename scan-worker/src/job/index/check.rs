@@ -23,6 +23,8 @@ impl Runner {
     /// excluded the file, deletes the index for the next scan to rebuild. The caller must then share the false negative
     /// with the cluster.
     ///
+    /// An excluded archive whose number of members differs from the index's also fails the job and deletes the index.
+    ///
     /// The identities are kept, because their first-seen times cannot be rebuilt. They exclude nothing for that unit.
     pub(in crate::job) async fn check_index(
         &self,
@@ -32,15 +34,20 @@ impl Runner {
         scanned: &ScannedSegment,
     ) -> Result<(), Verdict> {
         let misses = self.record_index_misses(plan, prepared, scanned);
-        if misses.is_empty() {
+        let has_wrong_members = has_wrong_members(plan, scanned);
+        if misses.is_empty() && !has_wrong_members {
             return Ok(());
         }
-        if misses.iter().any(|(target, file)| plan.index_excludes(*target, *file))
-            && let Err(error) = self.inputs.store().remove(&keys::index(FORMAT, &job.segment.manifest)).await
-        {
-            warn!(segment = %job.ordinal, reason = chain(&error), "failed to delete a content index");
+        if has_wrong_members || misses.iter().any(|(target, file)| plan.index_excludes(*target, *file)) {
+            // The index may be a copy of one in an older format, to which searches would fall back.
+            for format in 1..=FORMAT {
+                if let Err(error) = self.inputs.store().remove(&keys::index(format, &job.segment.manifest)).await {
+                    warn!(segment = %job.ordinal, reason = chain(&error), "failed to delete a content index");
+                }
+            }
         }
-        Err(Verdict::Hindered("an index excluded a matching file; the segment will be scanned again".into()))
+        let file = if misses.is_empty() { "an archive that has other members" } else { "a matching file" };
+        Err(Verdict::Hindered(format!("an index excluded {file}; the segment will be scanned again")))
     }
 
     /// Looks for matches in excluded files, and returns the ruleset's position and the file for each. Disables the
@@ -78,4 +85,16 @@ impl Runner {
         }
         misses
     }
+}
+
+/// Returns whether the scan unpacked an excluded archive completely, and found other members than the index has.
+fn has_wrong_members(plan: &IndexPlan, scanned: &ScannedSegment) -> bool {
+    scanned.result.results.iter().any(|FileResult { file, outcome, .. }| {
+        let (FileOutcome::Scanned { archive, .. }, Some(indexed)) = (outcome, plan.archives.get(file)) else {
+            return false;
+        };
+        let differs =
+            archive.as_ref().is_none_or(|it| it.report.problems.is_empty() && it.report.members != indexed.members);
+        differs && !scanned.superseded.contains(file)
+    })
 }

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use content_index::{FORMAT, Query};
+use content_index::{CURRENT_ARCHIVES_FORMAT, FORMAT, Index, Query};
 use corpus::{Contents, Identities};
 use rules::Units;
 use telemetry::chain;
@@ -13,7 +13,7 @@ use tokio::task::spawn_blocking;
 use tracing::warn;
 use types::{ArchiveReport, Digest, FileOrdinal, LeaseId};
 
-use super::{Error, by_hash, candidates};
+use super::{Error, by_hash, members::unindexed_archives, read};
 use crate::{
     job::{Runner, ScanJob, Target, merge::Merged, prepare::PreparedTarget},
     pool::{SegmentFiles, plan::Pass},
@@ -30,6 +30,10 @@ pub(in crate::job) struct IndexPlan {
     excluded: Vec<BTreeSet<FileOrdinal>>,
     /// For each ruleset in the job, the files whose stored hashes rule out the ruleset's new rules. May be empty.
     by_hash: Vec<BTreeSet<FileOrdinal>>,
+    /// The report that reading each archive in `excluded` would give.
+    pub(super) archives: BTreeMap<FileOrdinal, ArchiveReport>,
+    /// The archives whose members the scan adds to the index, each with the index's size as a percentage.
+    reindexed: BTreeMap<FileOrdinal, u8>,
     /// Whether the segment's content index is missing or damaged, although the leader reported that it exists.
     is_lost: bool,
     percent_to_build: Option<u8>,
@@ -55,9 +59,14 @@ impl Runner {
         if job.corpus.index_percent.is_none() || !prepared.iter().any(|it| it.parts.delta.adds_units()) {
             return plan;
         }
-        if job.index_format == FORMAT {
+        let oldest_usable = if files.unpack.is_some() { CURRENT_ARCHIVES_FORMAT } else { 1 };
+        if (oldest_usable..=FORMAT).contains(&job.index_format) {
             match self.excluded_files(job, files, prepared).await {
-                Ok(excluded) => plan.excluded = excluded,
+                Ok(Some((excluded, index))) => {
+                    plan.excluded = excluded;
+                    plan.add_archives(job, files, prepared, &index);
+                }
+                Ok(None) => {}
                 Err(error) => {
                     plan.is_lost = error.is_lost();
                     let (corpus, segment, reason) = (&job.corpus.key, job.ordinal, chain(&error));
@@ -66,7 +75,7 @@ impl Runner {
             }
         }
         // Building an index takes the content of every file, so a hunt for hashes leaves that to an index job.
-        let builds = (plan.is_lost || job.index_format < FORMAT) && plan.by_hash.iter().all(BTreeSet::is_empty);
+        let builds = (plan.is_lost || job.index_format < oldest_usable) && plan.by_hash.iter().all(BTreeSet::is_empty);
         plan.percent_to_build = job.corpus.index_percent.filter(|_| builds);
         plan
     }
@@ -89,25 +98,27 @@ impl Runner {
         spawn_blocking(select).await.unwrap_or_default()
     }
 
+    /// Returns the files that the index excludes for each ruleset, and the index. Returns `None` if it cannot help.
     async fn excluded_files(
         &self,
         job: &ScanJob,
         files: &SegmentFiles,
         prepared: &[PreparedTarget],
-    ) -> Result<Vec<BTreeSet<FileOrdinal>>, Error> {
+    ) -> Result<Option<(Vec<BTreeSet<FileOrdinal>>, Index)>, Error> {
         let queries: Vec<_> = prepared.iter().map(|it| Query::any_unit(it.parts.delta.units.snapshot())).collect();
         // Use the index only if the segment already has stored hashes. Listings need a hash for every file with a
         // result, and a file that is skipped cannot be hashed.
         let Some(hashes) = files.hashes.as_ref().filter(|_| !queries.iter().all(Query::selects_everything)) else {
-            return Ok(Vec::new());
+            return Ok(None);
         };
-        let candidates = candidates(self.inputs.store(), &job.segment.manifest, files, queries).await?;
+        let (candidates, index) =
+            read::query(self.inputs.store(), &job.segment.manifest, job.index_format, files, queries).await?;
         let excluded = |(PreparedTarget { target, parts, .. }, candidates): (&PreparedTarget, BTreeSet<_>)| {
             let adds_units = parts.delta.adds_units();
             let with_hash = files.ordinals().filter(|file| adds_units && hashes.get(*file).is_some());
             with_hash.filter(|file| !candidates.contains(file) && !lacks_result(target, *file)).collect()
         };
-        Ok(prepared.iter().zip(candidates).map(excluded).collect())
+        Ok(Some((prepared.iter().zip(candidates).map(excluded).collect(), index)))
     }
 }
 
@@ -116,6 +127,23 @@ fn lacks_result(target: &Target, file: FileOrdinal) -> bool {
 }
 
 impl IndexPlan {
+    /// Records the reports of the excluded archives, and the archives whose members `index` should gain.
+    fn add_archives(&mut self, job: &ScanJob, files: &SegmentFiles, prepared: &[PreparedTarget], index: &Index) {
+        let report = |file: &FileOrdinal| Some((*file, index.archive_report(file.0 as usize)?));
+        self.archives = self.excluded.iter().flatten().filter_map(report).collect();
+        // An index job upgrades an older format, so that no hunt waits for that.
+        let Some(percent) = job.corpus.index_percent.filter(|_| job.index_format == FORMAT) else { return };
+        // An archive that was incomplete in the last scan probably still is.
+        let has_results = |file: &FileOrdinal| !prepared.iter().any(|it| lacks_result(&it.target, *file));
+        self.reindexed =
+            unindexed_archives(files, index).into_iter().filter(has_results).map(|file| (file, percent)).collect();
+    }
+
+    /// Returns the value for [`SegmentFiles::reindexed`].
+    pub(in crate::job) fn reindexed(&self) -> BTreeMap<FileOrdinal, u8> {
+        self.reindexed.clone()
+    }
+
     /// Returns the size of the content index to build, as a percentage of the files' size. Returns `None` if the scan
     /// should not build an index.
     pub(in crate::job) fn percent_to_build(&self) -> Option<u8> {
@@ -130,7 +158,7 @@ impl IndexPlan {
         self.excluded.get(target).is_some_and(|excluded| excluded.contains(&file))
     }
 
-    /// Returns the report of each archive that was excluded by hash, so that receipts count it as if it had been read.
+    /// Returns the report of each archive that was excluded, so that receipts count it as if it had been read.
     pub(in crate::job) fn excluded_archives(&self, identities: &Identities) -> BTreeMap<FileOrdinal, ArchiveReport> {
         let report = |file: &FileOrdinal| {
             let Contents::Archive { members, expanded_bytes, .. } = &identities.get(*file)?.contents else {
@@ -139,7 +167,7 @@ impl IndexPlan {
             let (members, expanded_bytes) = (members.len() as u64, *expanded_bytes);
             Some((*file, ArchiveReport { members, expanded_bytes, problems: Vec::new() }))
         };
-        self.by_hash.iter().flatten().filter_map(report).collect()
+        self.by_hash.iter().flatten().filter_map(report).chain(self.archives.clone()).collect()
     }
 
     /// Removes files that need no scan from `passes`, and returns how many of them the content index excluded. A file

@@ -12,7 +12,7 @@ use super::Error;
 use crate::{origin::Origin, pool::SegmentFiles};
 
 /// Returns the files that the content index must not exclude: those that are gone, too large or possibly changed since
-/// indexing. If archive scanning is on, possible archives are included too.
+/// indexing. If archive scanning is on, possible archives are included too, unless their members are indexed.
 ///
 /// Size and modification time do not prove that a local file is unchanged. Its index signature is trusted only if the
 /// indexed content matches the stored hash, which listings compare with the file. If there is no stored hash, the file
@@ -28,8 +28,8 @@ pub(super) async fn untrusted_files(
     let (mut untrusted, mut without_hash) = (BTreeSet::new(), Vec::new());
     for file in files.ordinals() {
         let (position, sha256) = (file.0 as usize, files.hashes.as_ref().and_then(|hashes| hashes.get(file)));
-        let has_members = files.unpack.is_some() && index.may_be_archive(position);
-        if !files.is_opened(file) || has_members || sha256.is_some_and(|it| !index.has_content(position, &it)) {
+        let lacks_members = files.unpack.is_some() && index.lacks_members(position);
+        if !files.is_opened(file) || lacks_members || sha256.is_some_and(|it| !index.has_content(position, &it)) {
             untrusted.insert(file);
         } else if sha256.is_none() && !matches!(files.source, Origin::Bucket(_)) {
             without_hash.push(file);

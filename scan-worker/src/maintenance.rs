@@ -35,7 +35,15 @@ pub(crate) async fn index(
     session: &leader::Handle,
     cancel: &CancellationToken,
 ) -> JobEnd {
-    match Box::pin(runner.run_index(lease, job, &Meter::default(), cancel)).await {
+    let result = if job.merge.is_empty() {
+        Box::pin(runner.run_index(lease, job, &Meter::default(), cancel)).await
+    } else {
+        let prepare = compaction::prepare(runner.inputs.store(), runner.pool.memory(), &job.merge);
+        let prepared = cancel.run_until_cancelled(Box::pin(prepare)).await;
+        let done = v1::IndexDone { merge_prepared: true, ..Default::default() };
+        prepared.map(|result| result.map(|()| done).map_err(|error| chain(&error)))
+    };
+    match result {
         Some(Ok(done)) => settle(session, lease, settle_job::Result::Indexed(done)).await,
         Some(Err(reason)) => fail(session, lease, &reason).await,
         None => JobEnd::Dropped,

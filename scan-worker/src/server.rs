@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, future::Future, path::PathBuf, sync::Arc, time:
 
 use download::Buffer;
 use enrichment::Datasets;
+use futures::FutureExt as _;
 use protocol::{
     client::LeaderClient,
     v1::{self, grant::Job},
@@ -312,7 +313,7 @@ impl Worker {
     }
 
     fn start_job(&mut self, grant: v1::Grant) {
-        let v1::Grant { lease, attempt, job } = grant;
+        let v1::Grant { lease, attempt, job, is_live_scan, in_live_slot: _ } = grant;
         let Some(lease) = lease.map(LeaseId::from) else { return };
         let Some(job) = job else { return warn!(%lease, "ignoring grant with an unknown job type") };
         let (kind, group, span) = match job {
@@ -325,7 +326,8 @@ impl Worker {
         };
         let running = RunningJob { cancel: group.child_token(), meter: Meter::default() };
         let job = run_job(self.runners(), self.session.clone(), lease, job, running.clone());
-        self.spawn_job(kind, lease, running, job.instrument(span));
+        let priority = is_live_scan.then(|| self.pool.handle().prioritize(lease));
+        self.spawn_job(kind, lease, running, job.inspect(move |_| drop(priority)).instrument(span));
     }
 
     fn replace_watches(&mut self, watches: Vec<v1::Watch>) {
@@ -408,6 +410,7 @@ impl Worker {
             buckets: Arc::clone(&buckets),
             passwords: self.passwords.clone(),
             metrics,
+            false_negatives: Default::default(),
         };
         let lister = Lister::new(store, leader, self.excluded_dirs.clone(), buckets).with_range_files(self.range_files);
         let runners = JobRunners { runner: Arc::new(runner), lister: Arc::new(lister) };

@@ -29,7 +29,7 @@ use crate::{
 
 /// Format version of the work-stealing messages. Increment it after any change to the message types below, including
 /// their nested types.
-const FORMAT: u32 = 5;
+const FORMAT: u32 = 6;
 /// Upper bound on the encoded size of [`StealResults`] without its files.
 const RESULTS_HEADER_BYTES: usize = 128;
 
@@ -60,6 +60,8 @@ pub(crate) struct StolenWork {
     pub(crate) identifies: bool,
     /// See [`pool::SegmentFiles::fully_hashed`].
     pub(crate) fully_hashed: BTreeSet<FileOrdinal>,
+    /// See [`pool::SegmentFiles::index_percent`].
+    pub(crate) index_percent: Option<u8>,
     /// The settings for unpacking archives. `None` if the worker that owns the job does not open archives.
     pub(crate) archives: Option<StolenArchives>,
 }
@@ -121,6 +123,7 @@ pub(crate) fn offer(pool: &pool::Handle, request: v1::AskForPiece) -> v1::PieceO
             archives,
             hash_all: files.iter().any(|file| task.files.hash_policy(*file) == HashPolicy::Always),
             identifies: task.files.identifies,
+            index_percent: task.files.index_percent,
             fully_hashed: files.iter().copied().filter(|file| task.files.fully_hashed.contains(file)).collect(),
             parts: program.parts.iter().map(|part| (part.from, part.to)).collect(),
             files: files
@@ -170,7 +173,8 @@ mod tests {
             truncated: false,
             member: None,
         };
-        StolenFileResult { file: FileOrdinal(file), hashes: None, hits: vec![hit], archive: None, members: Vec::new() }
+        let (members, signature) = Default::default();
+        StolenFileResult { file: FileOrdinal(file), hashes: None, hits: vec![hit], archive: None, members, signature }
     }
 
     #[test]

@@ -1,13 +1,16 @@
 //! Packs listed files into segments.
 
-use types::{MAX_SEGMENT_BYTES, MAX_SEGMENT_FILES};
+use types::{BASE_SEGMENT_BYTES, MAX_SEGMENT_BYTES, MAX_SEGMENT_FILES};
 
 use crate::{FileEntry, Manifest};
 
 /// The segment size limit doubles each time a corpus gains this many segments.
 const SEGMENTS_PER_SIZE: usize = 64;
-/// Number of times that the segment size limit doubles before it reaches its maximum.
+/// Number of times that the segment size limit doubles before it reaches [`BASE_SEGMENT_BYTES`], and again from there
+/// to [`MAX_SEGMENT_BYTES`].
 const DOUBLINGS: usize = 4;
+/// Like [`SEGMENTS_PER_SIZE`], for limits above [`BASE_SEGMENT_BYTES`]. A corpus that large is scanned by many workers.
+const SEGMENTS_PER_LARGE_SIZE: usize = 1_024;
 /// Number of files that a segment may hold, however small the corpus is. With smaller segments, the overhead per job
 /// outweighs the gain in parallelism.
 const MIN_FILE_LIMIT: usize = 512;
@@ -22,6 +25,8 @@ pub struct Packer {
     bytes: u64,
     /// Number of segments in the corpus, including those from earlier listings.
     segments: usize,
+    /// Whether segments stay within [`BASE_SEGMENT_BYTES`].
+    is_limited: bool,
 }
 
 impl Packer {
@@ -38,10 +43,18 @@ impl Packer {
         Self { segments, ..Self::default() }
     }
 
+    /// Keeps segments within [`BASE_SEGMENT_BYTES`], because a file's findings are committed only with its segment's.
+    #[must_use]
+    pub fn without_large_segments(self) -> Self {
+        Self { is_limited: true, ..self }
+    }
+
     /// Returns the file and byte limits for the next segment.
     fn limits(&self) -> (usize, u64) {
         let halvings = DOUBLINGS.saturating_sub(self.segments / SEGMENTS_PER_SIZE);
-        ((MAX_SEGMENT_FILES >> halvings).max(MIN_FILE_LIMIT), MAX_SEGMENT_BYTES >> halvings)
+        let doublings = if self.is_limited { 0 } else { DOUBLINGS.min(self.segments / SEGMENTS_PER_LARGE_SIZE) };
+        let max_bytes = ((BASE_SEGMENT_BYTES >> halvings) << doublings).min(MAX_SEGMENT_BYTES);
+        ((MAX_SEGMENT_FILES >> halvings).max(MIN_FILE_LIMIT), max_bytes)
     }
 
     /// Adds a file. If the file does not fit in the current segment, returns the full segment and starts a new segment.
@@ -120,5 +133,13 @@ mod tests {
         let files =
             pack_with(Packer::with_existing_segments(10), vec![0; 1_000]).iter().map(Vec::len).collect::<Vec<_>>();
         assert_eq!(files, [512, 488]);
+    }
+
+    #[test]
+    fn only_listings_of_large_corpora_get_large_segments() {
+        let first_mib = |packer| pack_with(packer, vec![2 << 20; 3_000])[0].len() * 2;
+        let sizes = [1_023, 1_024, 4_095, 4_096, 9_999].map(Packer::with_existing_segments).map(first_mib);
+        assert_eq!(sizes, [256, 512, 2_048, 4_096, 4_096]);
+        assert_eq!(first_mib(Packer::new().without_large_segments()), 256);
     }
 }

@@ -156,7 +156,7 @@ impl From<v1::ArchiveTotals> for ArchiveTotals {
 /// The conversion also [truncates the archives' descriptions](SegmentArchives::limit_details).
 impl From<SegmentArchives> for v1::SegmentArchives {
     fn from(mut archives: SegmentArchives) -> Self {
-        archives.limit_details();
+        archives.limit_details(types::SegmentDescriptor::MAX_SCALE);
         let SegmentArchives { files, members, expanded_bytes, listed } = archives;
         let listed = listed.into_iter().map(|(file, archive)| v1::ListedArchive {
             file: file.0,
@@ -179,7 +179,7 @@ impl TryFrom<v1::SegmentArchives> for SegmentArchives {
         let v1::SegmentArchives { files, members, expanded_bytes, listed } = archives;
         let listed = listed.into_iter().map(listed_archive).collect::<Result<_, _>>()?;
         let mut archives = Self { files, members, expanded_bytes, listed };
-        archives.limit_details();
+        archives.limit_details(types::SegmentDescriptor::MAX_SCALE);
         Ok(archives)
     }
 }

@@ -12,7 +12,9 @@ use types::{
     Skipped, Timestamp,
 };
 
-use crate::{Compaction, Discovery, IdentityLevels, IndexState, Predecessors, compaction::Expiry};
+use crate::{
+    Compaction, Discovery, HashIndex, IdentityLevels, IndexState, Predecessors, compaction::Expiry, paged::PagedMap,
+};
 
 /// A corpus: its segments and listing status.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -31,7 +33,7 @@ pub struct Corpus {
     /// Total size of the files in the live segments, as reported by workers. Saturates at `u64::MAX`.
     pub bytes: u64,
     /// Files that listings found to be deleted or changed, by segment.
-    gone: BTreeMap<SegmentOrdinal, RoaringBitmap>,
+    gone: PagedMap<SegmentOrdinal, RoaringBitmap>,
     pub gone_files: u64,
     /// Segments that a scan or a compaction has leased.
     pub(crate) leased: RoaringBitmap,
@@ -62,6 +64,9 @@ pub struct Corpus {
     /// The manifests that were replaced or lost. Added in log format 13.
     #[serde(default, skip_serializing_if = "Predecessors::is_empty")]
     pub predecessors: Predecessors,
+    /// The runs of the hash index, and the segments that they cover. Added in log format 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub hash_index: HashIndex,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -104,7 +109,7 @@ impl Corpus {
             manifests: Arc::default(),
             files: 0,
             bytes: 0,
-            gone: BTreeMap::new(),
+            gone: PagedMap::new(),
             gone_files: 0,
             leased: RoaringBitmap::new(),
             listing: Listing { due_at: now, ..Listing::default() },
@@ -116,6 +121,7 @@ impl Corpus {
             archive_formats: 0,
             identities: IdentityLevels::default(),
             predecessors: Predecessors::default(),
+            hash_index: HashIndex::default(),
         }
     }
 
@@ -171,26 +177,30 @@ impl Corpus {
     }
 
     pub fn gone(&self) -> impl Iterator<Item = (SegmentOrdinal, &RoaringBitmap)> {
-        self.gone.iter().map(|(segment, files)| (*segment, files))
+        self.gone.iter()
+    }
+
+    pub(crate) fn gone_map(&self) -> &PagedMap<SegmentOrdinal, RoaringBitmap> {
+        &self.gone
     }
 
     /// Returns a segment's deleted or changed files, in ascending order.
     pub fn gone_of(&self, segment: SegmentOrdinal) -> impl Iterator<Item = FileOrdinal> {
-        self.gone.get(&segment).into_iter().flatten().map(FileOrdinal)
+        self.gone.get(segment).into_iter().flatten().map(FileOrdinal)
     }
 
     pub(crate) fn gone_bitmap(&self, segment: SegmentOrdinal) -> Option<&RoaringBitmap> {
-        self.gone.get(&segment)
+        self.gone.get(segment)
     }
 
     /// Returns whether a listing found the file gone or changed.
     pub fn is_gone(&self, segment: SegmentOrdinal, file: FileOrdinal) -> bool {
-        self.gone.get(&segment).is_some_and(|files| files.contains(file.0))
+        self.gone.get(segment).is_some_and(|files| files.contains(file.0))
     }
 
     /// Returns whether listings have reported every file of the segment as gone.
     pub fn is_all_gone(&self, segment: SegmentOrdinal) -> bool {
-        let gone = self.gone.get(&segment).zip(self.segment(segment));
+        let gone = self.gone.get(segment).zip(self.segment(segment));
         gone.is_some_and(|(gone, descriptor)| gone.len() == u64::from(descriptor.files))
     }
 
@@ -227,13 +237,18 @@ impl Corpus {
         Arc::make_mut(&mut self.predecessors.shared).insert(segment, old);
         self.index.forget(segment);
         self.identities.forget(segment);
+        self.hash_index.uncover(segment);
         true
     }
 
     pub(crate) fn mark_gone(&mut self, segment: SegmentOrdinal, file: FileOrdinal) {
         let exists = self.segment(segment).is_some_and(|descriptor| file.0 < descriptor.files);
-        if exists && self.gone.entry(segment).or_default().insert(file.0) {
+        if exists && !self.is_gone(segment, file) {
+            let mut files = self.gone.remove(segment).unwrap_or_default();
+            files.insert(file.0);
+            self.gone.insert(segment, files);
             self.gone_files += 1;
+            self.hash_index.on_gone(segment, file);
         }
     }
 
@@ -247,26 +262,27 @@ impl Corpus {
     /// order.
     pub(crate) fn drop_segments(&mut self, ordinals: &[SegmentOrdinal]) {
         let positions: Vec<_> = ordinals.iter().map(|ordinal| self.live_before(*ordinal)).collect();
-        let Some(&first) = positions.first() else { return };
+        if positions.is_empty() {
+            return;
+        }
         let was_saturated = self.bytes == u64::MAX;
-        // Rewrite the list only from the first dropped segment on. This part is usually short, because most merges
-        // involve recent segments.
+        // Move only the part of the list that follows the first dropped segment. It is usually short, because most
+        // merges involve recent segments.
         let segments = Arc::make_mut(&mut self.segments);
-        for (position, segment) in (first..).zip(segments.split_off(first)) {
-            if positions.binary_search(&position).is_err() {
-                segments.push(segment);
-                continue;
-            }
+        for (removed, position) in positions.iter().copied().enumerate() {
+            let (segment, end) = (segments[position], positions.get(removed + 1).copied().unwrap_or(segments.len()));
+            segments.copy_within(position + 1..end, position - removed);
             self.files -= u64::from(segment.files);
             self.bytes = self.bytes.saturating_sub(segment.bytes);
             Arc::make_mut(&mut self.manifests).remove(&segment.manifest);
         }
+        segments.truncate(segments.len() - positions.len());
         if was_saturated {
             self.bytes = segments.iter().map(|segment| segment.bytes).fold(0, u64::saturating_add);
         }
         for ordinal in ordinals {
             Arc::make_mut(&mut self.dropped).insert(ordinal.0);
-            self.gone_files -= self.gone.remove(ordinal).map_or(0, |files| files.len());
+            self.gone_files -= self.gone.remove(*ordinal).map_or(0, |files| files.len());
             if self.expiry.contains_key(ordinal) {
                 Arc::make_mut(&mut self.expiry).remove(ordinal);
             }
@@ -274,6 +290,7 @@ impl Corpus {
             self.discovery.forget(*ordinal);
             self.index.forget(*ordinal);
             self.identities.forget(*ordinal);
+            self.hash_index.uncover(*ordinal);
             self.predecessors.forget(*ordinal);
         }
     }
@@ -285,6 +302,8 @@ impl Corpus {
     ///
     /// The target cell rebuilds that set. Transfers resend every changed chunk of the state, and new segments would
     /// scatter changes across the set's chunks.
+    ///
+    /// The target also rebuilds the hash index, which reads about as many bytes as copying it would.
     pub(crate) fn exported(&self) -> Self {
         let listing = Listing { lease: None, ..self.listing.clone() };
         Self {
@@ -294,6 +313,7 @@ impl Corpus {
             compaction: Compaction { lease: None, sources: 0, ..self.compaction.clone() },
             discovery: self.discovery.exported(),
             index: self.index.exported(),
+            hash_index: HashIndex::default(),
             ..self.clone()
         }
     }
@@ -329,10 +349,10 @@ impl Corpus {
         let exist = |(segment, files): (_, &RoaringBitmap)| {
             self.segment(segment).zip(files.max()).is_some_and(|(segment, last)| last < segment.files)
         };
-        if !self.gone().all(exist) || self.gone.values().map(RoaringBitmap::len).sum::<u64>() != self.gone_files {
+        if !self.gone().all(exist) || self.gone().map(|(_, files)| files.len()).sum::<u64>() != self.gone_files {
             return Err("its deleted files do not add up");
         }
-        if !self.expiry.iter().all(|(segment, it)| self.gone.get(segment).is_some_and(|gone| it.is_within(gone))) {
+        if !self.expiry.iter().all(|(segment, it)| self.gone.get(*segment).is_some_and(|gone| it.is_within(gone))) {
             return Err("files that are not deleted have expired");
         }
         if !self.identities.is_within(&self.live()) {

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use types::FileOrdinal;
+use types::{FileOrdinal, SegmentDescriptor};
 
-/// Maximum number of distinct reasons per segment, which bounds their text at about 2 KiB. The limit is rarely reached.
+/// Maximum number of distinct reasons per 256 MiB of a segment, which bounds their text at about 2 KiB. The limit is
+/// rarely reached.
 const MAX_REASONS: usize = 8;
 const MAX_REASON_CHARS: usize = 240;
 
@@ -14,14 +15,20 @@ const MAX_REASON_CHARS: usize = 240;
 pub struct Reasons(BTreeMap<String, BTreeSet<FileOrdinal>>);
 
 impl Reasons {
-    /// Records why `files` could not be read. Truncates a long `reason`. Does nothing if 8 other reasons are already
-    /// stored.
+    /// Records why `files` could not be read. Truncates a long `reason`. Does nothing if as many other reasons are
+    /// already stored as the largest segment may have.
     pub fn add(&mut self, reason: &str, files: impl IntoIterator<Item = FileOrdinal>) {
         let reason: String = reason.chars().take(MAX_REASON_CHARS).collect();
         let mut files = files.into_iter().peekable();
-        if files.peek().is_some() && (self.0.len() < MAX_REASONS || self.0.contains_key(&reason)) {
+        let has_room = self.0.len() < MAX_REASONS * SegmentDescriptor::MAX_SCALE;
+        if files.peek().is_some() && (has_room || self.0.contains_key(&reason)) {
             self.0.entry(reason).or_default().extend(files);
         }
+    }
+
+    /// Keeps the first 8 × `scale` reasons. `scale` is the segment's [scale](SegmentDescriptor::scale).
+    pub fn limit(&mut self, scale: usize) {
+        self.0 = std::mem::take(&mut self.0).into_iter().take(MAX_REASONS * scale).collect();
     }
 
     pub fn is_empty(&self) -> bool {
@@ -64,11 +71,13 @@ mod tests {
     fn reasons_are_bounded_in_number_and_length() {
         let mut reasons = Reasons::default();
         reasons.add("without files", []);
-        for file in 0..20 {
-            reasons.add(&format!("{file:0>2}{}", "é".repeat(1_000)), [FileOrdinal(file)]);
+        for file in 0..200 {
+            reasons.add(&format!("{file:0>3}{}", "é".repeat(1_000)), [FileOrdinal(file)]);
         }
+        assert_eq!(reasons.iter().count(), 128);
+        reasons.limit(1);
         assert_eq!(reasons.iter().count(), MAX_REASONS);
-        assert_eq!(reasons.get(FileOrdinal(7)).unwrap(), format!("07{}", "é".repeat(MAX_REASON_CHARS - 2)));
+        assert_eq!(reasons.get(FileOrdinal(7)).unwrap(), format!("007{}", "é".repeat(MAX_REASON_CHARS - 3)));
         assert_eq!(reasons.get(FileOrdinal(8)), None);
     }
 }

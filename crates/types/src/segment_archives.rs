@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ArchiveLimits, ArchiveProblem, ArchiveReport, ArchiveTotals, FileOrdinal};
 
-/// Maximum number of archives per segment whose `detail` text is kept. This bounds the text at about 2 KiB per segment.
+/// Maximum number of archives per 256 MiB of a segment whose `detail` text is kept. This bounds their text at about 2
+/// KiB.
 const MAX_DETAILS: usize = 8;
 const MAX_DETAIL_CHARS: usize = 240;
 
@@ -84,12 +85,12 @@ impl SegmentArchives {
         self.listed.insert(file, ListedArchive { members, expanded_bytes, problems, detail, settings });
     }
 
-    /// Limits the total size of the archives' `detail` messages. The first 8 non-empty messages are shortened, and the
-    /// rest are cleared.
-    pub fn limit_details(&mut self) {
+    /// Limits the total size of the archives' `detail` messages. The first 8 × `scale` non-empty messages are
+    /// shortened, and the rest are cleared. `scale` is the segment's [scale](crate::SegmentDescriptor::scale).
+    pub fn limit_details(&mut self, scale: usize) {
         let details = self.listed.values_mut().map(|archive| &mut archive.detail).filter(|detail| !detail.is_empty());
         for (position, detail) in details.enumerate() {
-            *detail = if position < MAX_DETAILS { shorten(detail) } else { String::new() };
+            *detail = if position < MAX_DETAILS * scale { shorten(detail) } else { String::new() };
         }
     }
 
@@ -203,9 +204,9 @@ mod tests {
         for file in 0..20 {
             archives.record(FileOrdinal(file), Some(&encrypted(&"é".repeat(1_000))), false, settings(1));
         }
-        archives.limit_details();
+        archives.limit_details(2);
         let details: Vec<_> = archives.listed.values().map(|it| &it.detail).filter(|it| !it.is_empty()).collect();
-        assert_eq!((details.len(), details[0].chars().count()), (MAX_DETAILS, MAX_DETAIL_CHARS));
+        assert_eq!((details.len(), details[0].chars().count()), (2 * MAX_DETAILS, MAX_DETAIL_CHARS));
         assert!(details[0].ends_with("é: encrypted"));
         assert_eq!(archives.incomplete().count(), 20);
     }

@@ -1,4 +1,5 @@
-//! Preserves the error messages of unreadable files when a rescan retries only some of a segment's unscanned files.
+//! Preserves the error messages of unreadable files when a rescan retries only some of a segment's unscanned files,
+//! and limits the text that a result adds to the state.
 
 use scheduling::{AttemptResult, Command, State, Work};
 use types::Exception;
@@ -22,6 +23,21 @@ pub(super) fn keep_reasons(state: &State, command: &mut Command) -> Option<()> {
         }
     }
     Some(())
+}
+
+/// Limits the error messages and archive details in a scan's results, in proportion to the segment's size.
+pub(super) fn limit_texts(state: &State, command: &mut Command) {
+    let Command::SettleAttempt { lease, results } = command else { return };
+    let segment = state.lease(*lease).and_then(|lease| {
+        let Work::Scan { corpus, segment, .. } = &lease.work else { return None };
+        state.corpus(*corpus)?.segment(*segment)
+    });
+    let scale = segment.map_or(1, |segment| segment.scale());
+    for result in results {
+        let AttemptResult::Done(done) = &mut result.outcome else { continue };
+        done.reasons.limit(scale);
+        done.archives.iter_mut().for_each(|archives| archives.limit_details(scale));
+    }
 }
 
 #[cfg(test)]

@@ -10,10 +10,9 @@ use super::job::version_ref;
 pub(super) fn job(state: &State, lease: LeaseId) -> Option<v1::CompactJob> {
     let job = state.compaction_job(lease)?;
     let corpus = state.corpus(job.corpus)?;
-    let source = |source: &MergeSource| v1::CompactSource {
-        segment: Some(v1::Segment::new(source.ordinal, &source.segment)),
-        omit: source.omit.iter().map(|file| file.0).collect(),
-        identity_level: corpus.identities.level_of(source.ordinal).0,
+    let source = |merged: &MergeSource| v1::CompactSource {
+        identity_level: corpus.identities.level_of(merged.ordinal).0,
+        ..source(merged)
     };
     Some(v1::CompactJob {
         corpus: Some((&corpus.key).into()),
@@ -23,6 +22,15 @@ pub(super) fn job(state: &State, lease: LeaseId) -> Option<v1::CompactJob> {
         sources: job.sources.iter().map(source).collect(),
         targets: job.targets.iter().map(|it| target(state, job.corpus, it)).collect::<Option<_>>()?,
     })
+}
+
+/// Converts a merge's source, without the level of its identities.
+pub(super) fn source(source: &MergeSource) -> v1::CompactSource {
+    v1::CompactSource {
+        segment: Some(v1::Segment::new(source.ordinal, &source.segment)),
+        omit: source.omit.iter().map(|file| file.0).collect(),
+        identity_level: 0,
+    }
 }
 
 fn target(state: &State, corpus: CorpusId, target: &MergeTarget) -> Option<v1::CompactTarget> {

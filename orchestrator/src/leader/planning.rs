@@ -20,6 +20,8 @@ const COMPACT_FORMAT: u32 = 4;
 pub(super) struct Planning {
     planner: Planner,
     reservations: Reservations,
+    /// The reserved grants that take live slots.
+    in_live_slots: Vec<Grant>,
     rechecks: Rechecks,
     archive_rescans: ArchiveRescans,
     identities: IdentityWriters,
@@ -43,6 +45,7 @@ impl Planning {
             archive_rescans,
             identities,
             format,
+            in_live_slots: Vec::new(),
             replan: true,
             skips_disabled_rules: false,
             scanned: BTreeSet::new(),
@@ -73,11 +76,14 @@ impl Planning {
             yara_x,
             identities,
             backfills,
+            large_segments,
             watches: _,
             scoped_manifests: _,
         } = capabilities;
-        self.planner
-            .set_capabilities(session, Capabilities { incremental, index_format, yara_x, identities, backfills });
+        self.planner.set_capabilities(
+            session,
+            Capabilities { incremental, index_format, yara_x, identities, backfills, large_segments },
+        );
         self.identities.attach(session, capabilities);
         self.planner.dedicate(session, tenant.clone());
         self.planner.set_archive_formats(session, unpacker.map_or(0, |it| it.formats_version));
@@ -136,9 +142,20 @@ impl Planning {
         self.identities.enable_format(state, &self.format)
     }
 
-    /// Removes the parts of the index `job` under `lease` that its worker cannot add.
+    /// Removes the parts of the index `job` under `lease` that its worker cannot add, or names the merge that the job
+    /// prepares instead.
     pub(super) fn restrict_index_job(&self, state: &State, lease: LeaseId, job: &mut v1::IndexJob) {
         self.identities.restrict(state, lease, job);
+        if let Some(sources) = self.planner.merge_to_prepare(state, lease) {
+            (job.merge, job.findings_keys) = (sources.iter().map(super::compaction::source).collect(), Vec::new());
+        }
+    }
+
+    /// Returns the command that allows large merges, once the planner has found one. It is not proposed earlier,
+    /// because it rules out a rollback.
+    pub(super) fn enable_large_merges(&self, state: &State) -> Option<Command> {
+        let command = Command::EnableFormat13;
+        (self.planner.awaits_large_merges_format(state) && self.is_readable(state, &command)).then_some(command)
     }
 
     /// Returns commands that move corpora to newer archive formats. Call this before [`Self::plan`], and put the
@@ -168,16 +185,26 @@ impl Planning {
         if !std::mem::take(&mut self.replan) {
             return Vec::new();
         }
-        let free = sessions.free();
-        if free.is_empty() {
-            return Vec::new();
-        }
         self.planner.set_format(self.format.newest(state));
-        let grants = self.planner.plan(state, &self.reservations, at, &free);
+        let grants = self.planner.plan(state, &self.reservations, at, &sessions.free());
         for grant in &grants {
             self.reservations.reserve(&grant.work);
             sessions.take_credit(grant.session);
         }
+        let mut commands = self.encode(state, grants);
+        if self.planner.may_have_live_work(at) {
+            let grants = self.planner.plan_live(state, &self.reservations, at, &sessions.free_live_slots());
+            for grant in &grants {
+                self.reservations.reserve(&grant.work);
+                sessions.add_live_credits(grant.session, -1);
+            }
+            self.in_live_slots.extend_from_slice(&grants);
+            commands.extend(self.encode(state, grants));
+        }
+        commands
+    }
+
+    fn encode(&self, state: &State, grants: Vec<Grant>) -> Vec<(Command, Vec<Grant>)> {
         if grants.is_empty() {
             Vec::new()
         } else if self.supports_compact(state) {
@@ -185,6 +212,23 @@ impl Planning {
         } else {
             vec![(Command::GrantLeases { grants: grants.clone() }, grants)]
         }
+    }
+
+    /// Returns whether `grant` was planned for a live slot. Call this once, when the grant has been applied.
+    pub(super) fn take_live_slot(&mut self, grant: &Grant) -> bool {
+        let position = self.in_live_slots.iter().position(|planned| planned == grant);
+        position.map(|position| self.in_live_slots.swap_remove(position)).is_some()
+    }
+
+    /// Returns the command that gives live alerts their own queue, if one of `grants` may cause an alert and every
+    /// member can read it. It is not proposed earlier, because it rules out a rollback.
+    pub(super) fn enable_live_lane(&self, state: &State, grants: &[Grant]) -> Option<Command> {
+        let has_alerts = |grant: &Grant| {
+            matches!(grant.work, Work::Scan { .. })
+                && state.corpus(grant.work.corpus()).is_some_and(|corpus| state.alerts(&corpus.key.tenant).is_some())
+        };
+        let is_due = state.format() < scheduling::LIVE_LANE_FORMAT && grants.iter().any(has_alerts);
+        (is_due && self.format.supports(state, scheduling::LIVE_LANE_FORMAT)).then_some(Command::EnableFormat13)
     }
 
     /// Rechecks files that a scan could not find. Schedules early listings of their corpora, and returns a rescan
@@ -229,6 +273,13 @@ impl Planning {
         self.format.supports(state, SCALE_FORMAT)
     }
 
+    /// Makes a scan write its findings even if they are unchanged, while some member cannot read such a result.
+    pub(super) fn restrict_scan_job(&self, state: &State, job: &mut v1::ScanJob) {
+        if !self.format.supports(state, scheduling::UNCHANGED_FORMAT) {
+            job.targets.iter_mut().for_each(|target| target.prior_findings = 0);
+        }
+    }
+
     /// Returns whether a job result is invalid because some member cannot read its log format yet. The leader assigns
     /// no jobs that need such a format.
     ///
@@ -254,6 +305,7 @@ impl Planning {
             self.rechecks.defer_recent(state, lease, gone);
         }
         archives::keep_reasons(state, &mut command);
+        archives::limit_texts(state, &mut command);
         self.compact(state, lease, listing::downgrade(state, &self.format, command))
     }
 

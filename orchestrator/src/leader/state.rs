@@ -214,6 +214,11 @@ impl LeaderState {
         }
         match message {
             worker_message::Message::Ask(v1::Ask { jobs }) => self.add_credits(from.session, jobs),
+            worker_message::Message::AskLive(v1::AskLive { jobs, withdraw }) => {
+                let jobs = if withdraw { i32::MIN } else { i32::try_from(jobs).unwrap_or(i32::MAX) };
+                self.sessions.add_live_credits(from.session, jobs);
+                self.planning.wake();
+            }
             worker_message::Message::Goodbye(v1::Goodbye {}) => self.end_sessions([from.session]),
             worker_message::Message::Unpacker(unpacker) => {
                 self.metrics.sessions.set_archive_formats(from.session, unpacker.formats_version);
@@ -252,6 +257,8 @@ impl LeaderState {
                     });
                     self.queue.extend(lost.map(|command| (command, Origin::Driver)));
                 }
+                let uncover = view.read(|state| super::hash_index::uncover_changed(state, from.session, &message));
+                self.queue.extend(uncover.map(|command| (command, Origin::Driver)));
                 if let Some(request) = wire::request(message) {
                     self.add_credits(from.session, request.credits);
                     self.enqueue_request(view, from, request);
@@ -401,11 +408,17 @@ impl LeaderState {
         if let Some(command) = view.read(|state| self.planning.enable_identities(state)) {
             batch.push(command, Origin::Driver);
         }
+        if let Some(command) = view.read(|state| self.planning.enable_large_merges(state)) {
+            batch.push(command, Origin::Driver);
+        }
         for command in view.read(|state| self.planning.raise_formats(state, at)) {
             batch.push(command, Origin::Driver);
         }
         self.planning.want_look_ups(self.events.ready());
         for (command, grants) in view.read(|state| self.planning.plan(state, at, &mut self.sessions)) {
+            if let Some(enable) = view.read(|state| self.planning.enable_live_lane(state, &grants)) {
+                batch.push(enable, Origin::Driver);
+            }
             batch.push(command, Origin::Grants(grants));
         }
         if batch.commands.is_empty() {
@@ -494,6 +507,7 @@ impl LeaderState {
                 Some(Event::LeaseGranted { lease, .. }) => Some(*lease),
                 _ => None,
             };
+            let in_live_slot = self.planning.take_live_slot(grant);
             let message = view.read(|state| {
                 self.planning.on_grant_applied(state, grant, lease);
                 let lease = lease?;
@@ -504,7 +518,11 @@ impl LeaderState {
                 self.grant_message(state, grant.work.corpus(), lease)
             });
             match message {
-                Some(message) => self.sessions.send(grant.session, leader_message::Message::Grant(message)),
+                Some(message) => {
+                    self.sessions
+                        .send(grant.session, leader_message::Message::Grant(v1::Grant { in_live_slot, ..message }));
+                }
+                None if in_live_slot => self.sessions.add_live_credits(grant.session, 1),
                 None => self.add_credits(grant.session, 1),
             }
         }
@@ -532,6 +550,7 @@ impl LeaderState {
             v1::grant::Job::Index(job) => self.planning.restrict_index_job(state, lease, job),
             v1::grant::Job::Scan(job) => {
                 self.planning.start_scan(state, lease);
+                self.planning.restrict_scan_job(state, job);
                 self.changed.add_earlier_findings(state, lease, job);
             }
             v1::grant::Job::Compact(_) => {}

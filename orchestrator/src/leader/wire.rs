@@ -36,6 +36,7 @@ pub(super) fn request(message: Message) -> Option<Request> {
         | Message::WatchStatus(_)
         | Message::Clock(_)
         | Message::Ask(_)
+        | Message::AskLive(_)
         | Message::Heartbeat(_)
         | Message::Progress(_)
         | Message::Goodbye(_)
@@ -108,6 +109,7 @@ fn ruleset_result(result: v1::RulesetResult) -> Result<RulesetResult, ConvertErr
                 index_excluded: done.index_excluded,
                 matched: done.matched,
                 findings: done.findings,
+                unchanged: done.unchanged,
                 excepted,
                 partly_scanned: done.partly_scanned.iter().map(TryFrom::try_from).collect::<Result<_, _>>()?,
                 scanned_bytes: done.scanned_bytes,
@@ -151,7 +153,10 @@ fn job_command(settle: v1::SettleJob) -> Result<(LeaseId, Command), ConvertError
         v1::settle_job::Result::Compacted(done) => {
             Command::Compaction(CompactionCommand::Settle { lease, result: super::compaction::result(done)? })
         }
-        v1::settle_job::Result::Indexed(v1::IndexDone { format, identity_level }) => {
+        v1::settle_job::Result::Indexed(v1::IndexDone { merge_prepared: true, .. }) => {
+            Command::SettleIndex { lease, result: IndexResult::MergePrepared }
+        }
+        v1::settle_job::Result::Indexed(v1::IndexDone { format, identity_level, .. }) => {
             let identity_level = identity_level.map(IdentityLevel);
             Command::SettleIndex { lease, result: IndexResult::Done { format, identity_level } }
         }

@@ -63,15 +63,28 @@ pub(super) async fn merge(
     Ok(MergedFiles { descriptor: manifest.descriptor(), manifests, identity_level })
 }
 
-async fn read(store: &Store, source: &Source) -> Result<Records, Error> {
-    let (digest, files) = (&source.manifest, source.positions.len());
-    let (key, hashes_key, ctimes_key) = (keys::manifest(digest), keys::hashes(digest), keys::ctimes(digest));
-    let (manifest, hashes, ctimes) =
-        tokio::try_join!(store.get(&key), store.get_optional(&hashes_key), store.get_optional(&ctimes_key))?;
-    let manifest = Manifest::decode(digest, &manifest).map_err(|error| Error::damaged(&key, &error))?;
-    if manifest.files.len() != files {
+/// Returns the descriptor that [`merge`] will give the merged segment, and the manifests of the source segments.
+pub(super) async fn describe(store: &Store, layout: &Layout) -> Result<(SegmentDescriptor, Vec<Manifest>), Error> {
+    let reads: Vec<_> = layout.sources.iter().map(|source| read_manifest(store, source)).collect();
+    let manifests: Vec<Manifest> = stream::iter(reads).buffered(CONCURRENT_READS).try_collect().await?;
+    Ok((merged_manifest(layout, manifests.iter()).descriptor(), manifests))
+}
+
+async fn read_manifest(store: &Store, source: &Source) -> Result<Manifest, Error> {
+    let key = keys::manifest(&source.manifest);
+    let bytes = store.get(&key).await?;
+    let manifest = Manifest::decode(&source.manifest, &bytes).map_err(|error| Error::damaged(&key, &error))?;
+    if manifest.files.len() != source.positions.len() {
         return Err(Error::damaged(&key, &"it has the wrong number of files"));
     }
+    Ok(manifest)
+}
+
+async fn read(store: &Store, source: &Source) -> Result<Records, Error> {
+    let (hashes_key, ctimes_key) = (keys::hashes(&source.manifest), keys::ctimes(&source.manifest));
+    let (manifest, hashes, ctimes) =
+        tokio::join!(read_manifest(store, source), store.get_optional(&hashes_key), store.get_optional(&ctimes_key));
+    let (manifest, hashes, ctimes) = (manifest?, hashes?, ctimes?);
     let hashes = hashes.map(|bytes| Hashes::decode(&bytes)).transpose();
     let hashes = hashes.map_err(|error| Error::damaged(&hashes_key, &error))?;
     // Treat damaged change times as unknown, because they cannot be repaired. A listing then compares the files'
@@ -81,11 +94,9 @@ async fn read(store: &Store, source: &Source) -> Result<Records, Error> {
 }
 
 fn concatenate(layout: &Layout, sources: &[Records]) -> Records {
-    let mut files = Vec::with_capacity(layout.files);
     let (mut hashes, mut ctimes) = (None, None);
     for (source, records) in layout.sources.iter().zip(sources) {
         for (old, new) in source.moves() {
-            files.push(records.manifest.files[old.0 as usize].clone());
             if let Some(hash) = records.hashes.as_ref().and_then(|hashes| hashes.get(old)) {
                 hashes.get_or_insert_with(|| Hashes::unknown(layout.files)).set(new, hash);
             }
@@ -97,14 +108,24 @@ fn concatenate(layout: &Layout, sources: &[Records]) -> Records {
             }
         }
     }
-    Records { manifest: Manifest { files, discriminator: discriminator(layout) }, hashes, ctimes }
+    Records { manifest: merged_manifest(layout, sources.iter().map(|it| &it.manifest)), hashes, ctimes }
+}
+
+fn merged_manifest<'m>(layout: &Layout, manifests: impl Iterator<Item = &'m Manifest>) -> Manifest {
+    let mut files = Vec::with_capacity(layout.files);
+    for (source, manifest) in layout.sources.iter().zip(manifests) {
+        files.extend(source.moves().map(|(old, _)| manifest.files[old.0 as usize].clone()));
+    }
+    Manifest { files, discriminator: discriminator(layout) }
 }
 
 /// Returns a value that makes the merged manifest's digest unique. Without the value, two manifests with identical
 /// entries would share a digest even if their files' contents differed.
+///
+/// It depends only on the sources, so that the merged content index can be written before the segment has an ordinal.
 fn discriminator(layout: &Layout) -> u32 {
-    let ordinal = layout.ordinal.0.to_le_bytes();
+    let ordinals: Vec<_> = layout.sources.iter().flat_map(|source| source.ordinal.0.to_le_bytes()).collect();
     let manifests = layout.sources.iter().map(|source| &source.manifest.as_bytes()[..]);
-    let [a, b, c, d, ..] = *Digest::of_parts(manifests.chain([&ordinal[..]])).as_bytes();
+    let [a, b, c, d, ..] = *Digest::of_parts(manifests.chain([&ordinals[..]])).as_bytes();
     u32::from_le_bytes([a, b, c, d])
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use corpus::{Hashes, Identities};
+use corpus::{Hashes, Identities, MemberBudget};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use store::{Store, keys};
 use tokio::task::spawn_blocking;
@@ -20,7 +20,8 @@ pub(super) struct MergedIdentities {
 }
 
 impl MergedIdentities {
-    /// Reads the sources' objects. Fails if one has a newer format, because the merge would lose its rows.
+    /// Reads the sources' objects. Fails if the merge would lose rows, because an object has a newer format or because
+    /// there are too many members.
     pub(super) async fn read(store: &Store, tenant: &Tenant, layout: &Layout) -> Result<Self, Error> {
         let reads: Vec<_> =
             layout.sources.iter().map(|it| StoredIdentities::read(store, tenant, it.manifest)).collect();
@@ -32,6 +33,9 @@ impl MergedIdentities {
             for (old, new) in source.moves() {
                 rows.files[new.0 as usize] = stored.files.get_mut(old.0 as usize).and_then(Option::take);
             }
+        }
+        if !rows.fits(MemberBudget::OBJECT) {
+            return Err(Error::TooManyMembers);
         }
         let level = levels.into_iter().reduce(|common, level| common & level).unwrap_or_default();
         Ok(Self { tenant: tenant.clone(), rows, level })

@@ -25,10 +25,10 @@ pub(super) struct Source {
 }
 
 impl Layout {
-    pub(super) fn of(job: &v1::CompactJob) -> Result<Self, Error> {
+    pub(super) fn new(ordinal: SegmentOrdinal, merged: &[v1::CompactSource]) -> Result<Self, Error> {
         let mut next = 0;
         let mut sources = Vec::new();
-        for source in &job.sources {
+        for source in merged {
             let segment = source.segment.as_ref().ok_or_else(ConvertError::missing("segment"))?;
             if segment.files as usize > MAX_SEGMENT_FILES {
                 return Err(Error::Invalid("a source has too many files"));
@@ -48,7 +48,7 @@ impl Layout {
         if !(1..=MAX_SEGMENT_FILES).contains(&(next as usize)) {
             return Err(Error::Invalid("the merged segment would be empty or too large"));
         }
-        Ok(Self { ordinal: SegmentOrdinal(job.ordinal), sources, files: next as usize })
+        Ok(Self { ordinal, sources, files: next as usize })
     }
 
     pub(super) fn source(&self, ordinal: SegmentOrdinal) -> Result<&Source, Error> {

@@ -15,8 +15,9 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use protocol::{ConvertError, v1};
 use store::{Store, keys};
 use tracing::warn;
-use types::{CorpusKey, LeaseId, SegmentOrdinal};
+use types::{CorpusKey, LeaseId, SegmentDescriptor, SegmentOrdinal};
 
+use crate::pool::SegmentMemory;
 use files::MergedFiles;
 use layout::Layout;
 use replaced::Replaced;
@@ -40,6 +41,8 @@ pub(crate) enum Error {
     Damaged { key: String, reason: String },
     #[error("the rule failures of segment {segment} are missing from {prefix}")]
     RuleFailuresMissing { prefix: String, segment: SegmentOrdinal },
+    #[error("the segments together list more archive members than one segment can")]
+    TooManyMembers,
     #[error("failed to encode the merged findings")]
     Encode(#[source] findings::Error),
     #[error("a blocking task panicked or was cancelled")]
@@ -58,7 +61,7 @@ impl Error {
 /// index and lost identities are tolerated, because an index job rebuilds them.
 pub(crate) async fn run(store: &Store, lease: LeaseId, job: &v1::CompactJob) -> Result<v1::CompactionDone, Error> {
     let corpus: CorpusKey = job.corpus.clone().ok_or_else(ConvertError::missing("corpus"))?.try_into()?;
-    let layout = Layout::of(job)?;
+    let layout = Layout::new(SegmentOrdinal(job.ordinal), &job.sources)?;
     let merges: Vec<_> =
         job.targets.iter().map(|target| results::merge(store, &corpus, lease, &layout, target)).collect();
     let merges = stream::iter(merges).buffered(CONCURRENT_TARGETS).try_collect::<Vec<_>>();
@@ -74,10 +77,13 @@ pub(crate) async fn run(store: &Store, lease: LeaseId, job: &v1::CompactJob) -> 
         replaced.add(source.ordinal, &keys::identities(&corpus.tenant, &source.manifest));
     }
     let merge_index = async {
-        if job.index_format != content_index::FORMAT {
+        if !(1..=content_index::FORMAT).contains(&job.index_format) {
             return 0;
         }
-        match index::merge(store, &layout, &manifests, descriptor.manifest).await {
+        if descriptor.is_large() && matches!(has_index(store, job.index_format, &descriptor).await, Ok(true)) {
+            return job.index_format;
+        }
+        match index::merge(store, &layout, &manifests, descriptor.manifest, job.index_format).await {
             Ok(()) => job.index_format,
             Err(error) => {
                 warn!(%corpus, reason = telemetry::chain(&error), "failed to merge content indexes");
@@ -92,6 +98,30 @@ pub(crate) async fn run(store: &Store, lease: LeaseId, job: &v1::CompactJob) -> 
         index_format,
         identity_level: identity_level.map(|level| level.0),
     })
+}
+
+/// Writes the content index for a later merge of `sources` into a large segment, so that [`run`] does not take long.
+///
+/// Succeeds without an index if that of a source is lost, as [`run`] does. Any other error fails the job, because a
+/// retry costs less than reading the files again.
+pub(crate) async fn prepare(store: &Store, memory: &SegmentMemory, sources: &[v1::CompactSource]) -> Result<(), Error> {
+    let layout = Layout::new(SegmentOrdinal(0), sources)?; // the index does not depend on the ordinal
+    let (descriptor, manifests) = files::describe(store, &layout).await?;
+    if has_index(store, content_index::FORMAT, &descriptor).await? {
+        return Ok(());
+    }
+    let _memory = memory.reserve(descriptor.scale()).await;
+    match index::merge(store, &layout, &manifests, descriptor.manifest, content_index::FORMAT).await {
+        Err(error @ (Error::Store(store::Error::NotFound { .. }) | Error::Damaged { .. })) => {
+            warn!(reason = telemetry::chain(&error), "failed to merge content indexes");
+            Ok(())
+        }
+        merged => merged,
+    }
+}
+
+async fn has_index(store: &Store, format: u32, segment: &SegmentDescriptor) -> Result<bool, store::Error> {
+    Ok(store.size(&keys::index(format, &segment.manifest)).await?.is_some())
 }
 
 async fn put_if_some(store: &Store, key: String, bytes: Option<Bytes>) -> Result<(), store::Error> {

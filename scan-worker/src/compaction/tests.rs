@@ -226,3 +226,31 @@ async fn sources_are_read_and_merged_objects_are_written_concurrently() {
     bucket.expect_concurrent_writes(3 + 2);
     assert_eq!(run(store, lease(20), job).await.unwrap().results[0].findings, 3);
 }
+
+#[tokio::test]
+async fn large_merge_takes_the_index_that_was_prepared_for_it() {
+    let Fixture { store, mut job, bucket: _bucket, .. } = Fixture::new(&[]).await;
+    let (content, size) = ([1_u8; 100], types::BASE_SEGMENT_BYTES);
+    let signature = content_index::Builder::default().build(&content, &Digest::of(&content), false, 4, &|| false);
+    let mut indexes = Vec::new();
+    for (source, ordinal) in job.sources.iter_mut().zip([3, 5]) {
+        let files = vec![FileEntry { key: vec![b'a' + ordinal], size, etag: "1".to_owned() }];
+        let manifest = Manifest { files, discriminator: 0 };
+        let (digest, bytes) = manifest.encode();
+        store.put(&keys::manifest(&digest), bytes).await.unwrap();
+        let key = keys::index(content_index::FORMAT, &digest);
+        store.put(&key, content_index::encode(&digest, std::slice::from_ref(&signature)).into()).await.unwrap();
+        indexes.push(key);
+        source.segment = Some(v1::Segment::new(SegmentOrdinal(ordinal.into()), &manifest.descriptor()));
+    }
+    job.targets.clear();
+    prepare(&store, &SegmentMemory::new(1), &job.sources).await.unwrap();
+    for key in &indexes {
+        store.remove(key).await.unwrap();
+    }
+    let done = run(&store, lease(20), &job).await.unwrap();
+    assert_eq!(done.index_format, content_index::FORMAT);
+    let digest = done.segment.unwrap().manifest().unwrap();
+    let merged = crate::job::index::signatures(&store, digest, content_index::FORMAT, vec![size; 2]).await.unwrap();
+    assert_eq!(merged, [signature.clone(), signature]);
+}

@@ -1,8 +1,8 @@
 //! Shares prefilter false negatives ("wrong proofs") across the cluster.
 //!
 //! A false negative occurs when the prefilter skips a rule unit that would have matched. To protect future scans, the
-//! worker that detects one lists the unit in a shared storage object. Every job reads that list first, and runs the
-//! listed units on every file.
+//! worker that detects one lists the unit in a shared storage object. Every job loads that list first, through
+//! a [`Cache`], and runs the listed units on every file.
 //!
 //! To correct past scans, every ruleset that contains the unit is rescanned. The worker requests this for the rulesets
 //! in its own job, and the leader cancels their running scans so that their hunts do not wrongly appear caught up. The
@@ -10,7 +10,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
@@ -20,6 +20,7 @@ use protocol::{
 };
 use serde::{Deserialize, Serialize};
 use store::{CasResult, Store, keys};
+use tokio::{sync::OnceCell, time::Instant};
 use tonic::Code;
 use tracing::{error, info, warn};
 use types::{Digest, RulesetKey};
@@ -31,6 +32,11 @@ const MAX_ATTEMPTS: u32 = 20;
 const RESCAN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Value of `answered_before_ms` that rescans all results, regardless of age.
 const RESCAN_ALL: u64 = 0;
+/// Time for which jobs share one read of the list.
+const CACHE_TTL: Duration = Duration::from_secs(10);
+
+/// The listed units, by digest.
+pub(super) type KnownUnits = BTreeMap<Digest, FalseNegative>;
 
 /// The stored set of rule units for which the prefilter has missed a match. Workers bypass the prefilter and run these
 /// units on every file.
@@ -94,18 +100,7 @@ pub async fn sync(
     if stored.is_empty() {
         return Ok(());
     }
-    let all: BTreeSet<Digest> = stored.keys().copied().collect();
-    let mut pending: BTreeMap<&RulesetKey, BTreeSet<Digest>> = BTreeMap::new();
-    for (ruleset, part) in parts {
-        part.units.disable_prefilter(&all);
-        let is_pending = |unit: &Digest| {
-            stored.get(unit).is_some_and(|known_unit| !known_unit.rescanned.contains(&ruleset.to_string()))
-        };
-        // Reused units do not run in this job, but their earlier results may lack findings too.
-        let units = part.units.false_negatives().into_iter().chain(part.reused_units.iter().copied());
-        pending.entry(ruleset).or_default().extend(units.filter(is_pending));
-    }
-    for (ruleset, units) in pending {
+    for (ruleset, units) in disable_prefilter(&stored, parts) {
         let Some(last_found_ms) = units.iter().map(|unit| stored[unit].found_at_ms).max() else { continue };
         // The worker that first reports a false negative rescans all results instead of using a cutoff time. If its
         // clock were behind, the cutoff would miss the affected results.
@@ -123,10 +118,66 @@ pub async fn sync(
     Ok(())
 }
 
-/// Returns whether the cluster's list was read and is empty. [`sync`] then has nothing to do, unless this worker has
-/// detected a false negative.
-pub(super) async fn none_stored(store: &Store) -> bool {
-    update(store, |_| {}).await.is_ok_and(|units| units.is_empty())
+/// Disables the prefilter for the `known` units. Returns whether [`sync`] would do nothing else, because this worker
+/// has detected no other unit and no rescan is due.
+pub(super) fn apply(known: &KnownUnits, parts: &[(&RulesetKey, Arc<AnalyzedRules>)]) -> bool {
+    let mut detected = parts.iter().flat_map(|(_, part)| part.units.false_negatives());
+    detected.all(|unit| known.contains_key(&unit))
+        && (known.is_empty() || disable_prefilter(known, parts).values().all(BTreeSet::is_empty))
+}
+
+/// Disables the prefilter for the `known` units. Returns those for which each ruleset has yet to be rescanned.
+fn disable_prefilter<'k>(
+    known: &KnownUnits,
+    parts: &[(&'k RulesetKey, Arc<AnalyzedRules>)],
+) -> BTreeMap<&'k RulesetKey, BTreeSet<Digest>> {
+    let all: BTreeSet<Digest> = known.keys().copied().collect();
+    let mut pending: BTreeMap<&RulesetKey, BTreeSet<Digest>> = BTreeMap::new();
+    for (ruleset, part) in parts {
+        part.units.disable_prefilter(&all);
+        let is_pending = |unit: &Digest| known.get(unit).is_some_and(|it| !it.rescanned.contains(&ruleset.to_string()));
+        // Reused units do not run in this job, but their earlier results may lack findings too.
+        let units = part.units.false_negatives().into_iter().chain(part.reused_units.iter().copied());
+        pending.entry(*ruleset).or_default().extend(units.filter(is_pending));
+    }
+    pending
+}
+
+/// Lets jobs share a read of the list, whose single key would otherwise limit the cluster's rate of jobs.
+///
+/// Only jobs with the same [`v1::ScanJob::results_epoch`] share a read. A job that misses a new entry therefore has an
+/// epoch from before that entry was stored, and the rescan that follows the entry discards its results.
+#[derive(Debug, Default)]
+pub struct Cache(Mutex<BTreeMap<Vec<u8>, Arc<SharedRead>>>);
+
+#[derive(Debug)]
+struct SharedRead {
+    expires_at: Instant,
+    units: OnceCell<Arc<KnownUnits>>,
+}
+
+impl Cache {
+    /// Returns the list, or `None` if it cannot be read. Always reads it if `epoch` is empty.
+    pub(super) async fn load(&self, store: &Store, epoch: &[u8]) -> Option<Arc<KnownUnits>> {
+        let read = || async { update(store, |_| {}).await.map(Arc::new) };
+        if epoch.is_empty() {
+            return read().await.ok();
+        }
+        let shared = self.entry(epoch);
+        shared.units.get_or_try_init(read).await.ok().cloned()
+    }
+
+    /// Forgets all reads. Call this after changing the list.
+    pub(super) fn clear(&self) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clear();
+    }
+
+    fn entry(&self, epoch: &[u8]) -> Arc<SharedRead> {
+        let (mut reads, now) = (self.0.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        reads.retain(|_, read| now < read.expires_at);
+        let new = || Arc::new(SharedRead { expires_at: now + CACHE_TTL, units: OnceCell::new() });
+        Arc::clone(reads.entry(epoch.to_vec()).or_insert_with(new))
+    }
 }
 
 /// Applies `change` to the stored object and returns the result. Skips the write if nothing changed.
@@ -181,5 +232,21 @@ async fn request_rescan(
             Ok(None)
         }
         Err(source) => Err(Error::Leader { ruleset: ruleset.clone(), source }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn list_is_read_once_per_epoch() {
+        let bucket = testbucket::Bucket::in_memory();
+        let (store, cache) = (bucket.store(), Cache::default());
+        let listed = async |epoch: &[u8]| cache.load(&store, epoch).await.unwrap().len();
+        assert_eq!([listed(b"first").await, listed(b"").await], [0, 0]);
+        let unit = FalseNegative { found_at_ms: 7, rescanned: BTreeSet::new() };
+        update(&store, |units| _ = units.insert(Digest::of(b"unit"), unit.clone())).await.unwrap();
+        assert_eq!([listed(b"first").await, listed(b"rescan").await, listed(b"").await], [0, 1, 1]);
     }
 }

@@ -7,7 +7,7 @@ use protocol::v1::{self, ruleset_result::Verdict};
 use scanner::wire::Unpack;
 use telemetry::chain;
 use tokio::task::spawn_blocking;
-use types::ArchiveLimits;
+use types::{ArchiveLimits, RulesetKey};
 
 use super::{
     Runner, ScanJob, Target, false_negatives,
@@ -19,7 +19,7 @@ use super::{
 use crate::{
     identities,
     origin::{Origin, unmounted},
-    pool::{SegmentFiles, TargetRules, plan::TargetWork},
+    pool::{AnalyzedRules, SegmentFiles, TargetRules, plan::TargetWork},
 };
 
 /// An opened segment, with what earlier jobs stored about its files.
@@ -52,6 +52,13 @@ impl PreparedTarget {
 pub(super) fn false_negative_count(prepared: &[PreparedTarget]) -> usize {
     let parts = prepared.iter().flat_map(|prepared| prepared.parts.loaded());
     parts.map(|part| part.units.false_negative_count()).sum()
+}
+
+fn loaded_parts(prepared: &[PreparedTarget]) -> Vec<(&RulesetKey, Arc<AnalyzedRules>)> {
+    let parts = prepared
+        .iter()
+        .flat_map(|PreparedTarget { target, parts, .. }| parts.loaded().map(|part| (&target.key, Arc::clone(part))));
+    parts.collect()
 }
 
 impl Runner {
@@ -142,9 +149,20 @@ impl Runner {
     /// Synchronizes the list of prefilter false negatives with the cluster. Scanning after a failed synchronization
     /// could miss findings.
     pub(super) async fn sync_false_negatives(&self, prepared: &[PreparedTarget]) -> Result<(), false_negatives::Error> {
-        let parts = prepared.iter().flat_map(|PreparedTarget { target, parts, .. }| {
-            parts.loaded().map(|part| (&target.key, Arc::clone(part)))
-        });
-        false_negatives::sync(self.inputs.store(), &self.leader, &parts.collect::<Vec<_>>()).await
+        let synced = false_negatives::sync(self.inputs.store(), &self.leader, &loaded_parts(prepared)).await;
+        self.false_negatives.clear();
+        synced
+    }
+
+    /// Like [`Self::sync_false_negatives`], but sends no request if the `known` list leaves nothing to store or rescan.
+    pub(super) async fn apply_false_negatives(
+        &self,
+        known: Option<&false_negatives::KnownUnits>,
+        prepared: &[PreparedTarget],
+    ) -> Result<(), false_negatives::Error> {
+        if known.is_some_and(|known| false_negatives::apply(known, &loaded_parts(prepared))) {
+            return Ok(());
+        }
+        self.sync_false_negatives(prepared).await
     }
 }

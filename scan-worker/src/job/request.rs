@@ -27,6 +27,8 @@ pub struct ScanJob {
     pub predecessor_manifests: Vec<Digest>,
     /// The storage keys of the findings that the segment's files had before a repair or a change.
     pub predecessor_findings: Vec<String>,
+    /// The key for [`super::false_negatives::Cache`].
+    pub results_epoch: Vec<u8>,
 }
 
 #[derive(Clone, Debug)]
@@ -62,6 +64,8 @@ pub struct Target {
     pub to: Version,
     /// The location of the findings for version `from`: the ruleset version and lease ID in their storage key.
     pub prior: Option<(RulesetVersion, LeaseId)>,
+    /// Number of `prior` findings, or 0 if the job must write its findings even if they are unchanged.
+    pub prior_findings: u32,
     /// Whether the scan that wrote the `prior` findings also wrote a list of failed rules.
     pub prior_has_rule_failures: bool,
     /// Files without a complete result from the previous ruleset version. These files are scanned with all rules, not
@@ -83,7 +87,8 @@ pub struct Version {
 
 impl ScanJob {
     pub fn from_wire(lease: LeaseId, job: v1::ScanJob) -> Result<Self, ConvertError> {
-        let v1::ScanJob { corpus, segment, targets, gone, index_format, identity_level, predecessors } = job;
+        let v1::ScanJob { corpus, segment, targets, gone, index_format, identity_level, predecessors, results_epoch } =
+            job;
         let v1::Predecessors { manifests, findings_keys } = predecessors.unwrap_or_default();
         let digest = |manifest| v1::Segment { manifest, ..v1::Segment::default() }.manifest();
         let segment = segment.ok_or_else(ConvertError::missing("segment"))?;
@@ -98,6 +103,7 @@ impl ScanJob {
             identity_level: IdentityLevel(identity_level),
             predecessor_manifests: manifests.into_iter().map(digest).collect::<Result<_, _>>()?,
             predecessor_findings: findings_keys,
+            results_epoch,
         })
     }
 }
@@ -153,6 +159,7 @@ impl Target {
             from,
             to,
             prior,
+            prior_findings,
             prior_has_gaps: prior_has_rule_failures,
             excepted,
             archives,
@@ -171,6 +178,7 @@ impl Target {
             from: from.or(from_before_enabling).map(|version| Version::from_wire(&version)).transpose()?,
             to: Version::from_wire(&to.ok_or_else(ConvertError::missing("to"))?)?,
             prior: prior.transpose()?,
+            prior_findings,
             prior_has_rule_failures,
             excepted: excepted.into_iter().map(FileOrdinal).collect(),
             kept: kept.iter().map(<(FileOrdinal, Exception)>::try_from).collect::<Result<_, _>>()?,

@@ -21,7 +21,7 @@ use super::{
 use crate::{
     metrics::Outcome,
     pool::{
-        self, FileOutcome, FileResult, FindingsBudget, SegmentFiles, Task, TaskOwner, TaskResult,
+        self, FileOutcome, FileResult, FindingsBudget, MemoryPermit, SegmentFiles, Task, TaskOwner, TaskResult,
         plan::{Pass, passes},
     },
 };
@@ -47,6 +47,8 @@ pub(super) struct ScannedSegment {
     pub(super) excluded_archives: BTreeMap<FileOrdinal, ArchiveReport>,
     /// See [`SegmentContext::follows_moves`].
     pub(super) follows_moves: bool,
+    /// The memory that a scan of more than 256 MiB has reserved.
+    pub(super) memory: Option<MemoryPermit>,
 }
 
 impl Runner {
@@ -76,7 +78,10 @@ impl Runner {
     ) -> Result<ScannedSegment, ScanError> {
         let uses_enrichment = !datasets.is_empty() && prepared.iter().any(PreparedTarget::uses_enrichment);
         let mut pending: BTreeSet<_> = passes.iter().flat_map(|pass| pass.files.iter().copied()).collect();
-        let (mut result, mut lookups) = (TaskResult::new(findings_budget(prepared)), LookupResults::default());
+        let mut result = TaskResult::new(findings_budget(files.scale(), prepared));
+        let (mut lookups, mut memory) = (LookupResults::default(), None);
+        // Adding archives to a content index rewrites all of it.
+        let scale = if files.reindexed.is_empty() { files.scale_of(pending.iter().copied()) } else { files.scale() };
         while !pending.is_empty() {
             let round = if uses_enrichment {
                 self.enrich_round(&owner, &mut files, &pending, datasets, &mut lookups, cancel).await?
@@ -89,7 +94,14 @@ impl Runner {
             let round_passes = passes.iter().filter_map(|pass| pass.restricted_to(&round)).collect();
             let parts = prepared.iter().map(|prepared| prepared.parts.clone()).collect();
             let (task, scanned) = Task::resume(owner.clone(), round_files, parts, round_passes, result);
-            result = self.run_task(task, scanned, cancel).await.ok_or(ScanError::Cancelled)?;
+            let _cancel_on_drop = CancelOnDrop::new(&self.pool, &task);
+            if scale > 1 && memory.is_none() {
+                self.pool.park(Arc::clone(&task));
+                let reserved = cancel.run_until_cancelled(self.pool.memory().reserve(scale)).await;
+                memory = Some(reserved.ok_or(ScanError::Cancelled)?);
+            }
+            self.pool.submit(task);
+            result = wait_for(scanned, cancel).await.ok_or(ScanError::Cancelled)?;
             if let Some(reason) = result.transient_failure {
                 return Err(ScanError::Transient(reason));
             }
@@ -106,6 +118,7 @@ impl Runner {
             superseded: BTreeSet::new(),
             excluded_archives: BTreeMap::new(),
             follows_moves: false,
+            memory,
         })
     }
 
@@ -124,12 +137,9 @@ impl Runner {
         scanned: tokio::sync::oneshot::Receiver<TaskResult>,
         cancel: &CancellationToken,
     ) -> Option<TaskResult> {
-        self.pool.submit(Arc::clone(&task));
-        let _cancel_on_drop = CancelOnDrop { pool: self.pool.clone(), task, since: Instant::now() };
-        tokio::select! {
-            scanned = scanned => scanned.ok(),
-            () = cancel.cancelled() => None,
-        }
+        let _cancel_on_drop = CancelOnDrop::new(&self.pool, &task);
+        self.pool.submit(task);
+        wait_for(scanned, cancel).await
     }
 
     /// Updates the metrics. Each file's outcome is counted once, regardless of the number of rulesets and passes.
@@ -195,11 +205,28 @@ impl ScannedSegment {
     }
 }
 
+/// Waits for a task's result. Returns `None` if the job was cancelled.
+async fn wait_for(
+    scanned: tokio::sync::oneshot::Receiver<TaskResult>,
+    cancel: &CancellationToken,
+) -> Option<TaskResult> {
+    tokio::select! {
+        scanned = scanned => scanned.ok(),
+        () = cancel.cancelled() => None,
+    }
+}
+
 /// Guard that removes a task from the pool's queue when its job ends.
 struct CancelOnDrop {
     pool: pool::Handle,
     task: Arc<Task>,
     since: Instant,
+}
+
+impl CancelOnDrop {
+    fn new(pool: &pool::Handle, task: &Arc<Task>) -> Self {
+        Self { pool: pool.clone(), task: Arc::clone(task), since: Instant::now() }
+    }
 }
 
 impl Drop for CancelOnDrop {
@@ -217,12 +244,15 @@ pub(super) fn plan_passes(files: &SegmentFiles, prepared: &[PreparedTarget]) -> 
 
 /// Returns the memory budget that is left for new findings, after allowing for the earlier findings that incremental
 /// scans may reuse. Those of disabled rules do not count.
-fn findings_budget(prepared: &[PreparedTarget]) -> FindingsBudget {
+fn findings_budget(scale: usize, prepared: &[PreparedTarget]) -> FindingsBudget {
     // A full scan reuses only the timestamps of the earlier findings.
     let incremental = prepared.iter().filter(|prepared| prepared.target.from.is_some());
-    FindingsBudget::after_reused(incremental.flat_map(|PreparedTarget { target, prior, .. }| {
-        prior.rows.iter().filter(|row| !target.excepted.contains(&FileOrdinal(row.file)) && !target.disables(row))
-    }))
+    FindingsBudget::after_reused(
+        scale,
+        incremental.flat_map(|PreparedTarget { target, prior, .. }| {
+            prior.rows.iter().filter(|row| !target.excepted.contains(&FileOrdinal(row.file)) && !target.disables(row))
+        }),
+    )
 }
 
 #[expect(clippy::result_large_err, reason = "it runs once per target, and the verdict becomes part of a message")]

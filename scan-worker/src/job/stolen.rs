@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use content_index::Signature;
 use corpus::Hashes;
 use protocol::v1::ruleset_result::Verdict;
 use telemetry::chain;
@@ -34,7 +35,16 @@ impl Runner {
         cancel: &CancellationToken,
     ) -> Result<StealResults, String> {
         let (started, meter) = (Instant::now(), Meter::default());
-        let StolenWork { steal_id, parts, files: requested, hash_all, identifies, fully_hashed, archives } = work;
+        let StolenWork {
+            steal_id,
+            parts,
+            files: requested,
+            hash_all,
+            identifies,
+            fully_hashed,
+            index_percent,
+            archives,
+        } = work;
         let ordinals: BTreeSet<_> = requested.iter().map(|(file, _)| *file).collect();
         if ordinals.last().is_none_or(|last| last.0 >= job.segment.files) || parts.len() > job.targets.len() {
             return Err("the stolen files or rules are not part of the job".to_owned());
@@ -50,7 +60,8 @@ impl Runner {
         })?;
         let prepared = self.prepare_parts(job, &parts).await?;
         let sync_failed = |error| format!("failed to synchronize prefilter false negatives: {}", chain(&error));
-        self.sync_false_negatives(&prepared).await.map_err(sync_failed)?;
+        let known = self.false_negatives.load(self.inputs.store(), &job.results_epoch).await;
+        self.apply_false_negatives(known.as_deref(), &prepared).await.map_err(sync_failed)?;
         let count_before = false_negative_count(&prepared);
 
         let usage = source.usage().cloned().unwrap_or_default();
@@ -58,6 +69,7 @@ impl Runner {
         let mut files = SegmentFiles::new(source, manifest, hashes, job.corpus.max_file_bytes);
         files.gone.clone_from(&job.gone);
         (files.identifies, files.fully_hashed) = (identifies, fully_hashed);
+        files.index_percent = index_percent;
         files.ctimes = self.inputs.ctimes(job, &files.source).await.map_err(|error| chain(&error))?;
         self.enable_archives(&mut files, job.corpus.archives).await;
         let same_passwords = archives.as_ref().is_some_and(|archives| archives.password_id == files.password_id);
@@ -81,7 +93,10 @@ impl Runner {
         if let Some(reason) = scanned.transient_failure.or(scanned.failed.into_values().next()) {
             return Err(reason);
         }
-        let complete = |result| complete_result(result, parts.len(), same_passwords);
+        let complete = |result: FileResult| {
+            let signature = scanned.signatures.get(&result.file);
+            complete_result(result, signature, parts.len(), same_passwords)
+        };
         // Only the job's owner can tell whether a touched file was rewritten.
         let untouched = scanned.results.into_iter().filter(|result| !scanned.touched.contains(&result.file));
         let files = untouched.filter_map(complete).collect();
@@ -118,7 +133,12 @@ impl Runner {
 ///
 /// Returns `None` if the owner must rescan the file: the rulesets did not all run together, a rule failed, or the owner
 /// might unpack more of an archive.
-fn complete_result(result: FileResult, parts: usize, same_passwords: bool) -> Option<StolenFileResult> {
+fn complete_result(
+    result: FileResult,
+    signature: Option<&Signature>,
+    parts: usize,
+    same_passwords: bool,
+) -> Option<StolenFileResult> {
     let FileResult { file, pass_targets, outcome } = result;
     let FileOutcome::Scanned { bytes: _, hashes, mut hits, rule_failures, archive } = outcome else { return None };
     for hit in &mut hits {
@@ -127,8 +147,18 @@ fn complete_result(result: FileResult, parts: usize, same_passwords: bool) -> Op
     let is_complete = pass_targets.len() == parts
         && rule_failures.is_empty()
         && archive.as_ref().is_none_or(|archive| is_final(archive, same_passwords));
+    // The index records the owner's passwords for an archive's members.
+    let signature =
+        signature.filter(|_| archive.is_none() || same_passwords).map(Signature::encode).unwrap_or_default();
     let (archive, members) = archive.map(|archive| (archive.report, archive.members)).unzip();
-    is_complete.then(|| StolenFileResult { file, hashes, hits, archive, members: members.unwrap_or_default() })
+    is_complete.then(|| StolenFileResult {
+        file,
+        hashes,
+        hits,
+        archive,
+        members: members.unwrap_or_default(),
+        signature,
+    })
 }
 
 /// Returns whether the result for a stolen archive is final, meaning that the job's owner would get no further by

@@ -8,6 +8,9 @@ use std::{
 use protocol::v1::{self, worker_message::Message};
 use types::{LeaseId, SessionId, Unpacker};
 
+/// Number of live slots: one for a look-up, and two for the scans of new files.
+const LIVE_SLOTS: u32 = 3;
+
 /// Session state that survives reconnects.
 #[derive(Debug)]
 pub(super) struct Ledger {
@@ -17,6 +20,10 @@ pub(super) struct Ledger {
     capacity: u32,
     session: Option<SessionId>,
     holding: BTreeSet<LeaseId>,
+    /// The part of `holding` that does not count against `capacity`.
+    in_live_slots: BTreeSet<LeaseId>,
+    /// Number of jobs for live slots that this stream has requested but not received.
+    live_credits: u32,
     outstanding: BTreeMap<u64, Message>,
     last_request: u64,
     draining: bool,
@@ -40,6 +47,8 @@ impl Ledger {
             capacity,
             session: None,
             holding: BTreeSet::new(),
+            in_live_slots: BTreeSet::new(),
+            live_credits: 0,
             outstanding: BTreeMap::new(),
             last_request: 0,
             draining: false,
@@ -71,6 +80,7 @@ impl Ledger {
                 identities: true,
                 scoped_manifests: true,
                 backfills: true,
+                large_segments: true,
             }),
         })
     }
@@ -87,7 +97,8 @@ impl Ledger {
             self.session = Some(session);
         }
         let mut messages: Vec<_> = self.outstanding.values().cloned().collect();
-        let held = u32::try_from(self.holding.len()).unwrap_or(u32::MAX);
+        self.live_credits = 0;
+        let held = u32::try_from(self.holding.len() - self.in_live_slots.len()).unwrap_or(u32::MAX);
         let jobs = self.capacity.saturating_sub(held);
         if !self.draining && jobs > 0 {
             messages.push(Message::Ask(v1::Ask { jobs }));
@@ -98,25 +109,50 @@ impl Ledger {
     /// Records a newly granted lease. Returns `false` if the worker already holds the lease or is draining.
     ///
     /// A draining worker can ignore the lease, because its `Goodbye` message will release it.
-    pub(super) fn on_grant(&mut self, lease: LeaseId) -> bool {
-        !self.draining && self.holding.insert(lease)
+    pub(super) fn on_grant(&mut self, lease: LeaseId, in_live_slot: bool) -> bool {
+        let is_new = !self.draining && self.holding.insert(lease);
+        if is_new && in_live_slot {
+            self.in_live_slots.insert(lease);
+            self.live_credits = self.live_credits.saturating_sub(1);
+        }
+        is_new
+    }
+
+    /// Returns the message that requests jobs for the free live slots, or withdraws that request during a drain.
+    /// Returns `None` if the leader is up to date. Call this after every other change.
+    pub(super) fn ask_live(&mut self) -> Option<Message> {
+        if self.draining {
+            let has_asked = std::mem::take(&mut self.live_credits) > 0;
+            return has_asked.then_some(Message::AskLive(v1::AskLive { jobs: 0, withdraw: true }));
+        }
+        let held = u32::try_from(self.in_live_slots.len()).unwrap_or(u32::MAX);
+        let jobs = LIVE_SLOTS.saturating_sub(held).saturating_sub(self.live_credits);
+        self.live_credits += jobs;
+        (jobs > 0).then_some(Message::AskLive(v1::AskLive { jobs, withdraw: false }))
     }
 
     /// Forgets a lease whose job ended without a result. Returns a message that requests another job, unless the worker
-    /// is draining.
+    /// is draining or the job had a live slot.
     pub(super) fn release(&mut self, lease: LeaseId) -> Option<Message> {
-        (self.holding.remove(&lease) && !self.draining).then_some(Message::Ask(v1::Ask { jobs: 1 }))
+        let was_live = self.in_live_slots.remove(&lease);
+        (self.holding.remove(&lease) && !was_live && !self.draining).then_some(Message::Ask(v1::Ask { jobs: 1 }))
     }
 
     /// Assigns a number to a request. The request is kept until its response arrives.
     pub(super) fn request(&mut self, request: Request) -> (u64, Message) {
         self.last_request += 1;
         let number = self.last_request;
-        let ask = u32::from(!self.draining);
+        let ask = |lease: LeaseId| u32::from(!self.draining && !self.in_live_slots.contains(&lease));
         let message = match request {
             Request::Settle { lease, results, cost } => {
                 let cost_ms = Some(u64::try_from(cost.as_micros().div_ceil(1_000)).unwrap_or(u64::MAX));
-                Message::Settle(v1::Settle { request: number, lease: Some(lease.into()), results, ask, cost_ms })
+                Message::Settle(v1::Settle {
+                    request: number,
+                    lease: Some(lease.into()),
+                    results,
+                    ask: ask(lease),
+                    cost_ms,
+                })
             }
             Request::Append { lease, segments, gone, changes } => Message::AppendSegments(v1::AppendSegments {
                 request: number,
@@ -130,13 +166,13 @@ impl Ledger {
                 lease: Some(lease.into()),
                 result: Some(result),
                 mounts,
-                ask,
+                ask: ask(lease),
             }),
             Request::SettleJob { lease, result } => Message::SettleJob(v1::SettleJob {
                 request: number,
                 lease: Some(lease.into()),
                 result: Some(result),
-                ask,
+                ask: ask(lease),
             }),
             Request::Hints { corpus_id, changes } => {
                 Message::Hints(v1::Hints { request: number, corpus_id, changes: Some(changes) })
@@ -155,6 +191,7 @@ impl Ledger {
         | Message::SettleListing(v1::SettleListing { lease: Some(lease), .. }) = message
         {
             self.holding.remove(&lease.into());
+            self.in_live_slots.remove(&lease.into());
         }
         true
     }
@@ -177,6 +214,7 @@ impl Ledger {
 
     fn clear_session(&mut self) {
         self.holding.clear();
+        self.in_live_slots.clear();
         self.outstanding.clear();
     }
 }
@@ -204,7 +242,7 @@ mod tests {
     fn resumed_stream_lists_leases_and_resends_outstanding_requests() {
         let mut ledger = Ledger::new("w".to_owned(), String::new(), 3);
         assert_eq!(jobs_requested(&ledger.welcome(FIRST).1), 3);
-        assert!(ledger.on_grant(lease(10)) && ledger.on_grant(lease(11)));
+        assert!(ledger.on_grant(lease(10), false) && ledger.on_grant(lease(11), false));
         let (_, sent) = settle(&mut ledger, 10);
 
         let Message::Hello(hello) = ledger.hello(None, Vec::new(), None) else { panic!() };
@@ -220,7 +258,7 @@ mod tests {
     fn job_results_are_resent_but_hints_are_not() {
         let mut ledger = Ledger::new("w".to_owned(), String::new(), 1);
         ledger.welcome(FIRST);
-        ledger.on_grant(lease(10));
+        ledger.on_grant(lease(10), false);
         let (hints, _) = ledger.request(Request::Hints { corpus_id: 1, changes: v1::Changes::default() });
         let result = v1::settle_job::Result::Failed("no storage".to_owned());
         let (number, sent) = ledger.request(Request::SettleJob { lease: lease(10), result });
@@ -234,7 +272,7 @@ mod tests {
     fn new_session_drops_old_leases() {
         let mut ledger = Ledger::new("w".to_owned(), String::new(), 2);
         ledger.welcome(FIRST);
-        ledger.on_grant(lease(10));
+        ledger.on_grant(lease(10), false);
         let (number, _) = settle(&mut ledger, 10);
         let (is_new, messages) = ledger.welcome(SECOND);
         assert!(is_new);
@@ -246,19 +284,37 @@ mod tests {
     fn released_lease_frees_its_slot_once() {
         let mut ledger = Ledger::new("w".to_owned(), String::new(), 2);
         ledger.welcome(FIRST);
-        ledger.on_grant(lease(10));
+        ledger.on_grant(lease(10), false);
         assert_eq!(ledger.release(lease(10)), Some(Message::Ask(v1::Ask { jobs: 1 })));
         assert_eq!(ledger.release(lease(10)), None);
         assert_eq!(jobs_requested(&ledger.welcome(FIRST).1), 2);
     }
 
     #[test]
+    fn live_slots_are_requested_apart_from_the_others_until_a_drain() {
+        let ask = |jobs, withdraw| Some(Message::AskLive(v1::AskLive { jobs, withdraw }));
+        let mut ledger = Ledger::new("w".to_owned(), String::new(), 2);
+        ledger.welcome(FIRST);
+        assert_eq!((ledger.ask_live(), ledger.ask_live()), (ask(3, false), None));
+        ledger.on_grant(lease(10), true);
+        assert_eq!(ledger.ask_live(), None);
+        assert_eq!((jobs_requested(&ledger.welcome(FIRST).1), ledger.ask_live()), (2, ask(2, false)));
+
+        let (number, message) = settle(&mut ledger, 10);
+        assert!(matches!(message, Message::Settle(v1::Settle { ask: 0, .. })));
+        ledger.on_response(number);
+        assert_eq!(ledger.ask_live(), ask(1, false));
+        ledger.drain();
+        assert_eq!((ledger.ask_live(), ledger.ask_live()), (ask(0, true), None));
+    }
+
+    #[test]
     fn draining_worker_neither_accepts_nor_requests_jobs() {
         let mut ledger = Ledger::new("w".to_owned(), String::new(), 2);
         ledger.welcome(FIRST);
-        ledger.on_grant(lease(10));
+        ledger.on_grant(lease(10), false);
         ledger.drain();
-        assert!(!ledger.on_grant(lease(11)));
+        assert!(!ledger.on_grant(lease(11), false));
         let (number, message) = settle(&mut ledger, 10);
         assert!(matches!(message, Message::Settle(v1::Settle { ask: 0, .. })));
         assert!(ledger.on_response(number));

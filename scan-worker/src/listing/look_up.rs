@@ -9,6 +9,7 @@ use protocol::v1;
 use super::{
     Error, Job, Lister, Outcome,
     known::{Range, position},
+    packer::SegmentPacker,
     tail::Wanted,
 };
 use crate::origin::unmounted::check_root;
@@ -65,7 +66,8 @@ impl Lister {
         known.sort_unstable();
         known.dedup_by_key(|entry| (entry.segment, entry.file));
         let differences = corpus::reconcile(known, found, &ListingSummary::default());
-        Box::pin(self.commit(job, &origin, &stored, differences)).await?;
+        let packer = SegmentPacker::after(stored.next as usize, job.corpus.scope).without_large_segments();
+        Box::pin(self.commit(job, &origin, &stored, differences, packer)).await?;
         Ok(Outcome::LookedUp)
     }
 }

@@ -3,6 +3,9 @@
 use corpus::{CatalogEntry, Ctime, Ctimes, FileEntry, ListedFile, Manifest, ManifestScope, Packer};
 use types::{FileOrdinal, SegmentOrdinal};
 
+/// Number of segments from which a [`Packer`] fills a segment to 256 MiB.
+const SEGMENTS_FOR_BASE_SIZE: usize = 256;
+
 /// A new segment.
 #[derive(Debug)]
 pub(super) struct NewSegment {
@@ -24,6 +27,18 @@ impl SegmentPacker {
     /// Creates a packer for a corpus that already has `stored` segments.
     pub(super) fn after(stored: usize, scope: ManifestScope) -> Self {
         Self { packer: Packer::with_existing_segments(stored), scope, ctimes: Vec::new() }
+    }
+
+    /// Like [`Self::after`], for a corpus that has used `ordinals` ordinals and has `live` segments left.
+    ///
+    /// Events and merges use up ordinals even in a small corpus, so only live segments count towards large ones.
+    pub(super) fn after_live(ordinals: u32, live: usize, scope: ManifestScope) -> Self {
+        Self::after((ordinals as usize).min(live.max(SEGMENTS_FOR_BASE_SIZE)), scope)
+    }
+
+    /// See [`Packer::without_large_segments`].
+    pub(super) fn without_large_segments(self) -> Self {
+        Self { packer: self.packer.without_large_segments(), ..self }
     }
 
     /// Adds a file. If the file does not fit in the current segment, returns the full segment and starts a new segment.
@@ -60,5 +75,22 @@ impl NewSegment {
         let ctimes = (!ctimes.is_empty()).then(|| ctimes.into_iter().collect::<Ctimes>());
         manifest.discriminator = scope.discriminator(ctimes.as_ref());
         Self { manifest, ctimes }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn merged_away_segments_do_not_make_a_corpus_large() {
+        let key = types::CorpusKey { tenant: types::Tenant::default(), name: "files".parse().unwrap() };
+        let first_mib = |live| {
+            let mut packer =
+                SegmentPacker::after_live(9_000, live, ManifestScope::new(&key, "s3://a", types::Timestamp(1)));
+            let file = || FileEntry { key: b"file".to_vec(), size: 2 << 20, etag: String::new() };
+            (0..3_000).find_map(|_| packer.push(file(), None)).unwrap().manifest.files.len() * 2
+        };
+        assert_eq!([3, 9_000].map(first_mib), [256, 4_096]);
     }
 }

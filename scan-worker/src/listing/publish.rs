@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use bytes::Bytes;
-use corpus::{CatalogEntry, Ctimes, Differences, ListedFile};
+use corpus::{CatalogEntry, Ctimes, Differences};
 use protocol::v1;
 use store::keys;
 use tokio::task::spawn_blocking;
@@ -43,6 +43,7 @@ impl Lister {
         origin: &Origin,
         stored: &Stored,
         differences: Differences,
+        packer: SegmentPacker,
     ) -> Result<Committed, Error> {
         let Differences { mut kept, mut new, changed, mut gone, mut touched } = differences;
         if job.confirm_only {
@@ -74,7 +75,7 @@ impl Lister {
         new.extend(rewritten.files);
 
         let files = new.len();
-        self.store_files(job, new, stored.next, &mut kept).await?;
+        self.store_files(job, packer.pack(new), stored.next, &mut kept).await?;
         gone.values_mut().for_each(|files| files.sort_unstable());
         let gone = job.report_gone(gone.into_iter().collect()).await?;
         if files + gone > 0 {
@@ -83,17 +84,16 @@ impl Lister {
         Ok(Committed { files: kept, unreadable: rewritten.unreadable })
     }
 
-    /// Packs `files` into new segments and stores the segments. Appends one catalog entry per file to `entries`. The
-    /// new segments get ordinals of at least `next`.
+    /// Stores new segments, and appends one catalog entry per file to `entries`. The segments get ordinals of at least
+    /// `next`.
     async fn store_files(
         &self,
         job: &Job<'_>,
-        files: Vec<ListedFile>,
+        segments: Vec<NewSegment>,
         next: u32,
         entries: &mut Vec<CatalogEntry>,
     ) -> Result<(), Error> {
-        entries.reserve_exact(files.len());
-        let segments = SegmentPacker::after(next as usize, job.corpus.scope).pack(files);
+        entries.reserve_exact(segments.iter().map(|segment| segment.manifest.files.len()).sum());
         let mut ignored = self.append_segments(job, segments, next, entries).await?;
         // The leader ignores a segment that equals an earlier one, which happens when deleted files are restored. Give
         // such segments a new digest and append them again.

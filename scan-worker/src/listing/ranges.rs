@@ -16,6 +16,7 @@ use types::{Mount, Skipped};
 use super::{
     Error, Job, Lister, Outcome,
     known::{Range, Stored},
+    packer::SegmentPacker,
     replace,
     tail::Wanted,
 };
@@ -47,7 +48,8 @@ impl Lister {
             None | Some(_) => Vec::new(),
         };
         let differences = corpus::reconcile(known, files, &summary);
-        let committed = Box::pin(self.commit(job, &origin, &stored, differences)).await?;
+        let packer = SegmentPacker::after(stored.next as usize, job.corpus.scope);
+        let committed = Box::pin(self.commit(job, &origin, &stored, differences, packer)).await?;
         job.report_gone(lost).await?;
         if let Some(unmounted) = unmounted {
             return Err(unmounted.into());

@@ -21,6 +21,8 @@ use super::{Error, Lister, index, lock, segments::Segments};
 const MAX_CACHED_BYTES: usize = 48 << 20;
 /// Time after which an unused summary is evicted from a full cache.
 const MAX_UNUSED: Duration = Duration::from_secs(600);
+/// A summary has one span of keys, and another for every this many files.
+const FILES_PER_SPAN: usize = 128;
 
 /// The file keys that a job searches for in the stored segments.
 pub(super) enum Wanted<'a> {
@@ -45,8 +47,9 @@ impl<'a> Wanted<'a> {
 /// A compact summary of a manifest's keys.
 #[derive(Debug)]
 struct Summary {
-    first: Vec<u8>,
-    last: Vec<u8>,
+    /// The first and last key of spans that together contain all keys, in ascending order. A merged segment's keys are
+    /// far apart, so a single span would overlap most of the corpus's ranges.
+    spans: Vec<[Vec<u8>; 2]>,
     /// Sorted hashes of the manifest's keys. Computed only by look-up jobs, because listings do not need the hashes.
     hashes: Option<Vec<u32>>,
     used_at: Instant,
@@ -57,25 +60,36 @@ impl Summary {
         let keys = || manifest.files.iter().map(|file| file.key.as_slice());
         let mut hashes = matches!(wanted, Wanted::Keys(..)).then(|| keys().map(hash).collect::<Vec<_>>());
         hashes.iter_mut().for_each(|hashes| hashes.sort_unstable());
-        let [first, last] = [keys().min(), keys().max()].map(|key| key.unwrap_or_default().to_vec());
-        Self { first, last, hashes, used_at: now }
+        Self { spans: spans(keys().collect()), hashes, used_at: now }
     }
 
     fn may_hold(&self, wanted: &Wanted<'_>) -> bool {
-        match wanted {
-            Wanted::Span(span) => span.overlaps(&self.first, &self.last),
+        self.spans.iter().any(|[first, last]| match wanted {
+            Wanted::Span(span) => span.overlaps(first, last),
             Wanted::Keys(keys, hashes) => {
-                let within =
-                    keys.partition_point(|key| *key < self.first)..keys.partition_point(|key| *key <= self.last);
+                let within = keys.partition_point(|key| key < first)..keys.partition_point(|key| key <= last);
                 hashes[within].iter().any(|hash| self.hashes.as_ref().is_none_or(|own| own.binary_search(hash).is_ok()))
             }
-        }
+        })
     }
 
     fn memory(&self) -> usize {
         let hashes = self.hashes.as_deref().map_or(0, size_of_val);
-        size_of::<(Digest, Self)>() + self.first.len() + self.last.len() + hashes
+        let spans: usize = self.spans.as_flattened().iter().map(|key| size_of::<Vec<u8>>() + key.len()).sum();
+        size_of::<(Digest, Self)>() + spans + hashes
     }
+}
+
+/// Divides `keys` into spans at the widest gaps, which are between the neighbours with the shortest common prefix.
+fn spans(mut keys: Vec<&[u8]>) -> Vec<[Vec<u8>; 2]> {
+    keys.sort_unstable();
+    let mut ends: Vec<_> = (1..keys.len()).collect();
+    ends.sort_by_cached_key(|end| keys[end - 1].iter().zip(keys[*end]).take_while(|(a, b)| a == b).count());
+    ends.truncate(keys.len() / FILES_PER_SPAN);
+    ends.extend((!keys.is_empty()).then_some(keys.len()));
+    ends.sort_unstable();
+    let starts = std::iter::once(&0).chain(&ends);
+    starts.zip(&ends).map(|(start, end)| [keys[*start].to_vec(), keys[end - 1].to_vec()]).collect()
 }
 
 /// Caches a summary of the keys in each manifest, so that lookups can skip irrelevant manifests. When full, the cache
@@ -151,6 +165,18 @@ mod tests {
     use corpus::FileEntry;
 
     use super::*;
+
+    #[test]
+    fn merged_segment_is_skipped_by_the_ranges_between_its_sources() {
+        let keys = ["x", "c"].into_iter().flat_map(|prefix| (100..200).map(move |file| format!("{prefix}/{file}")));
+        let files = keys.map(|key| FileEntry { key: key.into(), size: 0, etag: String::new() }).collect();
+        let manifest = Manifest { files, discriminator: 0 };
+        let summary = Summary::new(&manifest, &Wanted::Span(&KeySpan::default()), Instant::now());
+        let holds = |[start, end]: [&str; 2]| {
+            summary.may_hold(&Wanted::Span(&KeySpan { start: start.into(), end: Some(end.into()) }))
+        };
+        assert_eq!([["c/199", "d"], ["d", "x"], ["d", "x/101"]].map(holds), [true, false, true]);
+    }
 
     #[test]
     fn summary_excludes_only_absent_keys() {

@@ -59,11 +59,16 @@ pub(super) struct MemberBudgets {
 
 impl Default for MemberBudgets {
     fn default() -> Self {
-        Self { matched: MemberBudget::SCAN, others: MemberBudget::SCAN }
+        Self::new(1)
     }
 }
 
 impl MemberBudgets {
+    /// Creates the budgets for a segment of this [scale](types::SegmentDescriptor::scale).
+    pub(super) fn new(scale: usize) -> Self {
+        Self { matched: MemberBudget::SCAN.times(scale), others: MemberBudget::SCAN.times(scale) }
+    }
+
     /// Drops the `members` of an archive that do not fit, and shortens the others' paths like those of its `hits`.
     pub(super) fn fit(&mut self, members: &mut Vec<MemberIdentity>, hits: &[Hit]) {
         let matched: BTreeSet<_> = hits.iter().filter_map(|hit| Some(hit.member.as_ref()?.sha256)).collect();

@@ -42,6 +42,9 @@ const MEMBER_BYTES: usize = 192 << 20;
 /// that budget is spent, each archive keeps only one matching member per rule and is reported as incomplete.
 ///
 /// A rule that has taken most of a budget gets no more of it, so that the findings of other rules stay complete.
+///
+/// The limits above are for 256 MiB of files. They grow with a larger segment's
+/// [scale](types::SegmentDescriptor::scale).
 #[derive(Debug)]
 pub struct FindingsBudget {
     matches: SharedBudget,
@@ -49,20 +52,26 @@ pub struct FindingsBudget {
     members: SharedBudget,
     /// Number of hits for each ruleset of the job. A hit with a long archive member path counts as several hits.
     hits: BTreeMap<usize, usize>,
+    pub(super) scale: usize,
 }
 
 impl Default for FindingsBudget {
     fn default() -> Self {
-        let [matches, rules, members] = [MATCH_BYTES, RULE_BYTES, MEMBER_BYTES].map(SharedBudget::new);
-        Self { matches, rules, members, hits: BTreeMap::new() }
+        Self::new(1)
     }
 }
 
 impl FindingsBudget {
+    /// Creates the budget for a segment of this `scale`.
+    pub fn new(scale: usize) -> Self {
+        let [matches, rules, members] = [MATCH_BYTES, RULE_BYTES, MEMBER_BYTES].map(|it| SharedBudget::new(it * scale));
+        Self { matches, rules, members, hits: BTreeMap::new(), scale }
+    }
+
     /// Creates a budget that is already charged for the `findings` reused from the previous ruleset version. If each
     /// version got a full budget, a segment's findings could grow without limit.
-    pub fn after_reused<'f>(findings: impl Iterator<Item = &'f Finding>) -> Self {
-        let mut budget = Self::default();
+    pub fn after_reused<'f>(scale: usize, findings: impl Iterator<Item = &'f Finding>) -> Self {
+        let mut budget = Self::new(scale);
         for Finding { namespace, rule, matches, member, .. } in findings {
             let matches = matches.iter().map(|found| ENTRY_BYTES + found.pattern.len() + found.data.len()).sum();
             let member = member.as_ref().map_or(0, |member| ENTRY_BYTES + HIT_BYTES + path_bytes(member));
@@ -102,7 +111,7 @@ impl FindingsBudget {
         let total: usize = self.hits.values().sum();
         let largest =
             || self.hits.iter().max_by_key(|(_, hits)| **hits).map(|(target, hits)| (*target, *hits > total / 2));
-        if total > MAX_HITS { largest() } else { None }
+        if total > MAX_HITS * self.scale { largest() } else { None }
     }
 
     /// Resets the hit count of a ruleset whose hits were dropped.
@@ -187,6 +196,15 @@ mod tests {
         let mut budget = FindingsBudget::default();
         assert!((0..MAX_HITS).all(|hit| budget.count(hit % 4, None).is_none()));
         assert_eq!(budget.count(2, None), Some((2, false)), "no target has a majority of the hits");
+    }
+
+    #[test]
+    fn large_segment_keeps_what_its_parts_would() {
+        let mut budget = FindingsBudget::new(2);
+        assert_eq!((0..).position(|_| budget.count(0, None).is_some()), Some(2 * MAX_HITS));
+        let mut found = hit(100);
+        budget.fit(&mut found);
+        assert_eq!((found.matches.len(), found.truncated), (100, false));
     }
 
     #[test]

@@ -10,16 +10,19 @@
 //! The objects of all queued tasks are downloaded in the background, within one buffer, and scanned as they arrive.
 //!
 //! All threads work on the oldest task that has files ready, so segments finish as early as possible and a few large
-//! segments keep all cores busy. Threads use blocking I/O: opening a file, sending a message and checking the file
-//! afterwards are short system calls, and each scanner is fed by only one thread.
+//! segments keep all cores busy. Small scans of new files overtake the others. Threads use blocking I/O: opening a
+//! file, sending a message and checking the file afterwards are short system calls, and each scanner is fed by only one
+//! thread.
 
 mod archives;
 mod costs;
 mod draft_costs;
 mod files;
 mod findings_budget;
+mod memory;
 mod meter;
 pub mod plan;
+mod priority;
 mod program;
 mod scanner_thread;
 mod scanners;
@@ -30,6 +33,7 @@ pub use costs::Costs;
 pub use draft_costs::DraftCosts;
 pub use files::SegmentFiles;
 pub use findings_budget::FindingsBudget;
+pub use memory::{MemoryPermit, SegmentMemory};
 pub use meter::Meter;
 pub use program::{AnalyzedRules, Program, ProgramKey};
 pub use task::{
@@ -74,6 +78,7 @@ pub struct Pool {
 pub struct Handle {
     queue: Arc<Queue>,
     prefilter: bool,
+    memory: SegmentMemory,
 }
 
 impl Pool {
@@ -104,7 +109,8 @@ impl Pool {
                 }
             }
         }
-        Ok(Self { handle: Handle { queue, prefilter: launcher.prefilter }, threads, exited })
+        let handle = Handle { queue, prefilter: launcher.prefilter, memory: SegmentMemory::new(scanners) };
+        Ok(Self { handle, threads, exited })
     }
 
     pub fn handle(&self) -> Handle {
@@ -141,14 +147,24 @@ impl Handle {
         self.prefilter
     }
 
+    pub fn memory(&self) -> &SegmentMemory {
+        &self.memory
+    }
+
+    /// Lets other workers steal from a task that waits for memory. No local scanner works on it until it is submitted.
+    pub fn park(&self, task: Arc<Task>) {
+        self.queue.lock().parked.push(task);
+    }
+
     /// Returns the task that is running for a lease.
     pub fn task_of(&self, lease: LeaseId) -> Option<Arc<Task>> {
-        self.queue.lock().tasks.iter().rfind(|task| task.owner.lease == Some(lease)).cloned()
+        self.queue.lock().all_tasks().rfind(|task| task.owner.lease == Some(lease)).cloned()
     }
 
     /// Appends a task to the queue, which holds at most one task per job in flight.
     pub fn submit(&self, task: Arc<Task>) {
         self.queue.lock().tasks.push(Arc::clone(&task));
+        self.queue.lock().parked.retain(|parked| !Arc::ptr_eq(parked, &task));
         task.start_downloads(&self.queue);
         self.queue.ready.notify_all();
     }
@@ -158,7 +174,7 @@ impl Handle {
     pub fn offer_steal(&self, leases: &[LeaseId]) -> Option<StealOffer> {
         let mut state = self.queue.lock();
         state.last_steal_id += 1;
-        let tasks = || state.tasks.iter().filter(|task| task.owner.lease.is_some_and(|lease| leases.contains(&lease)));
+        let tasks = || state.all_tasks().filter(|task| task.owner.lease.is_some_and(|lease| leases.contains(&lease)));
         let spare = tasks().map(|task| task.queued_weight()).fold(0, u64::saturating_add);
         let weight = (spare / STEAL_DIVISOR).max(MIN_STEAL_WEIGHT);
         tasks()
@@ -202,9 +218,19 @@ struct Queue {
 struct QueueState {
     /// Oldest first.
     tasks: Vec<Arc<Task>>,
+    /// The tasks that wait for [`SegmentMemory`], oldest first.
+    parked: Vec<Arc<Task>>,
     /// The ID of the latest work stealing offer. An offer is a set of files that another worker may scan.
     last_steal_id: u64,
+    priorities: priority::Priorities,
     stopping: bool,
+}
+
+impl QueueState {
+    /// Returns the tasks in the order in which the scanners reach them.
+    fn all_tasks(&self) -> impl DoubleEndedIterator<Item = &Arc<Task>> {
+        self.tasks.iter().chain(&self.parked)
+    }
 }
 
 /// The result of a scanner thread's request for work.
@@ -229,7 +255,7 @@ impl Queue {
             if state.stopping {
                 return Next::Stop;
             }
-            let batch = next_batch(&state.tasks, wait, weight);
+            let batch = state.take_batch(wait, weight);
             // Since the last call, this thread may have released part of the buffer or requeued files.
             state.tasks.iter().for_each(|task| task.start_downloads(self));
             if let Some(batch) = batch {
@@ -270,6 +296,7 @@ impl Queue {
 
     fn remove_done(&self) {
         self.lock().tasks.retain(|task| !task.is_done());
+        self.lock().parked.retain(|task| !task.is_done());
         self.ready.notify_all(); // threads may be waiting for the downloads of a removed task
     }
 

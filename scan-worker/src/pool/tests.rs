@@ -23,7 +23,7 @@ const FILE_BYTES: u64 = 1 << 20;
 const ONE_FILE: u64 = 1;
 
 fn pool() -> Handle {
-    Handle { queue: Arc::new(Queue::new(Buffer::new(8 * FILE_BYTES))), prefilter: true }
+    Handle { queue: Arc::new(Queue::new(Buffer::new(8 * FILE_BYTES))), prefilter: true, memory: SegmentMemory::new(1) }
 }
 
 fn lease(index: u64) -> LeaseId {
@@ -60,7 +60,7 @@ fn clean() -> FileOutcome {
 
 /// Takes one file and reports its result. Returns its job and ordinal.
 fn scan(pool: &Handle, is_idle: bool) -> Option<(u64, u32)> {
-    let Batch { task, pass, pass_targets, files, .. } = next_batch(&pool.queue.lock().tasks, is_idle, ONE_FILE)?;
+    let Batch { task, pass, pass_targets, files, .. } = pool.queue.lock().take_batch(is_idle, ONE_FILE)?;
     let [file] = files[..] else { panic!("{files:?}") };
     task.record_results(pass, vec![FileResult { file, pass_targets, outcome: clean() }]);
     Some((task.owner.lease?.index, file.0))
@@ -78,6 +78,7 @@ fn complete_steal(pool: &Handle, steal_id: u64, files: &[u32]) -> usize {
         hits: Vec::new(),
         archive: None,
         members: Vec::new(),
+        signature: Vec::new(),
     };
     pool.complete_steal(lease(1), steal_id, files.iter().map(clean).collect(), Duration::ZERO)
 }
@@ -85,6 +86,33 @@ fn complete_steal(pool: &Handle, steal_id: u64, files: &[u32]) -> usize {
 #[test]
 fn task_without_files_ends_at_once() {
     assert!(submit(&pool(), 1, 0).try_recv().unwrap().results.is_empty());
+}
+
+#[test]
+fn task_that_waits_for_memory_is_stolen_from_and_needs_signatures() {
+    let (pool, content) = (pool(), [7; 100]);
+    let entry = FileEntry { key: b"file".to_vec(), size: 100, etag: String::new() };
+    let manifest = Arc::new(Manifest { files: vec![entry; 400], discriminator: 0 });
+    let source = Origin::Directory(Source::open("file:///").unwrap());
+    let files = SegmentFiles { index_percent: Some(4), ..SegmentFiles::new(source, manifest, None, FILE_BYTES) };
+    let pass = Pass { pass_targets: Vec::new(), files: files.ordinals().collect() };
+    let owner = TaskOwner { tenant: Tenant::default(), meter: Meter::default(), lease: Some(lease(1)) };
+    let (task, mut scanned) = Task::new(owner, files, Vec::new(), vec![pass], FindingsBudget::default());
+    pool.park(Arc::clone(&task));
+    assert_eq!(scan(&pool, true), None);
+
+    let (steal_id, stolen) = offer_steal(&pool, &[lease(1)]);
+    let signature = content_index::Builder::default().build(&content, &Digest::of(&content), false, 4, &|| false);
+    let signature = signature.unwrap();
+    let result = |file, signature| {
+        let (hits, members) = Default::default();
+        StolenFileResult { file: FileOrdinal(file), hashes: None, hits, archive: None, members, signature }
+    };
+    let results = vec![result(stolen[0], signature.encode()), result(stolen[1], Vec::new())];
+    assert_eq!(pool.complete_steal(lease(1), steal_id, results, Duration::ZERO), 1);
+    pool.submit(task);
+    assert_eq!(std::iter::from_fn(|| scan(&pool, true)).count(), 399);
+    assert_eq!(scanned.try_recv().unwrap().signatures, [(FileOrdinal(stolen[0]), signature)].into());
 }
 
 #[test]
@@ -238,4 +266,14 @@ async fn requeued_object_is_downloaded_again() {
     scanned.sort_unstable();
     assert_eq!(scanned, (0..8).collect::<Vec<_>>());
     assert_eq!((task.files.source.usage().unwrap().bytes(), pool.queue.buffer.used()), (9 * FILE_BYTES, 0));
+}
+
+#[test]
+fn live_scan_overtakes_older_tasks_without_starving_them() {
+    let pool = pool();
+    let _results = [submit(&pool, 1, 4), submit(&pool, 2, 6)];
+    let priority = pool.prioritize(lease(2));
+    assert_eq!([(); 5].map(|()| scan(&pool, false).unwrap().0), [2, 2, 2, 1, 2]);
+    drop(priority);
+    assert_eq!(scan(&pool, false).unwrap().0, 1);
 }

@@ -1,5 +1,7 @@
 //! Limits the size of member lists.
 
+use types::SegmentDescriptor;
+
 use super::{Contents, Identities, MemberIdentity};
 
 /// The remaining room for listed archive members.
@@ -11,10 +13,16 @@ pub struct MemberBudget {
 }
 
 impl MemberBudget {
-    /// The limit for one archive in a scanner, and for one job in a worker.
+    /// The limit for one archive in a scanner, and for one job in a worker per 256 MiB of its segment.
     pub const SCAN: Self = Self { members: 1 << 16, path_bytes: 8 << 20 };
-    /// The limit for a stored object, which may combine several scans and compacted segments.
-    pub const OBJECT: Self = Self { members: 16 * Self::SCAN.members, path_bytes: 16 * Self::SCAN.path_bytes };
+    /// The limit for a stored object, which may combine several scans and compacted segments. It fits the members with
+    /// and without findings that one job lists in the largest segment.
+    pub const OBJECT: Self = Self::SCAN.times(2 * SegmentDescriptor::MAX_SCALE);
+
+    #[must_use]
+    pub const fn times(self, factor: usize) -> Self {
+        Self { members: factor * self.members, path_bytes: factor * self.path_bytes }
+    }
 
     /// Deducts a member with this path. Returns `false`, and deducts nothing, if it does not fit.
     pub fn take(&mut self, path: &[String]) -> bool {
@@ -29,7 +37,8 @@ impl MemberBudget {
 }
 
 impl Identities {
-    pub(super) fn fits(&self, mut budget: MemberBudget) -> bool {
+    /// Returns whether all members fit in `budget`.
+    pub fn fits(&self, mut budget: MemberBudget) -> bool {
         self.files.iter().flatten().flat_map(|file| file.contents.members()).all(|member| budget.take(&member.path))
     }
 

@@ -7,7 +7,9 @@
 use std::collections::BTreeMap;
 
 use roaring::RoaringBitmap;
-use types::{CorpusId, MAX_SEGMENT_BYTES, MAX_SEGMENT_FILES, SegmentDescriptor, SegmentOrdinal, Timestamp};
+use types::{
+    BASE_SEGMENT_BYTES, CorpusId, MAX_SEGMENT_BYTES, MAX_SEGMENT_FILES, SegmentDescriptor, SegmentOrdinal, Timestamp,
+};
 
 use super::MAX_MERGE_SOURCES;
 use crate::{Corpus, Coverage, State};
@@ -17,13 +19,20 @@ use crate::{Corpus, Coverage, State};
 const MIN_SOURCES_WHILE_GROWING: usize = 16;
 /// Maximum number of findings per ruleset in one merge. The worker holds them in memory.
 const MAX_FINDINGS: u64 = 50_000;
+/// Maximum estimated size of a merged content index. The worker holds it in memory twice.
+const MAX_INDEX_BYTES: u64 = 256 << 20;
 /// The [size] of a full segment.
 const FULL: u64 = MAX_SEGMENT_FILES as u64;
 
 /// Returns how full a segment is, where `FULL` means at its limit. Uses the file count or the byte count, whichever is
 /// closer to its limit.
-fn size(segment: &SegmentDescriptor) -> u64 {
-    u64::from(segment.files).max(segment.bytes.div_ceil(MAX_SEGMENT_BYTES / FULL))
+fn size(segment: &SegmentDescriptor, max_bytes: u64) -> u64 {
+    u64::from(segment.files).max(segment.bytes.div_ceil(max_bytes / FULL))
+}
+
+/// Returns whether a segment is at most half full, and may therefore be merged into one of up to `max_bytes`.
+pub(super) fn has_room(segment: &SegmentDescriptor, max_bytes: u64) -> bool {
+    size(segment, max_bytes) <= FULL / 2
 }
 
 impl State {
@@ -34,7 +43,7 @@ impl State {
     /// segments are enough. Runs in O(segments × log segments), plus a few bitmap operations per ruleset.
     pub fn compaction_candidates(&self, id: CorpusId, now: Timestamp, is_quiet: bool) -> Option<Vec<SegmentOrdinal>> {
         let corpus = self.corpus(id).filter(|it| !it.spec.no_compaction && it.compaction.lease.is_none())?;
-        let small = corpus.segments().filter(|(_, segment)| size(segment) <= FULL / 2).map(|(ordinal, _)| ordinal.0);
+        let small = corpus.segments().filter(|(_, it)| has_room(it, BASE_SEGMENT_BYTES)).map(|(ordinal, _)| ordinal.0);
         let small: RoaringBitmap = small.collect();
         let shrinkable = corpus.expiry.keys().filter(|segment| corpus.files_to_omit(**segment).is_some());
         let shrinkable: RoaringBitmap = shrinkable.map(|segment| segment.0).collect();
@@ -42,13 +51,19 @@ impl State {
             return None;
         }
         let idle = self.idle_segments(id, corpus, &small | &shrinkable, now);
-        let min_sources = if is_quiet { 2 } else { MIN_SOURCES_WHILE_GROWING };
-        let merge = self.groups(id, corpus, &idle & small).into_iter().find_map(|it| self.choose(id, &it, min_sources));
+        let groups = self.groups(id, corpus, &idle & small);
+        let merge = groups.iter().find_map(|group| self.choose(id, group, BASE_SEGMENT_BYTES, is_quiet));
         merge.or_else(|| (idle & shrinkable).min().map(|segment| vec![SegmentOrdinal(segment)]))
     }
 
     /// Returns the mergeable subset of `segments`. Excludes any segment that an active hunt has yet to scan.
-    fn idle_segments(&self, id: CorpusId, corpus: &Corpus, segments: RoaringBitmap, now: Timestamp) -> RoaringBitmap {
+    pub(super) fn idle_segments(
+        &self,
+        id: CorpusId,
+        corpus: &Corpus,
+        segments: RoaringBitmap,
+        now: Timestamp,
+    ) -> RoaringBitmap {
         let mut idle = segments - &corpus.leased - self.segments_with_alert_history(corpus);
         idle -= self.segments_with_missing(id);
         // The merge would discard the job's work, including the first-seen times of the files that it hashes.
@@ -69,7 +84,7 @@ impl State {
     ///
     /// Members must also have failed the same number of merges. This keeps a damaged segment out of the merges of new
     /// segments.
-    fn groups(&self, id: CorpusId, corpus: &Corpus, segments: RoaringBitmap) -> Vec<RoaringBitmap> {
+    pub(super) fn groups(&self, id: CorpusId, corpus: &Corpus, segments: RoaringBitmap) -> Vec<RoaringBitmap> {
         let mut by_failures: BTreeMap<u32, RoaringBitmap> = BTreeMap::new();
         for segment in segments {
             by_failures.entry(corpus.compaction.failures_of(SegmentOrdinal(segment))).or_default().insert(segment);
@@ -82,11 +97,31 @@ impl State {
         groups
     }
 
-    /// Chooses segments to merge from `group`, smallest first. Returns `None` if no merge is worthwhile.
-    fn choose(&self, id: CorpusId, group: &RoaringBitmap, min_sources: usize) -> Option<Vec<SegmentOrdinal>> {
+    /// Estimates the size of a segment's content index, in which archive members count for up to 4 times the size of
+    /// the files. Returns `None` if the corpus has no index.
+    fn index_bytes(&self, id: CorpusId, segment: SegmentOrdinal) -> Option<u64> {
         let corpus = self.corpus(id)?;
-        let sizes = group.iter().map(SegmentOrdinal).filter_map(|it| Some((size(corpus.segment(it)?), it)));
-        let mut sizes: Vec<_> = sizes.collect();
+        let (percent, bytes) = (corpus.spec.index?.percent, corpus.segment(segment)?.bytes.min(MAX_SEGMENT_BYTES));
+        let archives = self.coverage_of(id).filter_map(|(_, coverage)| coverage.archives_of(segment));
+        let members = archives.map(|it| it.totals().expanded_bytes).max().unwrap_or(0).min(4 * bytes);
+        Some((bytes + members) * u64::from(percent) / 100)
+    }
+
+    /// Chooses segments to merge from `group`, smallest first. Returns `None` if no merge is worthwhile.
+    pub(super) fn choose(
+        &self,
+        id: CorpusId,
+        group: &RoaringBitmap,
+        max_bytes: u64,
+        is_quiet: bool,
+    ) -> Option<Vec<SegmentOrdinal>> {
+        let corpus = self.corpus(id)?;
+        let size_of = |ordinal| {
+            let index_bytes = if max_bytes > BASE_SEGMENT_BYTES { self.index_bytes(id, ordinal) } else { None };
+            let by_index = index_bytes.map_or(0, |bytes| bytes / (MAX_INDEX_BYTES / FULL));
+            Some((size(corpus.segment(ordinal)?, max_bytes).max(by_index), ordinal))
+        };
+        let mut sizes: Vec<_> = group.iter().map(SegmentOrdinal).filter_map(size_of).collect();
         sizes.sort_unstable();
         // Each failure halves the number of sources, which isolates a damaged segment by bisection.
         let failures = corpus.compaction.failures_of(sizes.first()?.1);
@@ -111,7 +146,7 @@ impl State {
             }
             total += size;
         }
-        let min_sources = if is_full && balanced == chosen.len() { 2 } else { min_sources };
+        let min_sources = if is_quiet || (is_full && balanced == chosen.len()) { 2 } else { MIN_SOURCES_WHILE_GROWING };
         chosen.truncate(balanced);
         chosen.sort_unstable();
         (balanced >= min_sources).then_some(chosen)

@@ -1,6 +1,6 @@
 //! Maps each file in the source segments of a merge to its ordinal in the merged segment.
 
-use types::{FileOrdinal, MAX_SEGMENT_BYTES, MAX_SEGMENT_FILES, SegmentDescriptor, SegmentOrdinal};
+use types::{FileOrdinal, MAX_SEGMENT_FILES, SegmentDescriptor, SegmentOrdinal};
 
 use super::MergeSource;
 use crate::Corpus;
@@ -70,8 +70,8 @@ impl Layout {
     }
 
     /// Returns whether the merge changes anything and stays within the limits of a segment.
-    pub(crate) fn is_valid(&self) -> bool {
-        let is_useful = if self.0.len() == 1 { self.omitted() > 0 } else { self.source_bytes() <= MAX_SEGMENT_BYTES };
+    pub(crate) fn is_valid(&self, max_bytes: u64) -> bool {
+        let is_useful = if self.0.len() == 1 { self.omitted() > 0 } else { self.source_bytes() <= max_bytes };
         is_useful && (1..=MAX_SEGMENT_FILES).contains(&(self.files() as usize))
     }
 

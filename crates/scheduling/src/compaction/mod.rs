@@ -5,11 +5,14 @@
 //! ```
 //!
 //! A merge appends one segment that has the files and results of its sources, and drops the sources. It scans nothing.
+//!
+//! The planner's `large_merges` module schedules the merges that produce more than 256 MiB.
 
 mod candidates;
 mod command;
 mod expiry;
 mod job;
+mod large;
 mod layout;
 mod planner;
 
@@ -25,6 +28,8 @@ pub use job::{CompactionJob, MergeInput, MergeSource, MergeTarget};
 pub(crate) use layout::Layout;
 pub use planner::MergePlanner;
 
+/// The log format from which a merge may produce a [large](types::SegmentDescriptor::is_large) segment.
+pub const LARGE_MERGES_FORMAT: u32 = 13;
 /// Maximum number of segments that one job merges.
 pub const MAX_MERGE_SOURCES: usize = 512;
 

@@ -62,4 +62,14 @@ impl MergePlanner {
         }
         watch.found.clone()
     }
+
+    /// Returns whether a search within the last second found nothing to merge in a corpus.
+    pub(crate) fn is_idle(&self, id: CorpusId, now: Timestamp) -> bool {
+        self.corpora.get(&id).is_some_and(|watch| watch.found.is_none() && now < watch.search_at)
+    }
+
+    /// Returns whether the corpus was quiet at the last call of [`Self::next`], which must have been at `now`.
+    pub(crate) fn is_quiet(&self, id: CorpusId, now: Timestamp) -> bool {
+        self.corpora.get(&id).is_some_and(|watch| now >= watch.arrived_at.plus_ms(QUIET_MS))
+    }
 }

@@ -22,7 +22,14 @@ pub(super) fn check(step: &Step<'_>) {
         planner.set_format(NEWEST_FORMAT);
         planner.set_capabilities(
             session,
-            Capabilities { incremental: true, index_format: 1, yara_x: true, identities: true, backfills: true },
+            Capabilities {
+                incremental: true,
+                index_format: 1,
+                yara_x: true,
+                identities: true,
+                backfills: true,
+                large_segments: true,
+            },
         );
         planner.want_look_ups(step.after.corpora().map(|(id, _)| id).filter(|id| id.0 % 2 == 0).collect());
     }

@@ -100,6 +100,7 @@ impl Model {
         match result {
             IndexResult::Done { format, identity_level } => self.finish_index(corpus, segment, format, identity_level),
             IndexResult::Failed { reason } => self.fail_index(corpus, segment, &reason),
+            IndexResult::MergePrepared => {}
         }
         Ok(vec![Event::LeaseEnded { lease: id, session: lease.session }])
     }

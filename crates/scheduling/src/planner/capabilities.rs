@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use types::SessionId;
 
-use crate::{Corpus, SCALE_FORMAT, Work};
+use crate::{Corpus, LARGE_MERGES_FORMAT, SCALE_FORMAT, Work};
 
 /// The optional features of a worker. The default has none, like a worker of an older release.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -20,6 +20,8 @@ pub struct Capabilities {
     pub identities: bool,
     /// Whether the worker completes identities objects in index jobs, also for files that were never scanned.
     pub backfills: bool,
+    /// Whether the worker prepares large merges, and raises its limits for large segments.
+    pub large_segments: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -34,6 +36,14 @@ impl Fleet {
     /// and index jobs.
     pub(super) fn supports_scale(&self) -> bool {
         self.format >= SCALE_FORMAT
+    }
+
+    /// Returns the workers' content index format if segments may be merged into large ones. Every member and every
+    /// worker must support that, and the workers' formats must be equal.
+    pub(super) fn large_merge_index_format(&self) -> Option<u32> {
+        let format = self.sessions.values().next()?.index_format;
+        let is_capable = |worker: &Capabilities| worker.large_segments && worker.index_format == format;
+        (self.format >= LARGE_MERGES_FORMAT && self.sessions.values().all(is_capable)).then_some(format)
     }
 
     pub(super) fn of(&self, session: SessionId) -> Capabilities {

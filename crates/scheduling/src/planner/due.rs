@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::{CorpusId, SessionId, Timestamp};
+use types::{CorpusId, SegmentOrdinal, SessionId, Timestamp};
 
-use super::Reservations;
+use super::{Reservations, large_merges::LargeMerges};
 use crate::{Corpus, Grant, MAX_RANGES_PER_JOB, MergePlanner, RangeView, State, Work, discovery::contains};
 
 /// Throttles early listings of corpora that are large enough to have key ranges. If the last listing took 1 minute of
@@ -25,6 +25,7 @@ pub(super) struct DueJobs {
     /// Corpora that have keys to look up.
     pub(super) look_ups: BTreeSet<CorpusId>,
     merges: MergePlanner,
+    pub(super) large: LargeMerges,
     /// When each [`kind`] of job was last planned in each corpus, using `grants` as a clock. The kind that has waited
     /// longest goes next.
     turns: BTreeMap<CorpusId, [u64; 3]>,
@@ -63,11 +64,7 @@ impl DueJobs {
             jobs.extend(range_jobs(round, id, corpus));
         }
         if capable > 0 && corpus.discovery.jobs.is_empty() && reservations.listings_of(id).next().is_none() {
-            // Merge only segments that are not waiting for a scan, so that a merge delays no finding. All sources have
-            // the same scan progress, so checking the first is enough.
-            let is_done = |sources: &Vec<_>| sources.first().is_some_and(|first| !state.is_pending(id, *first));
-            let sources = self.merges.next(state, id, now).filter(is_done);
-            jobs.extend(sources.map(|sources| Work::Compact { corpus: id, sources }));
+            jobs.extend(self.next_merge(round, id, corpus).map(|sources| Work::Compact { corpus: id, sources }));
         }
         if jobs.is_empty() || !state.is_schedulable(id) {
             return Vec::new();
@@ -75,6 +72,23 @@ impl DueJobs {
         let turns = self.turns.get(&id).copied().unwrap_or_default();
         jobs.sort_by_key(|work| kind(work).map(|kind| turns[kind]));
         jobs
+    }
+
+    /// Returns the sources of a corpus's next compaction. Small merges go before large ones.
+    fn next_merge(&mut self, round: Round<'_>, id: CorpusId, corpus: &Corpus) -> Option<Vec<SegmentOrdinal>> {
+        let Round { state, now, .. } = round;
+        // The search for small segments examines the whole corpus, so it is not repeated after each large merge.
+        if self.merges.is_idle(id, now)
+            && let Some(sources) = self.large.next_to_commit(round, id)
+        {
+            return Some(sources);
+        }
+        // Merge only segments that are not waiting for a scan, so that a merge delays no finding. All sources have the
+        // same scan progress, so checking the first is enough.
+        let is_done = |sources: &Vec<_>| sources.first().is_some_and(|first| !state.is_pending(id, *first));
+        let small = self.merges.next(state, id, now).filter(is_done);
+        self.large.search(round, (id, corpus), small.is_none() && self.merges.is_quiet(id, now));
+        small.or_else(|| self.large.next_to_commit(round, id))
     }
 
     /// Returns the session and corpus of each running or planned range listing.
@@ -88,6 +102,7 @@ impl DueJobs {
 
     pub(super) fn on_planned(&mut self, grant: &Grant) {
         let Some(kind) = kind(&grant.work) else { return };
+        self.large.on_planned(&grant.work);
         self.grants += 1;
         self.turns.entry(grant.work.corpus()).or_default()[kind] = self.grants;
         if matches!(grant.work, Work::ListRange { .. }) {
@@ -98,6 +113,7 @@ impl DueJobs {
     /// Removes the entries of deleted corpora.
     pub(super) fn prune(&mut self, state: &State) {
         self.turns.retain(|id, _| state.corpus(*id).is_some());
+        self.large.prune(state);
     }
 
     fn is_listing_due(&self, id: CorpusId, corpus: &Corpus, now: Timestamp) -> bool {

@@ -13,7 +13,9 @@ mod dedicated;
 mod due;
 mod early_retries;
 mod fair_share;
+mod large_merges;
 mod listings;
+mod live;
 mod reachability;
 mod reservations;
 mod selectivity;
@@ -34,6 +36,7 @@ pub use datasets::{WorkerDatasets, awaited_datasets};
 use due::{DueJobs, Round};
 use fair_share::DeficitRoundRobin;
 use listings::Listings;
+use live::SlotKind;
 use reachability::Reachability;
 pub use reservations::Reservations;
 use selectivity::Selectivity;
@@ -66,6 +69,8 @@ pub struct Planner {
     since_scan: u32,
     fair_share: DeficitRoundRobin,
     round_robin: BTreeMap<Tenant, RoundRobin>,
+    /// The corpus whose scan last took a live slot.
+    last_live: Option<CorpusId>,
     running: BTreeMap<LeaseId, Running>,
     /// Sessions that serve only one tenant.
     dedicated: BTreeMap<SessionId, Tenant>,
@@ -110,6 +115,8 @@ struct Running {
     is_merge: bool,
     /// Whether the job runs on a worker that all tenants share. Other jobs are not charged to the tenant.
     is_shared: bool,
+    /// The job's session, if it is a bulk job that live slots overtake.
+    bulk_session: Option<SessionId>,
 }
 
 /// One tenant's pending work.
@@ -137,8 +144,8 @@ impl Planner {
     /// tenant's listings exceed its share of the workers only if there is no other work. Index jobs come last.
     ///
     /// For scans, tenants share the slots by weight and job cost. Within a tenant, segments are ordered by class and
-    /// then by arrival, with corpora served round robin. A sweep ends with its smallest segments. Scans and lower
-    /// classes have a minimum share, so that they do not starve.
+    /// then by arrival, with corpora served round robin. Fresh segments go first in every class, and a sweep ends with
+    /// its smallest segments. Scans and lower classes have a minimum share, so that they do not starve.
     ///
     /// A scan normally includes every ruleset that is pending for its segment. Rulesets for which the content index
     /// excludes few files are deferred, so that they do not slow down the others.
@@ -155,6 +162,17 @@ impl Planner {
         now: Timestamp,
         free: &[FreeSlots],
     ) -> Vec<Grant> {
+        self.fill(state, reservations, now, free, SlotKind::Ordinary)
+    }
+
+    fn fill(
+        &mut self,
+        state: &State,
+        reservations: &Reservations,
+        now: Timestamp,
+        free: &[FreeSlots],
+        kind: SlotKind,
+    ) -> Vec<Grant> {
         let (shared, by_owner) = self.partition(free);
         let sessions = interleave_sessions(state, &shared);
         if sessions.is_empty() && by_owner.is_empty() {
@@ -168,6 +186,7 @@ impl Planner {
         let is_capable =
             |free: &&FreeSlots| fleet.supports_scale() && free.slots > 0 && fleet.of(free.session).incremental;
         let round = Round { state, reservations, now, capable: free.iter().filter(is_capable).count() };
+        self.due.large.index_format = fleet.large_merge_index_format();
         let mut listings = Listings::new(round, &mut self.due, waiting, jobs);
         let (reachability, dedicated) = (std::mem::take(&mut self.reachability), std::mem::take(&mut self.dedicated));
         let archive_formats = std::mem::take(&mut self.archive_formats);
@@ -186,8 +205,13 @@ impl Planner {
             };
             !can_serve(session) || reachability.avoids(state, now, free, can_serve, session, id)
         };
-        // Fill dedicated sessions first. This leaves the shared sessions to tenants that have no dedicated workers.
-        let mut grants = self.plan_dedicated(state, &by_owner, &mut tenant_work, &mut listings, avoids);
+        let (mut grants, sessions) = match kind {
+            // Fill dedicated sessions first. This leaves the shared sessions to tenants that have no dedicated workers.
+            SlotKind::Ordinary => {
+                (self.plan_dedicated(state, &by_owner, &mut tenant_work, &mut listings, avoids), sessions)
+            }
+            SlotKind::Live => (self.fill_live(round, free, &mut tenant_work, &mut listings, &avoids), Vec::new()),
+        };
         let mut without_work = BTreeSet::new();
         for session in sessions.into_iter().take(crate::MAX_GRANTS_PER_COMMAND - grants.len()) {
             if without_work.contains(&session) {
@@ -209,8 +233,10 @@ impl Planner {
             self.since_scan = count_since_scan(self.since_scan, &work);
             grants.push(Grant { session, work });
         }
-        let is_eligible = |session, work: &Work| !avoids(session, work.corpus(), Some(work));
-        self.backfill.plan(round, &fleet, free, is_eligible, &mut grants);
+        if kind == SlotKind::Ordinary {
+            let is_eligible = |session, work: &Work| !avoids(session, work.corpus(), Some(work));
+            self.backfill.plan(round, &fleet, free, is_eligible, &mut self.due.large, &mut grants);
+        }
         grants.iter().for_each(|grant| self.due.on_planned(grant));
         self.backlog = Some(pending);
         drop(dataset_waits);
@@ -273,6 +299,7 @@ impl Planner {
     /// prefer other workers.
     pub fn observe(&mut self, state: &State, lease: LeaseId, settlement: &Command) {
         self.reachability.observe(state, lease, settlement);
+        self.due.large.observe(state, lease, settlement);
         if self.selectivity.observe(state, lease, settlement) {
             self.backlog = None;
         }
@@ -362,7 +389,7 @@ impl Planner {
 
     /// Charges the tenant for a lease that ended for any reason.
     fn on_lease_ended(&mut self, state: &State, lease: LeaseId) {
-        let Some(Running { tenant, prepaid_ms, since, cost_ms, segment, is_merge, is_shared }) =
+        let Some(Running { tenant, prepaid_ms, since, cost_ms, segment, is_merge, is_shared, bulk_session: _ }) =
             self.running.remove(&lease)
         else {
             self.backlog = None;
@@ -390,9 +417,19 @@ impl Planner {
             };
             let is_merge = matches!(lease.work, Work::Compact { .. });
             let (since, is_shared) = (lease.granted_at, !self.dedicated.contains_key(&lease.session));
+            let bulk_session = live::is_bulk(state, &lease.work).then_some(lease.session);
             self.running.insert(
                 id,
-                Running { tenant: tenant.clone(), prepaid_ms, since, cost_ms: None, segment, is_merge, is_shared },
+                Running {
+                    tenant: tenant.clone(),
+                    prepaid_ms,
+                    since,
+                    cost_ms: None,
+                    segment,
+                    is_merge,
+                    is_shared,
+                    bulk_session,
+                },
             );
         }
     }

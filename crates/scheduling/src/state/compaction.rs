@@ -6,12 +6,12 @@
 use std::sync::Arc;
 
 use roaring::RoaringBitmap;
-use types::{CorpusId, LeaseId, RulesetId, SegmentDescriptor, SegmentOrdinal};
+use types::{BASE_SEGMENT_BYTES, CorpusId, LeaseId, MAX_SEGMENT_BYTES, RulesetId, SegmentDescriptor, SegmentOrdinal};
 
 use super::{State, malformed, truncate_error};
 use crate::{
-    CompactionCommand, CompactionResult, Coverage, Event, IndexReport, MAX_MERGE_SOURCES, MergedResult, Rejection,
-    Work, compaction::Layout,
+    CompactionCommand, CompactionResult, Coverage, Event, IndexReport, LARGE_MERGES_FORMAT, MAX_MERGE_SOURCES,
+    MergedResult, Rejection, Work, compaction::Layout,
 };
 
 impl State {
@@ -57,9 +57,10 @@ impl State {
 
     /// Returns the layout of the merged segment. Returns `None` if the source segments do not fit into one segment, or
     /// if their results cannot be merged.
-    fn merge_layout(&self, id: CorpusId, sources: &[SegmentOrdinal]) -> Option<Layout> {
+    pub(crate) fn merge_layout(&self, id: CorpusId, sources: &[SegmentOrdinal]) -> Option<Layout> {
         let corpus = self.corpus(id)?;
-        let layout = Layout::new(corpus, sources).filter(Layout::is_valid)?;
+        let max_bytes = if self.format >= LARGE_MERGES_FORMAT { MAX_SEGMENT_BYTES } else { BASE_SEGMENT_BYTES };
+        let layout = Layout::new(corpus, sources).filter(|layout| layout.is_valid(max_bytes))?;
         let sources: RoaringBitmap = sources.iter().map(|source| source.0).collect();
         let agrees =
             |it: &Coverage| it.unmergeable(&sources).is_empty() && it.split_by_progress(sources.clone()).len() == 1;

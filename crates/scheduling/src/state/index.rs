@@ -33,13 +33,16 @@ impl State {
         let Work::Index { corpus, segment } = self.lease(lease).ok_or(Rejection::LeaseNotLive)?.work else {
             return Err(Rejection::WrongWork);
         };
-        self.take_lease(lease, events);
+        self.remove_lease(lease, events);
+        let causes = self.indexed_causes(corpus, segment).filter(|_| matches!(result, IndexResult::Done { .. }));
         match result {
             IndexResult::Done { format, identity_level } => {
                 self.finish_index(corpus, segment, *format, *identity_level)
             }
             IndexResult::Failed { reason } => self.fail_index(corpus, segment, reason),
+            IndexResult::MergePrepared => {}
         }
+        self.uncover_after_job(corpus, segment, causes);
         Ok(())
     }
 

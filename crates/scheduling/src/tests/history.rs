@@ -166,7 +166,14 @@ impl Leader {
             let identities = self.uses_format_12;
             self.planner.set_capabilities(
                 session,
-                Capabilities { incremental: true, index_format: 1, yara_x: true, backfills: identities, identities },
+                Capabilities {
+                    incremental: true,
+                    index_format: 1,
+                    yara_x: true,
+                    backfills: identities,
+                    identities,
+                    large_segments: identities,
+                },
             );
         }
     }
@@ -449,6 +456,12 @@ fn settle_scan(state: &State, rng: &mut Rng) -> Option<Command> {
             report_index(done, files, rng);
             if state.format() >= crate::PARTLY_SCANNED_FORMAT && done.matched > 0 && rng.one_in(2) {
                 done.partly_scanned = vec![(FileOrdinal(rng.below_u32(files + 1)), rng.pick(&Exception::ALL))];
+            }
+            if let Some(previous) = state.coverage(*corpus, *ruleset)?.findings_of(*segment)
+                && state.format() >= crate::UNCHANGED_FORMAT
+                && !rng.one_in(3)
+            {
+                (done.unchanged, done.findings) = (true, previous.findings + u32::from(rng.one_in(10)));
             }
         }
         let result = RulesetResult { ruleset: *ruleset, to: *to, outcome };

@@ -34,6 +34,7 @@ impl Workload for Shared {
             identities: is_new,
             scoped_manifests: is_new,
             backfills: is_new,
+            large_segments: false,
         }
     }
 }

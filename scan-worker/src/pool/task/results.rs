@@ -39,7 +39,7 @@ pub struct TaskResult {
     pub over_budget: BTreeSet<usize>,
     /// A transient failure, which invalidates the whole result.
     pub transient_failure: Option<String>,
-    /// The signatures of the scanned files, if the task builds a content index.
+    /// The signatures of the scanned files, if the task builds or updates a content index.
     pub signatures: BTreeMap<FileOrdinal, Signature>,
     /// The files whose change time (ctime) has moved since a listing verified them.
     pub touched: BTreeSet<FileOrdinal>,
@@ -55,7 +55,7 @@ pub struct TaskResult {
 impl TaskResult {
     /// Creates a result without any files.
     pub fn new(budget: FindingsBudget) -> Self {
-        Self { budget, ..Self::default() }
+        Self { member_budgets: MemberBudgets::new(budget.scale), budget, ..Self::default() }
     }
 
     /// Returns all hits, each with its file.
@@ -124,10 +124,14 @@ impl Task {
     /// Stores the content index signature that a scanner built for a file. Ignores the signature if it is invalid or
     /// was not requested.
     pub(in crate::pool) fn record_signature(&self, file: FileOrdinal, encoded: &[u8]) {
-        let decode = |percent| Signature::decode(encoded, self.files.size(file), percent);
-        if let Some(signature) = self.files.index_percent.and_then(decode) {
+        if let Some(signature) = self.decode_signature(file, encoded) {
             self.lock().result.signatures.insert(file, signature);
         }
+    }
+
+    pub(super) fn decode_signature(&self, file: FileOrdinal, encoded: &[u8]) -> Option<Signature> {
+        let signature = Signature::decode(encoded, self.files.size(file), self.files.signature_percent(file)?)?;
+        Some(signature.unpacked_with(self.files.unpacking()))
     }
 
     pub(in crate::pool) fn record_touched(&self, file: FileOrdinal) {

@@ -12,10 +12,14 @@ use std::{
 use corpus::MemberIdentity;
 use scanner::wire::Hit;
 use serde::{Deserialize, Serialize};
-use types::{ArchiveReport, ContentHashes, FileOrdinal};
+use types::{ArchiveReport, BASE_SEGMENT_BYTES, ContentHashes, FileOrdinal};
 
 use super::{Batch, FileOutcome, FileResult, PassState, PassTarget, Program, State, Task, Work};
 use crate::pool::ScannedArchive;
+
+/// Size of the signatures that a thief is expected to return at once. It leaves half of its message for the findings
+/// and for archive members.
+const STOLEN_SIGNATURE_BYTES: u64 = protocol::MAX_PIECE_BYTES as u64 / 2;
 
 #[derive(Debug)]
 pub(super) struct Steal {
@@ -51,6 +55,9 @@ pub struct StolenFileResult {
     pub archive: Option<ArchiveReport>,
     /// See [`ScannedArchive::members`].
     pub members: Vec<MemberIdentity>,
+    /// The file's encoded signature. Empty unless the job builds a content index.
+    #[serde(with = "engine::as_bytes")]
+    pub signature: Vec<u8>,
 }
 
 impl Task {
@@ -72,8 +79,11 @@ impl Task {
     /// Takes files from the back of the queue for another worker to steal, stopping once they total `weight` bytes to
     /// scan.
     ///
-    /// An offer has a single set of rules, so it takes files from only the last queue entry.
+    /// An offer has a single set of rules, so it takes files from only the last queue entry. It is small enough
+    /// for its results to fit in one message.
     pub(in crate::pool) fn offer_steal(self: &Arc<Self>, steal_id: u64, weight: u64) -> Option<StealOffer> {
+        let with_signatures = |percent: u8| STOLEN_SIGNATURE_BYTES * 100 / u64::from(percent);
+        let weight = weight.min(self.files.index_percent.map_or(BASE_SEGMENT_BYTES, with_signatures));
         let mut state = self.lock();
         let State { queue, downloads, .. } = &mut *state;
         let Work::Files { pass, files: queued } = queue.back_mut()? else { return None };
@@ -99,19 +109,26 @@ impl Task {
     }
 
     /// Records the results from a worker that stole files. Ignores a result if a local scanner has already reclaimed
-    /// the file. Returns the number of results recorded.
+    /// the file, or if it lacks a signature that the task needs. Returns the number of results recorded.
     pub(in crate::pool) fn complete_steal(&self, steal_id: u64, results: Vec<StolenFileResult>) -> usize {
         let mut state = self.lock();
         let Some(index) = state.steals.iter().position(|offer| offer.id == steal_id) else { return 0 };
         let mut steal = state.steals.remove(index);
         let mut pending: BTreeSet<_> = steal.files.iter().copied().collect();
-        let results: Vec<_> = results.into_iter().filter(|result| pending.remove(&result.file)).collect();
+        let accept = |result: &StolenFileResult| {
+            if pending.contains(&result.file) && self.files.index_percent.is_some() {
+                let Some(signature) = self.decode_signature(result.file, &result.signature) else { return false };
+                state.result.signatures.insert(result.file, signature);
+            }
+            pending.remove(&result.file)
+        };
+        let results: Vec<_> = results.into_iter().filter(accept).collect();
         let (count, pass_targets) = (results.len(), Arc::clone(&steal.pass_targets));
         (steal.files, steal.is_returned) = (pending.into_iter().collect(), true);
         if !steal.files.is_empty() {
             state.steals.insert(index, steal);
         }
-        for StolenFileResult { file, hashes, hits, archive, members } in results {
+        for StolenFileResult { file, hashes, hits, archive, members, signature: _ } in results {
             let archive =
                 archive.map(|report| Box::new(ScannedArchive { report, members, ..ScannedArchive::default() }));
             let outcome =

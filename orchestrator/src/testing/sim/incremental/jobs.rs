@@ -28,7 +28,7 @@ impl Bucket {
             Job::LookUp(job) => contents.look_up(corpus, job, context),
             Job::Compact(job) => vec![settle(Outcome::Compacted(contents.merge(job, context.lease)), context)],
             Job::Index(job) => {
-                let done = v1::IndexDone { format: u32::from(!job.skip_content_index), identity_level: None };
+                let done = v1::IndexDone { format: u32::from(!job.skip_content_index), ..Default::default() };
                 vec![settle(Outcome::Indexed(done), context)]
             }
         };

@@ -1,0 +1,57 @@
+//! Limits how many jobs work on large segments at once.
+//!
+//! A job holds its segment's content index and findings in memory, and both grow with the files that it reads. With
+//! 4 GiB of files, building or merging a content index of 4% takes about 350 MB.
+
+use std::sync::Arc;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use types::SegmentDescriptor;
+
+/// A worker's memory for large segments, in units of their [scale](SegmentDescriptor::scale).
+#[derive(Clone, Debug)]
+pub struct SegmentMemory(Arc<Semaphore>);
+
+/// A share of [`SegmentMemory`], which is released when this is dropped.
+#[derive(Debug)]
+pub struct MemoryPermit {
+    _permit: Option<OwnedSemaphorePermit>,
+}
+
+impl SegmentMemory {
+    /// Makes room for 1 segment of the largest size with up to 2 `scanners`, and for another with every 8 more. The
+    /// scanners then work on one segment while the index of another is written.
+    pub fn new(scanners: u32) -> Self {
+        let segments = 1 + (scanners as usize).saturating_sub(2).div_ceil(8);
+        Self(Arc::new(Semaphore::new(segments * SegmentDescriptor::MAX_SCALE)))
+    }
+
+    /// Waits until there is room for a segment of this `scale`. A segment that is not large never waits.
+    ///
+    /// A job must hold at most one permit, or two jobs could wait for each other.
+    pub async fn reserve(&self, scale: usize) -> MemoryPermit {
+        let Ok(units @ 2..) = u32::try_from(scale.min(SegmentDescriptor::MAX_SCALE)) else {
+            return MemoryPermit { _permit: None };
+        };
+        MemoryPermit { _permit: Arc::clone(&self.0).acquire_many_owned(units).await.ok() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn only_large_segments_wait_for_memory() {
+        for (scanners, segments) in [(1, 1), (2, 1), (3, 2), (10, 2), (11, 3)] {
+            let memory = SegmentMemory::new(scanners);
+            let reserve = |scale| memory.reserve(scale).now_or_never();
+            let mut held: Vec<_> = std::iter::from_fn(|| reserve(SegmentDescriptor::MAX_SCALE)).collect();
+            assert_eq!((held.len(), reserve(2).is_some(), reserve(1).is_some()), (segments, false, true));
+            held.pop();
+            assert!(reserve(2).is_some());
+        }
+    }
+}

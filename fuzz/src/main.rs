@@ -9,6 +9,7 @@ mod csv_dialect;
 mod ctimes;
 mod decoder;
 mod glob;
+mod hash_index;
 mod hash_list;
 mod hashes;
 mod header_name;
@@ -39,6 +40,7 @@ const TARGETS: &[(&str, Check)] = &[
     ("decoder", decoder::check),
     ("glob", glob::check),
     ("hash_list", hash_list::check),
+    ("hash_index", hash_index::check),
     ("hashes", hashes::check),
     ("header_name", |data| header_name::check(text(data))),
     ("identities", identities::check),

@@ -61,8 +61,8 @@ impl StoredIdentities {
     }
 
     /// Adds `newer` to the object, and gives each of the segment's `hashes` a row. Writes nothing if the object already
-    /// has all of that.
-    pub(crate) async fn update(mut self, newer: Identities, hashes: Hashes) -> Result<(), Error> {
+    /// has all of that. Returns whether it wrote the object.
+    pub(crate) async fn update(mut self, newer: Identities, hashes: Hashes) -> Result<bool, Error> {
         let additions = Arc::new((newer, hashes));
         for _ in 0..MAX_ATTEMPTS {
             let (stored, additions, manifest) = (self.rows.take(), Arc::clone(&additions), self.manifest);
@@ -70,10 +70,10 @@ impl StoredIdentities {
                 let merged = merge(stored.as_deref(), &additions.0, &additions.1);
                 (stored.as_deref() != Some(&merged)).then(|| merged.encode(&manifest))
             };
-            let Some(bytes) = spawn_blocking(encode).await? else { return Ok(()) };
+            let Some(bytes) = spawn_blocking(encode).await? else { return Ok(false) };
             if self.replace(bytes).await? {
                 debug!(key = self.key, "identities written");
-                return Ok(());
+                return Ok(true);
             }
             self = Self::read_key(self.store, self.key, manifest).await?;
         }

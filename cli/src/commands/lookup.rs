@@ -61,14 +61,15 @@ pub struct Args {
     /// Search only this corpus. May be repeated [default: all corpora]
     #[arg(long = "corpus", value_name = "NAME")]
     corpora: Vec<Name>,
-    /// List at most this many places for each hash, or for the path [default: all]
+    /// List at most this many places for each hash, or for the path. 0 lists all, which is slow for a common
+    /// file in a large corpus [default: all, but only the newest places of such a file]
     #[arg(long, value_name = "N")]
     max_places: Option<usize>,
 }
 
 pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let Args { hashes, file, path, corpora, max_places } = args;
-    let options = LookUpOptions { corpora, max_places: max_places.unwrap_or(0), ..LookUpOptions::default() };
+    let options = LookUpOptions { corpora, max_places: max_places.unwrap_or(usize::MAX), ..LookUpOptions::default() };
     if let Some(path) = path {
         let report = ctx.cluster.look_up_path(&path, &options).await?;
         if report.places.is_empty() && looks_like_pattern(&path) {
@@ -147,13 +148,24 @@ fn print_hashes(report: &HashReport, out: &mut Out) -> Result<()> {
 
 /// Formats a hash with its verdict, followed by its places.
 fn describe_result(result: &HashResult, report: &HashReport) -> Vec<String> {
-    let HashResult { hash, kind, verdict, place_count, .. } = result;
+    let HashResult { hash, kind, verdict, .. } = result;
     if *verdict != Verdict::Seen {
         return vec![format!("{hash}  {}", report.describe_absence(*kind))];
     }
-    let mut lines = vec![format!("{hash}  {}, first seen {}", plural(*place_count, "place"), first_seen(result))];
+    let mut lines = vec![format!("{hash}  {}, first seen {}", count_places(result), first_seen(result))];
     lines.extend(describe_places(result).into_iter().map(|line| format!("    {line}")));
     lines
+}
+
+/// Formats the number of places, and of the copies that still exist.
+pub(super) fn count_places(result: &HashResult) -> String {
+    let copies = if result.copies == 1 { "1 copy".to_owned() } else { format!("{} copies", count(result.copies)) };
+    let places = plural(result.place_count, "place");
+    if result.copies_capped {
+        format!("at least {places} and {copies} (capped)")
+    } else {
+        format!("{places}, {copies}")
+    }
 }
 
 /// Formats the time at which a hash was first seen.
@@ -242,17 +254,23 @@ mod tests {
             first_seen,
             first_seen_is_exact: false,
             place_count: 3,
+            copies: 2,
+            copies_capped: false,
             places: vec![place],
             files_without_kind: 0,
         };
         let (coverage, gaps) = (HashCoverage::default(), Coverage::default());
         let report = HashReport { results: Vec::new(), coverage, gaps, errors: Vec::new(), cursor: None };
         let expected = [
-            "ab  3 places, first seen 1970-01-01 00:00:01Z or earlier",
+            "ab  3 places, 2 copies, first seen 1970-01-01 00:00:01Z or earlier",
             "    mail  /in/a.zip!/b.tar!/c  5 B  1970-01-01 00:00:01Z  (deleted or changed)",
             "    and 2 more",
         ];
         assert_eq!(describe_result(&result, &report), expected);
+        assert_eq!(
+            count_places(&HashResult { copies_capped: true, ..result }),
+            "at least 3 places and 2 copies (capped)"
+        );
     }
 
     #[test]

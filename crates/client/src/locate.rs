@@ -22,6 +22,8 @@ pub struct Located {
     pub sha256: Digest,
     /// The result of the look-up, with 1 to 1,000 places.
     pub result: HashResult,
+    /// False if the look-up stopped early, so that there may be other places.
+    pub is_finished: bool,
 }
 
 impl Located {
@@ -32,7 +34,7 @@ impl Located {
         };
         let contents: BTreeSet<Digest> = result.places.iter().filter_map(|place| place.sha256).collect();
         match (contents.first(), contents.len()) {
-            (Some(&sha256), 1) => Ok(Self { sha256, result }),
+            (Some(&sha256), 1) => Ok(Self { sha256, result, is_finished: report.cursor.is_none() }),
             _ => Err(Error::Conflict(format!("different files have the {} {hash}; use a SHA-256", hash.kind()))),
         }
     }

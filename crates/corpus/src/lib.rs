@@ -24,6 +24,7 @@ mod entry;
 mod error;
 mod frame;
 mod glob;
+pub mod hash_index;
 mod hashes;
 mod identities;
 mod index;

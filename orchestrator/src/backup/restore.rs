@@ -175,7 +175,7 @@ fn repeat_revocations(state: &mut State, index: u64, header: &file::Header, revo
 }
 
 /// Prepares a restored state for the new cluster. Ends all sessions and their leases, and allocates a node ID that was
-/// unused at the time of the backup. Corpora with events are listed again.
+/// unused at the time of the backup. Corpora with events are listed again, and hash indexes are rebuilt.
 ///
 /// If the cluster is a cell, also suspends all tenants, which may have moved to other cells since the backup.
 fn reset_for_new_cluster(mut state: State, index: u64) -> (State, u64) {
@@ -184,12 +184,22 @@ fn reset_for_new_cluster(mut state: State, index: u64) -> (State, u64) {
     let sessions = state.sessions().map(|(id, _)| id).collect();
     state.apply(stamp, Command::EndSessions { sessions });
     state.invalidate_listings();
+    discard_hash_indexes(&mut state, stamp);
     let allocated = state.apply(stamp, Command::AllocateNode);
     let node = allocated.iter().find_map(|event| match event {
         Event::NodeAllocated { node } => Some(node.0),
         _ => None,
     });
     (state, node.expect("allocating a node ID cannot fail"))
+}
+
+/// Discards the hash indexes, which lack the hashes that jobs have stored since the backup.
+fn discard_hash_indexes(state: &mut State, stamp: Stamp) {
+    let runs = state.corpora().map(|(id, corpus)| (id, Vec::from_iter(corpus.hash_index.runs().keys().copied())));
+    for (corpus, ids) in runs.filter(|(_, ids)| !ids.is_empty()).collect::<Vec<_>>() {
+        let command = scheduling::HashIndexCommand::Discard { ids };
+        state.apply_to_restored(stamp, Command::HashIndex { corpus, command });
+    }
 }
 
 async fn write(
@@ -222,6 +232,23 @@ async fn write(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn restored_cluster_rebuilds_its_hash_indexes() {
+        use scheduling::{HashIndexCommand, IndexedSegment, Lacking};
+
+        use crate::testing::fixtures::{commit, state_with};
+
+        let (mut state, corpus, segment) = (state_with(&[("red", 1)]), types::CorpusId(1), types::SegmentOrdinal(0));
+        let record = IndexedSegment { pack: 1, start: 0, rows: 1, counts: Vec::new(), lacking: Lacking::Nothing };
+        let begin = HashIndexCommand::BeginBuild { id: 1, segments: vec![segment] };
+        let finish = HashIndexCommand::FinishBuild { id: 1, buckets: 1, segments: vec![(segment, record)] };
+        for (index, command) in [(100, begin), (101, finish)] {
+            commit(&mut state, index, Command::HashIndex { corpus, command });
+        }
+        let uncovered = |state: &State| state.corpus(corpus).unwrap().uncovered().len();
+        assert_eq!((uncovered(&state), uncovered(&reset_for_new_cluster(state.clone(), 102).0)), (0, 1));
+    }
 
     #[tokio::test]
     async fn restore_keeps_backups_in_the_snapshot_directory() {

@@ -6,10 +6,10 @@ use protocol::{
     client,
     v1::{self, OrderKind, scan_done_report::Result as Report, scan_order::Part},
 };
-use scheduling::State;
+use scheduling::{MissingHashCauses, State};
 use tokio::time::timeout;
 use tonic::Status;
-use types::{Engine, Tenant};
+use types::{CorpusId, Engine, SegmentOrdinal, Tenant};
 
 use super::{
     demand::Pool,
@@ -92,6 +92,18 @@ pub(crate) fn timed_out(worker: &str, time_limit: Duration) -> Status {
 
 pub(crate) fn unexpected_result(worker: &str) -> Status {
     Status::internal(format!("worker {worker} sent a result that does not belong to the request"))
+}
+
+/// Adds the facts that a worker needs to tell why a file of `segment` lacks a hash.
+pub(crate) fn explain_missing_hashes(
+    state: &State,
+    corpus: CorpusId,
+    ordinal: SegmentOrdinal,
+    segment: &mut v1::SearchSegment,
+) {
+    let MissingHashCauses { excepted, hashed_without_hunt } = state.missing_hash_causes(corpus, ordinal);
+    segment.excepted = excepted.into_iter().map(Into::into).collect();
+    segment.hashed_without_hunt = hashed_without_hunt;
 }
 
 /// Returns the tenant's corpora that workers may read.

@@ -1,9 +1,10 @@
 //! Jobs that run on a schedule or on request: snapshots, backups, retention, scrubs, rescans, consistency checks, and
-//! the upkeep of pins and of the access ledger.
+//! the upkeep of pins, of hash indexes and of the access ledger.
 
 pub(crate) mod access;
 pub(crate) mod backup;
 pub(crate) mod consistency_check;
+pub(crate) mod hash_index;
 pub(crate) mod pins;
 pub(crate) mod prefilter_misses;
 pub(crate) mod rescan;

@@ -8,11 +8,10 @@ use store::keys;
 use telemetry::chain;
 use tokio::task::spawn_blocking;
 use tracing::{debug, warn};
-use types::IdentityLevel;
 
 use super::{
     Runner, ScanJob, Target,
-    identities::IdentityUpdate,
+    identities::{Identified, IdentityUpdate},
     index::{IndexPlan, report_written},
     inputs::CONCURRENT_TARGETS,
     merge::Merged,
@@ -52,6 +51,7 @@ impl Runner {
             (target, verdict)
         });
         let writes: Vec<_> = writes.collect();
+        let writes_hashes = hashes.as_ref().is_some_and(has_any_hash);
         let (hashes_written, identified, is_indexed, mut verdicts) = tokio::join!(
             self.write_hashes(job, hashes),
             Box::pin(write_identities(job, identities)),
@@ -62,8 +62,9 @@ impl Runner {
         for (_, verdict) in &mut verdicts {
             match (&written, verdict) {
                 (Err(failure), verdict) => verdict.clone_from(failure),
-                (Ok(level), Verdict::Done(done)) => {
-                    done.identity_level = level.map(|level| level.0);
+                (Ok(identified), Verdict::Done(done)) => {
+                    done.identity_level = identified.map(|it| it.level.0);
+                    done.identities_unchanged = !writes_hashes && !identified.is_some_and(|it| it.is_changed);
                     if is_indexed {
                         report_written(done);
                     }
@@ -77,14 +78,18 @@ impl Runner {
     /// Writes the segment's file hashes. Listings rely on them to tell whether a file with a new ctime really has new
     /// content.
     async fn write_hashes(&self, job: &ScanJob, hashes: Option<Hashes>) -> Result<(), Verdict> {
-        let Some(hashes) = hashes.filter(|hashes| hashes.0.iter().any(Option::is_some)) else { return Ok(()) };
+        let Some(hashes) = hashes.filter(has_any_hash) else { return Ok(()) };
         let put = self.inputs.store().put(&keys::hashes(&job.segment.manifest), hashes.encode()).await;
         put.map_err(|error| transient_failure(job, "failed to write the segment's hashes", &error))
     }
 
-    /// Writes one ruleset's findings and rule failures, and returns the verdict to report to the leader.
+    /// Writes one ruleset's findings and rule failures unless they are unchanged, and returns the verdict to report to
+    /// the leader.
     pub(super) async fn write_output(&self, job: &ScanJob, target: &Target, merged: Merged) -> Verdict {
         let Merged { mut rows, rule_failures, done } = merged;
+        if done.unchanged {
+            return Verdict::Done(done);
+        }
         if let Err(error) = Box::pin(self.inherit_findings(job, target, &mut rows)).await {
             return transient_failure(job, "failed to load the earlier findings of the segment's files", &error);
         }
@@ -126,11 +131,15 @@ impl Runner {
     }
 }
 
+fn has_any_hash(hashes: &Hashes) -> bool {
+    hashes.0.iter().any(Option::is_some)
+}
+
 /// Adds a scan's results to the segment's identities, and returns the level to report.
-async fn write_identities(job: &ScanJob, update: Option<IdentityUpdate>) -> Result<Option<IdentityLevel>, Verdict> {
+async fn write_identities(job: &ScanJob, update: Option<IdentityUpdate>) -> Result<Option<Identified>, Verdict> {
     let Some(update) = update else { return Ok(None) };
     match update.write().await {
-        Ok(level) => Ok(Some(level)),
+        Ok(identified) => Ok(Some(identified)),
         Err(error) => Err(transient_failure(job, "failed to write the segment's identities", &error)),
     }
 }

@@ -1,4 +1,4 @@
-//! Finds a corpus file by path or hash. There is no index, so segments are searched from newest to oldest.
+//! Finds a corpus file by path or hash. Unless the request names its segment, all are searched from newest to oldest.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -110,7 +110,7 @@ async fn find_in(
         FileQuery::Path(path) => key_of(&source, path),
     };
     let Some(search_key) = search_key else { return Ok(None) };
-    let entry = search_corpus(runner.inputs.store(), leader, &corpus, &search_key, None).await?;
+    let entry = search_corpus(runner.inputs.store(), leader, &corpus, &search_key).await?;
     Ok(entry.map(|entry| on_demand_file(corpus, source, entry)))
 }
 
@@ -123,8 +123,22 @@ pub(super) async fn find_path(
 ) -> Result<Option<(Origin, FileEntry)>, String> {
     let source = open_origin(runner, corpus).await?;
     let Some(key) = key_of(&source, path) else { return Ok(None) };
-    let entry = search_corpus(runner.inputs.store(), &runner.leader, corpus, &key, first_segment).await?;
+    if let Some(ordinal) = first_segment
+        && let Some(entry) = Box::pin(search_one_segment(runner, corpus, ordinal, key.clone())).await
+    {
+        return Ok(Some((source, entry)));
+    }
+    let entry = search_corpus(runner.inputs.store(), &runner.leader, corpus, &key).await?;
     Ok(entry.map(|entry| (source, entry)))
+}
+
+/// Searches a segment without listing the others. Errors are left to the search of all segments.
+async fn search_one_segment(runner: &Runner, corpus: &Corpus, ordinal: u32, key: SearchKey) -> Option<FileEntry> {
+    let request = v1::ListSegmentsRequest { corpus_id: corpus.id.0, ordinals: vec![ordinal], ..Default::default() };
+    let answer = runner.leader.call(LIST_SEGMENTS_TIMEOUT, |channel| pages(channel, request.clone())).await.ok()?;
+    let segment = answer.iter().flat_map(|page| &page.segments).find(|it| it.ordinal == ordinal)?.clone();
+    let gone = answer.iter().flat_map(|page| &page.gone).find(|it| it.ordinal == ordinal).map(|it| it.files.clone());
+    search_segment(runner.inputs.store().clone(), segment, gone.unwrap_or_default(), false, key).await.ok().flatten()
 }
 
 async fn open_origin(runner: &Runner, corpus: &Corpus) -> Result<Origin, String> {
@@ -145,18 +159,16 @@ async fn search_corpus(
     leader: &LeaderClient,
     corpus: &Corpus,
     search_key: &SearchKey,
-    first_segment: Option<u32>,
 ) -> Result<Option<FileEntry>, String> {
     let pages = leader.call(LIST_SEGMENTS_TIMEOUT, |channel| list_segments(channel, corpus.id, 0)).await;
     let pages = pages.map_err(|error| chain(&error))?;
     let gone = pages.iter().flat_map(|page| &page.gone).map(|gone| (gone.ordinal, gone.files.clone()));
     let gone: BTreeMap<u32, Vec<u32>> = gone.collect();
-    let mut segments: Vec<v1::Segment> = pages.into_iter().flat_map(|page| page.segments).collect();
+    let segments: Vec<v1::Segment> = pages.into_iter().flat_map(|page| page.segments).collect();
     let scanned = match search_key {
         SearchKey::Key(_) => BTreeMap::new(),
         SearchKey::Sha256(_) => files_without_result(leader, corpus, &segments).await?,
     };
-    segments.sort_by_key(|segment| Some(segment.ordinal) == first_segment);
     let searches = segments.into_iter().rev().map(|segment| {
         let gone = gone.get(&segment.ordinal).cloned().unwrap_or_default();
         let has_results = scanned.get(&segment.ordinal).is_some_and(|excepted| {

@@ -80,7 +80,9 @@ test("shows a clean executable's headers, strings and bytes, and drafts a rule",
   cluster.pushRules(tenant, "intrusions");
   cluster.waitForHunts(tenant);
   await signIn({ role: "curator", tenant, path: `/files/${sha256(content)}` });
-  await expect(page.getByRole("region", { name: "Properties" })).toContainText(/ELF 64-bit.*First seen.*UTC.*Modified/);
+  await expect(page.getByRole("region", { name: "Properties" })).toContainText(
+    /ELF 64-bit.*First seen.*UTC.*Modified.*Copies\d/,
+  );
   await page.getByRole("region", { name: "ELF details" }).getByText("Sections").click();
   await expect(page.getByRole("table", { name: "Sections" })).toContainText(".text");
   await checkAccessibility();

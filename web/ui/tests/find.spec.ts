@@ -160,7 +160,7 @@ test("the last response has the verdict and the gaps, and the counts add up", ()
     results: [
       {
         ...{ hash: md5(""), kind: "md5", verdict, seen: null, first_seen: null, first_seen_is_exact: false },
-        ...{ place_count: 0, places: [], files_without_kind: 2 },
+        ...{ place_count: 0, copies: 0, copies_capped: false, places: [], files_without_kind: 2 },
       },
     ],
     coverage: {

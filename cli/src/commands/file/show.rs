@@ -26,7 +26,7 @@ fn print(file: &Located, details: Option<&FileDetails>, out: &mut Out) -> Result
     for (label, value) in summary(file, details) {
         value.map_or(Ok(()), |value| out.line(format!("{label:<12} {}", one_line(&value))))?;
     }
-    out.line(format!("\n{}", plural(file.result.place_count, "place")))?;
+    out.line(format!("\n{}", lookup::count_places(&file.result)))?;
     lookup::describe_places(&file.result).into_iter().try_for_each(|line| out.line(format!("  {line}")))?;
     let Some(details) = details else { return Ok(()) };
     details.format.iter().try_for_each(|format| print_format(format, out))?;

@@ -39,6 +39,9 @@ pub struct LookUpOptions {
     /// The corpora to search. Empty means all of the tenant's corpora.
     pub corpora: Vec<Name>,
     /// Maximum number of places to list for each hash, or for a path. 0 means no limit.
+    ///
+    /// With any limit, a hash index returns only the newest places of a common hash, at least 1,000. Without one, such a
+    /// hash makes the look-up read every segment.
     pub max_places: usize,
     /// Whether to stop after 20 s or 100,000 places, and return a cursor. Servers must set this.
     pub is_bounded: bool,
@@ -101,6 +104,7 @@ impl Cluster {
             corpora: options.corpora.iter().map(Name::to_string).collect(),
             cursor: progress.next.clone(),
             reads_gaps: true,
+            allows_capping: options.max_places != 0,
         };
         let call = |channel, request: v1::LookUpFilesRequest| async move {
             SearchClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).look_up(request).await

@@ -1,11 +1,11 @@
 //! Collects the pages of a look-up, with each place once.
 
-use std::collections::{HashMap, hash_map::Entry};
+use std::collections::{HashMap, HashSet, hash_map::Entry};
 
 use corpus::display_key;
 use protocol::{ConvertError, v1};
 use serde::Serialize;
-use types::{ContentHashes, Digest, HashKind, Timestamp};
+use types::{ContentHashes, Digest, FileHash, HashKind, Timestamp};
 use utoipa::ToSchema;
 
 use crate::{coverage::Progress, locate, text::serialize_time};
@@ -56,6 +56,8 @@ pub(super) struct Found {
     pub(super) places: Vec<FoundPlace>,
     /// The position of each place in `places`.
     positions: HashMap<Digest, usize>,
+    /// The hashes that have more places than were returned.
+    pub(super) capped: HashSet<FileHash>,
     pub(super) coverage: v1::HashCoverage,
     pub(super) errors: Vec<String>,
     /// Also covers the pages of earlier requests, unlike the other fields.
@@ -99,6 +101,7 @@ impl Found {
                 self.errors.push(error);
             }
         }
+        self.capped.extend(page.capped_hashes.iter().filter_map(|hash| FileHash::from_slice(hash)));
         self.coverage += page.coverage.unwrap_or_default();
         (self.progress.remaining_files, self.progress.next) = (page.remaining_files, page.cursor);
         Ok(())
@@ -131,6 +134,10 @@ impl FoundPlace {
         if self.record.gone && !other.record.gone {
             self.record = other.record;
         }
+    }
+
+    pub(super) fn is_gone(&self) -> bool {
+        self.record.gone
     }
 
     /// Returns a sort key that puts existing files before gone ones, and stored files before members.

@@ -53,6 +53,10 @@ pub struct HashResult {
     pub first_seen_is_exact: bool,
     /// Number of places, including those that are not listed.
     pub place_count: u64,
+    /// Number of places that still have the content, including those that are not listed.
+    pub copies: u64,
+    /// Whether the content is so common that counting stopped. `copies` and `place_count` are then lower bounds.
+    pub copies_capped: bool,
     /// Existing files come before gone ones, and stored files before members.
     pub places: Vec<FilePlace>,
     /// Number of stored files that lack this kind of hash. Any of them may have the content.
@@ -123,6 +127,7 @@ impl HashReport {
         let result = |(position, hash): (usize, &FileHash)| {
             let places = by_hash.get(hash).map(Vec::as_slice).unwrap_or_default();
             let verdict = gaps.verdict(found.progress.found.contains(&position), Some(hash.kind()));
+            let copies_capped = found.capped.contains(hash);
             let is_dated = !places.is_empty() && places.iter().all(|place| place.is_dated);
             HashResult {
                 hash: hash.to_string(),
@@ -130,8 +135,10 @@ impl HashReport {
                 verdict,
                 seen: verdict.is_seen(),
                 first_seen: places.iter().filter_map(|place| place.first_seen).min(),
-                first_seen_is_exact: is_dated && is_whole,
+                first_seen_is_exact: is_dated && is_whole && !copies_capped,
                 place_count: places.len() as u64,
+                copies: places.iter().filter(|place| !place.is_gone()).count() as u64,
+                copies_capped,
                 places: places.iter().take(options.place_limit()).map(|place| place.to_place()).collect(),
                 files_without_kind: coverage.files_without.get(hash.kind()),
             }

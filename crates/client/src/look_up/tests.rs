@@ -52,10 +52,12 @@ fn touched_file_is_one_existing_place_with_its_earliest_time() {
         {
             "hash": MD5.to_string(), "kind": "md5", "seen": true, "first_seen": time, "first_seen_is_exact": true,
             "place_count": 2, "places": [place], "files_without_kind": 120, "verdict": "seen",
+            "copies": 1, "copies_capped": false,
         },
         {
             "hash": UNKNOWN.to_string(), "kind": "md5", "seen": false, "first_seen": null, "first_seen_is_exact": false,
             "place_count": 0, "places": [], "files_without_kind": 120, "verdict": "not_seen",
+            "copies": 0, "copies_capped": false,
         },
     ]);
     assert_eq!(json!(report.results), expected);

@@ -70,18 +70,18 @@ impl Identities {
     }
 }
 
-pub(super) fn push_len(payload: &mut Vec<u8>, length: usize) {
+pub(crate) fn push_len(payload: &mut Vec<u8>, length: usize) {
     payload.extend_from_slice(&u32::try_from(length).expect("bounded by the member budget").to_le_bytes());
 }
 
-fn push_optional<const N: usize>(payload: &mut Vec<u8>, value: Option<[u8; N]>) {
+pub(crate) fn push_optional<const N: usize>(payload: &mut Vec<u8>, value: Option<[u8; N]>) {
     payload.push(u8::from(value.is_some()));
     if let Some(value) = value {
         payload.extend_from_slice(&value);
     }
 }
 
-fn push_hashes(payload: &mut Vec<u8>, hashes: &ContentHashes) {
+pub(crate) fn push_hashes(payload: &mut Vec<u8>, hashes: &ContentHashes) {
     payload.extend_from_slice(hashes.sha256.as_bytes());
     push_optional(payload, hashes.md5);
     push_optional(payload, hashes.sha1);
@@ -107,7 +107,7 @@ fn push_contents(payload: &mut Vec<u8>, contents: &Contents) {
     }
 }
 
-fn push_member(payload: &mut Vec<u8>, member: &MemberIdentity) {
+pub(crate) fn push_member(payload: &mut Vec<u8>, member: &MemberIdentity) {
     payload.extend_from_slice(&member.size.to_le_bytes());
     push_hashes(payload, &member.hashes);
     push_len(payload, member.path.len());
@@ -124,21 +124,21 @@ fn parse(rows: &[u8]) -> Option<Identities> {
     fields.is_empty().then_some(Identities { files })
 }
 
-pub(super) fn read_len(fields: &mut FieldReader<'_>) -> Option<usize> {
+pub(crate) fn read_len(fields: &mut FieldReader<'_>) -> Option<usize> {
     usize::try_from(u32::from_le_bytes(fields.array()?)).ok()
 }
 
-fn read_u64(fields: &mut FieldReader<'_>) -> Option<u64> {
+pub(crate) fn read_u64(fields: &mut FieldReader<'_>) -> Option<u64> {
     fields.array().map(u64::from_le_bytes)
 }
 
-fn read_bool(fields: &mut FieldReader<'_>) -> Option<bool> {
+pub(crate) fn read_bool(fields: &mut FieldReader<'_>) -> Option<bool> {
     let [byte] = fields.array::<1>()?;
     (byte <= 1).then_some(byte == 1)
 }
 
 /// Reads an optional value. The outer `None` means that the bytes are invalid.
-fn read_optional<'a, T>(
+pub(crate) fn read_optional<'a, T>(
     fields: &mut FieldReader<'a>,
     read: impl FnOnce(&mut FieldReader<'a>) -> Option<T>,
 ) -> Option<Option<T>> {
@@ -153,7 +153,7 @@ fn read_identity(fields: &mut FieldReader<'_>) -> Option<Identity> {
     })
 }
 
-fn read_hashes(fields: &mut FieldReader<'_>) -> Option<ContentHashes> {
+pub(crate) fn read_hashes(fields: &mut FieldReader<'_>) -> Option<ContentHashes> {
     Some(ContentHashes {
         sha256: Digest::from_bytes(fields.array()?),
         md5: read_optional(fields, FieldReader::array::<16>)?,
@@ -175,7 +175,7 @@ fn read_contents(fields: &mut FieldReader<'_>) -> Option<Contents> {
     }
 }
 
-fn read_member(fields: &mut FieldReader<'_>) -> Option<MemberIdentity> {
+pub(crate) fn read_member(fields: &mut FieldReader<'_>) -> Option<MemberIdentity> {
     Some(MemberIdentity {
         size: read_u64(fields)?,
         hashes: read_hashes(fields)?,

@@ -7,7 +7,7 @@
 //! ```
 
 mod budget;
-mod encoding;
+pub(crate) mod encoding;
 mod merge;
 mod summary;
 #[cfg(test)]

@@ -79,6 +79,7 @@ impl State {
         for (corpus, ruleset, version) in switched.collect::<Vec<_>>() {
             self.end_scans(corpus, ruleset, events);
             self.remember_exceptions(corpus, ruleset);
+            self.uncover_lacking(corpus);
             let (Some(stored), Some(coverage)) =
                 (self.corpora.get(&corpus), self.coverage.get_mut(&(corpus, ruleset)).map(Arc::make_mut))
             else {

@@ -65,6 +65,12 @@ impl Corpus {
     /// Replaces the settings of an existing corpus.
     pub(super) fn set_spec(&mut self, spec: CorpusSpec, now: Timestamp) {
         let selects_other_files = (&spec.include, &spec.exclude) != (&self.spec.include, &self.spec.exclude);
+        // These settings decide what a file can lack, and why.
+        if spec.identity_level() != self.spec.identity_level() {
+            self.hash_index.clear();
+        } else if spec.max_file_bytes != self.spec.max_file_bytes {
+            self.hash_index.uncover_lacking();
+        }
         self.spec = spec;
         // Apply a shorter interval immediately, so that an accidental `u64::MAX` can be undone.
         self.listing.due_at = self.listing.due_at.min(now.plus_ms(self.listing_interval_ms()));

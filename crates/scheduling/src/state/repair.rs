@@ -25,6 +25,7 @@ impl State {
         }
         for segment in lost_identities {
             Arc::make_mut(stored).identities.invalidate(*segment);
+            Arc::make_mut(stored).hash_index.uncover(*segment);
         }
         for (ruleset, segments) in rescan {
             let running = self.running_scans((corpus, *ruleset));

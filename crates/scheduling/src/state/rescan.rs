@@ -79,6 +79,7 @@ impl State {
                 }
                 self.end_scans(corpus, ruleset, events);
                 self.remember_exceptions(corpus, ruleset);
+                self.uncover_lacking(corpus);
             }
             let (now, running) = (self.now, self.running_scans((corpus, ruleset)));
             let (Some(stored), Some(version)) =

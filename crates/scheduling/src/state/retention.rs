@@ -1,6 +1,7 @@
 //! Retention: deletes superseded ruleset versions and ended hunts once they are old enough.
 //!
-//! Nothing is deleted while it is still referenced by a result, a findings object or a lease.
+//! Nothing is deleted while it is still referenced by a result, visible findings or a lease. Unchanged
+//! findings refer to the latest version for which they are valid, not to the one that wrote them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -67,7 +68,9 @@ impl State {
         let running = self.running_hunts();
         for (corpus, ruleset) in hunts.iter().copied() {
             if !running.contains(&(corpus, ruleset)) && self.ended.remove(&(corpus, ruleset)).is_some() {
-                self.coverage.remove(&(corpus, ruleset));
+                if let Some(deleted) = self.coverage.remove(&(corpus, ruleset)) {
+                    self.uncover_after_deletion(corpus, &deleted);
+                }
                 self.forget_alert_history(corpus, Some(ruleset));
                 events.push(Event::HuntDeleted { corpus, ruleset });
             }
@@ -115,8 +118,8 @@ impl State {
         self.scans().map(|(corpus, target)| (corpus, target.ruleset)).collect()
     }
 
-    /// Returns the ruleset versions that must be kept: the current versions, and all versions referenced by a result, a
-    /// findings object or a lease.
+    /// Returns the ruleset versions that must be kept: the current versions, and all versions referenced by a result,
+    /// visible findings or a lease.
     fn referenced_versions(&self) -> BTreeSet<(RulesetId, RulesetVersion)> {
         let mut referenced: BTreeSet<_> = self.rulesets().map(|(id, ruleset)| (id, ruleset.current().number)).collect();
         for ((_, ruleset), coverage) in &self.coverage {

@@ -9,7 +9,8 @@ use types::{CorpusId, Exception, FileOrdinal, LeaseId, SegmentDescriptor, Segmen
 
 use super::{FAILED_ATTEMPTS_LIMIT, State, archives, truncate_error};
 use crate::{
-    AttemptResult, Attempts, Coverage, Event, RECOVERY_FORMAT, Rejection, RulesetResult, ScanDone, Target, Work,
+    AttemptResult, Attempts, Coverage, Event, FindingsObject, RECOVERY_FORMAT, Rejection, RulesetResult, ScanDone,
+    Target, Work,
 };
 
 /// Initial backoff after a failed attempt. It doubles with each non-transient failure, until the segment is abandoned.
@@ -30,7 +31,10 @@ impl State {
             Some(Work::Scan { corpus, segment, targets }) => (*corpus, *segment, targets.clone()),
             Some(_) => return Err(Rejection::WrongWork),
         };
-        self.take_lease(id, events);
+        self.remove_lease(id, events);
+        let mut outcomes = results.iter().map(|result| &result.outcome).chain(default_result);
+        let is_done = outcomes.any(|outcome| matches!(outcome, AttemptResult::Done(_)));
+        let causes = self.indexed_causes(corpus, segment).filter(|_| is_done);
         events.reserve(targets.len());
         results.sort_by_key(|result| (result.ruleset, result.to));
         for target in targets {
@@ -46,6 +50,7 @@ impl State {
                 }
             }
         }
+        self.uncover_after_job(corpus, segment, causes);
         Ok(())
     }
 
@@ -64,7 +69,8 @@ impl State {
                     return;
                 };
                 let opens_archives = self.coverage(corpus, target.ruleset).is_some_and(Coverage::opens_archives);
-                match check(&descriptor, done) {
+                let previous = self.coverage(corpus, target.ruleset).and_then(|it| it.findings_of(segment));
+                match check(&descriptor, done).and(check_unchanged(previous, done)) {
                     Ok(()) if !archives::follows_setting(opens_archives, &descriptor, done) => {
                         self.fail(lease, corpus, segment, target, archives::WRONG_SETTING, false, events);
                     }
@@ -163,13 +169,13 @@ impl State {
         let excepted = (0..descriptor.files).map(|file| (FileOrdinal(file), Exception::Abandoned)).collect();
         let done = ScanDone { excepted, ..ScanDone::default() };
         let attempts = self.coverage(corpus, target.ruleset).map(|coverage| coverage.attempts_of(segment));
-        let earlier = self.coverage(corpus, target.ruleset).and_then(|coverage| coverage.findings_of(segment).copied());
+        let earlier = self.coverage(corpus, target.ruleset).and_then(|coverage| coverage.versioned_findings(segment));
         let earlier = earlier.filter(|_| self.format() >= RECOVERY_FORMAT);
         self.finish(lease, corpus, segment, target, &done, events);
         if let (Some(coverage), Some(attempts)) = (self.coverage_mut(corpus, target.ruleset), attempts) {
             coverage.record_abandoned(segment, abandon_reason(&attempts));
-            if let Some(object) = earlier {
-                coverage.keep_findings(segment, object, target.to);
+            if let Some(found) = earlier {
+                coverage.keep_findings(segment, found, target.to);
             }
         }
         events.push(Event::SegmentAbandoned { corpus, segment, ruleset: target.ruleset, version: target.to });
@@ -191,6 +197,14 @@ fn abandon_reason(attempts: &Attempts) -> String {
         Some(error) => format!("gave up after {failed} failed attempts, {lost} lost: {error}"),
         None => format!("gave up after {lost} workers were lost with it"),
     }
+}
+
+/// Checks that an unchanged result has as many findings as the segment's `previous` object.
+fn check_unchanged(previous: Option<&FindingsObject>, done: &ScanDone) -> Result<(), &'static str> {
+    if done.unchanged && previous.is_none_or(|object| object.findings != done.findings) {
+        return Err("unchanged findings differ from the previous ones");
+    }
+    Ok(())
 }
 
 /// Checks that a result is consistent with its segment, so that receipts always add up.

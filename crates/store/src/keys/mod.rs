@@ -8,13 +8,15 @@
 //! catalogs/<2 hex>/<digest>                      the files in a key range, sorted by key; can be rebuilt
 //! catalogs/unordered/<digest of a URL>           present if that bucket lists its keys in an unknown order
 //! index/<format>/<2 hex>/<manifest digest>       content index of a segment; can be rebuilt
+//! hash-index/<tenant>/<corpus>/<id>/<name>       a part of a run, or a pack of places; can be rebuilt
 //! rulesets/<digest>.json                         sources and units of a version
 //! findings/<tenant>/<ruleset>/v<version>/<corpus>/<segment>-<lease>.parquet
 //! findings/<tenant>/<ruleset>/v<version>/<corpus>/<segment>-<lease>.unanswered.jsonl
 //! costs/units.json                               accumulated rule costs; updated by workers
 //! proofs/wrong.json                              rules that bypass the prefilter; updated by workers
 //! proofs/noticed.json                            when a leader first saw each of those; updated by leaders
-//! litter/<time>.txt                              objects that were unreferenced at that time
+//! litter/<directory>/<digest>.txt                unreferenced objects of that directory, and since when
+//! scrub/<name>.json                              how far a cluster's scrub has come; updated by leaders
 //! replaced/<manifest digest>.txt                 objects that the merge into that segment replaced
 //! backup-marks/<name>-<log index>                empty; its modification time tells when a backup was taken
 //! audit/<archive>/<tenant>/<first index>-<last index>.jsonl    audit records; never deleted
@@ -28,7 +30,7 @@
 
 mod audit;
 
-use types::{CorpusKey, Digest, LeaseId, RulesetKey, RulesetVersion, SegmentOrdinal, Tenant, Timestamp};
+use types::{CorpusKey, Digest, LeaseId, RulesetKey, RulesetVersion, SegmentOrdinal, Tenant};
 
 pub use audit::{AuditObject, audit_change, audit_prefix};
 
@@ -47,9 +49,21 @@ pub const PREFILTER_MISSES_SEEN: &str = "proofs/noticed.json";
 /// Prefix of the garbage collector's lists of unreferenced objects.
 pub const GC_CANDIDATES: &str = "litter";
 
-/// Returns the key of the list of objects that were unreferenced at time `at`.
-pub fn gc_candidates(at: Timestamp) -> String {
-    format!("{GC_CANDIDATES}/{at}.txt")
+/// Returns the key of a list of unreferenced objects under `dir`, given the digest of the list.
+pub fn gc_candidates(dir: &str, list: &Digest) -> String {
+    format!("{GC_CANDIDATES}/{dir}/{list}.txt")
+}
+
+/// Returns the directory that a list of unreferenced objects covers. It is empty for the lists of release 0.4 and
+/// earlier, which cover the whole storage.
+pub fn gc_candidates_dir(key: &str) -> &str {
+    let path = key.split_once('/').map_or("", |(_, path)| path);
+    path.rsplit_once('/').map_or("", |(dir, _)| dir)
+}
+
+/// Returns the key of the object from which a new leader resumes the cluster's scrub.
+pub fn scrub_checkpoint(cluster: &str) -> String {
+    format!("scrub/{cluster}.json")
 }
 
 /// Prefix of the lists of objects that compaction replaced.
@@ -163,6 +177,28 @@ pub fn parse_index(key: &str) -> Option<(u32, Digest)> {
     (index(format, &manifest) == key).then_some((format, manifest))
 }
 
+/// Prefix of the objects of hash indexes.
+pub const HASH_INDEX: &str = "hash-index";
+
+/// Returns the key of one part of a run of a corpus's hash index.
+pub fn hash_run(corpus: &CorpusKey, id: u64, part: u32) -> String {
+    format!("{HASH_INDEX}/{}/{}/{id:016x}/{part}", corpus.tenant, corpus.name)
+}
+
+/// Returns the key of the places that the build of a run wrote.
+pub fn hash_pack(corpus: &CorpusKey, id: u64) -> String {
+    format!("{HASH_INDEX}/{}/{}/{id:016x}/places", corpus.tenant, corpus.name)
+}
+
+/// Parses a key made by [`hash_run`] or [`hash_pack`], and returns its corpus and ID.
+pub fn parse_hash_index(key: &str) -> Option<(CorpusKey, u64)> {
+    let [HASH_INDEX, tenant, name, id, part] = *key.split('/').collect::<Vec<_>>() else { return None };
+    let corpus = CorpusKey { tenant: tenant.parse().ok()?, name: name.parse().ok()? };
+    let id = u64::from_str_radix(id, 16).ok()?;
+    let expected = part.parse().map_or_else(|_| hash_pack(&corpus, id), |part| hash_run(&corpus, id, part));
+    (expected == key).then_some((corpus, id))
+}
+
 /// Returns the key of a ruleset version's sources and units.
 pub fn ruleset(digest: &Digest) -> String {
     format!("rulesets/{digest}.json")
@@ -244,8 +280,12 @@ pub fn parse_manifest(key: &str) -> Option<Digest> {
 /// corpus.
 pub fn attempts(ruleset: &RulesetKey, version: RulesetVersion, corpus: &CorpusKey) -> String {
     assert_eq!(ruleset.tenant, corpus.tenant, "a ruleset and its corpus must have the same tenant");
-    let RulesetKey { tenant, name } = ruleset;
-    format!("findings/{tenant}/{name}/v{version}/{}", corpus.name)
+    format!("{}/v{version}/{}", attempt_versions(ruleset), corpus.name)
+}
+
+/// Returns the key prefix that has a directory `v<version>` for each version of a ruleset with stored scan output.
+pub fn attempt_versions(RulesetKey { tenant, name }: &RulesetKey) -> String {
+    format!("findings/{tenant}/{name}")
 }
 
 fn attempt(

@@ -1,5 +1,6 @@
 //! The `Search` service. Each call asks workers to search the next page of files by content, hash or path.
 
+mod indexed;
 mod look_up;
 mod page;
 mod read_ahead;
@@ -19,6 +20,7 @@ use tonic::{Request, Response, Status};
 use types::{CorpusId, Digest, Name, Tenant};
 
 use self::{
+    indexed::IndexedLookUp,
     page::{Cursor, GoneFiles, Origin, Page},
     read_ahead::{Key, ReadAhead},
     reports::Reports,
@@ -38,8 +40,7 @@ pub(crate) struct Service {
 /// The files that one call covers.
 struct Scope {
     snapshot: Arc<Corpora>,
-    /// `None` if no file is left.
-    page: Option<Page>,
+    position: Cursor,
     /// The selected corpora, as the audit log names them.
     corpora: String,
     /// The gaps in the listings of all selected corpora. Only the first page has them.
@@ -51,22 +52,21 @@ impl Service {
         Self { node, snapshots: Snapshots::default(), read_ahead: ReadAhead::default() }
     }
 
-    /// Finds the page at `cursor`.
+    /// Selects the corpora, and parses `cursor`.
     fn scope(
         &self,
         (index, state): (u64, &State),
         tenant: &Tenant,
         names: &[String],
         cursor: &str,
-        gone: GoneFiles,
         subject: Subject,
     ) -> Result<Scope, Status> {
         let selected = select(state, tenant, names)?;
         let now = Origin { index, epoch: state.tenancy(tenant).map_or(0, |tenancy| tenancy.epoch) };
         let position = Cursor::parse(cursor, now)?;
-        let current = selected.keys().filter_map(|id| Some((*id, state.corpus(*id)?.clone()))).collect();
+        let current = selected.keys().filter_map(|id| Some((*id, state.shared_corpus(*id)?))).collect();
         let snapshot = self.snapshots.get_or_insert(position.origin.index, current);
-        let page = Page::at(state, &snapshot, position, gone);
+        position.check_index(&snapshot)?;
         let listed = selected.keys().copied().filter(|_| cursor.is_empty());
         let gaps = coverage::of_listings(&self.node, state, listed, subject);
         let corpora = if names.is_empty() {
@@ -74,7 +74,7 @@ impl Service {
         } else {
             selected.values().map(|name| format!("corpus {name}")).collect::<Vec<_>>().join(", ")
         };
-        Ok(Scope { snapshot, page, corpora, gaps })
+        Ok(Scope { snapshot, position, corpora, gaps })
     }
 
     /// Audits a query. It may be a secret, so only its digest is recorded. Its pages share one record.
@@ -92,8 +92,9 @@ impl search_server::Search for Service {
         let tenant = tenant.parse::<Tenant>().map_err(|error| Status::invalid_argument(error.to_string()))?;
         let pattern = pattern.ok_or_else(ConvertError::missing("pattern"))?;
         pattern.to_rule().map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let Scope { snapshot, page, corpora, mut gaps } =
-            self.scope((index, &state), &tenant, &corpora, &cursor, GoneFiles::Skipped, Subject::Contents)?;
+        let Scope { snapshot, position, corpora, mut gaps } =
+            self.scope((index, &state), &tenant, &corpora, &cursor, Subject::Contents)?;
+        let page = Page::at(&state, &snapshot, position, GoneFiles::Skipped);
         drop(state); // a page takes seconds
         let action = caller.audit_action("Search/Find").about_cluster(format!("{} in {corpora}", describe(&pattern)));
         self.audit(action, &tenant, Digest::of(pattern.query.as_bytes())).await?;
@@ -114,12 +115,20 @@ impl search_server::Search for Service {
         &self,
         request: Request<v1::LookUpFilesRequest>,
     ) -> Result<Response<v1::LookUpFilesResponse>, Status> {
-        let (caller, v1::LookUpFilesRequest { tenant, query, corpora, cursor, reads_gaps }) = admit(request)?;
+        let (caller, v1::LookUpFilesRequest { tenant, query, corpora, cursor, reads_gaps, allows_capping }) =
+            admit(request)?;
         let (index, state) = gate::read_snapshot(&self.node, &tenant).await?;
         let tenant = tenant.parse::<Tenant>().map_err(|error| Status::invalid_argument(error.to_string()))?;
         let query = query.unwrap_or_default().parse()?;
-        let Scope { mut page, corpora, mut gaps, .. } =
-            self.scope((index, &state), &tenant, &corpora, &cursor, GoneFiles::Included, query.subject())?;
+        let Scope { snapshot, position, corpora, mut gaps } =
+            self.scope((index, &state), &tenant, &corpora, &cursor, query.subject())?;
+        // Workers of release 0.4 cannot read an index.
+        let workers = &self.node.on_demand;
+        let may_use_index = query.subject() == Subject::Contents
+            && (workers.supports(&tenant, v1::OrderKind::HashIndex) || !workers.has_workers(&tenant));
+        let indexed = if may_use_index { Page::of_hash_index(&state, &snapshot, position) } else { None };
+        let mut page =
+            if indexed.is_some() { None } else { Page::at(&state, &snapshot, position, GoneFiles::Included) };
         if let Some(page) = page.as_mut().filter(|_| query.subject() == Subject::Contents) {
             page.explain_missing_hashes(&state);
         }
@@ -127,9 +136,19 @@ impl search_server::Search for Service {
         let about = format!("{} in {corpora}", look_up::describe(&query));
         self.audit(caller.audit_action("Search/LookUp").about_cluster(about), &tenant, query.digest()).await?;
 
-        let mut response = match &page {
-            Some(page) => Box::pin(look_up::run(&self.node, &tenant, &query, page, &mut gaps)).await?,
-            None => v1::LookUpFilesResponse::default(),
+        let mut response = match (&indexed, &page) {
+            (Some(page), _) => {
+                let look_up = IndexedLookUp {
+                    node: &self.node,
+                    page,
+                    corpus: &snapshot[&page.id],
+                    query: &query,
+                    allows_capping,
+                };
+                Box::pin(look_up.run(&mut gaps)).await?
+            }
+            (None, Some(page)) => Box::pin(look_up::run(&self.node, &tenant, &query, page, &mut gaps)).await?,
+            (None, None) => v1::LookUpFilesResponse::default(),
         };
         if !reads_gaps && !look_up::finds_everything(&query, &response.places) {
             response.errors.extend(coverage::as_errors(&gaps));

@@ -2,8 +2,8 @@
 //!
 //! A search visits corpora in order of ID, and their segments in order of ordinal. Compaction only moves files to
 //! higher ordinals, so it cannot cause a search to skip a file.
-
-use std::collections::BTreeSet;
+//!
+//! A look-up by hash first reads a corpus's hash index, and then visits only the segments that it does not cover.
 
 use protocol::v1;
 use scheduling::{Corpus, State};
@@ -14,7 +14,7 @@ use super::{
     reports::{Position, start_of},
     snapshots::Corpora,
 };
-use crate::leader::job;
+use crate::leader::{job, orders};
 
 /// Maximum number of segments that one page can cover. This limit keeps their lists of deleted or changed files within
 /// 4 MiB.
@@ -27,6 +27,21 @@ pub(super) struct Cursor {
     segment: u32,
     file: u32,
     pub(super) origin: Origin,
+    stage: Stage,
+}
+
+/// The progress of a look-up by hash within one corpus. `revision` is that of the corpus's hash index.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// The index has not been used. It can be only at the corpus's first file.
+    #[default]
+    Start,
+    /// The hashes whose keys are below `first_key` have been looked up in the index.
+    Index { revision: u64, first_key: u64 },
+    /// Only the uncovered segments are left.
+    Uncovered { revision: u64 },
+    /// The index cannot answer, so every segment is searched.
+    Direct,
 }
 
 /// The point at which a search began.
@@ -45,17 +60,58 @@ impl Cursor {
             return Ok(Self { origin: now, ..Self::default() });
         }
         let invalid = || Status::invalid_argument("invalid cursor; use the cursor from the previous response");
-        let numbers: Option<Vec<u64>> = text.splitn(6, '.').map(|number| number.parse().ok()).collect();
-        let (position, origin) = match numbers.as_deref() {
-            Some(&[corpus, segment, file]) => ([corpus, segment, file], now),
-            Some(&[corpus, segment, file, index, epoch]) => ([corpus, segment, file], Origin { index, epoch }),
+        let numbers: Option<Vec<u64>> = text.splitn(9, '.').map(|number| number.parse().ok()).collect();
+        let (position, origin, stage) = match numbers.as_deref() {
+            Some(&[corpus, segment, file]) => ([corpus, segment, file], now, &[][..]),
+            Some(&[corpus, segment, file, index, epoch, ref stage @ ..]) => {
+                ([corpus, segment, file], Origin { index, epoch }, stage)
+            }
+            _ => return Err(invalid()),
+        };
+        let stage = match *stage {
+            [] => Stage::Start,
+            [1, revision, first_key] => Stage::Index { revision, first_key },
+            [2, revision] => Stage::Uncovered { revision },
+            [3] => Stage::Direct,
             _ => return Err(invalid()),
         };
         if origin.epoch != now.epoch {
             return Err(Status::aborted("the tenant moved to another cell during the search; search again"));
         }
         let [Ok(corpus), Ok(segment), Ok(file)] = position.map(u32::try_from) else { return Err(invalid()) };
-        Ok(Self { corpus, segment, file, origin })
+        Ok(Self { corpus, segment, file, origin, stage })
+    }
+
+    /// Fails if the cursor skips the covered segments of an index that has changed since. That can happen only if the
+    /// search has lost its snapshot.
+    pub(super) fn check_index(self, selected: &Corpora) -> Result<(), Status> {
+        match (self.stage, selected.get(&CorpusId(self.corpus))) {
+            (Stage::Uncovered { revision }, Some(corpus)) if revision != corpus.hash_index.revision() => Err(
+                Status::aborted("the hash index changed while the look-up was interrupted; look up the hashes again"),
+            ),
+            _ => Ok(()),
+        }
+    }
+
+    fn stage_in(self, corpus: CorpusId) -> Stage {
+        if corpus.0 == self.corpus { self.stage } else { Stage::Start }
+    }
+
+    /// Returns whether none of a corpus's files has been searched.
+    fn is_before(self, corpus: CorpusId) -> bool {
+        (self.corpus, self.segment, self.file) <= (corpus.0, 0, 0)
+            && !matches!(self.stage_in(corpus), Stage::Uncovered { .. })
+    }
+
+    fn to_text(self) -> String {
+        let Self { corpus, segment, file, origin: Origin { index, epoch }, stage } = self;
+        let stage = match stage {
+            Stage::Start => String::new(),
+            Stage::Index { revision, first_key } => format!(".1.{revision}.{first_key}"),
+            Stage::Uncovered { revision } => format!(".2.{revision}"),
+            Stage::Direct => ".3".to_owned(),
+        };
+        format!("{corpus}.{segment}.{file}.{index}.{epoch}{stage}")
     }
 
     /// Returns the index of the first file to search in a segment, or `None` if the cursor is already past that
@@ -78,8 +134,9 @@ pub(super) enum GoneFiles {
 
 /// One page of a search: the next segments to search, all from one corpus.
 pub(super) struct Page {
-    id: CorpusId,
+    pub(super) id: CorpusId,
     origin: Origin,
+    pub(super) stage: Stage,
     pub(super) name: Name,
     /// The corpus to search, or `None` if it is suspended.
     pub(super) corpus: Option<v1::CorpusRef>,
@@ -87,7 +144,7 @@ pub(super) struct Page {
     /// Number of files from the cursor to the end of this corpus.
     pub(super) corpus_files: u64,
     /// Number of files from the cursor to the end of the search.
-    total_files: u64,
+    pub(super) total_files: u64,
 }
 
 /// A segment that has files left to search.
@@ -102,23 +159,42 @@ impl Page {
     /// Returns the page that starts at `cursor`, or `None` if no file is left. The running time is linear in the number
     /// of segments plus the number of deleted or changed files.
     pub(super) fn at(state: &State, selected: &Corpora, cursor: Cursor, gone: GoneFiles) -> Option<Self> {
-        let mut corpora = selected.range(CorpusId(cursor.corpus)..).filter_map(|(id, corpus)| {
-            let files: u64 = remaining(*id, corpus, cursor, gone).map(|segment| segment.files).sum();
-            (files > 0).then_some((*id, corpus, files))
-        });
-        let (id, corpus, corpus_files) = corpora.next()?;
-        let segments = remaining(id, corpus, cursor, gone).take(MAX_SEGMENTS).map(|next| v1::SearchSegment {
+        let page = Self::without_segments(state, selected, cursor, gone)?;
+        let corpus = selected.get(&page.id)?;
+        let segments = remaining(page.id, corpus, cursor, gone).take(MAX_SEGMENTS).map(|next| v1::SearchSegment {
             segment: Some(v1::Segment::new(next.ordinal, next.segment)),
             first_file: next.first_file,
             gone: corpus.gone_of(next.ordinal).map(|file| file.0).collect(),
             ..v1::SearchSegment::default()
         });
+        Some(Self { segments: segments.collect(), ..page })
+    }
+
+    /// Returns the page that starts at `cursor` if it is one for its corpus's hash index. It has no segments.
+    pub(super) fn of_hash_index(state: &State, selected: &Corpora, cursor: Cursor) -> Option<Self> {
+        let page = Self::without_segments(state, selected, cursor, GoneFiles::Included)?;
+        let has_runs = !selected.get(&page.id)?.hash_index.runs().is_empty();
+        (has_runs && page.corpus.is_some() && cursor.is_before(page.id) && page.stage != Stage::Direct).then_some(page)
+    }
+
+    fn without_segments(state: &State, selected: &Corpora, cursor: Cursor, gone: GoneFiles) -> Option<Self> {
+        let mut corpora = selected.range(CorpusId(cursor.corpus)..).filter_map(|(id, corpus)| {
+            let files = match gone {
+                GoneFiles::Included if cursor.is_before(*id) => corpus.files,
+                GoneFiles::Included | GoneFiles::Skipped => {
+                    remaining(*id, corpus, cursor, gone).map(|segment| segment.files).sum()
+                }
+            };
+            (files > 0).then_some((*id, corpus, files))
+        });
+        let (id, corpus, corpus_files) = corpora.next()?;
         Some(Self {
             id,
             origin: cursor.origin,
+            stage: cursor.stage_in(id),
             name: corpus.key.name.clone(),
             corpus: job::corpus_ref(state, id),
-            segments: segments.collect(),
+            segments: Vec::new(),
             corpus_files,
             total_files: corpus_files + corpora.map(|(.., files)| files).sum::<u64>(),
         })
@@ -127,15 +203,10 @@ impl Page {
     /// Adds the facts that a worker needs to tell why a file lacks a hash.
     pub(super) fn explain_missing_hashes(&mut self, state: &State) {
         let (Some(corpus), Some(reference)) = (state.corpus(self.id), &mut self.corpus) else { return };
-        let level = corpus.spec.identity_level();
-        reference.identity_level = level.0;
-        let hunts: Vec<_> = state.coverage_of(self.id).map(|(_, hunt)| hunt).collect();
+        reference.identity_level = corpus.spec.identity_level().0;
         for segment in &mut self.segments {
             let ordinal = SegmentOrdinal(start_of(segment).0);
-            let excepted: BTreeSet<_> = hunts.iter().flat_map(|hunt| hunt.excepted_of(ordinal)).collect();
-            segment.excepted = excepted.into_iter().map(Into::into).collect();
-            segment.hashed_without_hunt = corpus.identities.level_of(ordinal).contains(level)
-                && hunts.iter().all(|hunt| hunt.done_version(ordinal).is_none());
+            orders::explain_missing_hashes(state, self.id, ordinal, segment);
         }
     }
 
@@ -172,25 +243,39 @@ impl Page {
 
     /// Returns the next cursor and the number of remaining files, after `covered` files that end before `next`.
     pub(super) fn continue_at(&self, next: Position, covered: u64) -> (String, u64) {
-        self.next_cursor(self.id.0, next, covered)
+        self.next_cursor(self.id.0, next, self.stage, covered)
+    }
+
+    /// Like [`Self::continue_at`], for a look-up that continues at the start of this corpus in another stage.
+    pub(super) fn continue_in(&self, stage: Stage, covered: u64) -> (String, u64) {
+        self.next_cursor(self.id.0, (0, 0), stage, covered)
+    }
+
+    /// Returns a cursor that starts this corpus again, with the state at the log `index` or a later one.
+    pub(super) fn restart_at(&self, index: u64) -> String {
+        Cursor { corpus: self.id.0, origin: Origin { index, ..self.origin }, ..Cursor::default() }.to_text()
     }
 
     /// Like [`Self::continue_at`], but skips the rest of this corpus.
     pub(super) fn continue_at_next_corpus(&self) -> (String, u64) {
-        self.next_cursor(self.id.0.saturating_add(1), (0, 0), self.corpus_files)
+        self.next_cursor(self.id.0.saturating_add(1), (0, 0), Stage::Start, self.corpus_files)
     }
 
-    fn next_cursor(&self, corpus: u32, (segment, file): Position, covered: u64) -> (String, u64) {
+    fn next_cursor(&self, corpus: u32, (segment, file): Position, stage: Stage, covered: u64) -> (String, u64) {
         let remaining_files = self.total_files.saturating_sub(covered);
-        let Origin { index, epoch } = self.origin;
-        let cursor =
-            if remaining_files == 0 { String::new() } else { format!("{corpus}.{segment}.{file}.{index}.{epoch}") };
-        (cursor, remaining_files)
+        let cursor = Cursor { corpus, segment, file, origin: self.origin, stage };
+        (if remaining_files == 0 { String::new() } else { cursor.to_text() }, remaining_files)
     }
 }
 
 fn remaining(id: CorpusId, corpus: &Corpus, cursor: Cursor, gone: GoneFiles) -> impl Iterator<Item = Remaining<'_>> {
-    corpus.segments().filter_map(move |(ordinal, segment)| {
+    let segments: Box<dyn Iterator<Item = (SegmentOrdinal, &SegmentDescriptor)> + '_> = match cursor.stage_in(id) {
+        Stage::Uncovered { .. } => Box::new(
+            corpus.uncovered().into_iter().map(SegmentOrdinal).filter_map(|it| Some((it, corpus.segment(it)?))),
+        ),
+        Stage::Start | Stage::Index { .. } | Stage::Direct => Box::new(corpus.segments()),
+    };
+    segments.filter_map(move |(ordinal, segment)| {
         let first_file = cursor.first_file(id, ordinal)?;
         let skipped = match gone {
             GoneFiles::Skipped => corpus.gone_of(ordinal).filter(|file| file.0 >= first_file).count() as u64,
@@ -209,7 +294,10 @@ mod tests {
     fn cursor_has_a_position_and_an_origin() {
         let now = Origin { index: 9, epoch: 2 };
         assert_eq!(Cursor::parse("", now).unwrap(), Cursor { origin: now, ..Cursor::default() });
-        let cursor = Cursor { corpus: 1, segment: 20, file: 300, origin: now };
+        let cursor = Cursor { corpus: 1, segment: 20, file: 300, origin: now, stage: Stage::Start };
+        for stage in [Stage::Index { revision: 5, first_key: 6 }, Stage::Uncovered { revision: 5 }, Stage::Direct] {
+            assert_eq!(Cursor::parse(&Cursor { stage, ..cursor }.to_text(), now).unwrap(), Cursor { stage, ..cursor });
+        }
         assert_eq!(Cursor::parse("1.20.300", now).unwrap(), cursor);
         assert_eq!(
             Cursor::parse("1.20.300.4.2", now).unwrap(),

@@ -19,7 +19,7 @@ const MAX_SNAPSHOTS: usize = 64;
 /// Time after its last use at which a snapshot is discarded.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
-pub(super) type Corpora = BTreeMap<CorpusId, Corpus>;
+pub(super) type Corpora = BTreeMap<CorpusId, Arc<Corpus>>;
 
 /// The snapshots of recent searches, each with the time of its last use.
 #[derive(Default)]

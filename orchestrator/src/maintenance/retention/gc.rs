@@ -1,7 +1,7 @@
 //! Garbage collection of unreferenced objects, by mark and sweep.
 //!
 //! ```text
-//!  state ──► referenced? ──no──► marked in litter/<time>.txt ──still unreferenced after the retention──► deleted
+//!  state ──► referenced? ──no──► marked in litter/ ──still unreferenced after the retention──► deleted
 //! ```
 //! An object is deleted only after being unreferenced for the retention period, so a backup that is younger than that
 //! period still finds all of its objects.
@@ -14,26 +14,36 @@
 //! - Manifests and sources are rewritten when a deleted corpus is added again or the same version is pushed again, so a
 //!   rewrite restarts the retention period.
 //!
-//! Catalogs are deleted without being marked first, because a restored cluster rebuilds any that are missing.
+//! Catalogs and the objects of hash indexes are deleted without being marked first, because a restored cluster rebuilds
+//! any that are missing.
+//!
+//! This module decides what is garbage. [`super::pass`] lists the storage, and [`super::sweep`] deletes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use futures::{StreamExt as _, TryStreamExt as _, stream};
-use scheduling::{State, Work};
+use futures::TryStreamExt as _;
+use scheduling::{Corpus, State, Work};
 use store::{ObjectInfo, Store, keys};
-use tonic::Status;
-use types::{Digest, LeaseId, Name, Tenant, Timestamp};
+use types::{Digest, LeaseId, Name, SegmentOrdinal, Tenant, Timestamp};
 
 use super::{
     Deletions,
+    marks::short_digest,
     merges::{self, DueMerges},
+    pass::GcStats,
 };
-use crate::maintenance::{Pins, pins};
+use crate::maintenance::pins;
 
-/// Maximum number of concurrent storage requests.
-const MAX_CONCURRENT_REQUESTS: usize = 16;
-/// Number of objects per batch of deletions. Before each batch, the collector confirms that its plan is still valid.
-const BATCH_SIZE: usize = 256;
+/// The directories whose objects have a retention period, each with the number of directory levels below it.
+pub(super) const ROOTS: [(&str, u8); 7] = [
+    ("findings", 4),
+    ("manifests", 1),
+    (keys::HASHES, 1),
+    (keys::IDENTITIES, 2),
+    ("ctimes", 1),
+    ("index", 2),
+    ("rulesets", 0),
+];
 /// Minimum retention period for unreferenced manifests and ruleset sources.
 ///
 /// These objects look like garbage when new, because they are written up to a few minutes before the state references
@@ -51,40 +61,15 @@ pub(crate) struct GarbageCollector<'a> {
     pub(crate) retention_ms: u64,
 }
 
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum SweepError {
-    #[error(transparent)]
-    Storage(#[from] store::Error),
-    /// Garbage collection stopped because the leader changed, or because a tenant began moving to this cell.
-    #[error(transparent)]
-    Interrupted(#[from] Status),
-}
-
-/// A number of objects and their total size.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Usage {
-    pub(crate) objects: u64,
-    pub(crate) bytes: u64,
-}
-
-/// Statistics of one garbage collection run.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct GcStats {
-    pub(crate) removed: Usage,
-    /// Unreferenced objects that are still within the retention period, or whose deletion is paused.
-    pub(crate) waiting: Usage,
-}
-
 /// The stored objects that are still in use. Covers only the kinds that cannot be looked up directly in the state by
 /// storage key.
-struct LiveSet<'a> {
+pub(super) struct LiveSet<'a> {
+    /// All segments, sorted by the start of their manifest's digest.
+    segments: Vec<(u64, &'a Corpus, SegmentOrdinal)>,
+    /// The manifests that alerts need.
     manifests: BTreeSet<Digest>,
     /// The sources of ruleset versions, and of revisions that feeds hold for review.
     rulesets: BTreeSet<Digest>,
-    /// The segments that may have identities, as pairs of tenant and manifest digest.
-    identities: BTreeSet<(&'a Tenant, Digest)>,
-    /// The content indexes in use, as pairs of index format version and manifest digest.
-    indexes: BTreeSet<(u32, Digest)>,
     /// The findings that alerts need, by tenant, ruleset and lease.
     for_alerts: BTreeSet<(&'a Tenant, &'a Name, LeaseId)>,
     /// The keys of the objects that hold findings on which work has started.
@@ -92,23 +77,18 @@ struct LiveSet<'a> {
 }
 
 impl<'a> LiveSet<'a> {
-    fn new(state: &'a State) -> Self {
-        let manifests = state.corpora().flat_map(|(_, corpus)| corpus.segments()).map(|(_, segment)| segment.manifest);
-        let indexes = state.corpora().flat_map(|(_, corpus)| {
-            corpus
-                .segments()
-                .filter_map(|(ordinal, segment)| Some((corpus.index.format_of(ordinal)?, segment.manifest)))
-        });
+    pub(super) fn new(state: &'a State) -> Self {
+        let mut segments = Vec::new();
+        for (_, corpus) in state.corpora() {
+            segments.extend(corpus.segments().map(|(ordinal, it)| (short_digest(&it.manifest), corpus, ordinal)));
+        }
+        segments.sort_unstable_by_key(|(digest, ..)| *digest);
         let versions = state.rulesets().flat_map(|(_, ruleset)| &ruleset.versions).map(|version| version.digest);
         let held = state.feeds().filter_map(|(_, feed)| feed.review()).map(|review| review.digest);
-        let identities = state
-            .corpora()
-            .flat_map(|(_, corpus)| corpus.segments().map(move |(_, segment)| (&corpus.key.tenant, segment.manifest)));
         let mut live = Self {
-            manifests: manifests.collect(),
+            segments,
+            manifests: BTreeSet::new(),
             rulesets: versions.chain(held).collect(),
-            identities: identities.collect(),
-            indexes: indexes.collect(),
             for_alerts: BTreeSet::new(),
             pinned: BTreeSet::new(),
         };
@@ -122,97 +102,68 @@ impl<'a> LiveSet<'a> {
         live
     }
 
+    /// Returns the segments that have this manifest.
+    fn segments_with(&self, manifest: Digest) -> impl Iterator<Item = (&'a Corpus, SegmentOrdinal)> {
+        let wanted = short_digest(&manifest);
+        let rest = &self.segments[self.segments.partition_point(|(digest, ..)| *digest < wanted)..];
+        let similar = rest.iter().take_while(move |(digest, ..)| *digest == wanted);
+        let similar = similar.map(|(_, corpus, ordinal)| (*corpus, *ordinal));
+        similar.filter(move |(corpus, ordinal)| corpus.segment(*ordinal).is_some_and(|it| it.manifest == manifest))
+    }
+
     fn is_needed_for_alerts(&self, attempt: &keys::Attempt) -> bool {
         let keys::Attempt { ruleset, lease, is_findings, .. } = attempt;
         *is_findings && self.for_alerts.contains(&(&ruleset.tenant, &ruleset.name, *lease))
     }
 }
 
-/// The time at which each object was first seen unreferenced, by key.
-type Marks = BTreeMap<String, Timestamp>;
-
-/// A garbage collection plan, computed by listing the object storage once.
-pub(crate) struct Plan {
-    pub(crate) stats: GcStats,
-    overdue: Vec<ObjectInfo>,
-    waiting: Marks,
-    /// Storage keys of the existing mark files, which record when each object was first seen unreferenced.
-    mark_files: Vec<String>,
-}
-
-impl Plan {
-    /// Summarizes the deletions for the audit log. Objects are counted by kind. Findings objects are also broken down
-    /// by tenant.
-    pub(crate) fn describe(&self) -> String {
-        let mut prefixes: BTreeMap<String, u64> = BTreeMap::new();
-        for object in &self.overdue {
-            let depth = if object.key.starts_with("findings/") { 2 } else { 1 };
-            *prefixes.entry(object.key.split('/').take(depth).collect::<Vec<_>>().join("/")).or_default() += 1;
-        }
-        let prefixes: Vec<_> = prefixes.iter().map(|(prefix, objects)| format!("{objects} in {prefix}")).collect();
-        format!("deleting unreferenced objects of {} bytes: {}", self.stats.removed.bytes, prefixes.join(", "))
-    }
-}
-
 impl GarbageCollector<'_> {
-    /// Finds the objects that are due for deletion. Changes nothing.
-    pub(crate) async fn plan(&self, store: &Store) -> Result<Plan, store::Error> {
-        let live = LiveSet::new(self.state);
-        let first_listing = self.first_listing();
-        let is_paused = Deletions::are_paused(self.state);
-        let (marks, mark_files) = read_marks(store).await?;
-        let Plan { mut waiting, mut overdue, mut stats, .. } = self.plan_catalogs(store).await?;
-        for prefix in ["findings", "manifests", "hashes", keys::IDENTITIES, "ctimes", "index", "rulesets"] {
-            let retention_ms =
-                if prefix == "findings" { self.retention_ms } else { self.retention_ms.max(MIN_RETENTION_MS) };
-            let mut objects = store.list_with_times(prefix);
-            while let Some(object) = objects.try_next().await? {
-                if !self.is_garbage(&object, &live, first_listing) {
-                    continue;
-                }
-                // Rewriting an object restarts its retention period.
-                let since = marks.get(&object.key).copied().filter(|since| self.written_at(&object) <= *since);
-                let since = since.map_or(self.now, |since| since.min(self.now));
-                let is_overdue = !is_paused && since.plus_ms(retention_ms) <= self.now;
-                let usage = if is_overdue { &mut stats.removed } else { &mut stats.waiting };
-                usage.objects += 1;
-                usage.bytes += object.bytes;
-                if is_overdue {
-                    overdue.push(object);
-                } else {
-                    waiting.insert(object.key, since);
-                }
-            }
-        }
-        Ok(Plan { stats, overdue, waiting, mark_files })
+    /// Returns the start of an unreferenced object's retention period, and whether that period has ended. `marked` is
+    /// the time at which an earlier run first saw the object unreferenced.
+    pub(super) fn age(&self, object: &ObjectInfo, marked: Option<Timestamp>) -> (Timestamp, bool) {
+        let min_ms = if object.key.starts_with("findings/") { 0 } else { MIN_RETENTION_MS };
+        // Rewriting an object restarts its retention period.
+        let since = marked.filter(|since| self.written_at(object) <= *since);
+        let since = since.map_or(self.now, |since| since.min(self.now));
+        (since, since.plus_ms(self.retention_ms.max(min_ms)) <= self.now)
     }
 
-    /// Finds the catalogs that are due for deletion, without deleting them. The configured retention period does not
-    /// apply to catalogs.
-    async fn plan_catalogs(&self, store: &Store) -> Result<Plan, store::Error> {
+    /// Finds the catalogs and the objects of hash indexes that are due for deletion, without deleting them. The
+    /// configured retention period does not apply to them.
+    pub(super) async fn plan_catalogs(&self, store: &Store) -> Result<(Vec<ObjectInfo>, GcStats), store::Error> {
         let live: BTreeSet<_> = self.state.corpora().flat_map(|(_, corpus)| corpus.discovery.catalogs()).collect();
+        let mut runs = BTreeSet::new();
+        for (_, corpus) in self.state.corpora() {
+            runs.extend(corpus.hash_index.objects().into_iter().map(|id| (corpus.key.clone(), id)));
+        }
         let written_before = self.first_listing().0.saturating_sub(MIN_RETENTION_MS);
         let is_paused = Deletions::are_paused(self.state);
         let (mut overdue, mut stats) = (Vec::new(), GcStats::default());
-        let mut objects = store.list_with_times("catalogs");
+        let mut objects =
+            futures::StreamExt::chain(store.list_with_times("catalogs"), store.list_with_times(keys::HASH_INDEX));
         while let Some(object) = objects.try_next().await? {
-            if keys::parse_catalog(&object.key).is_some_and(|digest| !live.contains(&digest)) {
+            if keys::parse_catalog(&object.key).is_some_and(|digest| !live.contains(&digest))
+                || keys::parse_hash_index(&object.key).is_some_and(|run| !runs.contains(&run))
+            {
                 let is_overdue = !is_paused && object.written_at_ms < written_before;
                 let usage = if is_overdue { &mut stats.removed } else { &mut stats.waiting };
-                usage.objects += 1;
-                usage.bytes += object.bytes;
+                usage.count(&object);
                 overdue.extend(is_overdue.then_some(object));
             }
         }
-        Ok(Plan { stats, overdue, waiting: Marks::new(), mark_files: Vec::new() })
+        Ok((overdue, stats))
     }
 
     /// Finds the objects that are due for deletion without a retention period: obsolete catalogs, and the objects that
     /// compaction replaced. `storage_now` is the current time on the storage's clock.
-    pub(crate) async fn plan_replaced(&self, store: &Store, storage_now: Timestamp) -> Result<Plan, store::Error> {
-        let mut plan = self.plan_catalogs(store).await?;
+    pub(super) async fn plan_replaced(
+        &self,
+        store: &Store,
+        storage_now: Timestamp,
+    ) -> Result<Vec<ObjectInfo>, store::Error> {
+        let (mut overdue, _) = self.plan_catalogs(store).await?;
         if Deletions::are_paused(self.state) {
-            return Ok(plan);
+            return Ok(overdue);
         }
         let is_object = |key: &str| {
             keys::Attempt::parse(key).is_some()
@@ -221,6 +172,9 @@ impl GarbageCollector<'_> {
                 || keys::parse_identities(key).is_some()
         };
         let DueMerges { lists, obsolete_marks } = merges::find_due(store, storage_now.0, is_object).await?;
+        if lists.is_empty() {
+            return Ok([overdue, obsolete_marks].concat());
+        }
         let (live, first_listing) = (LiveSet::new(self.state), self.first_listing());
         let is_awaited =
             |it: &ObjectInfo| keys::Attempt::parse(&it.key).is_some_and(|it| live.is_needed_for_alerts(&it));
@@ -228,17 +182,15 @@ impl GarbageCollector<'_> {
         for (list, mut objects) in lists {
             finished.extend((!objects.iter().any(is_awaited)).then_some(list));
             objects.retain(|object| self.is_garbage(object, &live, first_listing));
-            plan.overdue.append(&mut objects);
+            overdue.append(&mut objects);
         }
         // The lists go last, so that an interrupted run can be repeated.
-        plan.overdue.append(&mut finished);
-        let bytes = plan.overdue.iter().map(|object| object.bytes).sum();
-        plan.stats.removed = Usage { objects: plan.overdue.len() as u64, bytes };
-        Ok(plan)
+        overdue.append(&mut finished);
+        Ok(overdue)
     }
 
     /// Returns the start time of the oldest running job that writes manifests, or the current time if there is none.
-    fn first_listing(&self) -> Timestamp {
+    pub(super) fn first_listing(&self) -> Timestamp {
         let jobs = self.state.leases().filter(|(_, it)| !matches!(it.work, Work::Scan { .. } | Work::Index { .. }));
         let started = jobs.map(|(_, lease)| lease.granted_at);
         Timestamp(started.min().unwrap_or(self.now).0.saturating_sub(self.skew_ms))
@@ -249,34 +201,11 @@ impl GarbageCollector<'_> {
         Timestamp(object.written_at_ms).plus_ms(self.skew_ms)
     }
 
-    /// Deletes the objects whose retention period has ended. For the other unreferenced objects, records when they were
-    /// first seen unreferenced.
-    ///
-    /// `pins` spares the objects of started findings that the plan did not know. It needs a Tokio runtime, so the
-    /// simulator passes `None`.
-    pub(crate) async fn sweep(
-        &self,
-        store: &Store,
-        plan: Plan,
-        deletions: &Deletions,
-        pins: Option<&Pins>,
-    ) -> Result<(), SweepError> {
-        for batch in plan.overdue.chunks(BATCH_SIZE) {
-            let batch = match pins {
-                Some(pins) => Box::pin(pins.spare_started(batch)).await?,
-                None => batch.to_vec(),
-            };
-            let _permit = deletions.permit(self.state).await?;
-            remove(store, batch).await?;
-        }
-        Ok(self.write_marks(store, &plan.waiting, plan.mark_files).await?)
-    }
-
     /// Returns whether an object is garbage.
     ///
     /// `first_listing` is the start time of the oldest running job that writes manifests. Newer manifests and
     /// identities are kept, because the state may not reference them yet.
-    fn is_garbage(&self, object: &ObjectInfo, live: &LiveSet<'_>, first_listing: Timestamp) -> bool {
+    pub(super) fn is_garbage(&self, object: &ObjectInfo, live: &LiveSet<'_>, first_listing: Timestamp) -> bool {
         if let Some(attempt) = keys::Attempt::parse(&object.key) {
             return !self.may_be_referenced(&attempt)
                 && !live.is_needed_for_alerts(&attempt)
@@ -285,12 +214,13 @@ impl GarbageCollector<'_> {
         if let Some(digest) = keys::parse_ruleset(&object.key) {
             return !live.rulesets.contains(&digest);
         }
-        if let Some(index) = keys::parse_index(&object.key) {
-            return !live.indexes.contains(&index);
+        if let Some((format, manifest)) = keys::parse_index(&object.key) {
+            return !live.segments_with(manifest).any(|(corpus, it)| corpus.index.format_of(it) == Some(format));
         }
         let is_unreferenced = match keys::parse_identities(&object.key) {
-            Some((tenant, manifest)) => !live.identities.contains(&(&tenant, manifest)),
-            None => keys::parse_manifest(&object.key).is_some_and(|digest| !live.manifests.contains(&digest)),
+            Some((tenant, manifest)) => !live.segments_with(manifest).any(|(corpus, _)| corpus.key.tenant == tenant),
+            None => keys::parse_manifest(&object.key)
+                .is_some_and(|it| live.segments_with(it).next().is_none() && !live.manifests.contains(&it)),
         };
         is_unreferenced && object.written_at_ms < first_listing.0
     }
@@ -315,61 +245,35 @@ impl GarbageCollector<'_> {
         // The state records no lease for an attempt without findings.
         is_referenced || (!is_findings && coverage.done_version(*segment) == Some(*version))
     }
-
-    /// Writes a new mark file, which records when each object was first seen unreferenced. Then deletes the previous
-    /// mark files.
-    async fn write_marks(&self, store: &Store, waiting: &Marks, before: Vec<String>) -> Result<(), store::Error> {
-        let now = keys::gc_candidates(self.now);
-        if !waiting.is_empty() {
-            let lines: String = waiting.iter().map(|(key, since)| format!("{since} {key}\n")).collect();
-            store.put(&now, lines.into()).await?;
-        }
-        for mark_file in before.iter().filter(|mark_file| **mark_file != now || waiting.is_empty()) {
-            store.remove(mark_file).await?;
-        }
-        Ok(())
-    }
-}
-
-/// Deletes the objects in `listed`. Spares any that may have been rewritten since the listing, because the state may be
-/// about to reference them again.
-async fn remove(store: &Store, listed: Vec<ObjectInfo>) -> Result<(), store::Error> {
-    let removals = stream::iter(listed).map(async |listed: ObjectInfo| match store.stat(&listed.key).await? {
-        Some(now) if (1..=listed.written_at_ms).contains(&now.written_at_ms) => store.remove(&listed.key).await,
-        Some(_) | None => Ok(()),
-    });
-    removals.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await
-}
-
-/// Reads the mark files, which record when each object was first seen unreferenced. Returns these times and the keys of
-/// the mark files.
-///
-/// There can be several mark files if a leader failed while replacing the old file.
-async fn read_marks(store: &Store) -> Result<(Marks, Vec<String>), store::Error> {
-    let mark_files: Vec<String> = store.list(keys::GC_CANDIDATES).await?.into_iter().map(|object| object.key).collect();
-    let mut marks = Marks::new();
-    for mark_file in &mark_files {
-        let lines = store.get_optional(mark_file).await?.unwrap_or_default();
-        // Skipping a corrupt line only delays the deletion of its object.
-        for (since, key) in String::from_utf8_lossy(&lines).lines().filter_map(|line| line.split_once(' ')) {
-            if let Ok(since) = since.parse().map(Timestamp) {
-                let first = marks.entry(key.to_owned()).or_insert(since);
-                *first = since.min(*first);
-            }
-        }
-    }
-    Ok((marks, mark_files))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::maintenance::retention::Sweeper;
     use crate::testing::fixtures::{delete_destination, hold_revision, manifest, state_with, state_with_alerts};
 
     fn store() -> (tempfile::TempDir, Store) {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&format!("file://{}", dir.path().display())).unwrap();
         (dir, store)
+    }
+
+    async fn sweep(collector: &GarbageCollector<'_>, store: &Store) -> GcStats {
+        let sweeper = Sweeper { store, state: collector.state, deletions: None, pins: None, audit: None };
+        collector.collect(store, Some(&sweeper)).await.unwrap()
+    }
+
+    /// Collects garbage, and returns the sorted keys of the objects that are then marked.
+    async fn marked(collector: &GarbageCollector<'_>, store: &Store) -> Vec<String> {
+        sweep(collector, store).await;
+        let mut marked = Vec::new();
+        for file in store.list(keys::GC_CANDIDATES).await.unwrap() {
+            let text = String::from_utf8(store.get(&file.key).await.unwrap().into()).unwrap();
+            marked.extend(text.lines().map(|line| line.split_once(' ').unwrap().1.to_owned()));
+        }
+        marked.sort();
+        marked
     }
 
     #[tokio::test]
@@ -385,10 +289,7 @@ mod tests {
         let collect = async |later_ms: u64| {
             let now = Timestamp(written_at + 1_000 + later_ms);
             let collector = GarbageCollector { index: 99, state: &state, now, skew_ms: 0, retention_ms: 1 };
-            let plan = collector.plan(&store).await.unwrap();
-            let stats = plan.stats;
-            remove(&store, plan.overdue).await.unwrap();
-            collector.write_marks(&store, &plan.waiting, plan.mark_files).await.unwrap();
+            let stats = sweep(&collector, &store).await;
             (stats.removed.objects, stats.waiting.objects)
         };
         assert_eq!(collect(0).await, (0, 2));
@@ -408,7 +309,7 @@ mod tests {
         let unreferenced = async |state: &State| {
             let collector =
                 GarbageCollector { index: 999, state, now: Timestamp(1 << 50), skew_ms: 0, retention_ms: 1 };
-            collector.plan(&store).await.unwrap().waiting.into_keys().collect::<Vec<_>>()
+            marked(&collector, &store).await
         };
         assert_eq!(unreferenced(&state).await, [""; 0]);
         delete_destination(&mut state, "red");
@@ -426,8 +327,23 @@ mod tests {
         }
         let collector =
             GarbageCollector { index: 999, state: &state, now: Timestamp(1 << 50), skew_ms: 0, retention_ms: 1 };
-        let unreferenced: Vec<_> = collector.plan(&store).await.unwrap().waiting.into_keys().collect();
-        assert_eq!(unreferenced, [foreign, replaced]);
+        assert_eq!(marked(&collector, &store).await, [foreign, replaced]);
+    }
+
+    #[tokio::test]
+    async fn hash_index_keeps_only_the_objects_that_it_uses() {
+        let ((_dir, store), mut state, id) = (store(), state_with(&[("red", 1)]), types::CorpusId(1));
+        let command = scheduling::HashIndexCommand::BeginBuild { id: 1, segments: Vec::new() };
+        crate::testing::fixtures::commit(&mut state, 100, scheduling::Command::HashIndex { corpus: id, command });
+        let corpus = &state.corpus(id).unwrap().key;
+        for key in [keys::hash_run(corpus, 1, 0), keys::hash_run(corpus, 2, 0), keys::hash_pack(corpus, 2)] {
+            store.put(&key, "rows".into()).await.unwrap();
+        }
+        let collector =
+            GarbageCollector { index: 100, state: &state, now: Timestamp(1 << 60), skew_ms: 0, retention_ms: u64::MAX };
+        let mut overdue = Vec::from_iter(collector.plan_catalogs(&store).await.unwrap().0.into_iter().map(|it| it.key));
+        overdue.sort();
+        assert_eq!(overdue, [keys::hash_run(corpus, 2, 0), keys::hash_pack(corpus, 2)]);
     }
 
     #[tokio::test]
@@ -438,33 +354,12 @@ mod tests {
             store.put(key, "files".into()).await.unwrap();
         }
         let written_at = store.stat(&catalog).await.unwrap().unwrap().written_at_ms;
-        let plan = async |later_ms: u64| {
+        let collect = async |later_ms: u64| {
             let now = Timestamp(written_at + later_ms);
             let collector = GarbageCollector { index: 99, state: &state, now, skew_ms: 0, retention_ms: u64::MAX };
-            let plan = collector.plan(&store).await.unwrap();
-            let overdue: Vec<_> = plan.overdue.into_iter().map(|object| object.key).collect();
-            (overdue, plan.waiting.into_keys().collect::<Vec<_>>())
+            (marked(&collector, &store).await, store.stat(&catalog).await.unwrap().is_some())
         };
-        assert_eq!(plan(1_000).await, (vec![], vec![index.clone()]));
-        assert_eq!(plan(1_000 + MIN_RETENTION_MS).await, (vec![catalog.clone()], vec![index.clone()]));
-    }
-
-    #[tokio::test]
-    async fn object_rewritten_during_a_sweep_is_kept() {
-        let (dir, store) = store();
-        store.put("manifests/a", "files".into()).await.unwrap();
-        let listed = store.stat("manifests/a").await.unwrap().unwrap();
-        remove(&store, vec![ObjectInfo { written_at_ms: listed.written_at_ms - 1, ..listed.clone() }]).await.unwrap();
-        assert_eq!(store.stat("manifests/a").await.unwrap().as_ref(), Some(&listed));
-        // A server may omit fractional seconds when queried for a single object.
-        remove(&store, vec![ObjectInfo { written_at_ms: listed.written_at_ms + 250, ..listed }]).await.unwrap();
-        assert_eq!(store.stat("manifests/a").await.unwrap(), None);
-
-        store.put("manifests/b", "files".into()).await.unwrap();
-        let listed = store.stat("manifests/b").await.unwrap().unwrap();
-        let file = std::fs::File::options().write(true).open(dir.path().join("manifests/b")).unwrap();
-        file.set_modified(std::time::UNIX_EPOCH).unwrap();
-        remove(&store, vec![listed]).await.unwrap();
-        assert!(store.stat("manifests/b").await.unwrap().is_some(), "the modification time is unknown");
+        assert_eq!(collect(1_000).await, (vec![index.clone()], true));
+        assert_eq!(collect(1_000 + MIN_RETENTION_MS).await, (vec![index.clone()], false));
     }
 }

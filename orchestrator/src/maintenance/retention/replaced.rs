@@ -11,21 +11,26 @@ use types::Timestamp;
 
 use super::{
     Retention,
-    gc::{GarbageCollector, SweepError},
+    gc::GarbageCollector,
     merges, storage_heartbeat,
+    sweep::{Plan, SweepError},
 };
 
 const INTERVAL: Duration = Duration::from_secs(3600);
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Retention {
-    /// Deletes replaced objects every hour, while this node is the leader and any corpus has had a merge or a catalog.
+    /// Deletes replaced objects every hour, while this node is the leader and any corpus has had a merge, a catalog
+    /// or a hash index.
     pub(crate) async fn replaced_loop(&self) {
         let (mut is_marked, mut due) = (false, Instant::now() + INTERVAL);
         loop {
             sleep(POLL_INTERVAL).await;
-            let replaces =
-                |corpus: &Corpus| corpus.compaction.merges > 0 || corpus.discovery.catalogs().next().is_some();
+            let replaces = |corpus: &Corpus| {
+                corpus.compaction.merges > 0
+                    || corpus.discovery.catalogs().next().is_some()
+                    || corpus.hash_index.revision() > 0
+            };
             let is_needed = self.replica.view.read(|state| state.corpora().any(|(_, corpus)| replaces(corpus)));
             if !is_needed || !self.replica.raft.is_leader() {
                 continue;
@@ -60,12 +65,8 @@ impl Retention {
         let collector = GarbageCollector { index, state: &state, now, skew_ms, retention_ms: 0 };
         // Neither a fast storage clock nor a recent step of cluster time may end the grace period early.
         let trusted = Timestamp(now.0.saturating_sub(self.replica.view.clock().recent_jump_ms()));
-        let plan = collector.plan_replaced(store, users.at.min(trusted)).await?;
-        if plan.stats.removed.objects > 0 {
-            let action = AuditAction::automatic("Retention/Forget").about_cluster("replaced objects".to_owned());
-            self.audit.record(action.with_change(plan.describe())).await?;
-            collector.sweep(store, plan, &self.deletions, Some(&*self.pins)).await?;
-        }
-        Ok(())
+        let overdue = collector.plan_replaced(store, users.at.min(trusted)).await?;
+        let action = AuditAction::automatic("Retention/Forget").about_cluster("replaced objects".to_owned());
+        self.sweeper(&state, action).sweep(Plan { overdue, ..Plan::default() }).await
     }
 }

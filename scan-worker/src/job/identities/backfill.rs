@@ -10,7 +10,7 @@ use telemetry::chain;
 use tracing::info;
 use types::{FileOrdinal, IdentityLevel};
 
-use super::{IdentityUpdate, align, first_hashes, is_away, is_incomplete, take_rows};
+use super::{Identified, IdentityUpdate, align, first_hashes, is_away, is_incomplete, take_rows};
 use crate::{
     identities::StoredIdentities,
     job::{InputError, Runner, ScanJob},
@@ -53,7 +53,6 @@ impl Runner {
         // A level is never lowered, so new members also get the hashes of a setting that has been turned off.
         let level = job.identity_level | job.corpus.identity_level;
         let all_hashes = |file: &FileOrdinal| level.contains(IdentityLevel::ALL_HASHES) || matched.contains(file);
-        self.enable_archives(files, job.corpus.archives).await;
         let settings = files.unpack_fingerprint();
         let is_wanted = |file: &FileOrdinal| match hashes.get(*file) {
             Some(_) => files.is_opened(*file) && may_gain(known.get(*file), all_hashes(file), settings),
@@ -90,7 +89,7 @@ impl Runner {
         Backfill { files: wanted, stored, mut hashes, level }: Backfill,
         files: &SegmentFiles,
         results: &mut [FileResult],
-    ) -> Result<IdentityLevel, String> {
+    ) -> Result<Identified, String> {
         let (mut new, mut missed) = (Vec::new(), 0_u32);
         // A job that also builds a content index reads the other files too.
         for FileResult { file, outcome, .. } in results.iter().filter(|it| wanted.binary_search(&it.file).is_ok()) {
@@ -112,13 +111,13 @@ impl Runner {
         Box::pin(self.inherit_first_seen(job, &mut rows)).await.map_err(|error| chain(&error))?;
         // The identities come first. A file that has a stored hash would get no first-seen time in another attempt.
         let update = IdentityUpdate { stored, rows, hashes, level };
-        Box::pin(update.write()).await.map_err(|error| chain(&error))?;
+        let is_changed = Box::pin(update.write()).await.map_err(|error| chain(&error))?.is_changed || !new.is_empty();
         Box::pin(first_hashes::store(self.inputs.store(), job, &new)).await?;
         if missed == 0 {
-            return Ok(level);
+            return Ok(Identified { level, is_changed });
         }
         info!(corpus = %job.corpus.key, segment = %job.ordinal, missed, "files could not be hashed; will try again");
-        Ok(job.identity_level)
+        Ok(Identified { level: job.identity_level, is_changed })
     }
 }
 

@@ -35,6 +35,14 @@ pub(super) struct IdentityUpdate {
     level: IdentityLevel,
 }
 
+/// The result of updating a segment's identities.
+#[derive(Clone, Copy)]
+pub(super) struct Identified {
+    pub(super) level: IdentityLevel,
+    /// Whether an object was written.
+    pub(super) is_changed: bool,
+}
+
 impl SegmentIdentities {
     pub(super) async fn new(stored: Option<StoredIdentities>, hashes: Option<Hashes>) -> Result<Self, Error> {
         Ok(Self { known: Arc::new(align(stored.as_ref(), hashes).await?), stored })
@@ -43,9 +51,9 @@ impl SegmentIdentities {
 
 impl IdentityUpdate {
     /// Stores the rows if they add anything, and returns the level to report.
-    pub(super) async fn write(self) -> Result<IdentityLevel, Error> {
+    pub(super) async fn write(self) -> Result<Identified, Error> {
         let Self { stored, rows, hashes, level } = self;
-        stored.update(rows, hashes).await.map(|()| level)
+        stored.update(rows, hashes).await.map(|is_changed| Identified { level, is_changed })
     }
 }
 

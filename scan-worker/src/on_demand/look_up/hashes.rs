@@ -19,7 +19,7 @@ use super::{
 /// 1% of it.
 const BITMAP_BITS: u32 = 20;
 /// The key of a deleted or changed file whose manifest is lost.
-const LOST_KEY: &[u8] = b"[name lost]";
+pub(super) const LOST_KEY: &[u8] = b"[name lost]";
 
 /// The wanted hashes. A look-up tests millions of stored hashes against them.
 pub(super) struct HashFilter {
@@ -57,7 +57,7 @@ impl HashFilter {
         self.is_in_bitmap(hash.prefix()) && self.hashes.binary_search(hash).is_ok()
     }
 
-    fn selects(&self, content: &ContentHashes) -> bool {
+    pub(super) fn selects(&self, content: &ContentHashes) -> bool {
         self.kinds.iter().any(|kind| content.get(*kind).is_some_and(|hash| self.contains(&hash)))
     }
 

@@ -6,6 +6,9 @@ use types::{HashKind, IdentityLevel};
 
 use crate::job::Corpus;
 
+/// Maximum number of lacking files that the leader remembers for a segment in a hash index.
+const MAX_LACKING_FILES: usize = 64;
+
 /// The corpus's settings and the parts of the query that decide what a file can lack.
 pub(super) struct Requirements {
     corpus: String,
@@ -116,6 +119,16 @@ impl Requirements {
         }
         gaps
     }
+}
+
+/// Returns the files whose deletion or rescan could change a segment's gaps, or `None` if it could be any file.
+pub(super) fn lacking_files(missing: &[Missing], segment: &v1::SearchSegment) -> Option<Vec<u32>> {
+    let mut files: Vec<_> =
+        missing.iter().map(|it| it.file).filter(|it| segment.gone.binary_search(it).is_err()).collect();
+    files.dedup();
+    // For this kind, `Requirements::gaps_of_summary` depends on the number of gone files.
+    let depends_on_all = missing.iter().any(|it| it.kind == Kind::HashNotStored);
+    (files.len() <= MAX_LACKING_FILES && !depends_on_all).then_some(files)
 }
 
 fn has_exception(segment: &v1::SearchSegment, file: u32, wanted: [FileException; 2]) -> bool {

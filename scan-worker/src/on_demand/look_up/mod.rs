@@ -1,9 +1,10 @@
 //! Looks up stored files by hash or path, one page of results at a time.
 //!
-//! There is no index across segments, so a look-up visits each of them. It reads their manifests, hashes and
-//! identities, and never the corpus itself. A segment that cannot be read is reported, and does not fail the page.
+//! A look-up visits each segment that no hash [`index`] covers. It reads their manifests, hashes and identities, and
+//! never the corpus itself. A segment that cannot be read is reported, and does not fail the page.
 
 mod hashes;
+pub(super) mod index;
 mod missing;
 mod objects;
 mod page;

@@ -38,6 +38,11 @@ impl Reader {
         Self { store, tenant, buffer: Semaphore::new(MAX_BUFFERED_BYTES as usize), decoders }
     }
 
+    /// Creates a reader that uses at most one core.
+    pub(super) fn for_background(store: Store, tenant: Tenant) -> Self {
+        Self { decoders: Semaphore::new(1), ..Self::new(store, tenant) }
+    }
+
     async fn decode<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, Failure> + Send + 'static,

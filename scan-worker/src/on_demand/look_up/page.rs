@@ -80,7 +80,16 @@ impl Page {
         v1::CoverageGap::new(kind, &self.corpus, count)
     }
 
-    fn add_file(&mut self, file: Match, segment: u32, gone: bool) {
+    pub(super) fn place_count(&self) -> usize {
+        self.places.len()
+    }
+
+    /// Returns whether the page has reached the size at which it leaves out members.
+    pub(super) fn is_too_large(&self) -> bool {
+        self.bytes >= MAX_PAGE_BYTES
+    }
+
+    pub(super) fn add_file(&mut self, file: Match, segment: u32, gone: bool) {
         let mut stored = v1::FilePlace {
             corpus: self.corpus.clone(),
             path: [self.root.as_slice(), file.key.as_slice()].concat(),
@@ -98,7 +107,7 @@ impl Page {
             self.push(stored.clone());
         }
         for member in file.members {
-            if self.bytes >= MAX_PAGE_BYTES {
+            if self.is_too_large() {
                 let path = corpus::display_key(&stored.path);
                 self.coverage.incomplete_archives += 1;
                 let error = format!("{path} has too many matching members to list; look up fewer hashes");

@@ -204,6 +204,58 @@ async fn lost_manifest_is_an_error_only_until_its_files_are_gone() {
 }
 
 #[tokio::test]
+async fn hash_index_finds_members_after_a_merge_and_reports_a_truncated_run() {
+    use corpus::hash_index::{Row, key_of};
+    use v1::hash_index_order::Task;
+
+    let mut fixture = Fixture::new();
+    for name in ["y", "z"] {
+        fixture.scan(&[name], vec![Some(archive(name, &["a".to_owned()]))]).await;
+    }
+    // Of the segments with a lost manifest, only the one whose files are gone can be indexed.
+    for (name, gone) in [("a", vec![0]), ("b", Vec::new())] {
+        let digest = fixture.scan(&[name], vec![Some(identity(name))]).await;
+        fixture.bucket.store().remove(&keys::manifest(&digest)).await.unwrap();
+        fixture.segments.last_mut().unwrap().gone = gone;
+    }
+    let (store, corpus) = (fixture.bucket.store(), Some(fixture.corpus.clone()));
+    let run = |task| {
+        index::execute(
+            store.clone(),
+            v1::HashIndexOrder { corpus: corpus.clone(), task: Some(task), ..Default::default() },
+        )
+    };
+    let built = run(Task::Build(v1::BuildHashRun { id: 1, segments: fixture.segments.clone() })).await;
+    assert_eq!((built.segments.len(), &built.unreadable), (3, &vec![3]));
+
+    let output = v1::HashRun { id: 2, buckets: 7, segments: Vec::new() };
+    let sources = vec![v1::HashRun { id: 1, buckets: built.buckets, segments: vec![1, 2] }];
+    run(Task::Merge(v1::MergeHashRuns { output: Some(output.clone()), part: 0, sources })).await;
+    let find = Task::Find(v1::FindHashRows {
+        runs: vec![output],
+        keys: vec![key_of(&hashes_of("a").get(HashKind::Md5).unwrap())],
+    });
+    let block = |Row { segment, block, .. }| v1::PlaceBlock {
+        pack: 1,
+        start: built.segments[segment as usize].start,
+        segment,
+        block,
+    };
+    let blocks = Row::decode_all(&run(find.clone()).await.rows[0]).map(block).collect();
+    let read =
+        run(Task::Read(v1::ReadHashPlaces { query: Some((&query(HashKind::Md5, &["a"])).into()), blocks })).await;
+    assert_eq!(read.places[0].member, ["a"]);
+    assert_eq!(
+        paths(&v1::LookUpFilesResponse { places: read.places, ..Default::default() }),
+        ["/Data/z", "/Data/[name lost]"]
+    );
+
+    let key = types::CorpusKey { tenant: Tenant::default(), name: "c".parse().unwrap() };
+    store.put(&keys::hash_run(&key, 2, 0), "x".into()).await.unwrap();
+    assert_eq!(run(find).await.damaged, Some(2));
+}
+
+#[tokio::test]
 async fn only_a_whole_hash_costs_a_manifest() {
     let mut small = Fixture::new();
     small.scan(&["a"], vec![Some(identity("a"))]).await;

@@ -47,7 +47,10 @@ impl<'a> Content<'a> {
         let (candidates, ids) = Box::pin(self.with_findings()).await?;
         if candidates.is_empty() {
             let located = look_up(self.scope, self.sha256).await?;
-            return self.read_first(candidates_of(&located), &read).await;
+            return self
+                .read_first(candidates_of(&located), &read)
+                .await
+                .map_err(|error| unless_unfinished(error, &located));
         }
         let read_with_hint = |file: v1::StoredFile| {
             let id = candidates.iter().position(|(_, known)| *known == file).map(|index| ids[index]);
@@ -60,16 +63,17 @@ impl<'a> Content<'a> {
         };
         // A rule may depend on the path, so another copy need not have a finding.
         let located = match look_up(self.scope, self.sha256).await {
-            Err(error) if error.code == ErrorCode::WorkerStarting => return Err(error),
-            located => located,
+            Err(error) if error.code == ErrorCode::NotFound => return Err(missing),
+            located => located?,
         };
-        let mut others = located.as_ref().map(candidates_of).unwrap_or_default();
+        let mut others = candidates_of(&located);
         let is_known = |other: &FileLocation| {
             let file = (&other.corpus, &other.path, &other.file_sha256);
             candidates.iter().any(|(known, _)| (&known.corpus, &known.path, &known.file_sha256) == file)
         };
         others.retain(|(other, _)| !other.gone && !is_known(other));
-        if others.is_empty() { Err(missing) } else { self.read_first(others, &read).await }
+        let result = if others.is_empty() { Err(missing) } else { self.read_first(others, &read).await };
+        result.map_err(|error| unless_unfinished(error, &located))
     }
 
     /// Returns the places that have findings, best first, and the ID of a finding in each.
@@ -97,6 +101,14 @@ impl<'a> Content<'a> {
         let (location, value) = Box::pin(locate::read_first(candidates, read)).await?;
         Ok((FileLocation { gone: false, ..location }, value))
     }
+}
+
+/// Turns `NotFound` into `Conflict` if the look-up stopped early, because it may have missed a copy.
+fn unless_unfinished(error: ApiError, located: &Located) -> ApiError {
+    if error.code != ErrorCode::NotFound || located.is_finished {
+        return error;
+    }
+    client::Error::Inconclusive(format!("{error}; the look-up of other copies did not finish, so try again")).into()
 }
 
 /// Returns the segment of a finding. It only speeds up the worker's search for the file, so errors are ignored.

@@ -16,7 +16,7 @@ pub(super) struct LookUpHashes {
     #[serde(default)]
     #[schema(value_type = Vec<String>, max_items = 64)]
     pub(super) corpora: Vec<Name>,
-    /// Maximum number of places to list for each hash, or 0 for all. Default: 100.
+    /// Maximum number of places to list for each hash, or 0 for all, which is slow for a common file. Default: 100.
     #[schema(value_type = Option<u64>, maximum = 4_294_967_295_u64)]
     pub(super) max_places: Option<u32>,
     /// The `cursor` of the previous response.

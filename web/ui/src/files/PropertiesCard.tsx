@@ -4,7 +4,7 @@ import type { ReactNode } from "react";
 
 import type { Schemas } from "../api/client";
 import type { HashLookup } from "../find/lookup";
-import { FirstSeen } from "../find/Places";
+import { FirstSeen, formatCopies } from "../find/Places";
 import { formatBytes, plural } from "../lib/format";
 import { Button, Card, Facts, Hash, Notice, Text, Time } from "../ui";
 import type { DetailsQuery } from "./queries";
@@ -57,6 +57,7 @@ export function PropertiesCard({ file: { sha256, size, total_locations }, detail
                 </>,
               ]
             : null,
+          result?.seen ? ["Copies", formatCopies(result)] : null,
           ["SHA-256", <Hash value={sha256} full />],
           ["SHA-1", hash("sha1", "SHA-1")],
           ["MD5", hash("md5", "MD5")],

@@ -7,7 +7,7 @@ import { formatCount, plural } from "../lib/format";
 import { useUrlParams } from "../lib/url";
 import { Card, EmptyState, Link, Segmented, Stat } from "../ui";
 import { HASH_NAMES, type HashKind, type HashTotals } from "./combine";
-import { FirstSeen, PlaceLink } from "./Places";
+import { FirstSeen, formatCopies, PlaceLink } from "./Places";
 import { setFindParam } from "./query";
 import { useSteps } from "./steps";
 import { VERDICT_NAMES, VerdictBadge } from "./Verdict";
@@ -66,6 +66,7 @@ function HashTable({ results }: { results: Result[] }) {
             <th>Hash</th>
             <th>Result</th>
             <th className="fill">Places</th>
+            <th className="num">Copies</th>
             <th className="num">First seen</th>
           </tr>
         </thead>
@@ -108,6 +109,7 @@ function HashRow({ result }: { result: Result }) {
           </span>
         )}
       </td>
+      <td className="num muted">{seen && formatCopies(result)}</td>
       <td className="num muted">{seen && <FirstSeen result={result} />}</td>
     </tr>
   );

@@ -12,7 +12,7 @@ import { HASH_NAMES, type HashKind, type HashTotals } from "./combine";
 import { HashList, PLACES_PER_ROW } from "./HashList";
 import { ALL_PLACES, useHashLookup } from "./lookup";
 import { LookupStatus } from "./LookupStatus";
-import { FirstSeen, PlaceTable } from "./Places";
+import { FirstSeen, formatCopies, PlaceTable } from "./Places";
 import { isOneHash } from "./text";
 import { Absence } from "./Verdict";
 
@@ -54,7 +54,8 @@ function OneHash({ result, totals }: { result: Schemas["HashResult"]; totals: Ha
           items={[
             [HASH_NAMES[kind], <Hash value={result.hash} name={HASH_NAMES[kind]} full />],
             ["First seen", <FirstSeen result={result} />],
-            ["Seen in", plural(result.place_count, "place")],
+            ["Seen in", `${result.copies_capped ? "At least " : ""}${plural(result.place_count, "place")}`],
+            ["Copies", formatCopies(result)],
             ["Coverage", compared],
           ]}
         />

@@ -3,7 +3,7 @@
 import type { Schemas } from "../api/client";
 import { filePage, unhashedFilePage } from "../files/links";
 import { FilePath } from "../findings/FilePath";
-import { formatBytes } from "../lib/format";
+import { formatBytes, formatCount } from "../lib/format";
 import { Badge, Link, Time } from "../ui";
 import { useSteps } from "./steps";
 
@@ -53,6 +53,11 @@ export function PlaceLink({ place }: { place: Place }) {
       {gone && <Badge>Deleted</Badge>}
     </div>
   );
+}
+
+/** Formats the number of places that still have the content. */
+export function formatCopies({ copies, copies_capped }: Schemas["HashResult"]): string {
+  return copies_capped ? `At least ${formatCount(copies)} (capped)` : formatCount(copies);
 }
 
 /** Shows when a hash was first seen. Files that were stored before times were recorded have none. */

@@ -41,11 +41,14 @@ export function combineHashes(pages: readonly Schemas["HashLookup"][]) {
 function addResults(a: Result, b: Result): Result {
   const places = distinctPlaces([...a.places, ...b.places]);
   const repeated = a.places.length + b.places.length - places.length;
+  const live = (list: Place[]) => list.filter((place) => !place.gone).length;
   const times = [a.first_seen, b.first_seen].filter((time) => time !== null);
   return {
     ...b,
     first_seen: times.toSorted((x, y) => Date.parse(x) - Date.parse(y))[0] ?? null,
     place_count: a.place_count + b.place_count - repeated,
+    copies: a.copies + b.copies - (live(a.places) + live(b.places) - live(places)),
+    copies_capped: a.copies_capped || b.copies_capped,
     places,
     files_without_kind: a.files_without_kind + b.files_without_kind,
   };

@@ -7,11 +7,11 @@ import { api, unwrap } from "../api/client";
 import { useTenant } from "../session/tenant";
 import { combineHashes, distinctPlaces } from "./combine";
 
-/** The `maxPlaces` that lists every place. */
-export const ALL_PLACES = 0;
+/** The `maxPlaces` that lists every place that a response can have. Unlike 0, it lets the hash index cap a common file. */
+export const ALL_PLACES = 1_000_000;
 const MAX_PATHS = 1000;
 
-/** A look-up is audited and reads every segment, so it is repeated only when its page is opened again later. */
+/** A look-up is audited and needs a worker, so it is repeated only when its page is opened again later. */
 const CACHING = { staleTime: 30_000, gcTime: 30_000, refetchOnWindowFocus: false, refetchOnReconnect: false };
 
 export type HashLookup = ReturnType<typeof useHashLookup>;

@@ -53,11 +53,20 @@ impl Alerted {
     }
 
     /// Returns whether the previous findings of `items` have alerted.
-    pub(crate) fn previous_outcomes(&self, items: &[Item], destination: &Destination) -> Outcomes {
+    ///
+    /// The receipt proves nothing unless `is_other_lane_drained`, because a previous finding may still wait there.
+    pub(crate) fn previous_outcomes(
+        &self,
+        items: &[Item],
+        destination: &Destination,
+        is_other_lane_drained: bool,
+    ) -> Outcomes {
         let Destination { spec, held_back, failed, updated_at, .. } = destination;
         // A finding's tags and severity can change, so the filter may have skipped a finding that it selects now.
-        let is_complete =
-            (*held_back, *failed) == (0, 0) && spec.filter.tags.is_empty() && spec.filter.min_severity.is_none();
+        let is_complete = is_other_lane_drained
+            && (*held_back, *failed) == (0, 0)
+            && spec.filter.tags.is_empty()
+            && spec.filter.min_severity.is_none();
         let has_alerted = |it: Previous| self.get(it.id).unwrap_or(is_complete && it.is_newer_than(*updated_at));
         let previous = items.iter().filter_map(|item| match &item.content {
             Content::Alert(candidate) => candidate.previous,

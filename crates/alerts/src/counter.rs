@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use scheduling::{Cursor, Destination};
+use scheduling::{Cursor, Destination, Lane};
 use tokio::time::sleep;
 use types::AlertFilter;
 
@@ -20,10 +20,11 @@ use crate::{
 const START_DELAY: Duration = Duration::from_millis(100);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// The total number of a destination's alerts before the outbox position `next`, whether handled or not. Delivery does
-/// not change the total, so subtracting the handled alerts gives the number pending.
+/// The total number of a destination's alerts in one lane before the outbox position `next`, whether handled or not.
+/// Delivery does not change the total, so subtracting the handled alerts gives the number pending.
 #[derive(Clone)]
 pub(crate) struct Count {
+    lane: Lane,
     due: u64,
     pub(crate) next: Cursor,
     filter: AlertFilter,
@@ -32,27 +33,31 @@ pub(crate) struct Count {
 }
 
 impl Count {
-    fn at_cursor(destination: &Destination) -> Self {
-        let Destination { spec, cursor, overflowed, .. } = destination;
+    fn at_cursor(destination: &Destination, lane: Lane) -> Self {
+        let Destination { spec, overflowed, .. } = destination;
         let (filter, unscanned) = (spec.filter.clone(), spec.unscanned);
-        Self { due: handled(destination), next: *cursor, filter, unscanned, overflowed: *overflowed }
+        Self {
+            lane,
+            due: destination.handled_in(lane),
+            next: destination.cursor_in(lane),
+            filter,
+            unscanned,
+            overflowed: *overflowed,
+        }
     }
 
     /// Returns whether this alert count is still valid. It becomes stale once delivery passes the outbox position
     /// `next`. It also becomes stale if the destination's filter changes or the outbox overflows.
     pub(crate) fn is_valid_for(&self, destination: &Destination) -> bool {
-        let Destination { spec, cursor, overflowed, .. } = destination;
-        *cursor <= self.next
+        let Destination { spec, overflowed, .. } = destination;
+        destination.cursor_in(self.lane) <= self.next
             && (&spec.filter, spec.unscanned, *overflowed) == (&self.filter, self.unscanned, self.overflowed)
     }
 
     pub(crate) fn pending(&self, destination: &Destination) -> u64 {
-        if destination.cursor == self.next { 0 } else { self.due.saturating_sub(handled(destination)) }
+        let is_drained = destination.cursor_in(self.lane) == self.next;
+        if is_drained { 0 } else { self.due.saturating_sub(destination.handled_in(self.lane)) }
     }
-}
-
-fn handled(destination: &Destination) -> u64 {
-    destination.delivered.saturating_add(destination.held_back).saturating_add(destination.failed)
 }
 
 /// Keeps a destination's count of pending alerts up to date, even while the destination is paused or not approved.
@@ -79,11 +84,12 @@ pub(crate) async fn run(context: &Context, shared: &Shared) {
 async fn count_more(context: &Context, shared: &Shared) -> Result<bool, ReadError> {
     let Observed { count: known, recounts, .. } = shared.observed().clone();
     // If a severity override changes after this, the engine increments `recounts`.
-    let matcher = shared.matcher.current(context, &shared.key.tenant).await;
+    let matcher = shared.common.matcher.current(context, &shared.key.tenant).await;
     let next = context.host.read(|state| {
         let (destination, outbox) = shared.find(state)?;
-        let is_ahead = |count: &Count| count.is_valid_for(destination) && count.next > destination.cursor;
-        let count = known.filter(is_ahead).unwrap_or_else(|| Count::at_cursor(destination));
+        let is_ahead =
+            |count: &Count| count.is_valid_for(destination) && count.next > destination.cursor_in(shared.lane);
+        let count = known.filter(is_ahead).unwrap_or_else(|| Count::at_cursor(destination, shared.lane));
         let plan = ReadPlan::new(&shared.key, &destination.spec, outbox, count.next, &matcher)?;
         Some((plan.with_predecessors(state, context.host.replacements()), count, destination.created_at))
     });
@@ -94,7 +100,7 @@ async fn count_more(context: &Context, shared: &Shared) -> Result<bool, ReadErro
         let due = items.iter().filter(|item| !alerted.expects_repeat(item, created_at));
         count.due = count.due.saturating_add(due.map(Item::alerts).sum());
     };
-    context.counter_reader.read(plan, &mut add).await?;
+    context.counter_readers[shared.lane as usize].read(plan, &mut add).await?;
     let mut observed = shared.observed();
     if observed.recounts == recounts {
         observed.count = Some(count);

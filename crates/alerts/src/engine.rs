@@ -1,5 +1,5 @@
-//! Runs a delivery task for each alert destination while this orchestrator is the leader. Also handles requests for a
-//! destination's status and for test alerts.
+//! Runs a delivery task for each alert destination and lane while this orchestrator is the leader. Also handles
+//! requests for a destination's status and for test alerts.
 
 use std::{
     collections::BTreeMap,
@@ -9,7 +9,7 @@ use std::{
 
 use formats::{Alert, Subject};
 use outbound::{Keyring, Proxy};
-use scheduling::State;
+use scheduling::{Lane, State};
 use store::Store;
 use tokio::{
     sync::Semaphore,
@@ -22,7 +22,7 @@ use crate::{
     Host, Status, counter,
     endpoint::Endpoint,
     ledger::Reply,
-    matchers::have_same_severities,
+    matchers::SeverityWatch,
     reader::Reader,
     response::Attempt,
     sender::Sender,
@@ -46,26 +46,25 @@ pub struct Engine {
 }
 
 struct Task {
-    shared: Arc<Shared>,
-    handle: AbortHandle,
-    /// The tenant's policy as of the last check.
-    policy: Option<Arc<FindingPolicy>>,
+    /// Indexed by [`Lane`].
+    lanes: Arc<[Shared; 2]>,
+    handles: [AbortHandle; 2],
+    severities: SeverityWatch,
 }
 
 /// The parts of the replicated state that a destination's tasks must react to.
 struct Wanted {
     generation: u64,
-    signal: Signal,
+    signals: [Signal; 2],
     policy: Option<Arc<FindingPolicy>>,
 }
 
 impl Task {
     /// Counts the pending alerts again if a severity override has changed. The sender cannot do that while it is idle.
     fn update_policy(&mut self, policy: Option<Arc<FindingPolicy>>) {
-        if !have_same_severities(self.policy.as_deref(), policy.as_deref()) {
-            self.shared.recount();
+        if self.severities.update(policy.as_ref()) {
+            self.lanes.iter().for_each(Shared::recount);
         }
-        self.policy = policy;
     }
 }
 
@@ -95,8 +94,8 @@ pub enum TestError {
 impl Engine {
     /// Creates an engine. Links in alerts point to `web_url`, unless the destination sets its own web UI address.
     pub fn new(host: Arc<dyn Host>, store: Store, keyring: Keyring, web_url: Option<String>, proxy: Proxy) -> Self {
-        let (sender_reader, counter_reader) = (Reader::new(store.clone()), Reader::new(store));
-        let context = Arc::new(Context { host, sender_reader, counter_reader, keyring, web_url, proxy });
+        let (sender_readers, counter_readers) = (Reader::for_lanes(store.clone()), Reader::for_lanes(store));
+        let context = Arc::new(Context { host, sender_readers, counter_readers, keyring, web_url, proxy });
         Self { context, running: Mutex::default(), tests: Semaphore::new(MAX_CONCURRENT_TESTS) }
     }
 
@@ -123,11 +122,15 @@ impl Engine {
     /// Returns a destination's status, or `None` if the destination does not exist. Only the leader counts pending
     /// alerts.
     pub fn status(&self, key: &DestinationKey) -> Option<Status> {
-        let observed = self.shared(key).map(|shared| (shared.generation, shared.observed().clone()));
+        let lanes = self.lanes(key);
+        let observed = lanes.as_deref().map(|lanes| {
+            (lanes[0].generation, lanes.each_ref().map(|lane| lane.observed().clone()), lanes[0].last_loss().clone())
+        });
         self.context.host.read(|state| {
             let destination = state.destination(key)?;
-            let observed = observed.filter(|(generation, _)| *generation == destination.generation);
-            Some(Status::new(destination, state.outbox(&key.tenant)?, observed.unwrap_or_default().1))
+            let observed = observed.filter(|(generation, ..)| *generation == destination.generation);
+            let (_, observed, last_loss) = observed.unwrap_or_default();
+            Some(Status { last_loss, ..Status::new(destination, state.alerts(&key.tenant)?, observed) })
         })
     }
 
@@ -146,8 +149,8 @@ impl Engine {
             Err(message) => Attempt::unavailable(message),
         };
         let error = (attempt.reply != Reply::Accepted).then_some(attempt.message);
-        if let Some(shared) = self.shared(key).filter(|_| error.is_none()) {
-            shared.signal.send_modify(|signal| signal.passed_tests += 1);
+        if let Some(lanes) = self.lanes(key).filter(|_| error.is_none()) {
+            lanes.iter().for_each(|shared| shared.signal.send_modify(|signal| signal.passed_tests += 1));
         }
         Ok(TestOutcome { id, http_status: attempt.http_status, error, elapsed: started.elapsed() })
     }
@@ -157,33 +160,38 @@ impl Engine {
         let wanted = if self.context.host.is_leader() { self.context.host.read(signals) } else { BTreeMap::new() };
         let mut running = self.running();
         running.retain(|key, task| {
-            let is_wanted = wanted.get(key).is_some_and(|it| it.generation == task.shared.generation);
+            let is_wanted = wanted.get(key).is_some_and(|it| it.generation == task.lanes[0].generation);
             if !is_wanted {
-                task.handle.abort();
+                task.handles.iter().for_each(AbortHandle::abort);
             }
             is_wanted
         });
-        for (key, Wanted { generation, signal: new, policy }) in wanted {
+        for (key, Wanted { generation, signals, policy }) in wanted {
             let task = running.entry(key).or_insert_with_key(|key| self.spawn(tasks, key, generation));
             task.update_policy(policy);
-            task.shared.signal.send_if_modified(|signal| {
-                let new = Signal { passed_tests: signal.passed_tests, ..new };
-                std::mem::replace(signal, new) != new
-            });
+            for (shared, new) in task.lanes.iter().zip(signals) {
+                shared.signal.send_if_modified(|signal| {
+                    let new = Signal { passed_tests: signal.passed_tests, ..new };
+                    std::mem::replace(signal, new) != new
+                });
+            }
         }
     }
 
     fn spawn(&self, tasks: &mut JoinSet<()>, key: &DestinationKey, generation: u64) -> Task {
-        let shared = Arc::new(Shared::new(key.clone(), generation));
-        let (context, own) = (Arc::clone(&self.context), Arc::clone(&shared));
-        let handle = tasks.spawn(async move {
-            tokio::join!(Box::pin(Sender::new(&context, &own).run()), Box::pin(counter::run(&context, &own)));
+        let lanes = Arc::new(Shared::of_lanes(key, generation));
+        let handles = Lane::ALL.map(|lane| {
+            let (context, lanes) = (Arc::clone(&self.context), Arc::clone(&lanes));
+            tasks.spawn(async move {
+                let own = &lanes[lane as usize];
+                tokio::join!(Box::pin(Sender::new(&context, own).run()), Box::pin(counter::run(&context, own)));
+            })
         });
-        Task { shared, handle, policy: None }
+        Task { lanes, handles, severities: SeverityWatch::default() }
     }
 
-    fn shared(&self, key: &DestinationKey) -> Option<Arc<Shared>> {
-        self.running().get(key).map(|task| Arc::clone(&task.shared))
+    fn lanes(&self, key: &DestinationKey) -> Option<Arc<[Shared; 2]>> {
+        self.running().get(key).map(|task| Arc::clone(&task.lanes))
     }
 
     fn running(&self) -> MutexGuard<'_, BTreeMap<DestinationKey, Task>> {
@@ -195,10 +203,13 @@ impl Engine {
 fn signals(state: &State) -> BTreeMap<DestinationKey, Wanted> {
     let served = state.destinations().filter(|(key, _)| state.check_write(&key.tenant).is_ok());
     let signals = served.filter_map(|(key, destination)| {
-        let (revision, end) = (destination.revision, state.outbox(&key.tenant)?.end());
-        let signal = Signal { revision, end, is_active: destination.is_active(), passed_tests: 0 };
+        let (revision, overflowed, is_active) = (destination.revision, destination.overflowed, destination.is_active());
+        let alerts = state.alerts(&key.tenant)?;
+        let signal =
+            |lane| Signal { revision, end: alerts.outbox_of(lane).end(), overflowed, is_active, passed_tests: 0 };
+        let signals = Lane::ALL.map(signal);
         let policy = state.policy(&key.tenant).cloned();
-        Some((key, Wanted { generation: destination.generation, signal, policy }))
+        Some((key, Wanted { generation: destination.generation, signals, policy }))
     });
     signals.collect()
 }

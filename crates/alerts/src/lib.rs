@@ -5,8 +5,8 @@
 //!    ▲         └─► counter                  │
 //!    └───────────── Progress ◄──────────────┘
 //! ```
-//! The leader runs one task for each destination. `policy`, `ledger` and `backoff` make the decisions and do no I/O.
-//! `docs/design/alerts.md` describes the guarantees.
+//! The leader runs this pipeline for each destination and lane. `policy`, `ledger` and `backoff` make the decisions and
+//! do no I/O. `docs/design/alerts.md` describes the guarantees.
 
 mod alerted;
 mod backoff;
@@ -27,6 +27,7 @@ mod sender;
 mod shared;
 mod splunk;
 mod status;
+mod traffic;
 
 pub use engine::{Engine, TestError, TestOutcome};
 pub use host::Host;

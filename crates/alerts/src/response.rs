@@ -32,6 +32,11 @@ impl Attempt {
         Self { reply: Reply::Unavailable, http_status: None, message, retry_after: None }
     }
 
+    /// Returns whether the receiver limits the rate of requests.
+    pub(crate) fn is_rate_limited(&self) -> bool {
+        self.retry_after.is_some() || self.http_status == Some(StatusCode::TOO_MANY_REQUESTS.as_u16())
+    }
+
     /// Returns whether the receiver reported that it is retired.
     pub(crate) fn is_gone(&self) -> bool {
         self.http_status == Some(StatusCode::GONE.as_u16())

@@ -1,6 +1,6 @@
 //! The alert counts and delivery status of a destination.
 
-use scheduling::{Destination, Outbox};
+use scheduling::{Alerts, Destination, Lane};
 use types::Timestamp;
 
 use crate::shared::Observed;
@@ -40,23 +40,23 @@ pub struct Failure {
 }
 
 impl Status {
-    pub(crate) fn new(destination: &Destination, outbox: &Outbox, observed: Observed) -> Self {
-        let count = observed.count.filter(|count| count.is_valid_for(destination));
-        let (pending, counted_to) =
-            count.map_or((0, destination.cursor), |count| (count.pending(destination), count.next));
-        let uncounted_entries = outbox.end().sequence.saturating_sub(counted_to.sequence);
-        let oldest = outbox.get(destination.cursor.sequence).filter(|_| pending + uncounted_entries > 0);
-        Self {
-            delivered: destination.delivered,
-            pending,
-            held_back: destination.held_back,
-            failed: destination.failed,
-            uncounted_entries,
-            oldest_pending: oldest.map(|entry| entry.at),
-            last_success: destination.last_delivered_at,
-            failure: observed.failure.filter(|_| destination.is_active()),
-            last_loss: observed.last_loss,
+    /// Sums up the lanes of a destination. `observed` is indexed by [`Lane`].
+    pub(crate) fn new(destination: &Destination, alerts: &Alerts, observed: [Observed; 2]) -> Self {
+        let &Destination { delivered, held_back, failed, last_delivered_at: last_success, .. } = destination;
+        let mut status = Self { delivered, held_back, failed, last_success, ..Self::default() };
+        for (lane, Observed { count, failure, .. }) in Lane::ALL.into_iter().zip(observed) {
+            let (outbox, cursor) = (alerts.outbox_of(lane), destination.cursor_in(lane));
+            let count = count.filter(|count| count.is_valid_for(destination));
+            let (pending, counted_to) = count.map_or((0, cursor), |count| (count.pending(destination), count.next));
+            let uncounted_entries = outbox.end().sequence.saturating_sub(counted_to.sequence);
+            let oldest = outbox.get(cursor.sequence).filter(|_| pending + uncounted_entries > 0);
+            status.pending = status.pending.saturating_add(pending);
+            status.uncounted_entries += uncounted_entries;
+            status.oldest_pending = status.oldest_pending.into_iter().chain(oldest.map(|entry| entry.at)).min();
+            let failures = status.failure.take().into_iter().chain(failure.filter(|_| destination.is_active()));
+            status.failure = failures.max_by_key(|failure| failure.attempts);
         }
+        status
     }
 
     /// Returns the number of alerts that passed the destination's filter.

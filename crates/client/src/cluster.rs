@@ -246,24 +246,27 @@ impl Cluster {
         })
     }
 
-    /// Lists all findings objects, and then those that are kept because work has started on some of their findings.
-    pub fn findings_with_kept(&self) -> BoxFuture<'_, Result<Streaming<v1::FindingsObject>>> {
-        let request = v1::ListFindingsRequest { tenant: self.tenant.to_string(), kept: true, ..Default::default() };
-        Box::pin(self.list_findings(request))
-    }
-
     pub(crate) async fn list_findings(
         &self,
         request: v1::ListFindingsRequest,
     ) -> Result<Streaming<v1::FindingsObject>> {
+        let request = v1::ListFindingsRequest { knows_stored_version: true, ..request };
         self.call_leader("list findings", request, async |mut client, request| client.list_findings(request).await)
             .await
     }
 
     /// Reads a findings object through the leader. The object must have been listed by [`Cluster::findings`].
     pub fn read_findings<'a>(&'a self, object: &'a v1::FindingsObject) -> BoxFuture<'a, Result<Vec<u8>>> {
+        Box::pin(async move { Ok(self.read_findings_and_version(object).await?.0) })
+    }
+
+    /// Like [`Self::read_findings`], but also returns the latest ruleset version for which the object is valid. That is
+    /// `None` if the object is no longer among the results, or if the leader runs release 0.4 or earlier.
+    pub(crate) fn read_findings_and_version<'a>(
+        &'a self,
+        object: &'a v1::FindingsObject,
+    ) -> BoxFuture<'a, Result<(Vec<u8>, Option<u32>)>> {
         Box::pin(async move {
-            let version = object.version.as_ref().map_or(0, |version| version.number);
             let request = v1::ReadFindingsRequest {
                 tenant: object.corpus.as_ref().map_or_else(|| self.tenant.to_string(), |key| key.tenant.clone()),
                 corpus: key_name(object.corpus.as_ref()).to_owned(),
@@ -272,18 +275,19 @@ impl Cluster {
                 corpus_id: object.corpus_id,
                 ruleset_id: object.ruleset_id,
                 segment: object.segment.as_ref().map_or(0, |segment| segment.ordinal),
-                object: Some(v1::FindingsRef { version, lease: object.lease }),
+                object: Some(v1::FindingsRef { version: object.key_version(), lease: object.lease }),
             };
             let mut chunks = self
                 .call_leader("read findings through the leader", request, async |mut client, request| {
                     client.read_findings(request).await
                 })
                 .await?;
-            let mut object = ChunkBuffer::default();
+            let (mut object, mut version) = (ChunkBuffer::default(), 0);
             while let Some(message) = next_message(&mut chunks).await? {
+                version = message.version;
                 object.add(message.chunk, message.object_bytes);
             }
-            object.finish()
+            Ok((object.finish()?, (version > 0).then_some(version)))
         })
     }
 
@@ -324,7 +328,7 @@ impl Cluster {
         Box::pin(async move {
             let probe = |channel| async move {
                 let status = ClusterClient::new(channel)
-                    .status(v1::StatusRequest { brief: true, tenant: String::new() })
+                    .status(v1::StatusRequest { brief: true, ..Default::default() })
                     .await?
                     .into_inner();
                 if status.is_from_leader() {
@@ -339,7 +343,7 @@ impl Cluster {
     /// Returns the cluster's time, or `None` if its release does not report one.
     pub fn time(&self) -> BoxFuture<'_, Result<Option<Timestamp>>> {
         Box::pin(async move {
-            let request = || v1::StatusRequest { brief: true, tenant: self.tenant.to_string() };
+            let request = || v1::StatusRequest { brief: true, tenant: self.tenant.to_string(), ..Default::default() };
             let probe = |channel| async {
                 let status = ClusterClient::new(channel).status(request()).await?.into_inner();
                 if status.is_from_leader() && (status.cluster_time_ms > 0 || status.clock.is_none()) {
@@ -352,11 +356,11 @@ impl Cluster {
         })
     }
 
-    /// Returns the full status, including worker sessions and the backlog. If the client is connected to a router,
-    /// returns the status of the tenant's cell.
+    /// Returns the status with worker sessions and the backlog, without digests. If the client is connected to a
+    /// router, returns the status of the tenant's cell.
     pub fn leader_status(&self) -> BoxFuture<'_, Result<v1::StatusResponse>> {
         Box::pin(async move {
-            let request = || v1::StatusRequest { brief: false, tenant: self.tenant.to_string() };
+            let request = || v1::StatusRequest { brief: false, tenant: self.tenant.to_string(), without_digests: true };
             let probe = |channel| async { ClusterClient::new(channel).status(request()).await };
             let response = self.leader.call(self.dialer.timeout(REQUEST_TIMEOUT), probe).await;
             Ok(response.map_err(Error::request("get the cluster's status"))?.into_inner())

@@ -84,7 +84,7 @@ pub struct TriageChanges {
     pub is_full: bool,
     /// Each decision with the findings that it applies to, oldest first. Each finding appears at most once.
     pub decisions: Vec<(Decision, Vec<FindingId>)>,
-    /// A number that changes when the kept objects of [`Cluster::findings_with_kept`] do.
+    /// A number that changes when the kept objects of a [`Listing`](crate::findings::Listing) do.
     pub kept_checksum: u64,
 }
 

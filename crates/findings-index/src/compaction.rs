@@ -21,10 +21,8 @@ const LARGE_ROWS: u64 = 16_384;
 pub(crate) fn plan(snapshot: &Snapshot) -> Vec<&LiveRun> {
     let mut tiers: BTreeMap<u32, Vec<&LiveRun>> = BTreeMap::new();
     for live in &snapshot.runs {
-        let sizes = live.run.objects.iter().map(|(_, rows)| *rows);
-        let all_rows: u64 = sizes.clone().sum();
-        let live_rows: u64 = sizes.zip(&live.sources).filter(|(_, it)| it.is_some()).map(|(rows, _)| rows).sum();
-        if live_rows * 2 < all_rows || live.sources.iter().all(Option::is_none) {
+        let live_rows = live.visible.rows;
+        if live_rows * 2 < live.all_rows || live.visible.objects == 0 {
             return vec![live];
         }
         if live_rows < LARGE_ROWS {
@@ -48,7 +46,7 @@ pub(crate) fn merge(snapshot: &Snapshot, inputs: &[&LiveRun]) -> Result<Batch> {
             batch.objects.push(object);
             Some(batch.objects.len() - 1)
         };
-        let objects: Vec<_> = run.objects.iter().copied().zip(sources).map(&mut keep).collect();
+        let objects: Vec<_> = run.objects.iter().copied().zip(sources.iter()).map(&mut keep).collect();
         if objects.iter().all(Option::is_none) {
             continue;
         }

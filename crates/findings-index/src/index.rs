@@ -4,7 +4,7 @@
 //! rows are visible to queries.
 
 use std::{
-    collections::HashSet,
+    cmp::Reverse,
     fs,
     io::ErrorKind,
     path::PathBuf,
@@ -15,9 +15,10 @@ use protocol::v1;
 use types::Tenant;
 
 use crate::{
-    Batch, Directory, Error, Result, Snapshot, compaction,
+    Batch, Changes, Directory, Error, ListedObject, Result, Snapshot, compaction,
     directory::create_private,
-    object::{Listed, ObjectKey},
+    join::Join,
+    object::ObjectKey,
     rule::Dictionary,
     run::{self, Run},
 };
@@ -35,22 +36,20 @@ pub struct Index {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The open index files (runs), oldest first. Each file is named after its sequence number.
-    runs: Vec<Arc<Run>>,
+    join: Join,
+    /// The sequence number of the next index file (run), which is also its name.
     next_run: u64,
     rules: Dictionary,
-    listing: Vec<Listed>,
-    /// Objects that were visible before the latest listing, and whose segments it lacks.
-    unlisted: Vec<Listed>,
-    unreadable: HashSet<ObjectKey>,
+    /// The cursor of the listing that was applied last.
+    cursor: String,
     /// A cached snapshot. It is cleared whenever the other fields change.
     snapshot: Option<Arc<Snapshot>>,
 }
 
 impl Index {
-    /// Opens a tenant's index. `listing` is the leader's current list of findings objects. Deletes index files that are
+    /// Opens a tenant's index. `listing` is the leader's full list of findings objects. Deletes index files that are
     /// damaged, unfinished or in another format version.
-    pub fn open(directory: Arc<Directory>, tenant: Tenant, listing: Vec<v1::FindingsObject>) -> Result<Self> {
+    pub fn open(directory: Arc<Directory>, tenant: Tenant, listing: Changes) -> Result<Self> {
         let path = directory.tenant_path(&tenant);
         let files = match fs::read_dir(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
@@ -63,34 +62,40 @@ impl Index {
         for (number, file) in files {
             state.next_run = number.map_or(0, |number| u64::from(number) + 1);
             match number.and_then(|_| Run::open(file.clone(), &mut state.rules)) {
-                Some(run) => state.runs.push(Arc::new(run)),
+                Some(run) => state.join.add_run(run),
                 None => _ = fs::remove_file(file),
             }
         }
         let index = Self { tenant, path, state: Mutex::new(state), _directory: directory };
-        index.set_listing(listing);
+        index.apply(listing);
         Ok(index)
     }
 
-    /// Replaces the list of objects whose findings are visible to queries. Objects of other tenants are ignored.
-    pub fn set_listing(&self, listing: Vec<v1::FindingsObject>) {
-        let tenant = self.tenant.to_string();
-        let own = listing.into_iter().filter(|object| object.corpus.as_ref().is_some_and(|key| key.tenant == tenant));
-        let listing: Vec<_> = own.map(|object| Listed { key: ObjectKey::of(&object), object: object.into() }).collect();
-        let slots: HashSet<_> = listing.iter().map(|it| it.key.slot).collect();
-        let mut unlisted = self.snapshot().unlisted.clone();
+    /// Updates the list of objects whose findings are visible to queries. Objects of other tenants are ignored.
+    pub fn apply(&self, mut changes: Changes) {
+        changes.objects.retain(|object| object.belongs_to(self.tenant.0.as_str()));
         let mut state = self.change();
-        unlisted.append(&mut state.listing);
-        unlisted.retain(|it| it.object.kept.is_empty() && !slots.contains(&it.key.slot));
-        state.unlisted = unlisted;
-        state.unreadable = listing.iter().map(|it| it.key).filter(|key| state.unreadable.contains(key)).collect();
-        state.listing = listing;
+        state.cursor = std::mem::take(&mut changes.start.cursor);
+        state.join.apply(changes);
+    }
+
+    /// Returns the cursor from which to list the next changes.
+    pub fn cursor(&self) -> String {
+        self.lock().cursor.clone()
+    }
+
+    /// Returns the listed objects that are not indexed yet, newest first. `with_unreadable` includes those that were
+    /// marked as unreadable.
+    pub fn pending(&self, with_unreadable: bool) -> Vec<Arc<ListedObject>> {
+        let mut objects = self.lock().join.pending(with_unreadable);
+        objects.sort_unstable_by_key(|object| Reverse((object.lease.index, object.lease.slot)));
+        objects
     }
 
     /// Records that a findings object is missing or corrupt. Its findings count as unreadable until the object is added
     /// to the index.
     pub fn mark_unreadable(&self, object: &v1::FindingsObject) {
-        self.change().unreadable.insert(ObjectKey::of(object));
+        self.change().join.mark_unreadable(&ObjectKey::of(object));
     }
 
     /// Writes a batch of findings to a new index file (run).
@@ -105,7 +110,7 @@ impl Index {
         state.next_run += 1;
         file.persist(&path).map_err(|error| Error::io(&path)(error.error))?;
         let run = Run::open(path.clone(), &mut state.rules).ok_or(Error::Damaged { path })?;
-        state.runs.push(Arc::new(run));
+        state.join.add_run(run);
         Ok(())
     }
 
@@ -123,23 +128,18 @@ impl Index {
                 Err(Error::Damaged { .. }) => continue,
                 batch => self.add(batch?)?,
             }
-            self.change().remove_runs(|run| inputs.iter().any(|input| Arc::ptr_eq(&input.run, run)));
+            self.lock().remove_runs(&|run| inputs.iter().any(|input| Arc::ptr_eq(&input.run, run)));
         }
     }
 
     /// Returns a consistent view of the index.
     ///
-    /// The first call after a change takes O(findings objects) time. Later calls take O(index files).
+    /// The first call after a change takes O(index files + rules) time. Later calls take O(index files).
     pub fn snapshot(&self) -> Arc<Snapshot> {
         let mut state = self.lock();
-        if state.runs.iter().any(|run| run.is_damaged()) {
-            state.remove_runs(|run| run.is_damaged());
-            state.snapshot = None;
-        }
-        let State { runs, rules, listing, unlisted, unreadable, snapshot, .. } = &mut *state;
-        snapshot
-            .get_or_insert_with(|| Arc::new(Snapshot::new(runs, rules.rules(), listing, unlisted, unreadable)))
-            .clone()
+        state.remove_runs(&|run| run.is_damaged());
+        let State { join, rules, snapshot, .. } = &mut *state;
+        snapshot.get_or_insert_with(|| Arc::new(join.snapshot(rules.rules()))).clone()
     }
 
     /// Locks the state for an update, and discards the cached snapshot.
@@ -155,8 +155,9 @@ impl Index {
 }
 
 impl State {
-    fn remove_runs(&mut self, is_obsolete: impl Fn(&Arc<Run>) -> bool) {
-        for run in self.runs.extract_if(.., |run| is_obsolete(run)) {
+    fn remove_runs(&mut self, is_obsolete: &dyn Fn(&Arc<Run>) -> bool) {
+        for run in self.join.remove_runs(is_obsolete) {
+            self.snapshot = None;
             // Ignore errors. A leftover file is detected as obsolete again after a restart.
             _ = fs::remove_file(&run.path);
         }

@@ -1,7 +1,7 @@
 //! Disposable on-disk indexes of findings.
 //!
 //! ```text
-//! ListFindings ──► Index::set_listing ─────────────┐
+//! ListFindings ──► Changes ──► Index::apply ───────┐
 //! objects ──► Batch ──► Index::add ──► run files ──┴──► Snapshot ──► pages, facets, groups
 //!                                  Triage and policy ──────┘
 //! ```
@@ -19,6 +19,8 @@ mod compaction;
 mod directory;
 mod error;
 mod index;
+mod join;
+mod listed;
 mod object;
 mod query;
 mod rule;
@@ -32,6 +34,7 @@ pub use batch::Batch;
 pub use directory::Directory;
 pub use error::{Error, Result};
 pub use index::Index;
+pub use listed::{Changes, ListedObject};
 pub use query::{
     Counts, Cursor, Facets, Filter, Group, GroupBy, HashPrefix, Histogram, Hit, InvalidCursor, InvalidHashPrefix, Page,
     SortBy, StateCounts,

@@ -1,7 +1,5 @@
 //! The identity of a findings object.
 
-use std::sync::Arc;
-
 use protocol::v1;
 use serde::{Deserialize, Serialize};
 use types::Digest;
@@ -9,7 +7,8 @@ use types::Digest;
 /// Identifies the content of a findings object uniquely across clusters and tenants.
 ///
 /// Different clusters can use the same names, segment ordinals and lease IDs. The key therefore also covers the storage
-/// URL, the digest of the segment's manifest and the digest of the rules.
+/// URL and the digest of the segment's manifest. It stays the same when a ruleset version changes none of the object's
+/// findings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct ObjectKey {
     /// Identifies the ruleset and the segment. This value stays the same when a newer findings object replaces an older
@@ -27,7 +26,9 @@ impl ObjectKey {
         let location = [object.storage_url.as_bytes(), manifest, numbers.as_flattened()];
         let slot = Digest::of_parts(names.map(String::as_bytes).chain(location));
 
-        let (version, rules) = object.version.as_ref().map_or((0, &[][..]), |it| (it.number, &it.digest[..]));
+        // Leaders that list no stored version have manifests that other clusters can share, so the rules count too.
+        let rules = object.version.as_ref().filter(|_| object.stored_version == 0).map_or(&[][..], |it| &it.digest[..]);
+        let version = object.key_version();
         let lease = object.lease.unwrap_or_default();
         let numbers = [version.into(), lease.index, lease.slot.into(), object.findings.into()].map(u64::to_le_bytes);
         if object.kept.is_empty() {
@@ -37,11 +38,4 @@ impl ObjectKey {
         let scan = numbers[..3].as_flattened();
         Self { slot: Digest::of_parts([slot.as_bytes().as_slice(), scan]), attempt: Digest::of(&object.kept) }
     }
-}
-
-/// An entry in the leader's latest list of findings objects.
-#[derive(Clone, Debug)]
-pub(crate) struct Listed {
-    pub(crate) key: ObjectKey,
-    pub(crate) object: Arc<v1::FindingsObject>,
 }

@@ -1,15 +1,12 @@
 //! A consistent view of a findings index. A snapshot joins the index files with the leader's list of findings objects.
 
-use std::{collections::HashSet, sync::Arc};
+use std::sync::Arc;
 
-use client::names::key_name;
 use findings::{Finding, FindingId, Presence};
-use protocol::v1;
 use types::{Digest, Member, Timestamp};
 
 use crate::{
-    HashMap, Hit, Result, Rule,
-    object::{Listed, ObjectKey},
+    Hit, ListedObject, Result, Rule,
     run::{Record, Run},
 };
 
@@ -22,31 +19,61 @@ pub struct Snapshot {
     pub(crate) runs: Vec<LiveRun>,
     pub(crate) rules: Vec<Arc<Rule>>,
     pub(crate) corpora: Vec<String>,
-    coverage: Coverage,
-    pending: Vec<Arc<v1::FindingsObject>>,
-    unreadable: Vec<Arc<v1::FindingsObject>>,
-    /// The objects that are visible although the leader no longer lists their segments.
-    pub(crate) unlisted: Vec<Listed>,
+    pub(crate) coverage: Coverage,
 }
 
 /// An index file (run), and which of its findings objects are still visible to queries.
 ///
 /// `sources` has one element per object: its entry in the leader's list, or `None` if its rows must be ignored. A
 /// replaced object stays visible until its replacement is indexed.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct LiveRun {
     pub(crate) run: Arc<Run>,
-    pub(crate) sources: Vec<Option<Source>>,
-    /// Whether any source has gone files or is kept.
-    pub(crate) has_gone: bool,
-    /// Whether any source is no longer listed.
-    pub(crate) has_unlisted: bool,
+    /// Copy-on-write, so that snapshots share the runs that have not changed.
+    pub(crate) sources: Arc<[Option<Source>]>,
+    pub(crate) all_rows: u64,
+    pub(crate) visible: Visible,
+}
+
+/// The totals of a run's sources.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Visible {
+    pub(crate) objects: u64,
+    pub(crate) rows: u64,
+    /// Number of sources that have gone files or are kept.
+    pub(crate) with_gone: u64,
+    /// Number of sources that are no longer listed.
+    pub(crate) unlisted: u64,
+}
+
+impl LiveRun {
+    /// Returns a run without visible objects.
+    pub(crate) fn new(run: Arc<Run>) -> Self {
+        let (sources, all_rows) =
+            (vec![None; run.objects.len()].into(), run.objects.iter().map(|(_, rows)| rows).sum());
+        Self { run, sources, all_rows, visible: Visible::default() }
+    }
+
+    pub(crate) fn set_source(&mut self, position: usize, source: Option<Source>) {
+        let rows = self.run.objects[position].1;
+        let counts = |source: Option<&Source>| {
+            source.map_or([0; 4], |it| {
+                [1, rows, u64::from(!it.object.gone.is_empty() || it.object.is_kept()), u64::from(it.is_unlisted)]
+            })
+        };
+        let (old, new) = (counts(self.sources[position].as_ref()), counts(source.as_ref()));
+        let Visible { objects, rows, with_gone, unlisted } = &mut self.visible;
+        for (index, total) in [objects, rows, with_gone, unlisted].into_iter().enumerate() {
+            *total = *total - old[index] + new[index];
+        }
+        Arc::make_mut(&mut self.sources)[position] = source;
+    }
 }
 
 /// The leader's list entry for one indexed findings object.
 #[derive(Clone, Debug)]
 pub(crate) struct Source {
-    pub(crate) object: Arc<v1::FindingsObject>,
+    pub(crate) object: Arc<ListedObject>,
     /// Index into the snapshot's corpora.
     pub(crate) corpus: usize,
     pub(crate) segment: u32,
@@ -57,7 +84,7 @@ pub(crate) struct Source {
 impl Source {
     #[inline]
     pub(crate) fn presence(&self, file: u32) -> Presence {
-        if !self.object.kept.is_empty() {
+        if self.object.is_kept() {
             Presence::Kept
         } else if self.object.gone.binary_search(&file).is_ok() {
             Presence::Gone
@@ -83,7 +110,7 @@ pub struct Entry {
     pub id: FindingId,
     pub rule: Arc<Rule>,
     /// The findings object that holds the complete finding.
-    pub object: Arc<v1::FindingsObject>,
+    pub object: Arc<ListedObject>,
     pub path: Vec<u8>,
     pub size: u64,
     pub sha256: Digest,
@@ -99,7 +126,7 @@ pub struct Entry {
 
 impl Entry {
     pub fn corpus(&self) -> &str {
-        key_name(self.object.corpus.as_ref())
+        self.object.corpus()
     }
 
     /// Returns the complete finding for this index entry. `findings` must be the decoded content of the entry's
@@ -111,102 +138,12 @@ impl Entry {
 }
 
 impl Snapshot {
-    /// `unlisted` has objects that were listed earlier. They are visible only while their replacements may be pending.
-    pub(crate) fn new(
-        runs: &[Arc<Run>],
-        rules: &[Arc<Rule>],
-        listing: &[Listed],
-        unlisted: &[Listed],
-        lost: &HashSet<ObjectKey>,
-    ) -> Self {
-        // If an object is in several runs, the newest one wins.
-        let (mut by_key, mut by_slot) = (HashMap::default(), HashMap::default());
-        for (run_index, run) in runs.iter().enumerate() {
-            for (object_index, (key, _)) in run.objects.iter().enumerate() {
-                by_key.insert(key, (run_index, object_index));
-                by_slot.insert(&key.slot, (run_index, object_index));
-            }
-        }
-        let runs = runs.iter().map(|run| LiveRun {
-            run: run.clone(),
-            sources: vec![None; run.objects.len()],
-            has_gone: false,
-            has_unlisted: false,
-        });
-        let mut snapshot = Self { runs: runs.collect(), rules: rules.to_vec(), ..Self::default() };
-        let mut corpora = HashMap::default();
-        let locate = |key: &ObjectKey| by_key.get(key).or_else(|| by_slot.get(&key.slot)).copied();
-        // For each hunt, the highest pending segment without earlier findings. A merge appends such a segment.
-        let mut appended = HashMap::default();
-        for Listed { key, object } in listing {
-            snapshot.account_for(object, by_key.contains_key(key), lost.contains(key));
-            match locate(key) {
-                Some(position) => snapshot.show(position, object, false, &mut corpora),
-                None if lost.contains(key) || !object.kept.is_empty() => {}
-                None => {
-                    let highest = appended.entry((object.corpus_id, object.ruleset_id)).or_insert(0);
-                    *highest = ordinal(object).max(*highest);
-                }
-            }
-        }
-        for listed @ Listed { key, object } in unlisted {
-            let highest = appended.get(&(object.corpus_id, object.ruleset_id));
-            if let Some(position) = locate(key).filter(|_| highest.is_some_and(|highest| ordinal(object) < *highest)) {
-                snapshot.show(position, object, true, &mut corpora);
-                snapshot.unlisted.push(listed.clone());
-            }
-        }
-        snapshot
-    }
-
-    /// Makes the rows of an object in a run visible. `corpora` maps names to positions in `self.corpora`.
-    fn show<'a>(
-        &mut self,
-        (run, position): (usize, usize),
-        object: &'a Arc<v1::FindingsObject>,
-        is_unlisted: bool,
-        corpora: &mut HashMap<&'a str, usize>,
-    ) {
-        let corpus = *corpora.entry(key_name(object.corpus.as_ref())).or_insert_with_key(|name| {
-            self.corpora.push((*name).to_owned());
-            self.corpora.len() - 1
-        });
-        let live = &mut self.runs[run];
-        live.sources[position] = Some(Source { object: object.clone(), corpus, segment: ordinal(object), is_unlisted });
-        live.has_gone |= !object.gone.is_empty() || !object.kept.is_empty();
-        live.has_unlisted |= is_unlisted;
-    }
-
-    fn account_for(&mut self, object: &Arc<v1::FindingsObject>, is_indexed: bool, is_lost: bool) {
-        let findings = u64::from(object.findings);
-        if is_indexed {
-            // Most kept findings repeat a current one.
-            self.coverage.indexed += if object.kept.is_empty() { findings } else { 0 };
-        } else if is_lost {
-            self.coverage.unreadable += findings;
-            self.unreadable.push(object.clone());
-        } else {
-            self.coverage.pending += findings;
-            self.pending.push(object.clone());
-        }
-    }
-
     pub fn coverage(&self) -> Coverage {
         self.coverage
     }
 
-    /// Returns the findings objects that the leader lists but that are not indexed yet.
-    pub fn pending(&self) -> &[Arc<v1::FindingsObject>] {
-        &self.pending
-    }
-
-    /// Returns the listed objects that were marked as unreadable.
-    pub fn unreadable(&self) -> &[Arc<v1::FindingsObject>] {
-        &self.unreadable
-    }
-
     /// Returns the object that holds a finding that a query of this snapshot returned.
-    pub fn object(&self, hit: &Hit) -> &Arc<v1::FindingsObject> {
+    pub fn object(&self, hit: &Hit) -> &Arc<ListedObject> {
         let source = self.runs[hit.run].sources[hit.object].as_ref();
         &source.expect("queries return only rows of listed objects").object
     }
@@ -231,8 +168,4 @@ impl Snapshot {
             key_start,
         })
     }
-}
-
-fn ordinal(object: &v1::FindingsObject) -> u32 {
-    object.segment.as_ref().map_or(0, |segment| segment.ordinal)
 }

@@ -89,6 +89,20 @@ impl<K: Key, V: Clone> PagedMap<K, V> {
     }
 }
 
+impl<K: Key, V: Clone + PartialEq> PagedMap<K, V> {
+    /// Returns the keys whose values differ or that only one map has. Skips the pages that the maps share.
+    pub(crate) fn differing<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = K> {
+        let changed = self.unshared(other).filter(move |(key, value)| other.get(*key) != Some(*value));
+        let removed = other.unshared(self).filter(move |(key, _)| self.get(*key).is_none());
+        changed.chain(removed).map(|(key, _)| key)
+    }
+
+    fn unshared<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = (K, &'a V)> {
+        let pages = self.0.iter().filter(move |(key, page)| !other.0.get(*key).is_some_and(|it| Arc::ptr_eq(it, page)));
+        pages.flat_map(|(_, page)| page.iter()).map(|(key, value)| (*key, value))
+    }
+}
+
 impl<K: Key + fmt::Debug, V: Clone + fmt::Debug> fmt::Debug for PagedMap<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.iter()).finish()

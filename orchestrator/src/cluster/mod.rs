@@ -2,6 +2,7 @@
 //! monitoring of other members.
 
 pub(crate) mod authors;
+mod findings_journals;
 pub(crate) mod identity;
 pub(crate) mod join;
 pub(crate) mod log_version;
@@ -13,6 +14,7 @@ mod replica;
 mod state_digest;
 mod transfer;
 
+pub(crate) use findings_journals::{FindingsChanges, FindingsJournals};
 pub(crate) use log_version::LogVersions;
 pub(crate) use membership::Membership;
 pub(crate) use observations::Observations;

@@ -12,6 +12,7 @@ mod discovery;
 mod feeds;
 mod files;
 mod findings;
+mod findings_list;
 mod gate;
 mod kept_findings;
 mod lookup;

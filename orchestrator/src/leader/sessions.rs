@@ -20,6 +20,8 @@ const MAX_CREDITS: u32 = 1024;
 struct LiveSession {
     last_contact: Instant,
     credits: u32,
+    /// The credits for live slots.
+    live_credits: u32,
     stream: u64,
     to_worker: Option<ToWorker>,
 }
@@ -43,7 +45,8 @@ pub(super) struct Sessions {
 impl Sessions {
     /// Loads the sessions from `state` when this node becomes the leader. Each session's timeout restarts at `now`.
     pub(super) fn new(state: &State, now: Instant) -> Self {
-        let detached = |(id, _)| (id, LiveSession { last_contact: now, credits: 0, stream: 0, to_worker: None });
+        let detached =
+            |(id, _)| (id, LiveSession { last_contact: now, credits: 0, live_credits: 0, stream: 0, to_worker: None });
         let live = state.sessions().map(detached).collect();
         Self { live, free: BTreeSet::new(), ending: BTreeSet::new(), outbox: Vec::new() }
     }
@@ -51,7 +54,13 @@ impl Sessions {
     /// Attaches a worker's stream to its session, and discards the session's outstanding job requests. The worker must
     /// then request jobs again.
     pub(super) fn attach(&mut self, to: Attached, to_worker: ToWorker, now: Instant) {
-        let live = LiveSession { last_contact: now, credits: 0, stream: to.stream, to_worker: Some(to_worker) };
+        let live = LiveSession {
+            last_contact: now,
+            credits: 0,
+            live_credits: 0,
+            stream: to.stream,
+            to_worker: Some(to_worker),
+        };
         self.live.insert(to.session, live);
         self.free.remove(&to.session);
     }
@@ -99,6 +108,22 @@ impl Sessions {
                 self.free.remove(&session);
             }
         }
+    }
+
+    /// Adds credits for live slots. A negative number consumes or discards them.
+    pub(super) fn add_live_credits(&mut self, session: SessionId, jobs: i32) {
+        if let Some(live) = self.live.get_mut(&session) {
+            live.live_credits = live.live_credits.saturating_add_signed(jobs).min(MAX_CREDITS);
+        }
+    }
+
+    /// Like [`Self::free`], for live slots. Takes O(sessions), because most of them have a free one.
+    pub(super) fn free_live_slots(&self) -> Vec<FreeSlots> {
+        let free = self
+            .live
+            .iter()
+            .filter(|(session, live)| live.live_credits > 0 && live.has_stream() && !self.ending.contains(*session));
+        free.map(|(session, live)| FreeSlots { session: *session, slots: live.live_credits }).collect()
     }
 
     /// Queues a message for the next [`Self::flush`].

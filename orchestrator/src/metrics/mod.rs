@@ -51,6 +51,7 @@ pub(crate) struct Metrics {
     backups: Family<Outcome, Counter>,
     last_backup: Gauge,
     last_backup_bytes: Gauge,
+    pub(crate) listed_objects: Counter,
     /// Per-session throughput since this node became the leader.
     pub(crate) sessions: Sessions,
     pub(crate) events: EventStatuses,
@@ -78,6 +79,7 @@ impl Default for Metrics {
             backups: Family::default(),
             last_backup: Gauge::default(),
             last_backup_bytes: Gauge::default(),
+            listed_objects: Counter::default(),
             sessions: Sessions::default(),
             events: EventStatuses::default(),
         }
@@ -107,6 +109,7 @@ impl Metrics {
             backups,
             last_backup,
             last_backup_bytes,
+            listed_objects,
             sessions: _,
             events: _,
         } = self;
@@ -127,6 +130,8 @@ impl Metrics {
         );
         registry.register("merged_segments", "Segments that compaction merged into others", merged_segments.clone());
         registry.register("failed_compactions", "Compaction jobs that failed", failed_compactions.clone());
+        let help = "Findings objects and their removals that were listed for clients";
+        registry.register("findings_objects_listed", help, listed_objects.clone());
         registry.register("sessions_opened", "Worker sessions opened", sessions_opened.clone());
         registry.register("sessions_ended", "Worker sessions ended", sessions_ended.clone());
         let help = "Commands replayed by consistency checks";

@@ -177,3 +177,33 @@ async fn listed_objects_stay_readable_after_a_rescan_replaces_them() {
     let replaced: Vec<_> = replaced.map(|object| request_for(&object.unwrap())).collect().await;
     assert_eq!(replaced, [request_for(&objects[0])]);
 }
+
+#[tokio::test]
+async fn cursor_lists_only_the_added_and_removed_objects() {
+    let (cluster, _worker, objects) = with_findings().await;
+    let mut client = ScanClient::new(protocol::client::channel(cluster.address(0)).unwrap());
+    let lister = client.clone();
+    let list = async |cursor: &str| {
+        let (tenant, cursor) = ("default".to_owned(), Some(cursor.to_owned()));
+        let request = v1::ListFindingsRequest { tenant, cursor, kept: true, ..Default::default() };
+        let stream = lister.clone().list_findings(request).await.unwrap().into_inner();
+        let mut messages: Vec<_> = stream.map(Result::unwrap).collect().await;
+        (messages.remove(0).start.unwrap(), messages)
+    };
+    for invalid in ["", "0000000000000000-0.0"] {
+        let (start, all) = list(invalid).await;
+        assert_eq!((start.is_full, start.has_kept, &all), (true, true, &objects));
+    }
+    let first = list("").await.0.cursor;
+
+    cluster.put_corpus("more").await;
+    eventually("the new corpus has findings", async || (listed(&cluster).await.len() == 4).then_some(())).await;
+    let (second, added) = list(&first).await;
+    assert_eq!((second.is_full, second.has_kept, &added[..]), (false, false, &listed(&cluster).await[2..]));
+
+    client.delete_corpus(v1::DeleteCorpusRequest { key: Some(crate::cluster::key("files")) }).await.unwrap();
+    let (third, removed) = list(&second.cursor).await;
+    let removed: Vec<_> = removed.iter().map(|it| (it.removed, it.corpus_id)).collect();
+    assert_eq!(removed, [(true, objects[0].corpus_id); 2]);
+    assert_eq!(list(&third.cursor).await.1, []);
+}

@@ -453,6 +453,11 @@ impl Session {
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut silence = pin!(wait_until_silent(&channel, MAX_SILENCE));
         loop {
+            if let Some(ask) = self.ledger.ask_live()
+                && let Err(disconnect) = send(&outbox, ask).await
+            {
+                return disconnect;
+            }
             let sent = tokio::select! {
                 () = &mut silence, if sends_ticks => {
                     self.unreachable.extend(self.leader.take());
@@ -573,7 +578,7 @@ impl Session {
 
     async fn handle_grant(&mut self, grant: v1::Grant) {
         let Some(lease) = grant.lease else { return warn!("ignoring grant without a lease") };
-        if self.ledger.on_grant(lease.into()) {
+        if self.ledger.on_grant(lease.into(), grant.in_live_slot) {
             let _ = self.events.send(Event::Granted(Box::new(grant))).await;
         }
     }

@@ -63,7 +63,7 @@ pub(super) fn walk(
     listing.track_mounts(mounts);
     listing.limit_directories(max_files);
     let mut diff = index.files.diff();
-    let mut packer = SegmentPacker::after(index.next as usize, manifests);
+    let mut packer = SegmentPacker::after_live(index.next, index.manifests.len(), manifests);
     let (mut walked, mut filtered) = (0, 0);
     while let Some(entry) = listing.next() {
         if stop.is_cancelled() {

@@ -20,7 +20,7 @@ use tracing::info;
 use types::{Digest, SegmentDescriptor, SegmentOrdinal, Skipped};
 
 use super::{
-    Error, Job, Lister, Outcome, cache,
+    Error, Job, Lister, Outcome,
     index::CorpusIndex,
     packer::{NewSegment, SegmentPacker},
     publish::SEGMENTS_PER_BATCH,
@@ -46,7 +46,7 @@ impl Lister {
         if matches!(outcome, Ok(Outcome::Split)) {
             info!(corpus = %job.corpus.key, limit = self.range_files, "splitting the corpus into key ranges");
             index = CorpusIndex::default();
-            let _ = tokio::task::spawn_blocking(cache::trim_heap).await;
+            let _ = tokio::task::spawn_blocking(crate::heap::trim).await;
         }
         self.indexes().put(job.corpus.id, job.corpus.url.clone(), index, unused, Instant::now());
         outcome
@@ -98,7 +98,7 @@ impl Lister {
         for (segment, touched) in rewritten.verified {
             index.files.record_verified(segment, touched.file, touched.ctime.ns);
         }
-        let packer = SegmentPacker::after(index.next as usize, corpus.scope);
+        let packer = SegmentPacker::after_live(index.next, index.manifests.len(), corpus.scope);
         self.publish_segments(job, queue(packer.pack(rewritten.files)), &stored, &mut summary).await?;
         gone.extend(rewritten.gone);
         if !confirm_only && mounts.is_ok() {

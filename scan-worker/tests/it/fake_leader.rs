@@ -90,7 +90,7 @@ impl FakeLeader {
         let mut state = self.state();
         state.last_index += 1;
         let lease = v1::LeaseId { index: state.last_index, slot: 0 };
-        state.to_grant.push_back(v1::Grant { lease: Some(lease), attempt: 1, job: Some(job) });
+        state.to_grant.push_back(v1::Grant { lease: Some(lease), attempt: 1, job: Some(job), ..Default::default() });
         state.send_grants();
         lease
     }
@@ -156,6 +156,7 @@ impl State {
         match message {
             from_worker::Message::Hello(_) => panic!("a second Hello"),
             from_worker::Message::Ask(ask) => self.credits += ask.jobs,
+            from_worker::Message::AskLive(_) => {}
             from_worker::Message::Settle(settle) => {
                 self.credits += settle.ask;
                 let request = settle.request;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 use client::{
     Cluster, ErrorKind,
-    findings::{Cursor, Filter, ObjectReader, ReadSummary, UnseenBatch, UnseenReader, incomplete},
+    findings::{Cursor, Filter, LastPass, ObjectReader, ReadSummary, UnseenBatch, UnseenReader, incomplete},
     text::error_chain,
 };
 use findings::Finding;
@@ -30,6 +30,7 @@ pub(super) struct IncrementalPrinter<'a, 'p> {
     cluster: &'a Cluster,
     reader: ObjectReader<'a>,
     cursor: Cursor,
+    last_pass: LastPass,
     printer: &'a mut Printer<'p>,
     out: &'a mut Out,
 }
@@ -46,7 +47,7 @@ impl<'a, 'p> IncrementalPrinter<'a, 'p> {
             Some(path) => Cursor::open(path, since)?,
             None => Cursor::in_memory(since),
         };
-        Ok(Self { args, cluster, reader: args.reader(cluster), cursor, printer, out })
+        Ok(Self { args, cluster, reader: args.reader(cluster), cursor, last_pass: LastPass::default(), printer, out })
     }
 
     /// Prints the findings that are not yet recorded as printed. With `--follow`, continues until `--limit` is reached
@@ -67,9 +68,9 @@ impl<'a, 'p> IncrementalPrinter<'a, 'p> {
         if !self.args.follow {
             return self.pass().await;
         }
-        let (mut last_pass, mut is_failing) = (None, false);
+        let (mut last_check, mut is_failing) = (None, false);
         loop {
-            match self.pass_if_changed(&mut last_pass).await {
+            match self.pass_if_changed(&mut last_check).await {
                 Ok(Some(summary)) if summary.stopped_early => return Ok(summary),
                 Ok(summary) => {
                     if let Some(summary) = &summary {
@@ -96,18 +97,18 @@ impl<'a, 'p> IncrementalPrinter<'a, 'p> {
     /// Checks for new findings, but only if a hunt has changed or `IDLE_PASS_INTERVAL` has elapsed since the last
     /// check.
     ///
-    /// This reduces the load on the leader. Listing hunts is much cheaper than listing the objects that store findings.
+    /// This reduces the load on the leader.
     async fn pass_if_changed(
         &mut self,
-        last_pass: &mut Option<(Vec<v1::Hunt>, Instant)>,
+        last_check: &mut Option<(Vec<v1::Hunt>, Instant)>,
     ) -> Result<Option<ReadSummary>> {
         let hunts = self.cluster.hunts(false).await?;
         let hunts = incomplete::relevant_hunts(hunts, self.args.ruleset.as_ref(), self.args.corpus.as_ref());
-        if last_pass.as_ref().is_some_and(|(before, at)| *before == hunts && at.elapsed() < IDLE_PASS_INTERVAL) {
+        if last_check.as_ref().is_some_and(|(before, at)| *before == hunts && at.elapsed() < IDLE_PASS_INTERVAL) {
             return Ok(None);
         }
         let summary = self.pass().await?;
-        *last_pass = Some((hunts, Instant::now()));
+        *last_check = Some((hunts, Instant::now()));
         Ok(Some(summary))
     }
 
@@ -116,14 +117,14 @@ impl<'a, 'p> IncrementalPrinter<'a, 'p> {
         // A kept finding is never new.
         let filter = Filter { since: self.cursor.since(), kept: false, ..self.args.filter(self.printer.matcher()) };
         let states: Vec<_> = self.args.state.iter().map(|state| state.as_str()).collect();
-        let mut unseen = UnseenReader::start(&self.reader, &filter, &states.join(",")).await?;
+        let mut unseen = UnseenReader::start(&self.reader, &filter, &states.join(","), &self.last_pass).await?;
         while let Some(batch) = unseen.next(&mut self.reader, &self.cursor).await? {
             self.print(&batch)?;
             if self.printer.has_reached_limit() {
                 return Ok(unseen.stop());
             }
         }
-        let summary = unseen.finish(&mut self.cursor);
+        let summary = unseen.finish(&mut self.cursor, &mut self.last_pass);
         self.cursor.sync()?;
         Ok(summary)
     }

@@ -148,6 +148,12 @@ impl Ledger {
         failed
     }
 
+    /// Records that the receiver has accepted a request of the destination's other lane.
+    pub(crate) fn record_other_acceptance(&mut self) {
+        self.wave += 1;
+        self.accepting_wave = self.wave;
+    }
+
     /// Records that the receiver rejected an alert. Returns whether the alert has now failed permanently.
     fn reject(&mut self, key: Key, is_alone: bool) -> bool {
         let new = Rejections { first_wave: self.wave, last_wave: self.wave, alone: 0 };

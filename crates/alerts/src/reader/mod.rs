@@ -51,8 +51,10 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
-    pub(crate) fn new(store: Store) -> Self {
-        Self { store, budget: Semaphore::new(MAX_CONCURRENT_WEIGHT as usize), decoder: Decoder::default() }
+    /// Returns one reader for each lane.
+    pub(crate) fn for_lanes(store: Store) -> [Self; 2] {
+        let budget = || Semaphore::new(MAX_CONCURRENT_WEIGHT as usize);
+        [store.clone(), store].map(|store| Self { store, budget: budget(), decoder: Decoder::default() })
     }
 
     /// Reads the outbox entries in `plan` concurrently, and calls `each` with the alerts of each entry, in order.

@@ -1,4 +1,4 @@
-//! Delivers the alerts of one destination, in rounds: read, decide, send, commit.
+//! Delivers the alerts of one destination and lane, in rounds: read, decide, send, commit.
 
 mod retry;
 mod waves;
@@ -6,11 +6,12 @@ mod waves;
 use std::{sync::Arc, time::Duration};
 
 use findings::Matcher;
-use scheduling::{Cursor, Destination, Progress, State, TriageState};
+use scheduling::{Cursor, Destination, Lane, Outbox, Progress, State, TriageState};
 use tokio::time::{sleep, timeout};
 use types::{AlertFormat, DestinationSpec, Timestamp};
 
 use crate::{
+    alerted::Outcomes,
     endpoint::Endpoint,
     ledger::{Ledger, Limits},
     matchers::{self, have_same_severities},
@@ -25,7 +26,7 @@ use crate::{
 
 const CONCURRENT_REQUESTS: usize = 4;
 /// The pause after all pending alerts have been handled. Under a steady stream of scan results, the pause limits each
-/// destination to 50 Raft commits per second.
+/// lane of a destination to 50 Raft commits per second.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(20);
 /// Polling interval for changes that do not wake the sender, such as a hunt catching up.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -52,6 +53,8 @@ pub(crate) struct Sender<'a> {
     matcher: Arc<Matcher>,
     queue: Queue,
     ledger: Ledger,
+    /// The number of the other lane's accepted waves that `ledger` knows of.
+    other_accepted: u64,
 }
 
 impl<'a> Sender<'a> {
@@ -65,20 +68,32 @@ impl<'a> Sender<'a> {
             matcher: Arc::default(),
             queue: Queue::default(),
             ledger,
+            other_accepted: 0,
         }
     }
 
     /// Delivers alerts whenever the destination is approved and not paused. Never returns.
     pub(crate) async fn run(mut self) {
         let mut signal = self.shared.signal.subscribe();
+        let Shared { lane, common, .. } = self.shared;
         loop {
+            common.traffic.wait_for_turn(*lane).await;
             let seen = *signal.borrow_and_update();
+            let next = Box::pin(self.round()).await;
+            // A retrohunt stops live alerts only for as long as the receiver has asked.
+            let is_limited =
+                |it: &Attempt| if *lane == Lane::Live { it.is_rate_limited() } else { it.retry_after.is_some() };
+            common.traffic.set_throttled(*lane, matches!(&next, Next::Retry(attempt) if is_limited(attempt)));
             // Waiting cannot fail, because `shared` holds the signal's sender.
-            match Box::pin(self.round()).await {
+            match next {
                 Next::Continue => tokio::task::yield_now().await,
                 Next::Idle => _ = signal.changed().await,
                 Next::Poll => _ = timeout(POLL_INTERVAL, signal.changed()).await,
                 Next::Retry(attempt) => self.back_off(attempt, seen).await,
+            }
+            // The live lane stays throttled until its next round has ended.
+            if *lane == Lane::Retroactive {
+                common.traffic.set_throttled(*lane, false);
             }
         }
     }
@@ -105,8 +120,8 @@ impl<'a> Sender<'a> {
         let suppressed = matchers::suppressed(&self.matcher, self.queue.window()).await;
         let now = self.context.host.now();
         let round = self.context.host.read(|state| self.plan(state, &destination, now, &suppressed));
-        let previous = self.shared.alerted().previous_outcomes(self.queue.window(), &destination);
-        let round = self.prepare(round.with_previous(previous), destination.cursor);
+        let previous = self.previous_outcomes(&destination);
+        let round = self.prepare(round.with_previous(previous), destination.cursor_in(self.shared.lane));
         let failure = self.send(&destination, round.outgoing(self.queue.window())).await.err();
         let (settled, outcomes) = round.settle(self.queue.window(), &self.ledger);
         self.shared.alerted().extend(outcomes);
@@ -122,7 +137,7 @@ impl<'a> Sender<'a> {
 
     /// Updates the sender to match the destination's current settings and its committed position in the outbox.
     fn sync_with(&mut self, destination: &Destination) {
-        let Destination { spec, revision, cursor, .. } = destination;
+        let Destination { spec, revision, .. } = destination;
         if self.settings.as_ref().is_none_or(|(known, _)| known != revision) {
             if self
                 .settings
@@ -137,12 +152,12 @@ impl<'a> Sender<'a> {
             self.ledger.reconfigure(limits(spec));
             self.shared.observed().failure = None;
         }
-        self.queue.advance_to(*cursor);
+        self.queue.advance_to(destination.cursor_in(self.shared.lane));
     }
 
     /// Updates the tenant's policy. If a severity override has changed, discards the queue and returns true.
     async fn sync_policy(&mut self, spec: &DestinationSpec) -> bool {
-        let matcher = self.shared.matcher.current(self.context, &self.shared.key.tenant).await;
+        let matcher = self.shared.common.matcher.current(self.context, &self.shared.key.tenant).await;
         let is_stale = !have_same_severities(Some(self.matcher.policy().as_ref()), Some(matcher.policy().as_ref()));
         self.matcher = matcher;
         if is_stale {
@@ -163,7 +178,7 @@ impl<'a> Sender<'a> {
         });
         let Some(plan) = plan else { return Ok(()) };
         let (end, mut items) = (plan.end, Vec::new());
-        self.context.sender_reader.read(plan, &mut |more| items.extend(more)).await?;
+        self.context.sender_readers[self.shared.lane as usize].read(plan, &mut |more| items.extend(more)).await?;
         self.queue.extend(items, end);
         Ok(())
     }
@@ -172,9 +187,11 @@ impl<'a> Sender<'a> {
     /// new decision also affects alerts that are already queued. So does `suppressed`, which has a flag for each alert.
     fn plan(&self, state: &State, destination: &Destination, now: Timestamp, suppressed: &[bool]) -> Round {
         let (tenant, policy) = (&self.shared.key.tenant, Policy::of(&destination.spec));
-        let first = state.outbox(tenant).and_then(|outbox| outbox.get(self.queue.position_after(0).sequence));
+        let tallies = destination.tallies_in(self.shared.lane);
+        let first =
+            state.outbox(tenant, self.shared.lane).and_then(|outbox| outbox.get(self.queue.position_after(0).sequence));
         let progress = OutboxProgress { at: first.map_or(now, |entry| entry.at), is_drained: first.is_none() };
-        let notices = notices::due(policy, &destination.tallies, progress, &|ruleset, corpus| {
+        let notices = notices::due(policy, tallies, progress, &|ruleset, corpus| {
             notices::activity(state, tenant, ruleset, corpus)
         });
         let triage = state.triage(tenant);
@@ -186,7 +203,15 @@ impl<'a> Sender<'a> {
         };
         let items = self.queue.window().iter().zip(suppressed);
         let silenced = items.map(|(item, is_suppressed)| *is_suppressed || is_false_positive(item)).collect();
-        Round::new(tenant.0.as_str(), policy, destination.tallies.clone(), progress, notices, silenced)
+        Round::new(tenant.0.as_str(), policy, tallies.clone(), progress, notices, silenced)
+    }
+
+    /// Returns whether the previous findings of the queued alerts have alerted.
+    fn previous_outcomes(&self, destination: &Destination) -> Outcomes {
+        let other = self.shared.lane.other();
+        let end = self.context.host.read(|state| state.outbox(&self.shared.key.tenant, other).map(Outbox::end));
+        let is_drained = end == Some(destination.cursor_in(other));
+        self.shared.alerted().previous_outcomes(self.queue.window(), destination, is_drained)
     }
 
     fn prepare(&mut self, mut round: Round, cursor: Cursor) -> Round {
@@ -202,12 +227,16 @@ impl<'a> Sender<'a> {
     /// Commits a round's result. Returns false if there was nothing to commit.
     async fn commit(&self, destination: &Destination, settled: RoundResult) -> Result<bool, String> {
         let RoundResult { items, delivered, held_back, failed, tallies } = settled;
-        let (from, to) = (destination.cursor, self.queue.position_after(items));
+        let lane = self.shared.lane;
+        let (from, to) = (destination.cursor_in(lane), self.queue.position_after(items));
         if from == to && tallies.is_none() {
             return Ok(false);
         }
         let (key, generation) = (self.shared.key.clone(), self.shared.generation);
-        self.context.host.commit(Progress { key, generation, from, to, delivered, held_back, failed, tallies }).await?;
+        self.context
+            .host
+            .commit(Progress { key, generation, lane, from, to, delivered, held_back, failed, tallies })
+            .await?;
         self.report_lost(&self.queue.window()[..items]);
         Ok(true)
     }
@@ -231,7 +260,7 @@ impl<'a> Sender<'a> {
         let Some((first, object)) = lost.next() else { return };
         let alerts = first + lost.map(|(alerts, _)| alerts).sum::<u64>();
         tracing::error!(destination = %self.shared.key, alerts, %object, "alerts lost: object is missing or corrupt");
-        self.shared.observed().last_loss = Some(format!("the object {object} is missing or corrupt"));
+        *self.shared.last_loss() = Some(format!("the object {object} is missing or corrupt"));
         self.shared.recount();
     }
 
@@ -246,7 +275,7 @@ impl<'a> Sender<'a> {
         }
         if has_advanced || !self.queue.window().is_empty() {
             Next::Continue
-        } else if notices::is_any_waiting(&destination.tallies) {
+        } else if notices::is_any_waiting(destination.tallies_in(self.shared.lane)) {
             Next::Poll
         } else {
             Next::Idle

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use scheduling::Lane;
 use tokio::time::{sleep, timeout};
 
 use super::Sender;
@@ -41,8 +42,18 @@ impl Sender<'_> {
             sleep(REJECTION_DELAY).await;
             entries.wait_for(|signal| read_to.is_some_and(|read_to| signal.end > read_to)).await.is_ok()
         };
+        // So does a request that the receiver accepts from the other lane. An overloaded receiver keeps its backoff for
+        // retrohunts.
+        let follows_other_lane = may_shorten && (is_rejected || self.shared.lane == Lane::Live);
+        let (traffic, other) = (&self.shared.common.traffic, self.shared.lane.other());
+        let accepted = traffic.accepted(other);
+        let other_succeeded = async {
+            sleep(REJECTION_DELAY).await;
+            traffic.wait_for_acceptance(other, accepted).await;
+        };
         let interrupted = async {
             tokio::select! {
+                () = other_succeeded, if follows_other_lane => {}
                 _ = changed => {}
                 _ = has_more => {}
             }
@@ -52,6 +63,7 @@ impl Sender<'_> {
 
     /// Resets the backoff after an accepted request, which shows that the receiver is up.
     pub(super) fn note_acceptance(&self) {
+        self.shared.common.traffic.record_acceptance(self.shared.lane);
         let now = self.context.host.now();
         if let Some(failure) = &mut self.shared.observed().failure {
             (failure.attempts, failure.since) = (0, now);

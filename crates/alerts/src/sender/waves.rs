@@ -29,8 +29,8 @@ const MAX_REJECTED_WAVES: u32 = 16;
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
 impl Sender<'_> {
-    /// Sends one round of alerts, several requests at a time, until all have an outcome, `ROUND_TIME` has passed, or
-    /// the destination changes.
+    /// Sends one round of alerts, several requests at a time, until all have an outcome, `ROUND_TIME` has passed, the
+    /// other lane is throttled, or the destination changes.
     ///
     /// An error holds the failed attempt, and means that the caller should back off.
     pub(super) async fn send(&mut self, destination: &Destination, outgoing: Outgoing) -> Result<(), Attempt> {
@@ -42,6 +42,7 @@ impl Sender<'_> {
             if keys.is_empty() || !self.is_current(destination) {
                 return Ok(());
             }
+            self.note_other_lane();
             let mut wave = self.ledger.next_wave(keys);
             let is_stuck = wave.is_empty() || rejected_waves >= MAX_REJECTED_WAVES;
             if let Some(rejection) = rejection.take().filter(|_| is_stuck) {
@@ -68,9 +69,17 @@ impl Sender<'_> {
                 }
                 attempt => rejection = attempt,
             }
-            if has_settled && Instant::now() >= deadline {
+            if has_settled && (Instant::now() >= deadline || self.shared.common.traffic.must_yield(self.shared.lane)) {
                 return Ok(());
             }
+        }
+    }
+
+    /// Records the other lane's accepted requests, which show that the receiver does not reject everything.
+    fn note_other_lane(&mut self) {
+        let accepted = self.shared.common.traffic.accepted(self.shared.lane.other());
+        if std::mem::replace(&mut self.other_accepted, accepted) != accepted {
+            self.ledger.record_other_acceptance();
         }
     }
 
@@ -103,7 +112,7 @@ impl Sender<'_> {
         for (batch, attempt) in wave.iter().zip(attempts).filter(|(batch, _)| failed.contains(&keys[batch[0]])) {
             let id = alerts[batch[0]].id(self.shared.key.tenant.0.as_str());
             tracing::warn!(destination = %self.shared.key, %id, status = attempt.http_status, "alert rejected");
-            self.shared.observed().last_loss = Some(format!("alert {id} was rejected: {}", attempt.message));
+            *self.shared.last_loss() = Some(format!("alert {id} was rejected: {}", attempt.message));
         }
         let is_accepted = attempts.iter().any(|attempt| attempt.reply == Reply::Accepted);
         if is_accepted {

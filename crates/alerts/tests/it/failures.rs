@@ -38,7 +38,7 @@ async fn backlog_outlasts_an_outage_and_does_not_delay_other_destinations() {
     eventually("the failure clears", async || cluster.engine.status(&key("down")).filter(|it| it.failure.is_none()))
         .await;
     assert_eq!((down.ids(), fast.accepted().len()), (sorted(&[&ids]), 54));
-    assert!(cluster.member.state.lock().unwrap().outbox(&key("down").tenant).unwrap().is_empty());
+    assert!(cluster.member.state.lock().unwrap().alerts(&key("down").tenant).unwrap().entries().next().is_none());
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@ mod changes;
 mod cluster;
 mod failures;
 mod host;
+mod lanes;
 mod policy;
 mod receiver;
 mod selection;

@@ -19,6 +19,8 @@ pub(crate) enum Behavior {
     /// Responds with 400 to requests that contain this text.
     Reject(String),
     Hang,
+    /// Never responds to requests that contain this text.
+    HangOn(&'static str),
 }
 
 #[derive(Clone)]
@@ -83,12 +85,13 @@ async fn respond(State(log): State<Arc<Mutex<Log>>>, headers: HeaderMap, body: S
         log.attempts += 1;
         match log.behavior.clone() {
             Behavior::Hang => None,
+            Behavior::HangOn(text) if body.contains(text) => None,
             Behavior::Fail(status, retry_after) => {
                 let headers = retry_after.map(|value| [("retry-after", value)]);
                 Some((StatusCode::from_u16(status).unwrap(), headers, "Cannot POST /hunter2").into_response())
             }
             Behavior::Reject(text) if body.contains(&text) => Some(StatusCode::BAD_REQUEST.into_response()),
-            Behavior::Accept | Behavior::Reject(_) => {
+            Behavior::Accept | Behavior::Reject(_) | Behavior::HangOn(_) => {
                 log.accepted.push(Request { headers, body });
                 Some(StatusCode::NO_CONTENT.into_response())
             }

@@ -167,6 +167,11 @@ impl<'a> Pass<'a> {
         self.objects.iter().map(|(key, _)| key.as_str())
     }
 
+    /// Returns whether any object was missing or corrupt.
+    pub(super) fn has_lost_objects(&self) -> bool {
+        !self.skipped.is_empty() || !self.lost.is_empty()
+    }
+
     /// Ends the pass. `stopped_early` is whether the caller stopped before the last batch.
     pub fn finish(mut self, stopped_early: bool) -> ReadSummary {
         self.lost.iter().for_each(|(_, object, _)| self.summary.skipped.add(object));
@@ -255,10 +260,10 @@ impl<'a> Pass<'a> {
     }
 }
 
-fn request(tenant: String, filter: &Filter) -> v1::ListFindingsRequest {
+pub(super) fn request(tenant: String, filter: &Filter) -> v1::ListFindingsRequest {
     let [ruleset, corpus] =
         [&filter.ruleset, &filter.corpus].map(|name| name.as_ref().map(ToString::to_string).unwrap_or_default());
-    v1::ListFindingsRequest { tenant, ruleset, corpus, replaced: false, kept: filter.kept }
+    v1::ListFindingsRequest { tenant, ruleset, corpus, kept: filter.kept, ..Default::default() }
 }
 
 /// Reads a whole listing, so that a slow consumer does not depend on one leader staying up.

@@ -2,16 +2,33 @@
 
 use findings::{Finding, Presence};
 use futures::future::BoxFuture;
+use protocol::v1;
 use types::Digest;
 
-use super::{Cursor, Filter, ObjectId, ObjectReader, Pass, ReadSummary, read::sort};
+use super::{Cursor, Filter, Listing, ObjectId, ObjectReader, Pass, ReadSummary, pass::request, read::sort};
 use crate::Result;
+
+/// Minimum number of changes after which the objects are listed in full. Only a full listing shows which objects a
+/// [`Cursor`] can forget.
+const MIN_CHANGES_BEFORE_RELIST: usize = 100_000;
+
+/// The end of the last pass that read every object. The next pass lists only the changes since then.
+#[derive(Clone, Default)]
+pub struct LastPass {
+    /// The leader's cursor for its list of objects. Empty if the next listing must be full.
+    listing_cursor: String,
+    /// A description of the filters that select which findings to print.
+    selection: String,
+    /// Number of changes that may still be listed before a full listing, which then costs no more than they did.
+    remaining_changes: usize,
+}
 
 /// One pass over the leader's list of findings objects, which yields the findings that have not been printed yet.
 pub struct UnseenReader<'a> {
     pass: Pass<'a>,
-    /// A description of the filters that select which findings to print.
-    selection: String,
+    /// Whether the pass covers all objects, and not only the changed ones.
+    is_full: bool,
+    end: LastPass,
 }
 
 /// Findings of one findings object that have not been printed yet.
@@ -24,7 +41,7 @@ pub struct UnseenBatch {
 }
 
 impl<'a> UnseenReader<'a> {
-    /// Starts a pass over the findings objects.
+    /// Starts a pass over the findings objects that have changed since `last`.
     ///
     /// If the caller filters the findings further, it must describe that filter in `extra_filter`. Changing the text
     /// causes all objects to be read again, since a new filter may select other findings.
@@ -32,6 +49,7 @@ impl<'a> UnseenReader<'a> {
         reader: &'b ObjectReader<'_>,
         filter: &'a Filter,
         extra_filter: &'b str,
+        last: &'b LastPass,
     ) -> BoxFuture<'b, Result<Self>>
     where
         'a: 'b,
@@ -40,7 +58,22 @@ impl<'a> UnseenReader<'a> {
             let severity = filter.min_severity.map(|min| format!(" {min}")).unwrap_or_default();
             let policy = filter.describe_policy();
             let selection = format!("{:?} {} {extra_filter}{severity}{policy}", filter.rule, filter.gone);
-            Ok(Self { pass: Pass::start(reader.cluster(), filter).await?, selection })
+            let (cluster, tenant) = (reader.cluster(), reader.cluster().tenant().to_string());
+            let continues = last.selection == selection && last.remaining_changes > 0;
+            let cursor = if continues { last.listing_cursor.clone() } else { String::new() };
+            let mut listing = Listing::open(cluster, request(tenant.clone(), filter), cursor).await?;
+            let mut objects = Vec::new();
+            while let Some(object) = listing.next().await? {
+                objects.push(object);
+            }
+            let v1::ListingStart { cursor: listing_cursor, is_full, .. } = listing.start;
+            let remaining_changes = match is_full {
+                true => objects.len().max(MIN_CHANGES_BEFORE_RELIST),
+                false => last.remaining_changes.saturating_sub(objects.len()),
+            };
+            objects.retain(|object| !object.removed);
+            let end = LastPass { listing_cursor, selection, remaining_changes };
+            Ok(Self { pass: Pass::over(objects, tenant, filter)?, is_full, end })
         })
     }
 
@@ -54,19 +87,24 @@ impl<'a> UnseenReader<'a> {
         cursor: &'b Cursor,
     ) -> BoxFuture<'b, Result<Option<UnseenBatch>>> {
         Box::pin(async move {
-            let is_printed = |key: &str| cursor.has_object(&object_id(key, &self.selection));
+            let is_printed = |key: &str| cursor.has_object(&object_id(key, &self.end.selection));
             let Some(mut batch) = self.pass.next_with(reader, &mut None, is_printed).await? else { return Ok(None) };
             batch.findings.retain(|finding| !cursor.has_finding(&finding.id()));
             sort(&mut batch.findings);
-            let object = batch.is_last.then(|| object_id(&batch.key, &self.selection));
+            let object = batch.is_last.then(|| object_id(&batch.key, &self.end.selection));
             Ok(Some(UnseenBatch { object, findings: batch.findings, presence: batch.presence }))
         })
     }
 
-    /// Ends the pass after [`Self::next`] has returned `None`, and removes from `cursor` the findings objects that the
-    /// cluster no longer lists.
-    pub fn finish(self, cursor: &mut Cursor) -> ReadSummary {
-        cursor.retain_objects(&self.pass.keys().map(|key| object_id(key, &self.selection)).collect());
+    /// Ends the pass after [`Self::next`] has returned `None`, and updates `last` unless an object must be retried.
+    /// After a full listing, removes from `cursor` the findings objects that the cluster no longer lists.
+    pub fn finish(self, cursor: &mut Cursor, last: &mut LastPass) -> ReadSummary {
+        if self.is_full {
+            cursor.retain_objects(&self.pass.keys().map(|key| object_id(key, &self.end.selection)).collect());
+        }
+        if !self.pass.has_lost_objects() {
+            *last = self.end;
+        }
         self.pass.finish(false)
     }
 

@@ -43,7 +43,9 @@ impl Duplicates {
     /// Reads a partition's keys up to twice, or not at all if every row that the query can see is current.
     pub(super) fn find(snapshot: &Snapshot, partition: usize, with_gone: bool, buffer: &mut Vec<u8>) -> Result<Self> {
         let mut best: HashMap<FindingId, Rank> = HashMap::default();
-        for live in snapshot.runs.iter().filter(|live| live.has_unlisted || (with_gone && live.has_gone)) {
+        for live in
+            snapshot.runs.iter().filter(|live| live.visible.unlisted > 0 || (with_gone && live.visible.with_gone > 0))
+        {
             for_each_row(live, partition, buffer, |id, rank| {
                 if !rank.is_current() {
                     best.entry(id).and_modify(|best| *best = rank.min(*best)).or_insert(rank);

@@ -6,7 +6,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use findings_index::{Coverage, Error, Filter, Index, Triage};
+use findings_index::{Changes, Coverage, Error, Filter, Index, Triage};
+use protocol::v1;
 use tempfile::tempdir;
 
 use crate::sample::{Object, finding, listing, open};
@@ -91,7 +92,7 @@ fn compaction_bounds_the_files_and_keeps_snapshots_readable() {
     assert_eq!((total(&index), run_files(root.path()).len()), (70, 4));
 
     let before = index.snapshot();
-    index.set_listing(Vec::new());
+    index.apply(listing([]));
     index.compact().unwrap();
     assert_eq!((total(&index), run_files(root.path()).len()), (0, 0));
     assert_eq!(before.page(&Filter::default(), &Triage::default(), None, 1).unwrap().total, 70);
@@ -104,7 +105,7 @@ fn replaced_findings_remain_until_their_replacements_are_indexed() {
     let new = Object::new("rules", "files", 0, 2, vec![finding(0, "rule")]);
     let index = open(root.path(), [&old]);
     old.add_to(&index);
-    index.set_listing(listing([&new]));
+    index.apply(listing([&new]));
     assert_eq!((total(&index), index.snapshot().coverage()), (3, Coverage { pending: 1, ..Coverage::default() }));
     index.mark_unreadable(&new.listed);
     assert_eq!(index.snapshot().coverage(), Coverage { unreadable: 1, ..Coverage::default() });
@@ -121,9 +122,35 @@ fn findings_of_another_cluster_or_tenant_are_never_returned() {
     other_bucket.listed.storage_url = "s3://other".to_owned();
     other_files.listed.segment.as_mut().unwrap().manifest = vec![1; 32];
     other_tenant.listed.corpus.as_mut().unwrap().tenant = "other".to_owned();
-    let index = open(root.path(), [&other_bucket, &other_files, &other_tenant]);
-    other_tenant.add_to(&index);
-    assert_eq!((total(&index), index.snapshot().coverage()), (0, Coverage { pending: 6, ..Coverage::default() }));
+    for (other, pending) in [(other_bucket, 3), (other_files, 3), (other_tenant.clone(), 0)] {
+        let index = open(root.path(), [&other]);
+        other_tenant.add_to(&index);
+        assert_eq!((total(&index), index.snapshot().coverage()), (0, Coverage { pending, ..Coverage::default() }));
+    }
+}
+
+#[test]
+fn changes_affect_only_the_objects_that_they_name() {
+    let root = tempdir().unwrap();
+    let [removed, same, added, mut kept] = [1, 2, 4, 8].map(|files| Object::with_files(files, files));
+    kept.listed.kept = kept.findings.iter().flat_map(|finding| *finding.id().as_bytes()).collect();
+    let index = open(root.path(), [&removed, &same, &kept]);
+    [&removed, &same, &kept].into_iter().for_each(|object| object.add_to(&index));
+    let inbox = || index.snapshot().page(&Filter::open(), &Triage::default(), None, 1).unwrap().total;
+    let before = index.snapshot();
+
+    let mut changes = Changes::new(v1::ListingStart { cursor: "next".to_owned(), is_full: false, has_kept: false });
+    changes.push(v1::FindingsObject { removed: true, ..removed.listed });
+    changes.push(added.listed.clone());
+    index.apply(changes);
+    let pending: Vec<_> = index.pending(false).iter().map(|object| object.to_wire()).collect();
+    assert_eq!((pending, index.cursor().as_str()), (vec![added.listed.clone()], "next"));
+    added.add_to(&index);
+    assert_eq!((inbox(), index.snapshot().coverage()), (2 + 4 + 8, Coverage { indexed: 6, ..Coverage::default() }));
+
+    index.apply(Changes::new(v1::ListingStart { has_kept: true, ..Default::default() }));
+    assert_eq!(inbox(), 2 + 4);
+    assert_eq!(before.page(&Filter::open(), &Triage::default(), None, 1).unwrap().total, 1 + 2 + 8);
 }
 
 #[test]

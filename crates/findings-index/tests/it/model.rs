@@ -204,7 +204,7 @@ fn check_pages(snapshot: &Snapshot, triage: &Triage, model: &Model, Query(filter
     assert_eq!(hits.len(), expected.len());
     for (hit, finding) in hits.iter().zip(expected) {
         let entry = snapshot.entry(hit).unwrap();
-        let object = model.objects.values().find(|object| object.listed == *entry.object).unwrap();
+        let object = model.objects.values().find(|object| object.listed == entry.object.to_wire()).unwrap();
         assert_eq!(entry.select(object.findings.clone()).as_ref(), Some(finding));
         assert_eq!((&entry.member, entry.sha256, entry.size), (&finding.member, finding.sha256, finding.size));
         assert_eq!((entry.first_found, &entry.rule.tags), (finding.first_found, &finding.tags));
@@ -328,7 +328,7 @@ fn check(steps: Vec<Step>, queries: &[Query]) {
                 index = open(root.path(), model.objects.values());
             }
         }
-        index.set_listing(listing(model.objects.values()));
+        index.apply(listing(model.objects.values()));
         // Fills the cached triage states and suppressions, which later changes must override.
         index.snapshot().facets(&Filter::default(), &triage).unwrap();
     }
@@ -373,7 +373,7 @@ fn cursor_skips_and_repeats_nothing_while_findings_arrive() {
         let newer = Object::with_files(segment, 20);
         newer.add_to(&index);
         objects.push(newer);
-        index.set_listing(listing(&objects));
+        index.apply(listing(&objects));
         index.compact().unwrap();
     }
     assert_eq!(sizes, (5000..5020).rev().collect::<Vec<_>>());
@@ -390,7 +390,7 @@ fn merged_findings_stay_visible_once_until_their_replacement_is_indexed() {
     let total = || index.snapshot().page(&Filter::default(), &Triage::default(), None, 1).unwrap().total;
 
     for _ in 0..2 {
-        index.set_listing(listing([&merged, &later]));
+        index.apply(listing([&merged, &later]));
         index.compact().unwrap();
         assert_eq!((total(), index.snapshot().coverage().pending), (5, 6));
     }
@@ -398,6 +398,6 @@ fn merged_findings_stay_visible_once_until_their_replacement_is_indexed() {
     assert_eq!(total(), 5);
     later.add_to(&index);
     assert_eq!(total(), 6);
-    index.set_listing(listing([&later]));
+    index.apply(listing([&later]));
     assert_eq!(total(), 1);
 }

@@ -75,7 +75,7 @@ fn new_findings_and_previews_do_not_evaluate_the_policy_for_old_findings_again()
     bytes[position] ^= 1;
     fs::write(&path, bytes).unwrap();
     objects[1].add_to(&index);
-    index.set_listing(listing(&objects));
+    index.apply(listing(&objects));
     assert_eq!(total(&index, &inbox, &policy()), Some(3));
     assert_eq!(total(&index, &inbox, &triage(matcher(vec![in_path("rule", "*")], &[]))), None);
 }

@@ -1,7 +1,7 @@
 use std::{path::Path, sync::Arc};
 
 use findings::Finding;
-use findings_index::{Batch, Directory, Index};
+use findings_index::{Batch, Changes, Directory, Index};
 use protocol::v1;
 use types::{Digest, Tenant, Timestamp};
 
@@ -18,9 +18,12 @@ impl Object {
             (finding.ruleset, finding.corpus, finding.segment) = (ruleset.to_owned(), corpus.to_owned(), segment);
         }
         let key = |name: &str| Some(v1::Key { tenant: "default".to_owned(), name: name.to_owned() });
+        let id = |name: &str| u32::from_le_bytes(*Digest::of(name.as_bytes()).as_bytes().first_chunk().unwrap());
         let listed = v1::FindingsObject {
             ruleset: key(ruleset),
             corpus: key(corpus),
+            ruleset_id: id(ruleset),
+            corpus_id: id(corpus),
             version: Some(v1::VersionRef { number: 1, ..Default::default() }),
             segment: Some(v1::Segment { ordinal: segment, ..Default::default() }),
             lease: Some(v1::LeaseId { index: lease, slot: 0 }),
@@ -74,8 +77,10 @@ pub(crate) fn finding(file: u32, rule: &str) -> Finding {
     }
 }
 
-pub(crate) fn listing<'a>(objects: impl IntoIterator<Item = &'a Object>) -> Vec<v1::FindingsObject> {
-    objects.into_iter().map(|object| object.listed.clone()).collect()
+pub(crate) fn listing<'a>(objects: impl IntoIterator<Item = &'a Object>) -> Changes {
+    let mut listing = Changes::new(v1::ListingStart { cursor: String::new(), is_full: true, has_kept: true });
+    objects.into_iter().for_each(|object| listing.push(object.listed.clone()));
+    listing
 }
 
 pub(crate) fn open<'a>(root: &Path, objects: impl IntoIterator<Item = &'a Object>) -> Index {

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use types::{DestinationKey, DestinationSpec};
 
-use super::{Cursor, Tallies};
+use super::{Cursor, Lane, Tallies, is_default};
 use crate::triage::check_user;
 
 /// A change to a destination.
@@ -57,6 +57,9 @@ pub enum AlertCommand {
 pub struct Progress {
     pub key: DestinationKey,
     pub generation: u64,
+    /// The lane to which the cursors and `tallies` belong. Added in log format 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub lane: Lane,
     pub from: Cursor,
     /// The new cursor. It must not be past the [end](super::Outbox::end) of the outbox. It equals `from` if the command
     /// only updates `tallies`.

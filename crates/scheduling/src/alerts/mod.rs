@@ -8,6 +8,7 @@
 
 mod command;
 mod history;
+mod lane;
 mod outbox;
 mod tallies;
 mod tenant;
@@ -18,6 +19,8 @@ use types::{DestinationSpec, Timestamp};
 use crate::Approval;
 pub use command::{AlertCommand, Progress};
 pub(crate) use history::{MAX_REPLACED, SegmentHistory};
+pub(crate) use lane::LiveDelivery;
+pub use lane::{LIVE_LANE_FORMAT, Lane};
 pub(crate) use outbox::MAX_OUTBOX_WEIGHT;
 pub use outbox::{Outbox, OutboxEntry};
 pub use tallies::{CapWindow, HuntKey, HuntTally, RuleKey, Tallies};
@@ -62,6 +65,7 @@ pub struct Destination {
     /// The caller that last changed `spec`.
     pub updated_by: String,
     pub updated_at: Timestamp,
+    /// The position in [`Lane::Retroactive`].
     pub cursor: Cursor,
     pub delivered: u64,
     pub held_back: u64,
@@ -72,6 +76,7 @@ pub struct Destination {
     pub overflowed: u64,
     /// The time of the last [`Progress`] that delivered an alert.
     pub last_delivered_at: Option<Timestamp>,
+    /// The counters of [`Lane::Retroactive`].
     pub tallies: Tallies,
     /// The outbox sequence number at which the latest replay starts. Used to ignore repeated requests until that replay
     /// has begun. Cleared when `spec` changes.
@@ -80,6 +85,9 @@ pub struct Destination {
     /// [`AlertCommand::Put`]. Added in log format 12.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gone_at: Option<Timestamp>,
+    /// Added in log format 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) live: LiveDelivery,
 }
 
 impl Destination {
@@ -101,6 +109,7 @@ impl Destination {
             tallies: Tallies::default(),
             replay_from: None,
             gone_at: None,
+            live: LiveDelivery::default(),
         }
     }
 
@@ -116,4 +125,8 @@ impl Destination {
     pub(crate) fn needs_delivery_format(&self) -> bool {
         self.gone_at.is_some() || !self.spec.header_names.is_empty()
     }
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }

@@ -6,8 +6,8 @@ use types::{DestinationSpec, Digest, Exception, FileOrdinal, Name, RulesetVersio
 use super::Cursor;
 use crate::{FindingsObject, paged::PagedMap};
 
-/// Maximum size of a tenant's outbox, as the total [weight](OutboxEntry::weight) of its entries. A minimal entry weighs
-/// 1.
+/// Maximum size of each lane's outbox, as the total [weight](OutboxEntry::weight) of its entries. A minimal entry
+/// weighs 1.
 ///
 /// A full outbox encodes to about 700 MB, which still allows moving the tenant to another cell. This crate's tests use
 /// a low limit so that random command sequences reach it.
@@ -87,10 +87,10 @@ impl OutboxEntry {
     }
 }
 
-/// A tenant's queue of scan results that await alert delivery.
+/// The scan results that await alert delivery in one [lane](super::Lane) of a tenant.
 ///
 /// Entries have consecutive sequence numbers. The numbers restart when the last destination is deleted.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Outbox {
     /// The sequence number of the oldest entry, or `next` if there is none.
     first: u64,
@@ -104,10 +104,6 @@ impl Outbox {
     /// Calls `visit` with the time of every entry.
     pub(crate) fn visit_times(&mut self, visit: &impl Fn(&mut Timestamp)) {
         self.entries.values_mut().for_each(|entry| visit(&mut entry.at));
-    }
-
-    pub(crate) fn new() -> Self {
-        Self { first: 0, next: 0, weight: 0, entries: PagedMap::new() }
     }
 
     pub fn len(&self) -> u64 {

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use types::{DestinationSpec, Digest, Name, SegmentOrdinal, Timestamp};
 
 use super::{
-    Cursor, Destination, HuntKey, MAX_DESTINATIONS, MAX_OUTBOX_WEIGHT, Outbox, OutboxEntry, Progress, SegmentHistory,
+    Cursor, Destination, HuntKey, Lane, MAX_DESTINATIONS, MAX_OUTBOX_WEIGHT, Outbox, OutboxEntry, Progress,
+    SegmentHistory, is_default,
 };
 use crate::{Approval, FindingsObject, Rejection, cell::MAX_LEASE_FLOOR};
 
@@ -20,14 +21,22 @@ type HuntHistory = BTreeMap<SegmentOrdinal, SegmentHistory>;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Alerts {
     destinations: BTreeMap<Name, Arc<Destination>>,
-    /// The scan results queued for delivery. The queue starts at the slowest destination's cursor.
+    /// The scan results queued in [`Lane::Retroactive`]. The queue starts at the slowest destination's cursor.
     outbox: Outbox,
+    /// Like `outbox`, for [`Lane::Live`]. Added in log format 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    live_outbox: Outbox,
     history: BTreeMap<HuntKey, Arc<HuntHistory>>,
 }
 
 impl Alerts {
     pub(crate) fn new() -> Self {
-        Self { destinations: BTreeMap::new(), outbox: Outbox::new(), history: BTreeMap::new() }
+        Self {
+            destinations: BTreeMap::new(),
+            outbox: Outbox::default(),
+            live_outbox: Outbox::default(),
+            history: BTreeMap::new(),
+        }
     }
 
     /// Returns the destinations, sorted by name.
@@ -39,14 +48,32 @@ impl Alerts {
         self.destinations.get(name).map(AsRef::as_ref)
     }
 
-    pub fn outbox(&self) -> &Outbox {
-        &self.outbox
+    pub fn outbox_of(&self, lane: Lane) -> &Outbox {
+        match lane {
+            Lane::Retroactive => &self.outbox,
+            Lane::Live => &self.live_outbox,
+        }
+    }
+
+    /// Returns the entries of both lanes.
+    pub fn entries(&self) -> impl Iterator<Item = &OutboxEntry> {
+        self.outbox.entries().chain(self.live_outbox.entries())
+    }
+
+    /// Returns the total weight of the entries of both lanes.
+    pub(crate) fn weight(&self) -> u64 {
+        self.outbox.weight() + self.live_outbox.weight()
+    }
+
+    /// Returns whether [`Lane::Live`] has been used, which requires log format 13.
+    pub(crate) fn uses_live_lane(&self) -> bool {
+        !is_default(&self.live_outbox) || self.destinations.values().any(|it| !is_default(&it.live))
     }
 
     /// Returns the findings objects that must be kept for alerts, possibly with duplicates. Each comes with its
     /// ruleset, corpus and segment.
     pub fn objects(&self) -> impl Iterator<Item = (&Name, &Name, SegmentOrdinal, FindingsObject)> {
-        let entries = self.outbox.entries();
+        let entries = self.entries();
         let queued =
             entries.flat_map(|it| it.objects().map(move |object| (&it.ruleset, &it.corpus, it.segment, *object)));
         let replaced = self.histories().flat_map(|(hunt, segment, history)| {
@@ -57,7 +84,7 @@ impl Alerts {
 
     /// Returns the manifests that must be kept for alerts, possibly with duplicates.
     pub fn manifests(&self) -> impl Iterator<Item = Digest> {
-        self.outbox.entries().filter_map(OutboxEntry::needed_manifest)
+        self.entries().filter_map(OutboxEntry::needed_manifest)
     }
 
     /// Returns a copy that keeps the destinations but resets their delivery state. The copy's outbox and history are
@@ -95,8 +122,10 @@ impl Alerts {
         if self.destinations.len() >= MAX_DESTINATIONS {
             return Err(Rejection::TooManyDestinations);
         }
-        let destination =
-            Destination { cursor: self.outbox.end(), ..Destination::new(spec, updated_by, updated_at, generation) };
+        let mut destination = Destination::new(spec, updated_by, updated_at, generation);
+        for lane in Lane::ALL {
+            destination.move_cursor(lane, self.outbox_of(lane).end(), 0);
+        }
         self.destinations.insert(name.clone(), Arc::new(destination));
         Ok(())
     }
@@ -115,13 +144,14 @@ impl Alerts {
     }
 
     pub(crate) fn advance(&mut self, progress: Progress, now: Timestamp) -> Result<(), Rejection> {
-        let Progress { key, generation, from, to, delivered, held_back, failed, tallies } = progress;
+        let Progress { key, generation, lane, from, to, delivered, held_back, failed, tallies } = progress;
+        let end = self.outbox_of(lane).end();
         let destination = self.destinations.get_mut(&key.name).ok_or(Rejection::UnknownDestination)?;
-        if (generation, from) != (destination.generation, destination.cursor) || to > self.outbox.end() {
+        if (generation, from) != (destination.generation, destination.cursor_in(lane)) || to > end {
             return Err(Rejection::StaleProgress);
         }
         let destination = Arc::make_mut(destination);
-        destination.cursor = to;
+        destination.move_cursor(lane, to, delivered.saturating_add(held_back).saturating_add(failed));
         destination.delivered = destination.delivered.saturating_add(delivered);
         destination.held_back = destination.held_back.saturating_add(held_back);
         destination.failed = destination.failed.saturating_add(failed);
@@ -129,7 +159,7 @@ impl Alerts {
             destination.last_delivered_at = Some(now);
         }
         if let Some(tallies) = tallies {
-            destination.tallies = tallies;
+            *destination.tallies_mut(lane) = tallies;
         }
         self.drop_handled();
         Ok(())
@@ -152,21 +182,21 @@ impl Alerts {
         Ok(())
     }
 
-    /// Appends an entry. A full outbox drops its oldest entries, so only the destinations that are furthest behind lose
-    /// alerts.
-    pub(crate) fn append(&mut self, entry: OutboxEntry) {
-        self.outbox.push(entry);
-        while self.outbox.weight() > MAX_OUTBOX_WEIGHT
-            && let Some(dropped) = self.outbox.pop()
+    /// Appends an entry. A full outbox drops its oldest entries, so only the destinations that are furthest behind in
+    /// that lane lose alerts.
+    pub(crate) fn append(&mut self, lane: Lane, entry: OutboxEntry) {
+        self.outbox_mut(lane).push(entry);
+        while self.outbox_of(lane).weight() > MAX_OUTBOX_WEIGHT
+            && let Some(dropped) = self.outbox_mut(lane).pop()
         {
-            for (name, behind) in self.destinations.iter_mut().filter(|(_, it)| it.cursor.sequence == dropped.sequence)
-            {
+            let destinations = self.destinations.iter_mut();
+            for (name, behind) in destinations.filter(|(_, it)| it.cursor_in(lane).sequence == dropped.sequence) {
                 let behind = Arc::make_mut(behind);
                 let alerts = if dropped.is_for(name, &behind.spec) { dropped.max_alerts(&behind.spec) } else { 0 };
-                let lost = alerts.saturating_sub(u64::from(behind.cursor.offset));
+                let lost = alerts.saturating_sub(u64::from(behind.cursor_in(lane).offset));
                 behind.failed = behind.failed.saturating_add(lost);
                 behind.overflowed = behind.overflowed.saturating_add(lost);
-                behind.cursor = Cursor::at(dropped.sequence + 1);
+                behind.move_cursor(lane, Cursor::at(dropped.sequence + 1), lost);
             }
         }
     }
@@ -187,8 +217,22 @@ impl Alerts {
     }
 
     fn drop_handled(&mut self) {
-        if let Some(earliest) = self.destinations.values().map(|destination| destination.cursor.sequence).min() {
-            self.outbox.drop_before(earliest);
+        for lane in Lane::ALL {
+            if let Some(earliest) = self.earliest_sequence(lane) {
+                self.outbox_mut(lane).drop_before(earliest);
+            }
+        }
+    }
+
+    /// Returns the sequence number at which the slowest destination is.
+    fn earliest_sequence(&self, lane: Lane) -> Option<u64> {
+        self.destinations.values().map(|destination| destination.cursor_in(lane).sequence).min()
+    }
+
+    fn outbox_mut(&mut self, lane: Lane) -> &mut Outbox {
+        match lane {
+            Lane::Retroactive => &mut self.outbox,
+            Lane::Live => &mut self.live_outbox,
         }
     }
 
@@ -227,36 +271,44 @@ impl Alerts {
 
     /// Validates a copy from another cell.
     pub(crate) fn check(&self) -> Result<(), String> {
-        if !self.outbox.is_valid() || self.outbox.end().sequence > MAX_IMPORTED_NUMBER {
+        let is_valid = |outbox: &Outbox| outbox.is_valid() && outbox.end().sequence <= MAX_IMPORTED_NUMBER;
+        if !is_valid(&self.outbox) || !is_valid(&self.live_outbox) {
             return Err("the outbox is inconsistent".to_owned());
         }
         if !(1..=MAX_DESTINATIONS).contains(&self.destinations.len()) {
             return Err("the number of destinations is out of range".to_owned());
         }
-        let end = self.outbox.end();
-        let earliest = self.destinations.values().map(|destination| destination.cursor.sequence).min();
-        if earliest != Some(end.sequence - self.outbox.len())
-            || self.destinations.values().any(|it| it.cursor > end || it.revision > MAX_IMPORTED_NUMBER)
-        {
-            return Err("a destination does not match the outbox".to_owned());
+        for lane in Lane::ALL {
+            let (end, len) = (self.outbox_of(lane).end(), self.outbox_of(lane).len());
+            if self.earliest_sequence(lane) != Some(end.sequence - len)
+                || self.destinations.values().any(|it| it.cursor_in(lane) > end || it.revision > MAX_IMPORTED_NUMBER)
+            {
+                return Err("a destination does not match the outbox".to_owned());
+            }
         }
         if self.objects().any(|(.., object)| object.lease.index >= MAX_LEASE_FLOOR) {
             return Err("a lease in the outbox is out of range".to_owned());
         }
-        self.destinations.values().try_for_each(|it| it.spec.validate().and_then(|()| it.tallies.check()))
+        self.destinations.values().try_for_each(|it| {
+            it.spec.validate()?;
+            Lane::ALL.into_iter().try_for_each(|lane| it.tallies_in(lane).check())
+        })
     }
 
     /// Calls `visit` with every stored time.
     pub(crate) fn visit_times(&mut self, visit: &impl Fn(&mut Timestamp)) {
         self.outbox.visit_times(visit);
+        self.live_outbox.visit_times(visit);
         for destination in self.destinations.values_mut().map(Arc::make_mut) {
             visit(&mut destination.created_at);
             visit(&mut destination.updated_at);
             destination.last_delivered_at.iter_mut().for_each(visit);
             destination.gone_at.iter_mut().for_each(visit);
             destination.approval.iter_mut().for_each(|approval| visit(&mut approval.at));
-            destination.tallies.windows.values_mut().for_each(|window| visit(&mut window.started_at));
-            destination.tallies.hunts.values_mut().for_each(|tally| visit(&mut tally.started_at));
+            for tallies in [&mut destination.tallies, &mut destination.live.tallies] {
+                tallies.windows.values_mut().for_each(|window| visit(&mut window.started_at));
+                tallies.hunts.values_mut().for_each(|tally| visit(&mut tally.started_at));
+            }
         }
     }
 }

@@ -30,7 +30,7 @@ fn check_removal(step: &Step<'_>, id: CorpusId, removed: u64) {
     let [before, after] = [step.before, step.after].map(|state| state.corpus(id).expect("the corpus exists"));
     assert_eq!(before.files - removed, after.files);
     assert_eq!(before.gone_files - removed, after.gone_files, "a file that is not gone left the corpus");
-    let outbox = |state: &State| state.outbox(&after.key.tenant).map(|it| it.entries().cloned().collect::<Vec<_>>());
+    let outbox = |state: &State| state.alerts(&after.key.tenant).map(|it| it.entries().cloned().collect::<Vec<_>>());
     assert_eq!(outbox(step.before), outbox(step.after), "pending alerts changed");
     let receipts = |state: &State| {
         let hunts = state.hunts().filter(|hunt| hunt.corpus_id == id);

@@ -6,8 +6,8 @@ use types::{CorpusKey, DestinationKey, DestinationSpec, Exception, FileOrdinal, 
 
 use super::{Model, SegmentKey, commands::malformed};
 use crate::{
-    ALERTS_FORMAT, AlertCommand, Approval, Cursor, Destination, Event, Feed, FindingsObject, MAX_DESTINATIONS,
-    OutboxEntry, Progress, Rejection, Stamp, State, Tallies,
+    ALERTS_FORMAT, AlertCommand, Approval, Cursor, Destination, Event, Feed, FindingsObject, Lane, MAX_DESTINATIONS,
+    OutboxEntry, Progress, Rejection, Stamp, State, Tallies, alerts::LiveDelivery,
 };
 
 type Result<T> = std::result::Result<T, Rejection>;
@@ -28,6 +28,12 @@ pub(super) struct AlertTables {
 #[derive(Default)]
 pub(super) struct AlertRows {
     pub(super) destinations: BTreeMap<Name, Destination>,
+    /// Indexed by [`Lane`].
+    pub(super) lanes: [LaneRows; 2],
+}
+
+#[derive(Default)]
+pub(super) struct LaneRows {
     pub(super) entries: VecDeque<OutboxEntry>,
     pub(super) next: u64,
     pub(super) weight: u64,
@@ -44,10 +50,13 @@ impl AlertTables {
         let feeds = state.feeds().map(|(key, feed)| (key, feed.clone())).collect();
         let mut tables = Self { is_enabled: state.format() >= ALERTS_FORMAT, feeds, ..Self::default() };
         for (tenant, alerts) in state.all_alerts() {
-            let mut rows = AlertRows { next: alerts.outbox().end().sequence, ..AlertRows::default() };
-            rows.destinations = alerts.destinations().map(|(name, it)| (name.clone(), it.clone())).collect();
-            rows.entries = alerts.outbox().entries().cloned().collect();
-            rows.weight = rows.entries.iter().map(OutboxEntry::weight).sum();
+            let destinations = alerts.destinations().map(|(name, it)| (name.clone(), it.clone())).collect();
+            let lanes = Lane::ALL.map(|lane| alerts.outbox_of(lane)).map(|outbox| LaneRows {
+                entries: outbox.entries().cloned().collect(),
+                next: outbox.end().sequence,
+                weight: outbox.entries().map(OutboxEntry::weight).sum(),
+            });
+            let rows = AlertRows { destinations, lanes };
             tables.tenants.insert(tenant.clone(), rows);
         }
         tables.history = history_rows(state).collect();
@@ -149,7 +158,11 @@ impl Model {
                 created_at: self.now,
                 updated_by,
                 updated_at,
-                cursor: Cursor { sequence: rows.next, offset: 0 },
+                cursor: Cursor::at(rows.lanes[Lane::Retroactive as usize].next),
+                live: LiveDelivery {
+                    cursor: Cursor::at(rows.lanes[Lane::Live as usize].next),
+                    ..LiveDelivery::default()
+                },
                 delivered: 0,
                 held_back: 0,
                 failed: 0,
@@ -165,28 +178,38 @@ impl Model {
     }
 
     fn record_progress(&mut self, progress: Progress) -> Result<()> {
-        let (now, next) = (self.now, self.alerts.tenants.get(&progress.key.tenant).map_or(0, |rows| rows.next));
+        let (now, lane) = (self.now, progress.lane);
+        let next = self.alerts.tenants.get(&progress.key.tenant).map_or(0, |rows| rows.lanes[lane as usize].next);
         let row = self.destination(&progress.key)?;
         let exists = progress.to.sequence < next || (progress.to.sequence, progress.to.offset) == (next, 0);
-        if row.generation != progress.generation || row.cursor != progress.from || !exists {
+        if row.generation != progress.generation || row.cursor_in(lane) != progress.from || !exists {
             return Err(Rejection::StaleProgress);
         }
-        row.cursor = progress.to;
         row.delivered = row.delivered.saturating_add(progress.delivered);
         row.held_back = row.held_back.saturating_add(progress.held_back);
         row.failed = row.failed.saturating_add(progress.failed);
         row.last_delivered_at = if progress.delivered == 0 { row.last_delivered_at } else { Some(now) };
-        row.tallies = progress.tallies.unwrap_or_else(|| row.tallies.clone());
+        let tallies = progress.tallies.unwrap_or_else(|| row.tallies_in(lane).clone());
+        match lane {
+            Lane::Retroactive => (row.cursor, row.tallies) = (progress.to, tallies),
+            Lane::Live => {
+                let counts = [progress.delivered, progress.held_back, progress.failed];
+                let handled = counts.into_iter().fold(row.live.handled, u64::saturating_add);
+                row.live = LiveDelivery { cursor: progress.to, handled, tallies };
+            }
+        }
         Ok(())
     }
 
     fn drop_handled(&mut self, tenant: &Tenant) {
         let Some(rows) = self.alerts.tenants.get_mut(tenant) else { return };
-        while let Some(first) = rows.entries.front()
-            && rows.destinations.values().all(|row| row.cursor.sequence > first.sequence)
-        {
-            rows.weight -= first.weight();
-            rows.entries.pop_front();
+        for (lane, queue) in Lane::ALL.into_iter().zip(&mut rows.lanes) {
+            while let Some(first) = queue.entries.front()
+                && rows.destinations.values().all(|row| row.cursor_in(lane).sequence > first.sequence)
+            {
+                queue.weight -= first.weight();
+                queue.entries.pop_front();
+            }
         }
         if rows.destinations.is_empty() {
             self.alerts.tenants.remove(tenant);

@@ -7,8 +7,8 @@ use types::{Digest, Tenant};
 
 use super::{Model, commands::malformed};
 use crate::{
-    ALERTS_FORMAT, Chunk, Event, ImportError, MoveStep, Phase, Redirect, Rejection, SCALE_FORMAT, Staging, Stamp,
-    State, StateManifest, TRIAGE_FORMAT, Tenancy, TenantState, Work, state::conflict,
+    ALERTS_FORMAT, Chunk, Event, ImportError, MoveStep, Phase, Redirect, Rejection, SCALE_FORMAT, Stamp, State,
+    StateManifest, TRIAGE_FORMAT, Tenancy, TenantState, Work, state::conflict, transfer::StagingLimits,
 };
 
 type Result<T> = std::result::Result<T, Rejection>;
@@ -64,7 +64,8 @@ impl Model {
         chunks: Vec<Chunk>,
     ) -> Result<Vec<Event>> {
         let row = self.cell.tenancy(tenant)?;
-        Staging::check_parts(manifest.as_ref(), &chunks).map_err(|what| malformed(&what))?;
+        let limits = if self.skips_disabled_rules { StagingLimits::LARGE } else { StagingLimits::SMALL };
+        limits.check_parts(manifest.as_ref(), &chunks).map_err(|what| malformed(&what))?;
         match (row.phase, row.move_epoch == epoch && !row.suspended) {
             (Phase::Importing, true) => {}
             (Phase::Prepared, true) => return Ok(Vec::new()),
@@ -109,7 +110,8 @@ impl Model {
         let copy = self.staged(tenant, digest)?;
         let new = Self::from_state(&State::with_tenant(&copy, self.corpora_created, self.rulesets_created));
         let with_findings = new.results.values().flatten().filter(|row| row.done.findings > 0);
-        let queued = new.alerts.tenants.values().flat_map(|rows| &rows.entries).flat_map(|entry| entry.objects());
+        let lanes = new.alerts.tenants.values().flat_map(|rows| &rows.lanes);
+        let queued = lanes.flat_map(|rows| &rows.entries).flat_map(|entry| entry.objects());
         let replaced = new.alerts.history.values().flat_map(|row| &row.replaced).map(|(object, _)| object);
         let leases = with_findings.map(|row| row.lease).chain(queued.chain(replaced).map(|object| object.lease));
         let pinned = new.triage.tenants.values().flat_map(|rows| rows.pins.values()).map(|pin| pin.lease);

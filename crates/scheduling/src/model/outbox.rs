@@ -4,9 +4,13 @@ use std::collections::BTreeSet;
 
 use types::{CorpusId, DestinationKey, Exception, FileOrdinal, LeaseId, RulesetId, RulesetVersion};
 
-use super::{Model, SegmentKey, alerts::AlertRows, all_segments, hunts};
+use super::{
+    Model, SegmentKey,
+    alerts::{AlertRows, LaneRows},
+    all_segments, hunts,
+};
 use crate::{
-    Cursor, Event, FindingsObject, OutboxEntry, Rejection, ScanDone,
+    Cursor, Event, FindingsObject, Lane, OutboxEntry, Rejection, ScanDone,
     alerts::{MAX_OUTBOX_WEIGHT, MAX_REPLACED},
 };
 
@@ -30,7 +34,7 @@ impl Model {
         let (mut excepted, excepted_before) = (files(&done.excepted), files(&before));
         excepted.retain(|file| !self.gone.contains(&(corpus, segment, FileOrdinal(*file))));
         history.replaced.extend(self.findings_object(key).map(|object| (object, &excepted - &excepted_before)));
-        let findings = object_of(version, lease, done);
+        let findings = object_of(version, lease, done).filter(|_| !done.unchanged);
         let previous = if findings.is_some() { history.replaced.iter().map(|it| it.0).collect() } else { Vec::new() };
         history.replaced.iter_mut().for_each(|(_, files)| *files = &*files & &excepted);
         history.replaced.retain(|(_, files)| !files.is_empty());
@@ -48,9 +52,11 @@ impl Model {
             entry = self.with_unscanned(corpus, entry, unscanned);
         }
         if !specs.is_empty() && (findings.is_some() || !entry.unscanned.is_empty()) {
+            // Disabled rules and the live lane have the same log format.
+            let lane = if live && self.skips_disabled_rules { Lane::Live } else { Lane::Retroactive };
             let rows = self.alerts.tenants.entry(tenant).or_default();
-            rows.push(entry);
-            rows.drop_overflow();
+            rows.lanes[lane as usize].push(entry);
+            rows.drop_overflow(lane);
         }
     }
 
@@ -77,7 +83,7 @@ impl Model {
             let excepted = self.result_row(segment).into_iter().flat_map(|row| hunts::unscanned(&row.done));
             let unscanned = excepted.filter(|it| row.spec.unscanned && it.1 != Exception::Gone).collect();
             let (findings, replay_for) = (self.findings_object(segment), Some(key.name.clone()));
-            let version = findings.map_or(last.version, |object| object.version);
+            let version = self.findings_version(segment).unwrap_or(last.version);
             let entry = OutboxEntry { findings, replay_for, ..self.empty_entry(segment, version) };
             let entry = self.with_unscanned(corpus, entry, unscanned);
             if self.corpora[&corpus].key.tenant == key.tenant
@@ -91,7 +97,8 @@ impl Model {
         let findings = entries.iter().map(|entry| entry.findings.map_or(0, |it| u64::from(it.findings))).sum();
         let has_started = row.replay_from.is_none_or(|first| (row.cursor.sequence, row.cursor.offset) > (first, 0));
         if has_started && !entries.is_empty() {
-            let rows = self.alerts.tenants.entry(key.tenant.clone()).or_default();
+            let rows =
+                &mut self.alerts.tenants.entry(key.tenant.clone()).or_default().lanes[Lane::Retroactive as usize];
             if entries.iter().map(OutboxEntry::weight).sum::<u64>() + rows.weight > MAX_OUTBOX_WEIGHT {
                 return Err(Rejection::OutboxFull);
             }
@@ -104,7 +111,12 @@ impl Model {
 
     /// Returns a segment's visible findings.
     pub(super) fn findings_object(&self, key: SegmentKey) -> Option<FindingsObject> {
-        self.last_result(key).and_then(|row| object_of(row.findings_version, row.lease, &row.done))
+        self.last_result(key).and_then(|row| object_of(row.stored_version, row.lease, &row.done))
+    }
+
+    /// Returns the version for which a segment's visible findings are valid.
+    pub(super) fn findings_version(&self, key: SegmentKey) -> Option<RulesetVersion> {
+        self.last_result(key).filter(|row| row.done.findings > 0).map(|row| row.findings_version)
     }
 
     fn empty_entry(&self, (corpus, ruleset, segment): SegmentKey, version: RulesetVersion) -> OutboxEntry {
@@ -136,23 +148,29 @@ impl Model {
     }
 }
 
-impl AlertRows {
+impl LaneRows {
     fn push(&mut self, entry: OutboxEntry) {
         self.weight += entry.weight();
         self.entries.push_back(OutboxEntry { sequence: self.next, ..entry });
         self.next += 1;
     }
+}
 
-    fn drop_overflow(&mut self) {
-        while let Some(dropped) = self.entries.pop_front_if(|_| self.weight > MAX_OUTBOX_WEIGHT) {
-            self.weight -= dropped.weight();
-            for (name, row) in self.destinations.iter_mut().filter(|(_, row)| row.cursor.sequence <= dropped.sequence) {
-                if dropped.is_for(name, &row.spec) {
-                    let lost = dropped.max_alerts(&row.spec).saturating_sub(row.cursor.offset.into());
-                    (row.failed, row.overflowed) =
-                        (row.failed.saturating_add(lost), row.overflowed.saturating_add(lost));
+impl AlertRows {
+    fn drop_overflow(&mut self, lane: Lane) {
+        let queue = &mut self.lanes[lane as usize];
+        while let Some(dropped) = queue.entries.pop_front_if(|_| queue.weight > MAX_OUTBOX_WEIGHT) {
+            queue.weight -= dropped.weight();
+            let rows = self.destinations.iter_mut();
+            for (name, row) in rows.filter(|(_, row)| row.cursor_in(lane).sequence <= dropped.sequence) {
+                let alerts = if dropped.is_for(name, &row.spec) { dropped.max_alerts(&row.spec) } else { 0 };
+                let lost = alerts.saturating_sub(row.cursor_in(lane).offset.into());
+                (row.failed, row.overflowed) = (row.failed.saturating_add(lost), row.overflowed.saturating_add(lost));
+                let next = Cursor::at(dropped.sequence + 1);
+                match lane {
+                    Lane::Retroactive => row.cursor = next,
+                    Lane::Live => (row.live.cursor, row.live.handled) = (next, row.live.handled.saturating_add(lost)),
                 }
-                row.cursor = Cursor { sequence: dropped.sequence + 1, offset: 0 };
             }
         }
     }

@@ -58,13 +58,15 @@ impl Model {
             times.extend(policy.overrides.values_mut().flatten().map(|(_, row)| &mut row.at));
         }
         for rows in self.alerts.tenants.values_mut() {
-            times.extend(rows.entries.iter_mut().map(|entry| &mut entry.at));
+            times.extend(rows.lanes.iter_mut().flat_map(|rows| &mut rows.entries).map(|entry| &mut entry.at));
             for row in rows.destinations.values_mut() {
                 times.extend([&mut row.created_at, &mut row.updated_at].into_iter().chain(&mut row.last_delivered_at));
                 times.extend(&mut row.gone_at);
                 times.extend(row.approval.as_mut().map(|approval| &mut approval.at));
-                times.extend(row.tallies.windows.values_mut().map(|window| &mut window.started_at));
-                times.extend(row.tallies.hunts.values_mut().map(|tally| &mut tally.started_at));
+                for tallies in [&mut row.tallies, &mut row.live.tallies] {
+                    times.extend(tallies.windows.values_mut().map(|window| &mut window.started_at));
+                    times.extend(tallies.hunts.values_mut().map(|tally| &mut tally.started_at));
+                }
             }
         }
         for feed in self.alerts.feeds.values_mut() {

@@ -124,6 +124,12 @@ impl DeficitRoundRobin {
         self.accounts.get(tenant).copied().unwrap_or_default().estimate_ms()
     }
 
+    /// Charges a tenant for a job that did not wait for its turn.
+    pub(super) fn prepay(&mut self, tenant: &Tenant) {
+        let account = self.accounts.entry(tenant.clone()).or_default();
+        account.add(-account.estimate_ms());
+    }
+
     /// Refunds the prepayment for a job that was not granted.
     pub(super) fn refund(&mut self, tenant: &Tenant) {
         if let Some(account) = self.accounts.get_mut(tenant) {

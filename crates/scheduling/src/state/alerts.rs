@@ -5,7 +5,7 @@ use std::sync::Arc;
 use types::{DestinationKey, DestinationSpec, Tenant};
 
 use super::{State, malformed};
-use crate::{AlertCommand, Alerts, Approval, Destination, Event, Outbox, Rejection, Stamp};
+use crate::{AlertCommand, Alerts, Approval, Destination, Event, Lane, Outbox, Rejection, Stamp};
 
 impl State {
     /// Returns a tenant's destinations and outbox, or `None` if it has no destination.
@@ -31,9 +31,9 @@ impl State {
         self.alerts(&key.tenant)?.destination(&key.name)
     }
 
-    /// Returns a tenant's outbox, or `None` if it has no destination.
-    pub fn outbox(&self, tenant: &Tenant) -> Option<&Outbox> {
-        self.alerts(tenant).map(Alerts::outbox)
+    /// Returns a tenant's outbox for `lane`, or `None` if it has no destination.
+    pub fn outbox(&self, tenant: &Tenant, lane: Lane) -> Option<&Outbox> {
+        self.alerts(tenant).map(|alerts| alerts.outbox_of(lane))
     }
 
     pub(super) fn apply_alert(

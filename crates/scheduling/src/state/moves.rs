@@ -7,11 +7,12 @@ use types::{Digest, Tenant, Timestamp};
 use super::{State, cell::conflict, malformed};
 use crate::{
     ALERTS_FORMAT, CellCommand, Chunk, Command, DRAIN_TIMEOUT_MS, Event, FREEZE_TIMEOUT_MS, ImportError,
-    MAX_STAGED_BYTES, MoveStep, Outbox, Phase, RECOVERY_FORMAT, Rejection, SCALE_FORMAT, Staging, Stamp, StateManifest,
-    TRIAGE_FORMAT, Tenancy, TenantState, Triage, Work, cell::MAX_LEASE_FLOOR, policy,
+    LARGE_MOVES_FORMAT, MAX_CHUNK_BYTES, MoveStep, Phase, RECOVERY_FORMAT, Rejection, SCALE_FORMAT, Staging, Stamp,
+    StateManifest, TRIAGE_FORMAT, Tenancy, TenantState, Triage, Work, cell::MAX_LEASE_FLOOR, policy,
+    transfer::StagingLimits,
 };
 
-/// Maximum number of tenants that a cell imports at once. Their manifests take at most 8 MiB.
+/// Maximum number of tenants that a cell imports at once. Their manifests take at most 128 MiB.
 const MAX_IMPORTS: usize = 16;
 /// Extends a move's freeze timeout by 1 ms for every this many segments and scan results.
 ///
@@ -40,6 +41,17 @@ impl State {
             13 => Some(Command::EnableFormat13),
             _ => None,
         }
+    }
+
+    /// Returns whether the state that `manifest` describes may fit only once [`LARGE_MOVES_FORMAT`] is enabled.
+    pub fn needs_large_moves(&self, manifest: &StateManifest) -> bool {
+        let staged: usize = self.cell.iter().flat_map(|cell| cell.staged.values()).map(|it| it.bytes()).sum();
+        self.format < LARGE_MOVES_FORMAT
+            && staged + manifest.chunks.len() * MAX_CHUNK_BYTES > StagingLimits::SMALL.bytes
+    }
+
+    fn staging_limits(&self) -> StagingLimits {
+        if self.format >= LARGE_MOVES_FORMAT { StagingLimits::LARGE } else { StagingLimits::SMALL }
     }
 
     /// Returns whether any tenant is moving to this cell. If so, storage holds objects that the state does not refer to
@@ -82,7 +94,7 @@ impl State {
                     corpora.map(|(id, corpus)| corpus.segment_count() as usize * (1 + self.coverage_of(id).count()));
                 let triage_bytes = self.triage(tenant).map_or(0, Triage::estimated_size) as u64
                     + self.policy(tenant).map_or(0, |it| policy::estimated_size(it)) as u64;
-                let queued = self.outbox(tenant).map_or(0, Outbox::weight);
+                let queued = self.alerts(tenant).map_or(0, crate::Alerts::weight);
                 FREEZE_TIMEOUT_MS
                     + rows.sum::<usize>() as u64 / ROWS_PER_FROZEN_MS
                     + triage_bytes / TRIAGE_BYTES_PER_FROZEN_MS
@@ -163,7 +175,8 @@ impl State {
         chunks: Vec<Chunk>,
     ) -> Result<(), Rejection> {
         let tenancy = self.tenancy_in_cell(tenant)?;
-        Staging::check_parts(manifest.as_ref(), &chunks).map_err(malformed)?;
+        let limits = self.staging_limits();
+        limits.check_parts(manifest.as_ref(), &chunks).map_err(malformed)?;
         if !tenancy.phase.is_importing() || tenancy.suspended || epoch != tenancy.move_epoch {
             return Err(conflict("staging", epoch, tenant, &tenancy));
         }
@@ -171,9 +184,10 @@ impl State {
             return Ok(()); // the copy is sealed
         };
         let others: usize = cell.staged.iter().filter(|(it, _)| *it != tenant).map(|(_, it)| it.bytes()).sum();
-        let staging = cell.staged.entry(tenant.clone()).or_default();
-        let next = staging.with(manifest, chunks, MAX_STAGED_BYTES.saturating_sub(others));
-        *staging = Arc::new(next.ok_or_else(|| malformed(format!("a cell stages at most {MAX_STAGED_BYTES} bytes")))?);
+        let staging = Arc::make_mut(cell.staged.entry(tenant.clone()).or_default());
+        if !staging.add(manifest, chunks, limits.bytes.saturating_sub(others)) {
+            return Err(malformed(format!("a cell stages at most {} bytes", limits.bytes)));
+        }
         Ok(())
     }
 
@@ -201,13 +215,14 @@ impl State {
     /// Returns the state that this cell has received for an incoming tenant. Fails if the state is incomplete or cannot
     /// be imported. Also fails if the tenant was not frozen during the export.
     fn staged_copy(&self, tenant: &Tenant, digest: Digest) -> Result<TenantState, Rejection> {
-        let is_final = |staging: &&Staging| {
-            staging.manifest().is_some_and(|manifest| manifest.frozen && manifest.digest() == digest)
-                && staging.missing_chunks().is_empty()
-        };
+        let is_final = |staging: &&Staging| staging.is_final() && staging.digest() == Some(digest);
         let staging = self.staging(tenant).filter(is_final).ok_or_else(|| Rejection::TenancyConflict {
             what: format!("the staged copy of tenant {tenant} is incomplete, not frozen, or has another digest"),
         })?;
+        let limit = self.staging_limits().bytes;
+        if staging.encoded_bytes() > limit {
+            return Err(malformed(ImportError::TooLarge { limit }.to_string()));
+        }
         let copy = staging.assemble().map_err(|error| malformed(error.to_string()))?;
         // The copy may need a log format that is not enabled yet. A member of an older release cannot decode such a
         // copy, so all members must reject it with the same error to avoid diverging.

@@ -9,7 +9,10 @@ use types::{
 };
 
 use super::State;
-use crate::{Alerts, Corpus, Coverage, FindingsObject, HuntKey, OutboxEntry, ScanDone, Target, alerts::SegmentHistory};
+use crate::{
+    Alerts, Corpus, Coverage, FindingsObject, HuntKey, LIVE_LANE_FORMAT, Lane, OutboxEntry, ScanDone, Target,
+    alerts::SegmentHistory,
+};
 
 /// A hunt whose tenant has at least one alert destination.
 struct AlertedHunt<'a> {
@@ -36,7 +39,7 @@ impl State {
         let before: BTreeMap<_, _> = hunt.coverage.unscanned_of(segment).chain(history.discarded.clone()).collect();
         let replaced = hunt.coverage.findings_of(segment).copied();
         let object = FindingsObject { version: target.to, lease, files: done.matched, findings: done.findings };
-        let findings = (done.findings > 0).then_some(object);
+        let findings = (done.findings > 0 && !done.unchanged).then_some(object);
         let live = hunt.coverage.is_fresh(segment);
         let unscanned = if hunt.wants_unscanned() { newly_unscanned(done, &before, live) } else { Vec::new() };
         let previous = history.objects().chain(replaced).filter(|_| findings.is_some()).collect();
@@ -49,10 +52,11 @@ impl State {
         let history = history.after(replaced, &excepted, lost);
 
         let (tenant, key) = (hunt.corpus.key.tenant.clone(), hunt.key);
+        let lane = if live && self.format >= LIVE_LANE_FORMAT { Lane::Live } else { Lane::Retroactive };
         let Some(alerts) = self.alerts_mut(&tenant) else { return };
         alerts.set_history(&key, segment, history);
         if let Some(entry) = entry {
-            alerts.append(entry);
+            alerts.append(lane, entry);
         }
     }
 
@@ -169,7 +173,7 @@ impl AlertedHunt<'_> {
         segments.extend(coverage.excepted().map(|(segment, _)| segment.0));
         let entries = segments.iter().map(SegmentOrdinal).filter_map(|segment| {
             let findings = coverage.findings_of(segment).copied();
-            let version = findings.map(|object| object.version).or_else(|| coverage.done_version(segment))?;
+            let version = coverage.findings_version(segment).or_else(|| coverage.done_version(segment))?;
             let unscanned = coverage.unscanned_of(segment).filter(|(_, it)| with_unscanned && *it != Exception::Gone);
             self.entry(segment, version, findings, sorted(unscanned))
         });

@@ -216,6 +216,17 @@ impl Scenario {
     /// Plans and grants up to `slots` jobs in one command.
     pub(super) fn grant_many(&mut self, worker: &str, slots: u32) -> Vec<Job> {
         let grants = self.plan(worker, slots);
+        self.commit_grants(grants)
+    }
+
+    /// Plans and grants jobs for up to `slots` live slots.
+    pub(super) fn grant_live(&mut self, worker: &str, slots: u32) -> Vec<Job> {
+        let free = [FreeSlots { session: self.session(worker), slots }];
+        let grants = self.planner.plan_live(&self.state, &Reservations::default(), self.now, &free);
+        self.commit_grants(grants)
+    }
+
+    fn commit_grants(&mut self, grants: Vec<Grant>) -> Vec<Job> {
         let jobs: Vec<_> =
             self.commit(Command::GrantLeases { grants }).iter().map(|event| self.granted(event)).collect();
         for job in &jobs {
@@ -270,7 +281,7 @@ impl Scenario {
 
     /// Returns the entries in the default tenant's outbox.
     pub(super) fn entries(&self) -> Vec<OutboxEntry> {
-        self.state.outbox(&Tenant::default()).expect("the tenant has a destination").entries().cloned().collect()
+        self.state.alerts(&Tenant::default()).expect("the tenant has a destination").entries().cloned().collect()
     }
 
     /// Reports the job's cost, as its worker would.
@@ -458,4 +469,10 @@ pub(super) fn partly_scanned(files: &[(u32, Exception)]) -> AttemptResult {
     let partly_scanned: Vec<_> = files.iter().map(|(file, exception)| (FileOrdinal(*file), *exception)).collect();
     let matched = u32::try_from(files.len()).unwrap();
     AttemptResult::Done(ScanDone { matched, findings: matched, partly_scanned, ..ScanDone::default() })
+}
+
+/// Returns a result that keeps the segment's findings object.
+pub(super) fn unchanged(matched: u32, findings: u32, excepted: &[(u32, Exception)]) -> AttemptResult {
+    let AttemptResult::Done(done) = found(matched, findings, excepted) else { unreachable!() };
+    AttemptResult::Done(ScanDone { unchanged: true, ..done })
 }

@@ -6,7 +6,7 @@ use roaring::RoaringBitmap;
 use types::{CorpusKey, Digest, LeaseId, Name, RulesetKey, RulesetVersion, SegmentOrdinal, Tenant};
 
 use super::{Contents, TenantCorpus, TenantState};
-use crate::{Alerts, Coverage, FindingsObject};
+use crate::{Alerts, Coverage, FindingsObject, Lane};
 
 /// A storage object that must be copied when its tenant moves to another cell. The object need not exist. For example,
 /// a segment that was never scanned has no file hashes.
@@ -93,8 +93,9 @@ impl Contents {
             let corpus = CorpusKey { tenant: self.tenant.clone(), name: corpus.clone() };
             TenantObject::Findings(ScanAttempt { ruleset, version, corpus, segment, lease })
         };
-        for entry in alerts.outbox().entries() {
-            if earlier.and_then(|it| it.outbox().get(entry.sequence)) != Some(entry) {
+        let entries = Lane::ALL.into_iter().flat_map(|lane| alerts.outbox_of(lane).entries().map(move |it| (lane, it)));
+        for (lane, entry) in entries {
+            if earlier.and_then(|it| it.outbox_of(lane).get(entry.sequence)) != Some(entry) {
                 objects.extend(entry.objects().map(|it| findings(&entry.ruleset, &entry.corpus, entry.segment, *it)));
                 objects.extend(entry.needed_manifest().map(TenantObject::Manifest));
             }
@@ -121,8 +122,9 @@ impl TenantCorpus {
             let segments = hunt.coverage.changed_since(before);
             let ruleset = RulesetKey { tenant: corpus.key.tenant.clone(), name: name.clone() };
             for segment in segments.iter().map(SegmentOrdinal) {
+                let stored = |it: &Coverage| (it.findings_of(segment).copied(), it.rule_failures_of(segment) > 0);
                 let found = hunt.coverage.findings_of(segment);
-                let Some(found) = found.filter(|_| found != before.findings_of(segment)) else { continue };
+                let Some(found) = found.filter(|_| stored(&hunt.coverage) != stored(before)) else { continue };
                 let (version, lease) = (found.version, found.lease);
                 let attempt =
                     ScanAttempt { ruleset: ruleset.clone(), version, corpus: corpus.key.clone(), segment, lease };

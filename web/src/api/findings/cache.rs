@@ -8,8 +8,12 @@ use std::{
 };
 
 use authoring::catalog::RuleName;
-use client::{Cluster, findings::incomplete, next_message, policy::Policy};
-use findings_index::{Directory, Index, Triage};
+use client::{
+    Cluster,
+    findings::{self, incomplete},
+    policy::Policy,
+};
+use findings_index::{Changes, Directory, Index, Triage};
 use protocol::v1;
 use tokio::{
     sync::{Mutex as AsyncMutex, Semaphore},
@@ -188,7 +192,7 @@ impl TenantCache {
 
         let indexer = listing.indexer.clone().expect("the first check opens the index");
         listing.task.try_join_next().transpose()?;
-        if listing.task.is_empty() && (has_listed || !indexer.index.snapshot().pending().is_empty()) {
+        if listing.task.is_empty() && (has_listed || indexer.index.snapshot().coverage().pending > 0) {
             let retries_unreadable = listing.retry.is_due();
             if retries_unreadable {
                 listing.retry = Timer::after(SLOW_INTERVAL);
@@ -198,7 +202,7 @@ impl TenantCache {
         Ok((indexer, listing.progress.hunts.clone()))
     }
 
-    /// Makes the next request fetch the list of findings objects again.
+    /// Makes the next request fetch the changes to the list of findings objects.
     pub(super) async fn invalidate(&self) {
         let listing = &mut *self.listing.lock().await;
         (listing.check, listing.relist) = Default::default();
@@ -209,7 +213,7 @@ impl TenantCache {
         self.listing.lock().await.check = Timer::default();
     }
 
-    /// Fetches the list of findings objects if the list may have changed. Returns whether the list was fetched.
+    /// Fetches the changes to the list of findings objects if there may be any. Returns whether they were fetched.
     async fn check(&self, scope: &Scope, listing: &mut Listing) -> Result<bool, ApiError> {
         let (cluster, started) = (scope.cluster(), Instant::now());
         let (hunts, corpora) = tokio::try_join!(cluster.hunts(false), cluster.corpora())?;
@@ -217,12 +221,13 @@ impl TenantCache {
         let progress = Progress { hunts, gone_files: corpora.iter().map(|corpus| corpus.gone_files).collect() };
         let must_list = listing.relist.is_due() || progress != listing.progress;
         if must_list {
-            let objects = list_objects(cluster).await?;
+            let cursor = listing.indexer.as_ref().map(|indexer| indexer.index.cursor()).unwrap_or_default();
+            let changes = list_changes(cluster, cursor).await?;
             if let Some(indexer) = listing.indexer.clone() {
-                spawn_blocking(move || indexer.index.set_listing(objects)).await?;
+                spawn_blocking(move || indexer.index.apply(changes)).await?;
             } else {
                 let (directory, tenant) = (self.directory.clone(), scope.tenant().clone());
-                let index = spawn_blocking(move || Index::open(directory, tenant, objects)).await?;
+                let index = spawn_blocking(move || Index::open(directory, tenant, changes)).await?;
                 listing.indexer = Some(Arc::new(Indexer::new(index.map_err(|error| ApiError::internal(&error))?)));
             }
             (listing.progress, listing.relist) = (progress, Timer::after(SLOW_INTERVAL));
@@ -234,11 +239,11 @@ impl TenantCache {
     }
 }
 
-async fn list_objects(cluster: &Cluster) -> client::Result<Vec<v1::FindingsObject>> {
-    let mut stream = cluster.findings_with_kept().await?;
-    let mut objects = Vec::new();
-    while let Some(object) = next_message(&mut stream).await? {
-        objects.push(object);
+async fn list_changes(cluster: &Cluster, cursor: String) -> client::Result<Changes> {
+    let mut listing = findings::Listing::with_kept(cluster, cursor).await?;
+    let mut changes = Changes::new(listing.start.clone());
+    while let Some(object) = listing.next().await? {
+        changes.push(object);
     }
-    Ok(objects)
+    Ok(changes)
 }

@@ -1,6 +1,6 @@
 //! Reads a complete finding, including its matches, from object storage.
 
-use client::findings::{Download, ObjectReader, is_lost_object};
+use client::findings::{Download, is_lost_object};
 use findings::{Finding, FindingId};
 use findings_index::Entry;
 use tokio::task::spawn_blocking;
@@ -112,7 +112,7 @@ async fn find(scope: &Scope, id: FindingId) -> Result<Result<(Entry, FindingSumm
 }
 
 async fn read(scope: &Scope, entry: Entry) -> Result<client::Result<Option<Finding>>, ApiError> {
-    let download = Download::fetch(&entry.object, &mut ObjectReader::through_leader(scope.cluster())).await;
+    let download = Download::fetch_current(&entry.object.to_wire(), scope.cluster()).await;
     let decode = move || Ok(entry.select(download?.decode_rules(|name| name == entry.rule.name)?.findings));
     Ok(spawn_blocking(decode).await?)
 }

@@ -1,9 +1,9 @@
 //! Reads findings objects through the leader and adds them to a tenant's index.
 
-use std::{cmp::Reverse, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use client::findings::{Download, ObjectReader, is_lost_object, report_lost_object};
-use findings_index::{Batch, Index};
+use findings_index::{Batch, Index, ListedObject};
 use futures::{StreamExt as _, stream};
 use protocol::v1;
 use tokio::{
@@ -82,24 +82,22 @@ impl Indexer {
     }
 
     async fn catch_up(self: &Arc<Self>, scope: &Scope, retries_unreadable: bool) -> Result<(), Error> {
-        let mut objects = if retries_unreadable { self.index.snapshot().unreadable().to_vec() } else { Vec::new() };
-        objects.extend_from_slice(self.index.snapshot().pending());
+        // Recent objects come first, because they are the most likely to be on the first page.
+        let mut objects = self.index.pending(retries_unreadable);
         loop {
-            // Recent objects are the most likely to be on the first page.
-            objects.sort_by_key(|object| Reverse(object.lease.map(|lease| lease.index)));
             self.add_objects(scope, objects).await?;
-            objects = self.index.snapshot().pending().to_vec();
+            objects = self.index.pending(false);
             if objects.is_empty() {
                 return Ok(());
             }
         }
     }
 
-    async fn add_objects(self: &Arc<Self>, scope: &Scope, objects: Vec<Arc<v1::FindingsObject>>) -> Result<(), Error> {
+    async fn add_objects(self: &Arc<Self>, scope: &Scope, objects: Vec<Arc<ListedObject>>) -> Result<(), Error> {
         let owned_scope = scope.clone();
         let budget = Arc::new(Semaphore::new(CONCURRENT_FINDINGS as usize));
         // Reserving in order ensures that the object that is needed next never waits for a later one.
-        let reserved = stream::iter(objects).then(move |object| reserve(budget.clone(), object));
+        let reserved = stream::iter(objects).then(move |object| reserve(budget.clone(), Arc::new(object.to_wire())));
         let downloads = reserved.map(move |(object, permit)| download(owned_scope.clone(), object, permit));
         let mut downloads = downloads.buffered(CONCURRENT_READS).boxed();
         let (mut batch, mut flushed_at, mut unreadable) = (Batch::default(), Instant::now(), 0);

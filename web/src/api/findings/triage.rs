@@ -11,8 +11,7 @@ use client::{
     triage::{MAX_FINDINGS_PER_CALL, MAX_NOTE_CHARS, MAX_OBJECT_HINTS, MAX_TRIAGED_FINDINGS, TriageUpdate},
 };
 use findings::FindingId;
-use findings_index::Filter;
-use protocol::v1;
+use findings_index::{Filter, ListedObject};
 
 use super::{
     detail::not_found,
@@ -23,17 +22,17 @@ use crate::{ApiError, Json, Page, Path, Scope};
 
 /// The objects that hold the selected findings, by address.
 #[derive(Clone, Default)]
-struct Objects(HashMap<usize, Arc<v1::FindingsObject>>);
+struct Objects(HashMap<usize, Arc<ListedObject>>);
 
 impl Objects {
-    fn add(&mut self, object: &Arc<v1::FindingsObject>) {
+    fn add(&mut self, object: &Arc<ListedObject>) {
         if self.0.len() < MAX_OBJECT_HINTS {
             self.0.entry(Arc::as_ptr(object).addr()).or_insert_with(|| object.clone());
         }
     }
 
     fn keys(&self) -> Vec<String> {
-        self.0.values().filter_map(|object| storage_key(object).ok()).collect()
+        self.0.values().filter_map(|object| storage_key(&object.to_wire()).ok()).collect()
     }
 }
 

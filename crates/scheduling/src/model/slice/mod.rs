@@ -49,7 +49,7 @@ impl Slice {
 
     /// Estimates the number of rows in a model of the whole `state`. A row takes about 300 bytes.
     pub fn rows_in(state: &State) -> u64 {
-        let mut rows: u64 = state.all_alerts().map(|(_, alerts)| alerts.outbox().weight()).sum();
+        let mut rows: u64 = state.all_alerts().map(|(_, alerts)| alerts.weight()).sum();
         for (id, corpus) in state.corpora() {
             rows += u64::from(corpus.segment_count()) + corpus.gone_files / FILES_PER_ROW;
             for (_, coverage) in state.coverage_of(id) {

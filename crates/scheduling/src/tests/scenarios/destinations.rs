@@ -3,7 +3,7 @@
 use types::{DestinationSpec, Sealed, Tenant};
 
 use crate::{
-    AlertCommand, Command, Cursor, Event, Progress, Rejection, State,
+    AlertCommand, Command, Cursor, Event, Lane, Progress, Rejection, State,
     tests::harness::{Scenario, destination_key, destination_spec, found, put_destination, spec_with_header},
 };
 
@@ -19,7 +19,7 @@ fn with_entries(count: usize) -> Scenario {
 fn progress(scenario: &Scenario, name: &str, to: Cursor, delivered: u64) -> Progress {
     let (key, destination) = (destination_key(name), scenario.destination(name));
     let (generation, from) = (destination.generation, destination.cursor);
-    Progress { key, generation, from, to, delivered, held_back: 0, failed: 0, tallies: None }
+    Progress { key, generation, lane: Lane::Retroactive, from, to, delivered, held_back: 0, failed: 0, tallies: None }
 }
 
 fn record(progress: Progress) -> Command {
@@ -125,6 +125,26 @@ fn full_outbox_fails_only_the_alerts_of_the_slowest_destination() {
     let receipts = ["hook", "chat"].map(|name| scenario.destination(name));
     let receipts = receipts.map(|it| (it.cursor, it.delivered, it.failed, it.overflowed));
     assert_eq!(receipts, [(Cursor::at(2), 4, 0, 0), (Cursor::at(2), 1, 3, 3)]);
+}
+
+#[test]
+fn overflow_of_a_retrohunt_drops_no_live_alert() {
+    let mut scenario = with_entries(0);
+    scenario.accept(Command::EnableFormat13);
+    let corpus = scenario.put_corpus("inbox");
+    scenario.list(corpus, &[10]);
+    (0..11).for_each(|_| scenario.scan_next(&found(1, 2, &[])));
+    let queued = |scenario: &Scenario, lane| scenario.state.outbox(&Tenant::default(), lane).unwrap().len();
+    assert_eq!(Lane::ALL.map(|lane| queued(&scenario, lane)), [6, 1]);
+
+    for name in ["hook", "chat"] {
+        let live = Progress { lane: Lane::Live, from: Cursor::at(0), ..progress(&scenario, name, Cursor::at(1), 2) };
+        assert_eq!(record(live.clone()).format(), 13);
+        scenario.accept(record(live));
+    }
+    assert_eq!(Lane::ALL.map(|lane| queued(&scenario, lane)), [6, 0]);
+    let hook = scenario.destination("hook");
+    assert_eq!((hook.delivered, hook.overflowed, Lane::ALL.map(|lane| hook.handled_in(lane))), (2, 8, [8, 2]));
 }
 
 #[test]

@@ -134,13 +134,11 @@ impl Contents {
     }
 
     fn check_alerts(&mut self, step: &Step<'_>, corpus: &Corpus) {
-        let [Some(before), Some(after)] = [step.before, step.after].map(|it| it.outbox(&corpus.key.tenant)) else {
+        let [Some(before), Some(after)] = [step.before, step.after].map(|it| it.alerts(&corpus.key.tenant)) else {
             return;
         };
-        if before.end() == after.end() {
-            return;
-        }
-        for entry in after.entries().filter(|entry| entry.sequence >= before.end().sequence) {
+        let added = |lane| after.outbox_of(lane).entries_from(before.outbox_of(lane).end().sequence);
+        for entry in scheduling::Lane::ALL.into_iter().flat_map(added) {
             let previous: Vec<_> = entry.previous.iter().flat_map(|object| self.found(entry.segment, object)).collect();
             let found: Vec<_> = entry.findings.iter().flat_map(|object| self.found(entry.segment, object)).collect();
             for version in found.into_iter().filter(|version| !previous.contains(version)) {

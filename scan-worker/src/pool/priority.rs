@@ -1,0 +1,53 @@
+//! Lets the scans of new files overtake the other tasks in the queue.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use types::LeaseId;
+
+use super::{Batch, Handle, Queue, QueueState, next_batch};
+
+/// Maximum number of consecutive batches that overtake older tasks, so that a flood of new files cannot starve them.
+const MAX_OVERTAKING_BATCHES: u32 = 3;
+
+#[derive(Debug, Default)]
+pub(super) struct Priorities {
+    leases: BTreeSet<LeaseId>,
+    /// Number of consecutive batches that were taken by priority.
+    streak: u32,
+}
+
+/// A guard that gives a job's tasks priority until it is dropped.
+#[derive(Debug)]
+pub struct Priority {
+    queue: Arc<Queue>,
+    lease: LeaseId,
+}
+
+impl Handle {
+    /// Gives priority to the current and future tasks of the job under `lease`.
+    pub fn prioritize(&self, lease: LeaseId) -> Priority {
+        self.queue.lock().priorities.leases.insert(lease);
+        Priority { queue: Arc::clone(&self.queue), lease }
+    }
+}
+
+impl Drop for Priority {
+    fn drop(&mut self) {
+        self.queue.lock().priorities.leases.remove(&self.lease);
+    }
+}
+
+impl QueueState {
+    /// Like [`next_batch`], but prefers the tasks that have priority.
+    pub(super) fn take_batch(&mut self, is_idle: bool, weight: u64) -> Option<Batch> {
+        let Priorities { leases, streak } = &mut self.priorities;
+        if *streak < MAX_OVERTAKING_BATCHES {
+            let preferred = self.tasks.iter().filter(|task| task.owner.lease.is_some_and(|it| leases.contains(&it)));
+            if let Some(batch) = next_batch(&preferred.cloned().collect::<Vec<_>>(), false, weight) {
+                *streak += 1;
+                return Some(batch);
+            }
+        }
+        next_batch(&self.tasks, is_idle, weight).inspect(|_| *streak = 0)
+    }
+}

@@ -21,6 +21,7 @@ mod dataset_probe;
 pub mod leader;
 
 mod compaction;
+mod heap;
 mod identities;
 pub mod job;
 pub mod listing;

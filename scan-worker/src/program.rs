@@ -7,12 +7,13 @@ use telemetry::exit;
 
 use crate::{
     config::{Args, Config},
-    server,
+    heap, server,
 };
 
 /// Runs the worker and returns its exit code. `args` starts with the program name.
 pub fn run(args: Vec<OsString>) -> ExitCode {
     let args = Args::parse_with_old_variables(args);
+    heap::configure();
     let runtime = match runtime() {
         Ok(runtime) => runtime,
         Err(error) => return telemetry::init(&args.telemetry).fail(exit::FAILURE, &error),

@@ -13,13 +13,14 @@ use std::{
     sync::Mutex,
 };
 
+/// Maximum number of remembered directories. A store has 256 per kind of object, and gains one per corpus with each
+/// ruleset version. At the limit, all are forgotten and synced again on their next write.
+const MAX_DIRS: usize = 8_192;
+
 #[derive(Debug)]
 pub(crate) struct DurableDirs {
     root: PathBuf,
     /// Directories whose ancestors have been synced to disk.
-    ///
-    /// Needs no eviction, because a store has at most a few thousand directories: 256 per kind of object, plus one per
-    /// pair of ruleset version and corpus.
     synced: Mutex<HashSet<PathBuf>>,
 }
 
@@ -42,7 +43,11 @@ impl DurableDirs {
         for ancestor in dir.ancestors().skip(1).take_while(|ancestor| ancestor.starts_with(&self.root)) {
             sync_dir(ancestor)?;
         }
-        self.lock().insert(dir.to_owned());
+        let mut synced = self.lock();
+        if synced.len() >= MAX_DIRS {
+            synced.clear();
+        }
+        synced.insert(dir.to_owned());
         Ok(())
     }
 

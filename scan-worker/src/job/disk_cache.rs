@@ -48,6 +48,13 @@ impl RulesetDiskCache {
         }
     }
 
+    /// Deletes an entry, so that it does not push out those of other rulesets.
+    pub(super) fn remove(&self, from: Option<Digest>, to: Digest) {
+        if let Some(dir) = &self.dir {
+            let _ = fs::remove_file(Self::file(dir, from, to)); // another process may have deleted it
+        }
+    }
+
     fn file(dir: &Path, from: Option<Digest>, to: Digest) -> PathBuf {
         dir.join(format!("{to}-{}.program", from.map(|from| from.to_string()).unwrap_or_default()))
     }

@@ -6,18 +6,19 @@ use corpus::{Ctimes, Hashes, Manifest};
 use findings::{Finding, RuleFailureRecord};
 use futures::{StreamExt as _, stream};
 use store::{Store, keys};
-use tokio::task::spawn_blocking;
+use tokio::{task::spawn_blocking, time::Instant};
 use tracing::warn;
 use types::{Digest, FileOrdinal, RulesetArtifact, RulesetVersion};
 
 use super::{
     analysis,
-    cache::Cache,
+    cache::{Cache, User},
     disk_cache::RulesetDiskCache,
     merge::Prior,
     request::{ScanJob, Target},
 };
 use crate::{
+    heap,
     origin::Origin,
     pool::{AnalyzedRules, TargetRules},
 };
@@ -93,8 +94,9 @@ const ARTIFACTS_BYTES: usize = 5 * types::MAX_RULESET_BYTES / 2;
 /// ruleset.
 const PARTS_BYTES: usize = ARTIFACTS_BYTES;
 
-/// Number of ruleset versions that are searched for a copy of lost findings. Each costs a listing.
-const SALVAGED_VERSIONS: usize = 3;
+/// Number of ruleset versions that are searched for a copy of lost findings. Each costs a listing. A version stores
+/// only the findings that it changed, so the last copy can be many versions old.
+const SALVAGED_VERSIONS: usize = 30;
 
 /// Number of a job's rulesets whose objects are read or written concurrently. A job holds the findings of all its
 /// rulesets anyway, so this adds only their encoded form.
@@ -107,7 +109,7 @@ pub(super) struct TargetInputs {
     pub(super) parts: Result<TargetRules, Error>,
 }
 
-/// Loader and cache for job inputs.
+/// Loader and cache for job inputs. The first job with a new version of a ruleset releases the earlier versions.
 #[derive(Debug)]
 pub struct Inputs {
     store: Store,
@@ -208,10 +210,27 @@ impl Inputs {
         let delta = self.part(target, false).await?;
         let full = match target.from {
             None => Some(Arc::clone(&delta)),
-            Some(_) if target.excepted.is_empty() => self.parts.get(&(None, delta.to)),
+            Some(_) if target.excepted.is_empty() => self.parts.get(&(None, delta.to), user(target)),
             Some(_) => Some(self.part(target, true).await?),
         };
+        self.release_superseded(target).await?;
         Ok(TargetRules { delta, full })
+    }
+
+    /// Frees what only earlier versions of the target's ruleset have used. Running jobs keep their own references.
+    async fn release_superseded(&self, target: &Target) -> Result<(), Error> {
+        let artifacts = self.artifacts.release_superseded(user(target), Instant::now());
+        let parts = self.parts.release_superseded(user(target), Instant::now());
+        if artifacts.is_empty() && parts.is_empty() {
+            return Ok(());
+        }
+        let disk_cache = self.disk_cache.clone();
+        let release = move || {
+            parts.into_iter().for_each(|((from, to), _)| disk_cache.remove(from, to));
+            drop(artifacts);
+            heap::trim();
+        };
+        Ok(spawn_blocking(release).await?)
     }
 
     /// Loads as much of the segment's previous result as is intact, and returns whether that is all of it.
@@ -219,11 +238,16 @@ impl Inputs {
         let Some((version, lease)) = target.prior else { return Ok((Prior::default(), true)) };
         let key = keys::findings(&target.key, version, &job.corpus.key, job.ordinal, lease);
         let failures_key = keys::rule_failures(&target.key, version, &job.corpus.key, job.ordinal, lease);
-        let (rows, stored) = tokio::join!(self.findings(&key), self.store.get_optional(&failures_key));
+        // The leader does not know of the failures of release 0.1 or of an abandoned segment. A job that kept the
+        // findings has reported all of them.
+        let was_kept = target.from.is_some_and(|from| from.number > version) && target.excepted.is_empty();
+        let has_none = was_kept && !target.prior_has_rule_failures;
+        let failures = async { if has_none { Ok(None) } else { self.store.get_optional(&failures_key).await } };
+        let (rows, stored) = tokio::join!(self.findings(&key), failures);
         let Some(rows) = rows? else {
             warn!(key, "previous findings are missing or corrupt; running a full scan");
             let rows = Box::pin(self.salvage(job, target, version)).await?;
-            return Ok((Prior { rows, rule_failures: Vec::new() }, false));
+            return Ok((Prior { rows, ..Prior::default() }, false));
         };
         let stored = stored?.unwrap_or_default();
         let is_missing = target.prior_has_rule_failures && stored.is_empty();
@@ -232,7 +256,11 @@ impl Inputs {
         if !is_intact {
             warn!(key, "previous rule failures are missing or corrupt; running a full scan");
         }
-        Ok((Prior { rows, rule_failures: decoded.unwrap_or_default() }, is_intact))
+        let is_listed = |row: &Finding| (row.version, row.segment) == (version.0, job.ordinal.0);
+        let has_listed_rows =
+            !rows.is_empty() && rows.len() == target.prior_findings as usize && rows.iter().all(is_listed);
+        let may_keep = is_intact && has_listed_rows;
+        Ok((Prior { rows, rule_failures: decoded.unwrap_or_default(), may_keep }, is_intact))
     }
 
     /// Reads a findings object. Returns `None` if it is missing or corrupt.
@@ -241,7 +269,7 @@ impl Inputs {
         Ok(spawn_blocking(move || findings::decode(bytes).ok()).await?)
     }
 
-    /// Returns the segment's newest intact findings, from version `lost` or shortly before. They are the only remaining
+    /// Returns the segment's newest intact findings, from version `lost` or an earlier one. They are the only remaining
     /// record of the findings in deleted files.
     async fn salvage(&self, job: &ScanJob, target: &Target, lost: RulesetVersion) -> Result<Vec<Finding>, Error> {
         for version in (1..=lost.0).rev().take(SALVAGED_VERSIONS).map(RulesetVersion) {
@@ -266,7 +294,7 @@ impl Inputs {
     pub async fn has_all_units(&self, target: &Target, prior: &Prior) -> Result<bool, Error> {
         let Some(from) = target.from.filter(|_| target.prior.is_some()) else { return Ok(true) };
         let lacks_result = |file| target.excepted.contains(&file) || target.kept.contains_key(&file);
-        let artifact = self.artifact(from.digest).await?;
+        let artifact = self.artifact(target, from.digest).await?;
         let has_unit = |unit: Digest| artifact.units.binary_search_by_key(&unit, |unit| unit.digest).is_ok();
         let mut rows = prior.rows.iter().filter(|row| !target.disabled.from.contains(&row.namespace, &row.rule));
         Ok(rows.all(|row| has_unit(row.unit) || lacks_result(FileOrdinal(row.file)))
@@ -277,11 +305,11 @@ impl Inputs {
     async fn part(&self, target: &Target, is_full: bool) -> Result<Arc<AnalyzedRules>, Error> {
         let (from, to) = target.rules_digests();
         let from = from.filter(|_| !is_full);
-        if let Some(part) = self.parts.get(&(from, to)) {
+        if let Some(part) = self.parts.get(&(from, to), user(target)) {
             return Ok(part);
         }
         let _guard = self.build_lock.lock().await;
-        if let Some(part) = self.parts.get(&(from, to)) {
+        if let Some(part) = self.parts.get(&(from, to), user(target)) {
             return Ok(part);
         }
         let name = format!("{} v{}", target.key, target.to.number);
@@ -291,9 +319,9 @@ impl Inputs {
             Some(program) => program,
             None => {
                 let digest = target.to.digest;
-                let new = self.artifact(digest).await?;
+                let new = self.artifact(target, digest).await?;
                 let old = match target.from.filter(|_| !is_full) {
-                    Some(from) => Some(self.artifact(from.digest).await?),
+                    Some(from) => Some(self.artifact(target, from.digest).await?),
                     None => None,
                 };
                 let (disk_cache, disabled) = (self.disk_cache.clone(), target.disabled.clone());
@@ -305,22 +333,27 @@ impl Inputs {
             }
         };
         let part = spawn_blocking(move || AnalyzedRules::new(name, from, to, program)).await?;
-        Ok(self.parts.insert((from, to), part.source_bytes() + 1024, part))
+        let weight = part.source_bytes() + size_of_val(part.reused_units.as_slice()) + 1024;
+        Ok(self.parts.insert((from, to), user(target), weight, part))
     }
 
-    async fn artifact(&self, digest: Digest) -> Result<Arc<RulesetArtifact>, Error> {
-        if let Some(artifact) = self.artifacts.get(&digest) {
+    async fn artifact(&self, target: &Target, digest: Digest) -> Result<Arc<RulesetArtifact>, Error> {
+        if let Some(artifact) = self.artifacts.get(&digest, user(target)) {
             return Ok(artifact);
         }
         let _guard = self.read_lock.lock().await;
-        if let Some(artifact) = self.artifacts.get(&digest) {
+        if let Some(artifact) = self.artifacts.get(&digest, user(target)) {
             return Ok(artifact);
         }
         let bytes = self.store.get_optional(&keys::ruleset(&digest)).await?.ok_or(Error::RulesetMissing { digest })?;
         let weight = bytes.len();
         let artifact = spawn_blocking(move || read_artifact(digest, &bytes)).await??;
-        Ok(self.artifacts.insert(digest, weight, artifact))
+        Ok(self.artifacts.insert(digest, user(target), weight, artifact))
     }
+}
+
+fn user(target: &Target) -> User {
+    (target.id, target.to.number)
 }
 
 fn read_artifact(digest: Digest, bytes: &[u8]) -> Result<RulesetArtifact, Error> {
@@ -357,6 +390,7 @@ mod tests {
             from: Some(store_version(store, 1, "rule a { condition: true }").await),
             to: store_version(store, 2, "rule a { condition: true } rule b { condition: false }").await,
             prior: None,
+            prior_findings: 0,
             prior_has_rule_failures: false,
             excepted: [].into(),
             kept: [].into(),
@@ -386,6 +420,23 @@ mod tests {
         bucket.expect_concurrent_reads(2 + 3 * 2);
         let ((), loaded) = tokio::join!(inputs.store().refresh_marker(), inputs.targets(&job));
         assert_eq!(loaded.iter().flatten().filter(|it| it.prior.is_ok() && it.parts.is_ok()).count(), 3);
+    }
+
+    #[tokio::test]
+    async fn new_version_releases_earlier_ones_from_memory_and_disk() {
+        let (dir, store) = (tempfile::tempdir().unwrap(), testbucket::Bucket::in_memory().store());
+        let mut target = incremental_target(&store).await;
+        let inputs = Inputs::new(store.clone(), RulesetDiskCache::new(Some(dir.path().to_owned())));
+        let (mut parts, mut artifacts) = (Vec::new(), Vec::new());
+        for number in 3..7 {
+            let to = store_version(&store, number, &format!("rule r{number} {{ condition: true }}")).await;
+            target = Target { from: Some(target.to), to, ..target };
+            parts.push(Arc::downgrade(&inputs.parts(&target).await.unwrap().delta));
+            artifacts.push(Arc::downgrade(&inputs.artifact(&target, to.digest).await.unwrap()));
+        }
+        assert_eq!(parts.iter().map(|it| it.strong_count()).collect::<Vec<_>>(), [0, 0, 0, 1]);
+        assert_eq!(artifacts.iter().map(|it| it.strong_count()).collect::<Vec<_>>(), [0, 0, 1, 1]);
+        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
     }
 
     #[tokio::test]

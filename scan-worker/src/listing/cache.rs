@@ -62,20 +62,6 @@ impl IndexCache {
     }
 }
 
-/// Returns freed heap pages to the operating system. glibc otherwise keeps them in the arena of each thread that once
-/// ran a listing. Blocks the calling thread.
-pub(super) fn trim_heap() {
-    #[cfg(target_env = "gnu")]
-    {
-        #[expect(unsafe_code, reason = "declares a function of the C library")]
-        unsafe extern "C" {
-            // Thread-safe, and takes no pointers.
-            safe fn malloc_trim(pad: usize) -> std::ffi::c_int;
-        }
-        malloc_trim(0);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

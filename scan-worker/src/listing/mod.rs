@@ -178,7 +178,7 @@ impl Lister {
         self.indexes().put(corpus.id, corpus.url.clone(), Default::default(), Duration::ZERO, Instant::now());
         let job = Job { lease, corpus: &corpus, confirm_only, changes, session, cancel };
         let outcome = Box::pin(self.list_ranges(&job, ranges)).await;
-        let _ = tokio::task::spawn_blocking(cache::trim_heap).await;
+        let _ = tokio::task::spawn_blocking(crate::heap::trim).await;
         settle(lease, &corpus.key.to_string(), session, outcome).await
     }
 
@@ -222,7 +222,7 @@ impl Lister {
         if released {
             *lock(&self.headers) = Default::default();
             *lock(&self.summaries) = Default::default();
-            let _ = tokio::task::spawn_blocking(cache::trim_heap).await;
+            let _ = tokio::task::spawn_blocking(crate::heap::trim).await;
         }
     }
 

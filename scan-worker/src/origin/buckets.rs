@@ -3,21 +3,34 @@
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use corpus::Source;
 use download::Downloader;
 use store::{Store, profiles::Profile};
+use tokio::time::Instant;
 use types::Tenant;
 
 use super::{Bucket, Error, Origin};
 use crate::profiles::CurrentProfiles;
 
+/// Time after which an unused bucket is closed when another is opened. Only a worker that lists a corpus learns of its
+/// removal.
+const MAX_IDLE: Duration = Duration::from_hours(1);
+
+#[derive(Debug)]
+struct OpenBucket {
+    downloader: Downloader,
+    /// The storage profile that the bucket was opened with.
+    profile: Option<Profile>,
+    used_at: Instant,
+}
+
 /// Cache of open buckets by URL, so that jobs share connections.
 #[derive(Debug)]
 pub struct Buckets {
-    /// Each bucket's downloader, and the storage profile that it was opened with.
-    downloaders: Mutex<BTreeMap<String, (Option<Profile>, Downloader)>>,
+    downloaders: Mutex<BTreeMap<String, OpenBucket>>,
     profiles: CurrentProfiles,
     /// Whether directory corpora are rejected.
     buckets_only: bool,
@@ -48,12 +61,18 @@ impl Buckets {
         }
         let profile = profiles.select(tenant, url)?;
         let mut downloaders = self.downloaders.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-        let downloader = match downloaders.get(url) {
-            Some((opened_with, downloader)) if opened_with.as_ref() == profile => downloader.clone(),
+        let downloader = match downloaders.get_mut(url) {
+            Some(open) if open.profile.as_ref() == profile => {
+                open.used_at = Instant::now();
+                open.downloader.clone()
+            }
             Some(_) | None => {
                 let store = profile.map_or_else(|| Store::open(url), |profile| profile.open(url))?;
                 let downloader = Downloader::new(store);
-                downloaders.insert(url.to_owned(), (profile.cloned(), downloader.clone()));
+                downloaders.retain(|_, open| open.used_at.elapsed() < MAX_IDLE);
+                let open =
+                    OpenBucket { downloader: downloader.clone(), profile: profile.cloned(), used_at: Instant::now() };
+                downloaders.insert(url.to_owned(), open);
                 downloader
             }
         };

@@ -4,9 +4,9 @@
 //! them.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     time::Duration,
 };
 
@@ -27,6 +27,9 @@ const MAX_ATTEMPTS: u32 = 5;
 /// Soft limit on the number of rule units whose costs stay buffered after a failed write (about 20 MB). Above it, only
 /// the costs of units that actually ran are kept.
 const MAX_UNITS: usize = 200_000;
+/// Number of buffered units above which those that have not run are kept only if a cached version has them (about 1
+/// MB). Below it, they wait for the next job of their ruleset. Tests use a small value.
+const MAX_UNCHECKED_UNITS: usize = if cfg!(test) { 1 } else { 10_000 };
 
 #[derive(Debug, Default)]
 pub struct Costs(Mutex<PendingCosts>);
@@ -34,11 +37,35 @@ pub struct Costs(Mutex<PendingCosts>);
 /// Costs that have not been written yet.
 #[derive(Debug, Default)]
 struct PendingCosts {
-    /// Number of files scanned with each ruleset. The count is the same for all of a ruleset's units, so it is kept
-    /// once here and added to each unit when the costs are written.
-    files: HashMap<(Option<Digest>, Digest), (Arc<AnalyzedRules>, u64)>,
+    rulesets: HashMap<(Option<Digest>, Digest), ScannedFiles>,
     units: BTreeMap<Digest, UnitCost>,
     last_write: Option<Instant>,
+}
+
+/// The files scanned with one ruleset. The count is the same for all of a ruleset's units, so it is kept once here and
+/// added to each unit when the costs are written.
+#[derive(Debug, Default)]
+struct ScannedFiles {
+    /// Weak, so that a superseded version is freed without waiting for the next write.
+    rules: Weak<AnalyzedRules>,
+    /// The units of `rules`. Empty while `count` is 0.
+    units: Vec<Digest>,
+    count: u64,
+}
+
+impl PendingCosts {
+    /// Moves the counts of the versions that the worker has dropped to `units`, where their common units take space once.
+    fn merge_dropped(&mut self) {
+        for (_, scanned) in self.rulesets.extract_if(|_, scanned| scanned.rules.strong_count() == 0) {
+            add_files(&mut self.units, scanned.units, scanned.count);
+        }
+    }
+}
+
+fn add_files(costs: &mut BTreeMap<Digest, UnitCost>, units: Vec<Digest>, files: u64) {
+    for unit in units {
+        costs.entry(unit).or_default().add(UnitCost { files, ..UnitCost::default() });
+    }
 }
 
 impl Costs {
@@ -46,7 +73,16 @@ impl Costs {
     pub(crate) fn record(&self, program: &Program, files: usize, costs: &[wire::UnitCost]) {
         let mut pending = self.lock();
         for part in &program.parts {
-            pending.files.entry((part.from, part.to)).or_insert_with(|| (Arc::clone(part), 0)).1 += files as u64;
+            let key = (part.from, part.to);
+            if !pending.rulesets.contains_key(&key) {
+                pending.merge_dropped();
+            }
+            let scanned = pending.rulesets.entry(key).or_default();
+            if scanned.count == 0 {
+                scanned.units = part.units.snapshot().iter().map(|unit| unit.digest).collect();
+            }
+            scanned.rules = Arc::downgrade(part);
+            scanned.count += files as u64;
         }
         for wire::UnitCost { part, unit_index: index, files, time_ns } in costs {
             let Some(units) = program.parts.get(*part).map(|part| part.units.snapshot()) else { continue };
@@ -59,7 +95,8 @@ impl Costs {
     /// Returns whether there are unwritten costs and the write interval has elapsed.
     pub fn is_write_due(&self) -> bool {
         let pending = self.lock();
-        !pending.files.is_empty() && pending.last_write.is_none_or(|last_write| last_write.elapsed() >= WRITE_INTERVAL)
+        pending.rulesets.values().any(|scanned| scanned.count > 0)
+            && pending.last_write.is_none_or(|last_write| last_write.elapsed() >= WRITE_INTERVAL)
     }
 
     /// Adds the buffered costs to the stored object. On failure they are kept for the next write.
@@ -79,17 +116,30 @@ impl Costs {
     fn take(&self) -> BTreeMap<Digest, UnitCost> {
         let mut pending = self.lock();
         pending.last_write = Some(Instant::now());
-        let (files, mut units) = (mem::take(&mut pending.files), mem::take(&mut pending.units));
+        let take = |scanned: &mut ScannedFiles| (mem::take(&mut scanned.units), mem::take(&mut scanned.count));
+        let counts: Vec<_> = pending.rulesets.values_mut().map(take).collect();
+        let mut units = mem::take(&mut pending.units);
         drop(pending);
-        for (part, files) in files.into_values() {
-            for unit in part.units.snapshot().iter() {
-                units.entry(unit.digest).or_default().add(UnitCost { files, ..UnitCost::default() });
-            }
+        counts.into_iter().for_each(|(digests, files)| add_files(&mut units, digests, files));
+        units
+    }
+
+    /// Returns the units of the ruleset versions that have been used and are still cached.
+    fn cached_units(&self) -> HashSet<Digest> {
+        let cached: Vec<_> = self.lock().rulesets.values().filter_map(|scanned| scanned.rules.upgrade()).collect();
+        let mut units = HashSet::new();
+        for part in cached {
+            units.extend(part.units.snapshot().iter().map(|unit| unit.digest));
+            units.extend(part.reused_units.iter().copied());
         }
         units
     }
 
     fn restore(&self, mut unwritten: BTreeMap<Digest, UnitCost>) {
+        if unwritten.len() > MAX_UNCHECKED_UNITS {
+            let cached = self.cached_units();
+            unwritten.retain(|unit, cost| cost.ran > 0 || cached.contains(unit));
+        }
         if unwritten.len() > MAX_UNITS {
             unwritten.retain(|_, cost| cost.ran > 0);
         }
@@ -126,4 +176,26 @@ async fn merge_into_store(store: &Store, unwritten: &mut BTreeMap<Digest, UnitCo
         }
     }
     Ok(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn superseded_rules_are_counted_but_not_kept() {
+        let (costs, old, new) = (Costs::default(), Program::of_rule("old"), Program::of_rule("new"));
+        let [old_unit, new_unit] = [&old, &new].map(|program| program.parts[0].units.snapshot().get(0).digest);
+        let (old_rules, files) = (Arc::downgrade(&old.parts[0]), |files| UnitCost { files, ..UnitCost::default() });
+        costs.record(&old, 2, &[]);
+        drop(old);
+        costs.record(&new, 3, &[]);
+        assert_eq!((old_rules.strong_count(), costs.lock().rulesets.len()), (0, 1));
+
+        let unwritten = costs.take();
+        assert_eq!(unwritten, BTreeMap::from([(old_unit, files(2)), (new_unit, files(3))]));
+        costs.restore(unwritten);
+        costs.record(&new, 1, &[]);
+        assert_eq!(costs.take(), BTreeMap::from([(new_unit, files(4))]));
+    }
 }

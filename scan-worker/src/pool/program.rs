@@ -140,6 +140,15 @@ impl Program {
     pub fn source_bytes(&self) -> usize {
         self.parts.iter().map(|part| part.source_bytes()).sum()
     }
+
+    /// Returns a program with one rule of the given name.
+    #[cfg(test)]
+    pub(super) fn of_rule(name: &str) -> Self {
+        let text = format!("rule {name} {{ condition: true }}");
+        let artifact = rules::split(vec![RulesetSource { namespace: "n".to_owned(), text }]);
+        let part = AnalyzedRules::new(name.to_owned(), None, artifact.digest(), rules::program(&artifact, None));
+        Self { parts: vec![Arc::new(part)] }
+    }
 }
 
 /// Returns whether the source mentions any enrichment variable.

@@ -1,6 +1,11 @@
 //! Per-tenant scanners. A file or rule that compromises one tenant's scanner cannot affect another tenant's results.
 
-use std::{collections::VecDeque, fs::File, sync::Arc, time::Duration};
+use std::{
+    collections::VecDeque,
+    fs::File,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use scanner::{
     driver::{Driver, Limits},
@@ -11,7 +16,7 @@ use types::{FileOrdinal, Tenant};
 
 use super::{
     plan::PassTarget,
-    program::{Program, ProgramKey},
+    program::{AnalyzedRules, Program, ProgramKey},
     task::Task,
 };
 
@@ -94,36 +99,67 @@ fn stop_idle(scanner: Scanner) {
 /// The programs loaded in a scanner, least recently used first.
 #[derive(Debug, Default)]
 pub(super) struct LoadedPrograms {
-    programs: VecDeque<(ProgramKey, ProgramId, usize)>,
+    programs: VecDeque<LoadedProgram>,
     last_id: u32,
 }
 
+#[derive(Debug)]
+struct LoadedProgram {
+    key: ProgramKey,
+    id: ProgramId,
+    bytes: usize,
+    /// The rules with which the program was last used. The worker drops those of a superseded version or a draft.
+    parts: Vec<Weak<AnalyzedRules>>,
+}
+
 impl LoadedPrograms {
-    pub(super) fn find(&mut self, key: &ProgramKey) -> Option<ProgramId> {
-        let index = self.programs.iter().position(|(loaded, ..)| loaded == key)?;
+    pub(super) fn find(&mut self, program: &Program) -> Option<ProgramId> {
+        let key = program.key();
+        let index = self.programs.iter().position(|loaded| loaded.key == key)?;
         let found = self.programs.remove(index)?;
-        let id = found.1;
-        self.programs.push_back(found);
+        let id = found.id;
+        self.programs.push_back(LoadedProgram { parts: program.parts.iter().map(Arc::downgrade).collect(), ..found });
         Some(id)
     }
 
-    /// Assigns an ID to `program`. Also returns the programs evicted to make room for it.
+    /// Assigns an ID to `program`. Also returns the programs to unload: those whose rules the worker has dropped, and
+    /// those evicted to make room.
     pub(super) fn insert(&mut self, program: &Program) -> (ProgramId, Vec<ProgramId>) {
         let bytes = program.source_bytes();
-        let mut evicted = Vec::new();
+        let is_obsolete = |loaded: &&LoadedProgram| loaded.parts.iter().any(|part| part.strong_count() == 0);
+        let mut evicted: Vec<_> = self.programs.iter().filter(is_obsolete).map(|loaded| loaded.id).collect();
+        self.programs.retain(|loaded| !evicted.contains(&loaded.id));
         while !self.programs.is_empty()
             && (self.programs.len() >= MAX_LOADED
-                || self.programs.iter().map(|(.., bytes)| bytes).sum::<usize>() + bytes > MAX_LOADED_BYTES)
+                || self.programs.iter().map(|loaded| loaded.bytes).sum::<usize>() + bytes > MAX_LOADED_BYTES)
         {
-            evicted.extend(self.programs.pop_front().map(|(_, id, _)| id));
+            evicted.extend(self.programs.pop_front().map(|loaded| loaded.id));
         }
         self.last_id += 1;
-        let id = ProgramId(self.last_id);
-        self.programs.push_back((program.key(), id, bytes));
+        let (id, parts) = (ProgramId(self.last_id), program.parts.iter().map(Arc::downgrade).collect());
+        self.programs.push_back(LoadedProgram { key: program.key(), id, bytes, parts });
         (id, evicted)
     }
 
     pub(super) fn remove(&mut self, program: ProgramId) {
-        self.programs.retain(|(_, id, _)| *id != program);
+        self.programs.retain(|loaded| loaded.id != program);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn program_is_unloaded_once_the_worker_has_dropped_its_rules() {
+        let (mut loaded, programs) = (LoadedPrograms::default(), ["a", "b", "c"].map(Program::of_rule));
+        let [a, b, c] = programs.each_ref().map(|program| loaded.insert(program).0);
+        let [current, superseded, draft] = programs;
+        drop((superseded, draft));
+        let same_draft = Program::of_rule("c");
+        assert_eq!(loaded.find(&same_draft), Some(c));
+
+        assert_eq!(loaded.insert(&Program::of_rule("d")).1, [b]);
+        assert_eq!(loaded.find(&current), Some(a));
     }
 }

@@ -1,0 +1,63 @@
+//! Makes glibc's allocator return freed memory to the operating system.
+//!
+//! Jobs run on many threads, and each of their arenas would otherwise stay as large as it ever was.
+
+#[cfg(target_env = "gnu")]
+mod glibc {
+    use std::ffi::c_int;
+
+    pub(super) const M_TRIM_THRESHOLD: c_int = -1;
+    pub(super) const M_MMAP_THRESHOLD: c_int = -3;
+
+    #[expect(unsafe_code, reason = "declares functions of the C library")]
+    unsafe extern "C" {
+        // Both lock the allocator, and take no pointers.
+        pub(super) safe fn mallopt(parameter: c_int, value: c_int) -> c_int;
+        pub(super) safe fn malloc_trim(pad: usize) -> c_int;
+    }
+}
+
+/// Limits the free memory at the end of each arena to 1 MiB. Call this before starting threads.
+///
+/// By default, glibc raises that limit to twice the largest freed block, up to 64 MiB, and [`trim`] does not release
+/// that memory. A fixed limit also stops it from adjusting the size at which it maps a block, so that is set too.
+pub(crate) fn configure() {
+    #[cfg(target_env = "gnu")]
+    {
+        glibc::mallopt(glibc::M_TRIM_THRESHOLD, 1 << 20);
+        glibc::mallopt(glibc::M_MMAP_THRESHOLD, 4 << 20);
+    }
+}
+
+/// Releases the free pages within all arenas. Blocks the calling thread.
+pub(crate) fn trim() {
+    #[cfg(target_env = "gnu")]
+    glibc::malloc_trim(0);
+}
+
+#[cfg(all(test, target_env = "gnu"))]
+mod tests {
+    use std::{fs::File, hint::black_box, os::unix::fs::FileExt as _};
+
+    use super::*;
+
+    #[test]
+    fn memory_that_a_thread_has_freed_is_released() {
+        configure();
+        let pagemap = File::open("/proc/self/pagemap").unwrap();
+        let is_resident = |address: usize| {
+            let mut entry = [0; 8];
+            pagemap.read_exact_at(&mut entry, address as u64 / 4096 * 8).unwrap();
+            u64::from_le_bytes(entry) >> 63 == 1
+        };
+        let allocate = || {
+            drop(black_box(vec![1_u8; 16 << 20])); // would raise the default limit
+            let blocks: Vec<_> = (0..128).map(|_| black_box(vec![1_u8; 64 << 10])).collect();
+            let address = blocks[127][32 << 10..].as_ptr().addr();
+            let before = is_resident(address);
+            drop(blocks);
+            (before, is_resident(address))
+        };
+        assert_eq!(std::thread::scope(|scope| scope.spawn(allocate).join().unwrap()), (true, false));
+    }
+}

@@ -138,9 +138,9 @@ pub struct Args {
     ruleset_wait: Duration,
 
     /// Objects per second that the leader reads from object storage to detect loss or corruption. 0 verifies only
-    /// objects that a worker or client failed to read
-    #[arg(long, env = "DRAGNET_VERIFY_OBJECTS_PER_S", default_value_t = 5)]
-    verify_objects_per_s: u32,
+    /// objects that a worker or client failed to read. The default is 5, or more if a round would take over a week
+    #[arg(long, env = "DRAGNET_VERIFY_OBJECTS_PER_S")]
+    verify_objects_per_s: Option<u32>,
 
     /// Time between consistency checks. They run at low priority on a follower, or on the leader of a single-node
     /// cluster. 0 disables them
@@ -163,7 +163,8 @@ pub struct Args {
     #[arg(value_parser = parse::duration_or_secs)]
     snapshot_interval: Duration,
 
-    /// Log entries to retain before the latest snapshot, so that a lagging member can catch up without a snapshot
+    /// Log entries to retain before the latest snapshot, so that a lagging member can catch up without a snapshot.
+    /// Fewer are retained if the log exceeds twice --snapshot-log-mib
     #[arg(long, default_value_t = 10_000)]
     keep_log_entries: u64,
 
@@ -245,8 +246,8 @@ pub(crate) struct Config {
     /// Initial delay before failed files are retried. `None` disables automatic retries.
     pub(crate) retry_failed_after: Option<Duration>,
     pub(crate) ruleset_wait: Duration,
-    /// Objects per second that the leader verifies in the background.
-    pub(crate) verify_objects_per_s: u32,
+    /// Objects per second that the leader verifies in the background. `None` adapts the rate to the storage's size.
+    pub(crate) verify_objects_per_s: Option<u32>,
     /// Time between scheduled consistency checks. `None` disables them.
     pub(crate) check_interval: Option<Duration>,
     /// Retention period. `None` disables automatic garbage collection.

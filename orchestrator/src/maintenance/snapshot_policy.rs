@@ -28,6 +28,9 @@ const SLOT_MS: u64 = 5_000;
 /// Factor by which the log must exceed its size threshold for a member to take a snapshot immediately, without waiting
 /// for its time slot.
 const URGENT_FACTOR: u64 = 3;
+/// Size above which the log keeps no entries from before the previous snapshot, as a multiple of `--snapshot-log-mib`.
+/// Raft itself keeps a number of entries, each of which may have megabytes.
+const MAX_KEPT_FACTOR: u64 = 2;
 
 /// Growth of the log since the last snapshot.
 #[derive(Clone, Copy, Debug)]
@@ -53,12 +56,20 @@ pub(crate) async fn snapshot_loop(replica: &Replica, config: &Config) -> Fatal<T
         };
         let snapshot_bytes = || largest_file(&dir);
         if is_due(growth, config, snapshot_bytes, || is_own_slot(replica)) {
-            if let Err(fatal) = replica.raft.trigger().snapshot().await {
+            if let Err(fatal) = take_snapshot(replica, config, index).await {
                 return fatal;
             }
             (bytes_at_last, last, index_at_last) = (bytes, Instant::now(), index);
         }
     }
+}
+
+async fn take_snapshot(replica: &Replica, config: &Config, applied: u64) -> Result<(), Fatal<TypeConfig>> {
+    if replica.log.stored_bytes() > config.snapshot_log_bytes.saturating_mul(MAX_KEPT_FACTOR) {
+        // Raft purges only the entries that the existing snapshot covers.
+        replica.raft.trigger().purge_log(applied).await?;
+    }
+    replica.raft.trigger().snapshot().await
 }
 
 fn is_due(

@@ -101,6 +101,11 @@ impl LogStore {
         self.appended_bytes.load(Ordering::Relaxed)
     }
 
+    /// Returns the total size of the log's files in bytes, or 0 if the log has failed.
+    pub(crate) fn stored_bytes(&self) -> u64 {
+        self.log().map_or(0, |log| log.on_disk_size())
+    }
+
     /// Returns the term of this node's last vote.
     pub(crate) fn last_term(&self) -> io::Result<Option<Term>> {
         Ok(self.log()?.log_state().vote().map(|vote| vote.0.leader_id.to_committed()))

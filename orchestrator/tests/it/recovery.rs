@@ -1,7 +1,7 @@
 //! Tests recovery from the log, from a snapshot, and from both, and the catch-up of a member that missed purged
 //! entries.
 
-use protocol::v1::{self, cluster_client::ClusterClient};
+use protocol::v1::{self, cluster_client::ClusterClient, triage_client::TriageClient};
 
 use crate::cluster::{Cluster, eventually};
 
@@ -62,6 +62,28 @@ async fn restart_recovers_from_a_snapshot() {
     assert_eq!(names(&cluster).await, ["a", "b"]);
     cluster.put_corpus("c").await;
     assert_eq!(names(&cluster).await, ["a", "b", "c"]);
+}
+
+#[tokio::test]
+async fn log_of_few_large_entries_is_purged() {
+    let cluster = Cluster::start_with(1, &["--snapshot-log-mib", "1"]).await;
+    let mut client = TriageClient::new(protocol::client::channel(cluster.address(0)).unwrap());
+    // Each request adds 180 KB to the log.
+    let (findings, state) = ((0..10_000_u128).flat_map(u128::to_be_bytes).collect(), v1::TriageState::Resolved.into());
+    let request = v1::SetTriageRequest { tenant: "default".to_owned(), findings, state, ..Default::default() };
+    for _ in 0..2 {
+        let before = cluster.wait_for_status(0).await.snapshot_index;
+        for _ in 0..7 {
+            client.set_triage(request.clone()).await.unwrap();
+        }
+        eventually("a snapshot is taken", async || cluster.status(0).await.filter(|it| it.snapshot_index > before))
+            .await;
+    }
+    eventually("the log starts after a snapshot", async || {
+        let checked = cluster.node(0).check(v1::CheckRequest::default()).await.ok()?.into_inner();
+        (checked.first_index > 0).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]

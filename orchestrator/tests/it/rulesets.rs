@@ -78,6 +78,27 @@ async fn concurrent_pushes_of_the_same_sources_get_the_same_units() {
 }
 
 #[tokio::test]
+async fn concurrent_updates_log_only_the_units_that_they_change() {
+    const RULES: u32 = 1_000;
+    let cluster = Cluster::start(1).await;
+    let text = |extra: u32| {
+        let rules = (0..RULES).chain([RULES + extra]).map(|n| format!("rule r{n} {{ condition: filesize == {n} }}"));
+        rules.collect::<Vec<_>>().join("\n")
+    };
+    let texts = [0, 1, 2].map(text);
+    let log_bytes = async || cluster.wait_for_status(0).await.log_appended_bytes;
+    cluster.put_ruleset("rules", &texts[0]).await;
+    let before = log_bytes().await;
+
+    let (first, second) =
+        tokio::join!(cluster.put_ruleset("rules", &texts[1]), cluster.put_ruleset("rules", &texts[2]));
+
+    assert_eq!([first, second].map(|put| (put.created, put.units_new, put.units_carried)), [(true, 1, RULES); 2]);
+    let after = log_bytes().await;
+    assert!(before > 32_000 && after - before < 16_000, "{before} bytes became {after}");
+}
+
+#[tokio::test]
 async fn engine_is_part_of_the_version_and_is_not_reset_by_an_older_client() {
     let cluster = Cluster::start(1).await;
     cluster.put_ruleset("rules", TEXT).await;

@@ -3,7 +3,7 @@
 //! A severity override decides whether a destination's filter selects a finding, so it applies when the outbox is read.
 //! A suppression holds back a selected alert, so it applies in each delivery round.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use findings::Matcher;
 use formats::{Alert, Subject};
@@ -32,6 +32,30 @@ impl MatcherCache {
             None => *cached = Arc::default(),
         }
         Arc::clone(&cached)
+    }
+}
+
+/// Detects changes of a tenant's severity overrides.
+///
+/// It does not keep the policy alive, because the state must copy a shared policy for every change.
+#[derive(Default)]
+pub(crate) struct SeverityWatch {
+    policy: Weak<FindingPolicy>,
+    severities: Vec<(Name, RuleRef, Option<Severity>)>,
+}
+
+impl SeverityWatch {
+    /// Returns whether `policy` gives any rule another severity than the policy of the previous call.
+    pub(crate) fn update(&mut self, policy: Option<&Arc<FindingPolicy>>) -> bool {
+        let previous = std::mem::replace(&mut self.policy, policy.map(Arc::downgrade).unwrap_or_default());
+        let current = || severities(policy.map(|policy| &**policy));
+        let known = self.severities.iter().map(|(ruleset, rule, severity)| (ruleset, rule, *severity));
+        if previous.ptr_eq(&self.policy) || current().eq(known) {
+            return false;
+        }
+        self.severities =
+            current().map(|(ruleset, rule, severity)| (ruleset.clone(), rule.clone(), severity)).collect();
+        true
     }
 }
 
@@ -65,4 +89,25 @@ fn alert_of(item: &Item) -> Option<Arc<Alert>> {
 
 fn is_suppressed(matcher: &Matcher, alert: &Alert) -> bool {
     matches!(&alert.subject, Subject::Finding { finding, .. } if matcher.verdict(finding).suppression.is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use types::{OverrideSpec, RuleOverride, Timestamp};
+
+    use super::*;
+
+    #[test]
+    fn severity_changes_are_detected_without_sharing_the_policy() {
+        let (mut watch, mut policy) = (SeverityWatch::default(), Arc::new(FindingPolicy::default()));
+        let changes = [None, Some(Severity::Low), Some(Severity::Low), Some(Severity::High)].map(|severity| {
+            let spec = OverrideSpec { disabled: true, severity, reason: "noisy".to_owned() };
+            let stored = RuleOverride { spec, managed: false, by: "ada".to_owned(), at: Timestamp(1) };
+            let rule = RuleRef { rule: "a".to_owned(), namespace: None };
+            Arc::make_mut(&mut policy).overrides.insert("rules".parse().unwrap(), [(rule, stored)].into());
+            (watch.update(Some(&policy)), Arc::strong_count(&policy))
+        });
+        assert_eq!(changes, [(false, 1), (true, 1), (false, 1), (true, 1)]);
+        assert_eq!([watch.update(Some(&policy)), watch.update(None), watch.update(None)], [false, true, false]);
+    }
 }

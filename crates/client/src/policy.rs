@@ -59,17 +59,26 @@ impl Cluster {
 
     /// Like [`Cluster::policy`], for any tenant that the caller may access.
     pub fn policy_of<'a>(&'a self, tenant: &'a str) -> BoxFuture<'a, Result<Policy>> {
-        Box::pin(async move { self.read_policy(tenant, &Policy::default()).await })
+        Box::pin(async move { self.read_policy(tenant, &Policy::default(), None).await })
+    }
+
+    /// Like [`Cluster::policy`], but may leave out everything except the suppression `id`.
+    pub fn policy_with_only(&self, id: SuppressionId) -> BoxFuture<'_, Result<Policy>> {
+        Box::pin(async move { self.read_policy(self.tenant().0.as_str(), &Policy::default(), Some(id)).await })
     }
 
     /// Like [`Cluster::policy`], but transfers the policy only if it differs from `known`. The result shares the
     /// matcher of `known` unless the policy has changed or a suppression has expired.
     pub fn refresh_policy<'a>(&'a self, known: &'a Policy) -> BoxFuture<'a, Result<Policy>> {
-        Box::pin(async move { self.read_policy(self.tenant().0.as_str(), known).await })
+        Box::pin(async move { self.read_policy(self.tenant().0.as_str(), known, None).await })
     }
 
-    async fn read_policy(&self, tenant: &str, known: &Policy) -> Result<Policy> {
-        let request = v1::GetPolicyRequest { tenant: tenant.to_owned(), known_digest: known.digest.clone() };
+    async fn read_policy(&self, tenant: &str, known: &Policy, only: Option<SuppressionId>) -> Result<Policy> {
+        let request = v1::GetPolicyRequest {
+            tenant: tenant.to_owned(),
+            known_digest: known.digest.clone(),
+            only_suppression: only.map(|id| id.to_string()).unwrap_or_default(),
+        };
         let call = async |channel: Channel, request| {
             PolicyClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).get_policy(request).await
         };

@@ -53,9 +53,16 @@ impl PolicyCommand {
 
     /// Returns whether the command would succeed and leave the tenant's `policy` unchanged.
     pub fn is_redundant(&self, policy: Option<&FindingPolicy>) -> bool {
-        let before = policy.cloned().unwrap_or_default();
-        let mut after = before.clone();
-        self.check().is_ok() && self.apply(&mut after, Timestamp(0)).is_ok() && after == before
+        let empty = FindingPolicy::default();
+        let policy = policy.unwrap_or(&empty);
+        let changes_nothing = match &self.change {
+            PolicyChange::Suppress { target, reason, expires_at } => is_stored(policy, target, reason, *expires_at),
+            PolicyChange::Unsuppress { .. } => false,
+            PolicyChange::SetOverrides { ruleset, set, clear, managed } => {
+                plan_overrides(policy, ruleset, set, clear, *managed).is_ok_and(|changes| changes.is_empty())
+            }
+        };
+        changes_nothing && self.check().is_ok()
     }
 
     /// Applies a valid command, or changes nothing if it is rejected. An entry that stays the same keeps its user and
@@ -70,14 +77,19 @@ impl PolicyCommand {
                 policy.suppressions.remove(id).map(drop).ok_or(Rejection::UnknownSuppression { id: *id })
             }
             PolicyChange::SetOverrides { ruleset, set, clear, managed } => {
-                let new = |spec: &OverrideSpec| RuleOverride {
-                    spec: spec.clone(),
-                    managed: *managed,
-                    by: self.user.clone(),
-                    at: now,
-                };
-                let set = set.iter().map(|(rule, spec)| (rule, new(spec))).collect();
-                set_overrides(policy, ruleset, set, clear, *managed)
+                let changes = plan_overrides(policy, ruleset, set, clear, *managed)?;
+                let stored = policy.overrides.entry(ruleset.clone()).or_default();
+                for (rule, spec) in changes {
+                    let new = |spec| RuleOverride { spec, managed: *managed, by: self.user.clone(), at: now };
+                    match spec {
+                        Some(spec) => stored.insert(rule, new(spec)),
+                        None => stored.remove(&rule),
+                    };
+                }
+                if stored.is_empty() {
+                    policy.overrides.remove(ruleset);
+                }
+                Ok(())
             }
         }
     }
@@ -120,51 +132,58 @@ fn check_overrides(set: &[(RuleRef, OverrideSpec)], clear: &[RuleRef]) -> Result
     }
 }
 
+/// Returns whether the policy has a suppression with exactly these settings.
+fn is_stored(policy: &FindingPolicy, target: &SuppressionTarget, reason: &str, expires_at: Option<Timestamp>) -> bool {
+    let stored = policy.suppressions.get(&target.id());
+    stored.is_some_and(|it| (&it.target, it.reason.as_str(), it.expires_at) == (target, reason, expires_at))
+}
+
 fn suppress(policy: &mut FindingPolicy, new: Suppression) -> Result<(), Rejection> {
+    if is_stored(policy, &new.target, &new.reason, new.expires_at) {
+        return Ok(());
+    }
     let (id, suppressions) = (new.target.id(), &mut policy.suppressions);
-    match suppressions.get(&id) {
-        Some(old) if (&old.target, &old.reason, old.expires_at) == (&new.target, &new.reason, new.expires_at) => {
-            return Ok(());
-        }
-        None if suppressions.len() >= MAX_SUPPRESSIONS => {
-            let expired = suppressions.iter().filter(|(_, it)| it.is_expired(new.at));
-            let oldest = expired.map(|(id, it)| (it.expires_at, *id)).min();
-            suppressions.remove(&oldest.ok_or(Rejection::TooManySuppressions)?.1);
-        }
-        Some(_) | None => {}
+    if suppressions.len() >= MAX_SUPPRESSIONS && !suppressions.contains_key(&id) {
+        let expired = suppressions.iter().filter(|(_, it)| it.is_expired(new.at));
+        let oldest = expired.map(|(id, it)| (it.expires_at, *id)).min();
+        suppressions.remove(&oldest.ok_or(Rejection::TooManySuppressions)?.1);
     }
     suppressions.insert(id, new);
     Ok(())
 }
 
-fn set_overrides(
-    policy: &mut FindingPolicy,
+/// Returns the overrides that a [`PolicyChange::SetOverrides`] changes. Those with `None` are removed.
+fn plan_overrides(
+    policy: &FindingPolicy,
     ruleset: &Name,
-    set: Vec<(&RuleRef, RuleOverride)>,
+    set: &[(RuleRef, OverrideSpec)],
     clear: &[RuleRef],
     managed: bool,
-) -> Result<(), Rejection> {
+) -> Result<BTreeMap<RuleRef, Option<OverrideSpec>>, Rejection> {
     let empty = BTreeMap::new();
     let old = policy.overrides.get(ruleset).unwrap_or(&empty);
     let is_locked = |rule: &&RuleRef| !managed && old.get(*rule).is_some_and(|it| it.managed);
-    if let Some(rule) = set.iter().map(|(rule, _)| *rule).chain(clear).find(is_locked) {
+    if let Some(rule) = set.iter().map(|(rule, _)| rule).chain(clear).find(is_locked) {
         return Err(Rejection::OverrideManaged { rule: rule.to_string() });
     }
-    let mut new = old.clone();
-    new.retain(|rule, it| !((managed && it.managed) || clear.contains(rule)));
-    for (rule, entry) in set {
-        let unchanged = old.get(rule).filter(|it| it.spec == entry.spec && it.managed == managed);
-        new.insert(rule.clone(), unchanged.cloned().unwrap_or(entry));
+    let mut changes = BTreeMap::new();
+    changes.extend(clear.iter().filter(|rule| old.contains_key(*rule)).map(|rule| (rule.clone(), None)));
+    if managed {
+        changes.extend(old.iter().filter(|(_, it)| it.managed).map(|(rule, _)| (rule.clone(), None)));
     }
-    if count_overrides(policy) - old.len() + new.len() > MAX_OVERRIDES {
+    for (rule, spec) in set {
+        if old.get(rule).is_some_and(|it| it.spec == *spec && it.managed == managed) {
+            changes.remove(rule);
+        } else {
+            changes.insert(rule.clone(), Some(spec.clone()));
+        }
+    }
+    let added = changes.keys().filter(|rule| !old.contains_key(*rule)).count();
+    let removed = changes.values().filter(|spec| spec.is_none()).count();
+    if count_overrides(policy) + added - removed > MAX_OVERRIDES {
         return Err(Rejection::TooManyOverrides);
     }
-    if new.is_empty() {
-        policy.overrides.remove(ruleset);
-    } else {
-        policy.overrides.insert(ruleset.clone(), new);
-    }
-    Ok(())
+    Ok(changes)
 }
 
 fn count_overrides(policy: &FindingPolicy) -> usize {

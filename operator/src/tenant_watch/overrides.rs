@@ -104,7 +104,11 @@ impl TenantClient {
     async fn policy(&self) -> Result<Arc<KnownPolicy>, Error> {
         let cache = || self.policy_cache.0.lock().unwrap_or_else(PoisonError::into_inner);
         let known = Arc::clone(&*cache());
-        let request = v1::GetPolicyRequest { tenant: self.key().namespace.clone(), known_digest: known.digest.clone() };
+        let request = v1::GetPolicyRequest {
+            tenant: self.key().namespace.clone(),
+            known_digest: known.digest.clone(),
+            ..Default::default()
+        };
         let call = async |channel: protocol::Channel, request: tonic::Request<v1::GetPolicyRequest>| {
             PolicyClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).get_policy(request).await
         };

@@ -92,18 +92,23 @@ impl policy_server::Policy for Service {
         &self,
         request: Request<v1::GetPolicyRequest>,
     ) -> Result<Response<v1::GetPolicyResponse>, Status> {
-        let (_, v1::GetPolicyRequest { tenant, known_digest }) = admit(request)?;
+        let (_, v1::GetPolicyRequest { tenant, known_digest, only_suppression }) = admit(request)?;
         let (_, state) = gate::read_snapshot(&self.node, &tenant).await?;
         let tenant = parse_tenant(&tenant)?;
         let policy = state.policy(&tenant).cloned().unwrap_or_default();
         drop(state);
+        let now_ms = self.node.replica.view.time().0;
+        if !only_suppression.is_empty() {
+            let id = only_suppression.parse::<SuppressionId>().map_err(Status::invalid_argument)?;
+            let suppressions = policy.suppressions.get(&id).map(v1::Suppression::from).into_iter().collect();
+            return Ok(Response::new(v1::GetPolicyResponse { now_ms, suppressions, ..Default::default() }));
+        }
         let changed = if self.digests.matches(&tenant, &policy, &known_digest) {
             None
         } else {
             Some(self.encode(tenant, policy).await?).filter(|response| response.digest != known_digest)
         };
         let unchanged = || v1::GetPolicyResponse { digest: known_digest, unchanged: true, ..Default::default() };
-        let now_ms = self.node.replica.view.time().0;
         Ok(Response::new(v1::GetPolicyResponse { now_ms, ..changed.unwrap_or_else(unchanged) }))
     }
 }

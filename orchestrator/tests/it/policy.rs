@@ -94,8 +94,24 @@ pub(crate) async fn check_beside_older_member(cluster: &Cluster) {
 }
 
 async fn get(client: &mut PolicyClient<Channel>, known_digest: &str) -> v1::GetPolicyResponse {
-    let request = v1::GetPolicyRequest { tenant: tenant(), known_digest: known_digest.to_owned() };
+    let request =
+        v1::GetPolicyRequest { tenant: tenant(), known_digest: known_digest.to_owned(), ..Default::default() };
     client.get_policy(request).await.unwrap().into_inner()
+}
+
+#[tokio::test]
+async fn one_suppression_is_read_without_the_rest_of_the_policy() {
+    let cluster = Cluster::start(1).await;
+    suppress_hash(&cluster).await.unwrap();
+    set_overrides(&cluster, disable(&["a"], false)).await.unwrap();
+    let client = client::Cluster::new(cluster.addresses(), types::Tenant::default());
+    let target = types::SuppressionTarget::Hash(types::Digest::of(b"vendor file"));
+    assert!(client.policy_with_only(target.id()).await.unwrap().matcher.policy().is_empty());
+
+    let stored = client.put_suppression(&target, "signed", None).await.unwrap();
+    let policy = client.policy_with_only(target.id()).await.unwrap();
+    assert_eq!((policy.suppressions(), policy.overrides().len()), (vec![&stored], 0));
+    assert!(policy.now >= stored.at);
 }
 
 #[tokio::test]

@@ -149,7 +149,8 @@ async fn add(args: Add, ctx: &mut Context) -> Result<()> {
         Err(client::Error::NoSuchRuleset(name)) => notify(format!("warning: there is no ruleset {name} yet")),
         checked => checked?,
     }
-    let policy = ctx.cluster.policy().await?;
+    let id = target.id();
+    let policy = if args.dry_run { ctx.cluster.policy() } else { ctx.cluster.policy_with_only(id) }.await?;
     let whole_corpora = ctx.cluster.corpora_covered_by(&target).await?;
     for corpus in &whole_corpora {
         notify(format!(
@@ -165,7 +166,6 @@ async fn add(args: Add, ctx: &mut Context) -> Result<()> {
     if ctx.out.is_json() {
         return ctx.out.value(&to_json(&saved, policy.now));
     }
-    let id = target.id();
     let verb = if policy.matcher.policy().suppressions.contains_key(&id) { "updated" } else { "added" };
     let expiry = saved.expires_at.map_or(String::new(), |time| format!(", until {}", utc(time.0)));
     ctx.out.line(format!("{verb} suppression {id}: {target}{expiry}"))?;

@@ -12,7 +12,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 use types::{CorpusKey, LeaseId, Name, RulesetKey, RulesetVersion, SegmentOrdinal, Tenant};
 
-use crate::{ScanAttempt, cell::MAX_LEASE_FLOOR};
+use crate::{ScanAttempt, cell::MAX_LEASE_FLOOR, paged::PagedMap};
 
 /// The log format that introduced pins.
 pub const PINS_FORMAT: u32 = 13;
@@ -39,8 +39,34 @@ pub struct PinFindings {
 }
 
 /// The findings of each pinned object. No set is empty, and no finding is in two.
+type Objects = BTreeMap<Arc<Pin>, Arc<BTreeSet<u128>>>;
+
+/// A tenant's pins. Only `objects` is serialized.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Pins(BTreeMap<Pin, Arc<BTreeSet<u128>>>);
+#[serde(from = "Objects", into = "Objects")]
+pub(super) struct Pins {
+    objects: Objects,
+    /// The inverse of `objects`.
+    by_finding: PagedMap<u128, Arc<Pin>>,
+}
+
+impl From<Objects> for Pins {
+    fn from(objects: Objects) -> Self {
+        let mut by_finding = PagedMap::new();
+        for (pin, findings) in &objects {
+            for &finding in &**findings {
+                by_finding.insert(finding, Arc::clone(pin));
+            }
+        }
+        Self { objects, by_finding }
+    }
+}
+
+impl From<Pins> for Objects {
+    fn from(pins: Pins) -> Self {
+        pins.objects
+    }
+}
 
 impl Pin {
     /// Returns the scan that wrote the object.
@@ -70,32 +96,43 @@ impl PinFindings {
 
 impl Pins {
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.objects.is_empty()
     }
 
     pub(super) fn contains(&self, pin: &Pin) -> bool {
-        self.0.contains_key(pin)
+        self.objects.contains_key(pin)
+    }
+
+    pub(super) fn finding_count(&self) -> usize {
+        self.by_finding.len()
+    }
+
+    pub(super) fn has_finding(&self, finding: u128) -> bool {
+        self.by_finding.get(finding).is_some()
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Pin, &BTreeSet<u128>)> {
-        self.0.iter().map(|(pin, findings)| (pin, &**findings))
+        self.objects.iter().map(|(pin, findings)| (&**pin, &**findings))
     }
 
-    pub(super) fn insert(&mut self, findings: &BTreeMap<u128, &Pin>) {
-        self.remove(&findings.keys().copied().collect());
-        for (finding, pin) in findings {
-            Arc::make_mut(self.0.entry(Pin::clone(pin)).or_default()).insert(*finding);
+    /// Pins a finding, and replaces its earlier pin.
+    pub(super) fn insert(&mut self, finding: u128, pin: &Pin) {
+        self.remove(finding);
+        let entry = self.objects.entry(Arc::new(pin.clone()));
+        self.by_finding.insert(finding, Arc::clone(entry.key()));
+        Arc::make_mut(entry.or_default()).insert(finding);
+    }
+
+    /// Unpins a finding.
+    pub(super) fn remove(&mut self, finding: u128) {
+        // Check first, because a removal copies a shared page even if the finding is not in it.
+        let Some(pin) = self.by_finding.get(finding).cloned() else { return };
+        self.by_finding.remove(finding);
+        let Some(findings) = self.objects.get_mut(&pin).map(Arc::make_mut) else { return };
+        findings.remove(&finding);
+        if findings.is_empty() {
+            self.objects.remove(&pin);
         }
-    }
-
-    /// Unpins findings. Takes one pass over the pinned ones.
-    pub(super) fn remove(&mut self, findings: &BTreeSet<u128>) {
-        self.0.retain(|_, pinned| {
-            if !pinned.is_disjoint(findings) {
-                Arc::make_mut(pinned).retain(|finding| !findings.contains(finding));
-            }
-            !pinned.is_empty()
-        });
     }
 
     /// Estimates the encoded size in bytes.

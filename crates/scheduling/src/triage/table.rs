@@ -100,11 +100,23 @@ impl Triage {
         self.pins.contains(pin)
     }
 
+    pub fn is_pinned(&self, finding: u128) -> bool {
+        self.pins.has_finding(finding)
+    }
+
+    /// Returns whether a started finding has no pin. Takes one pass over the decisions, but none over the findings.
+    pub fn has_unpinned(&self) -> bool {
+        let started = self.decisions.iter().filter(|(_, stored)| stored.decision.is_started());
+        started.map(|(_, stored)| stored.findings).sum::<usize>() > self.pins.finding_count()
+    }
+
     /// Pins those of `findings` that are started.
     pub(crate) fn pin(&mut self, findings: &[(u128, Pin)]) {
-        let mut started = BTreeMap::new();
-        started.extend(findings.iter().filter(|(id, _)| self.is_started(*id)).map(|(id, pin)| (*id, pin)));
-        self.pins.insert(&started);
+        for (finding, pin) in findings {
+            if self.is_started(*finding) {
+                self.pins.insert(*finding, pin);
+            }
+        }
     }
 
     /// Returns each earlier decision with its finding and revision, in ascending order.
@@ -186,7 +198,7 @@ impl Triage {
 
     fn store(&mut self, changes: Changes, command: &UpdateTriage, keeps_history: bool) {
         let ended = changes.iter().filter(|(decision, _)| !decision.is_started());
-        self.pins.remove(&ended.flat_map(|(_, findings)| findings).copied().collect());
+        ended.flat_map(|(_, findings)| findings).for_each(|finding| self.pins.remove(*finding));
         for (decision, findings) in changes {
             self.revision += 1;
             for &finding in &findings {

@@ -65,15 +65,19 @@ impl Pins {
     /// Pins those of `findings` that are started. `hints` are the keys of the objects to read first. After a failure or
     /// [`CALL_TIMEOUT`], the background job takes over.
     pub(crate) async fn pin_now(&self, tenant: &Tenant, findings: &[u128], hints: &[String]) {
-        let (_, state) = self.replica.view.clone_state();
-        let Some(triage) = state.triage(tenant) else { return };
-        let mut wanted = unpinned(triage, findings.iter().copied().filter(|id| triage.is_started(*id)));
+        let read = |state: &State| {
+            let triage = state.triage(tenant)?;
+            Some(unpinned(triage, findings.iter().copied().filter(|id| triage.is_started(*id))))
+        };
+        let mut wanted = self.replica.view.read(read).unwrap_or_default();
         if wanted.is_empty() {
             return;
         }
         let hints: Vec<_> = hints.iter().take(MAX_HINTS).filter_map(|key| search::parse_key(tenant, key)).collect();
         let pin = async {
             self.pin_in(tenant, &hints, &mut wanted).await?;
+            // Only now, because pinning copies the parts of the state that a clone shares.
+            let (_, state) = self.replica.view.clone_state();
             self.pin_anywhere(&state, tenant, &mut wanted).await
         };
         _ = timeout(CALL_TIMEOUT, Box::pin(pin)).await;
@@ -244,17 +248,15 @@ impl Pins {
 /// Returns the tenant's started findings that have no pin.
 async fn all_unpinned(state: &State, tenant: &Tenant) -> Result<BTreeSet<u128>, Status> {
     let (state, tenant) = (state.clone(), tenant.clone());
-    let all = spawn_blocking(move || state.triage(&tenant).map(|triage| unpinned(triage, triage.started())));
+    let all = spawn_blocking(move || {
+        state.triage(&tenant).filter(|triage| triage.has_unpinned()).map(|triage| unpinned(triage, triage.started()))
+    });
     Ok(all.await.map_err(|error| Status::internal(error.to_string()))?.unwrap_or_default())
 }
 
 /// Returns those of `findings` that have no pin.
 fn unpinned(triage: &Triage, findings: impl Iterator<Item = u128>) -> BTreeSet<u128> {
-    let mut findings: BTreeSet<_> = findings.collect();
-    for pinned in triage.pins().flat_map(|(_, pinned)| pinned) {
-        findings.remove(pinned);
-    }
-    findings
+    findings.filter(|finding| !triage.is_pinned(*finding)).collect()
 }
 
 fn sum_of_versions(state: &State, tenant: &Tenant) -> u64 {

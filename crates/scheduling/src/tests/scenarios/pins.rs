@@ -38,15 +38,22 @@ fn only_started_findings_are_pinned_and_only_until_they_are_closed() {
     scenario.accept(update(2, New, "asked", ""));
     scenario.accept(update(3, New, "", "bo"));
     scenario.accept(update(4, Resolved, "done", "bo"));
+    let has_unpinned = |scenario: &Scenario| scenario.state.triage(&Tenant::default()).unwrap().has_unpinned();
+    scenario.accept(pin(&[1, 2], 7));
+    assert!(has_unpinned(&scenario));
     scenario.accept(pin(&[1, 2, 3, 4, 5], 7));
+    assert!(!has_unpinned(&scenario));
     assert_eq!(kept(&scenario), [(7, vec![1, 2, 3])]);
 
     scenario.accept(pin(&[3], 8));
     scenario.accept(update(1, InProgress, "still open", ""));
     scenario.accept(update(2, New, "", ""));
     assert_eq!(kept(&scenario), [(7, vec![1]), (8, vec![3])]);
+    scenario.state = crate::State::decode(&scenario.state.encode()).unwrap();
     scenario.accept(update(3, Resolved, "", "bo"));
     assert_eq!(kept(&scenario), [(7, vec![1])]);
+    let triage = scenario.state.triage(&Tenant::default()).unwrap();
+    assert_eq!([1, 2, 3].map(|finding| triage.is_pinned(finding)), [true, false, false]);
 }
 
 #[test]

@@ -106,6 +106,20 @@ fn only_a_valid_command_without_effect_is_redundant() {
 }
 
 #[test]
+fn only_a_suppression_with_the_stored_settings_is_redundant() {
+    let mut scenario = Scenario::new();
+    scenario.accept(command("ada", suppress("a", "vendor", None)));
+    let changes = [
+        suppress("a", "vendor", None),
+        suppress("a", "signed", None),
+        suppress("a", "vendor", Some(Timestamp(1))),
+        suppress("b", "vendor", None),
+    ];
+    let commands = changes.map(|change| PolicyCommand { tenant: Tenant::default(), user: "bo".to_owned(), change });
+    assert_eq!(commands.map(|it| it.is_redundant(Some(&**policy(&scenario)))), [true, false, false, false]);
+}
+
+#[test]
 fn invalid_changes_are_rejected() {
     let mut scenario = Scenario::new();
     let changes = [

@@ -82,6 +82,7 @@ else
 	@"$(BIN)/bench" compaction
 	@"$(BIN)/bench" index
 	@"$(BIN)/bench" bucket
+	@"$(BIN)/bench" scale
 	@"$(BIN)/bench" kv
 	@"$(BIN)/bench" scheduler
 	@"$(BIN)/bench" sweep

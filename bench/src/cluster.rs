@@ -5,6 +5,8 @@
 #![expect(clippy::disallowed_types, reason = "benchmarks wait in real time")]
 
 use std::fs::File;
+use std::io::{self, Write as _};
+use std::net::TcpStream;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -32,10 +34,24 @@ const SWEEP_TIMEOUT: &str = "30m";
 pub(crate) struct Cluster {
     programs: PathBuf,
     address: String,
+    metrics_address: String,
     // Fields are dropped in order: the worker stops before its orchestrator, and the directory is removed last.
     worker: ChildProcess,
     orchestrator: ChildProcess,
     _dir: TempDir,
+}
+
+/// The environment variables with which each program reaches object storage.
+#[derive(Clone, Copy)]
+pub(crate) struct Environments<'e> {
+    pub(crate) orchestrator: &'e [(&'e str, String)],
+    pub(crate) worker: &'e [(&'e str, String)],
+}
+
+impl<'e> Environments<'e> {
+    pub(crate) fn same(environment: &'e [(&'e str, String)]) -> Self {
+        Self { orchestrator: environment, worker: environment }
+    }
 }
 
 /// The receipt of a caught-up hunt, as printed by `dragnet receipt --json`.
@@ -109,7 +125,7 @@ impl Cluster {
         storage: Option<&str>,
         environment: &[(&str, String)],
     ) -> Result<Self> {
-        Self::start_prepared(scanners, options, storage, environment, |_| Ok(()))
+        Self::start_prepared(scanners, options, storage, Environments::same(environment), |_| Ok(()))
     }
 
     /// Like [`Self::start_with_storage`], but calls `prepare` with the orchestrator's address before the worker starts.
@@ -118,20 +134,21 @@ impl Cluster {
         scanners: NonZeroUsize,
         options: &[&str],
         storage: Option<&str>,
-        environment: &[(&str, String)],
+        environments: Environments<'_>,
         prepare: impl FnOnce(&str) -> Result<()>,
     ) -> Result<Self> {
         let programs = binary_dir()?;
         let dir = tempfile::tempdir().context("failed to create a directory for the cluster")?;
-        let address = free_address();
+        let (address, metrics_address) = (free_address(), free_address());
         let storage = storage.map_or_else(|| format!("file://{}", dir.path().join("objects").display()), str::to_owned);
 
         let mut orchestrator = Command::new(programs.join("orchestrator"));
         orchestrator.arg("--dir").arg(dir.path().join("node"));
         orchestrator.args(["--listen", &address, "--storage", &storage, "--bootstrap"]);
+        orchestrator.args(["--http-listen", &metrics_address]);
         // Hashing a corpus that has no ruleset yet would disturb the measurements.
         orchestrator.args(["--ruleset-wait", "24h"]);
-        orchestrator.envs(environment.iter().cloned());
+        orchestrator.envs(environments.orchestrator.iter().cloned());
         let keyring = dir.path().join("keyring");
         outbound::Keyring::create(&keyring)?;
         orchestrator.env("DRAGNET_KEYRING", keyring).env("DRAGNET_WEB_URL", "http://127.0.0.1:7680");
@@ -140,10 +157,10 @@ impl Cluster {
 
         let mut worker = Command::new(programs.join("scan-worker"));
         worker.args(["--orchestrators", &address, "--name", "bench", "--scanners", &scanners.to_string()]);
-        worker.args(options).envs(environment.iter().cloned());
+        worker.args(options).envs(environments.worker.iter().cloned());
         let worker = ChildProcess::start(worker, &dir.path().join("scan-worker.log"))?;
 
-        let mut cluster = Self { programs, address, worker, orchestrator, _dir: dir };
+        let mut cluster = Self { programs, address, metrics_address, worker, orchestrator, _dir: dir };
         cluster.wait_until_ready()?;
         Ok(cluster)
     }
@@ -240,6 +257,16 @@ impl Cluster {
 
     pub(crate) fn address(&self) -> &str {
         &self.address
+    }
+
+    /// Returns the sum of all series of the orchestrator's metric `name`.
+    pub(crate) fn metric(&self, name: &str) -> Result<f64> {
+        let mut stream = TcpStream::connect(&self.metrics_address).context("failed to connect for metrics")?;
+        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
+        let text = io::read_to_string(stream)?;
+        let series = text.lines().filter(|line| line.split([' ', '{']).next() == Some(name));
+        let sum = series.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).reduce(|sum, it| sum + it);
+        sum.with_context(|| format!("the orchestrator has no metric {name}"))
     }
 
     pub(crate) fn orchestrator_pid(&self) -> u32 {

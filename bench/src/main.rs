@@ -15,6 +15,7 @@
 //! bucket ──► cluster, curl and yara (the peer) ──► delaying proxy ────► report ──► table, target/bench/bucket.json
 //! compaction ──► cluster, a bulk load (the peer) ──► measure ─────────► report ──► table, target/bench/compaction.json
 //! listing ──► cluster, find (the peer) ──► measure ───────────────────► report ──► table, target/bench/listing.json
+//! scale ──► cluster at two sizes ──► counting, delaying proxy ────────► report ──► table, target/bench/scale.json
 //! operator ──► testcluster (three nodes, kubectl, helm) ───────────────► report ──► table, target/bench/operator.json
 //! scheduler ──► three orchestrators, PostgreSQL (the peer) ◄── load ───► report ──► table, target/bench/scheduler.json
 //! sweep ──► three orchestrators, workers with and without work stealing ► report ──► table, target/bench/sweep.json
@@ -23,6 +24,7 @@
 //! ```
 
 mod alerts;
+mod arrivals;
 mod bucket;
 mod cells;
 mod cluster;
@@ -41,6 +43,7 @@ mod on_demand;
 mod operator;
 mod peer;
 mod report;
+mod scale;
 mod scan;
 mod scheduler;
 mod statsd;
@@ -84,6 +87,8 @@ enum Bench {
     Bucket(bucket::Args),
     /// Compare the listing of a large directory with find, and measure the worker's memory and the idle cost
     Listing(listing::Args),
+    /// Measure how the cost of updates, look-ups and hunts grows between two sizes that are a factor of 10 apart
+    Scale(scale::Args),
     /// Measure the operator on a real cluster: time to first finding, API load, 1,000 rulesets, a node crash
     Operator(operator::Args),
     /// Compare scheduling for thousands of workers with a PostgreSQL queue: latency, throughput, failover
@@ -113,6 +118,7 @@ fn main() -> ExitCode {
         Bench::Index(args) => index::run(&args),
         Bench::Bucket(args) => bucket::run(&args),
         Bench::Listing(args) => listing::run(&args),
+        Bench::Scale(args) => scale::run(&args),
         Bench::Operator(args) => operator::run(&args),
         Bench::Scheduler(args) => scheduler::run(&args),
         Bench::Sweep(args) => sweep::run(&args),

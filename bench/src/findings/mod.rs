@@ -6,7 +6,7 @@
 
 pub(crate) mod corpus;
 mod queries;
-mod server;
+pub(crate) mod server;
 mod sqlite;
 mod suppressions;
 

@@ -23,7 +23,7 @@ const FINDINGS: &str = "/tenants/default/findings";
 const TIMEOUT: Duration = Duration::from_secs(180);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-pub(super) struct Server {
+pub(crate) struct Server {
     address: String,
     cookie: String,
     process: ChildProcess,
@@ -31,7 +31,7 @@ pub(super) struct Server {
 
 impl Server {
     /// Starts `dragnet web` with an empty state directory, and logs in.
-    pub(super) fn start(cluster: &str, dir: &Path) -> Result<Self> {
+    pub(crate) fn start(cluster: &str, dir: &Path) -> Result<Self> {
         let (program, address) = (binary_dir()?.join("dragnet"), free_address());
         let mut command = Command::new(&program);
         command.args(["web", "--listen", &address, "--cluster", cluster, "--state-dir"]).arg(dir);
@@ -59,7 +59,7 @@ impl Server {
 
     /// Polls the first page of findings, as the UI does, until the server's index is complete. Returns the number of
     /// findings.
-    pub(super) fn wait_for_index(&self) -> Result<u64> {
+    pub(crate) fn wait_for_index(&self) -> Result<u64> {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             let page = self.get("")?;

@@ -13,7 +13,7 @@ use testcluster::S3Proxy;
 use types::Engine;
 
 use self::bucket::Bucket;
-use crate::cluster::{Cluster, Corpora};
+use crate::cluster::{Cluster, Corpora, Environments};
 use crate::machine;
 use crate::measure::timed;
 use crate::report::{Better, Report, Row};
@@ -72,7 +72,8 @@ fn measure(files: &Files, total: u32, hashes: u32, peer_seconds: f64) -> Result<
     let segments = Segments::write(files, total, FILES_PER_SEGMENT, put)?;
     let bucket = Bucket::start()?;
     let proxy = S3Proxy::start(bucket.address())?;
-    let cluster = segments.start_cluster(&format!("file://{}", storage.display()), &proxy.environment())?;
+    let url = format!("file://{}", storage.display());
+    let cluster = segments.start_cluster(&url, Environments::same(&proxy.environment()))?;
 
     let mut rows = vec![Row::standalone("metadata that each hunt reads", "MB", segments.object_bytes as f64 / 1e6)];
     for engine in Engine::ALL.map(Engine::name) {

@@ -60,7 +60,7 @@ fn upload(files: &[Sample], dir: &Path) -> Result<()> {
 
 /// Writes one file per rule: first [`FIRST_RULE`], then `count` rules chosen at random from `units`. Skips rules that
 /// do not compile.
-fn write_rules(units: &Units, count: usize, dir: &Path) -> Result<Vec<PathBuf>> {
+pub(crate) fn write_rules(units: &Units, count: usize, dir: &Path) -> Result<Vec<PathBuf>> {
     let mut public: Vec<_> = units.iter().filter(|unit| !unit.is_private).collect();
     let mut rng = Rng::new(2);
     public.sort_by_cached_key(|_| rng.next_u64());

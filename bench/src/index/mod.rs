@@ -2,7 +2,7 @@
 
 #![expect(clippy::cast_precision_loss, reason = "sizes and counts stay far below 2^53")]
 
-mod bucket;
+pub(crate) mod bucket;
 mod in_memory;
 
 use std::fs;
@@ -38,10 +38,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         println!("{detail}");
     }
     let files = sample_files(&args.files, args.mib << 20)?;
-    let sources = rules::load(&args.rules).with_context(|| format!("failed to load {}", args.rules.display()))?;
-    let artifact = rules::split(sources.into_iter().map(rules::LoadedSource::into_source).collect());
-    let units = Arc::new(rules::program(&artifact, None).units);
-    ensure!(units.iter().any(|unit| !unit.is_private), "there are no rules in {}", args.rules.display());
+    let units = Arc::new(load_units(&args.rules)?);
 
     let mut rows = in_memory::measure(&files, &units)?;
     if args.hunts > 0 {
@@ -53,14 +50,23 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     Ok(())
 }
 
+/// Loads the rules in `dir`, and splits them into units.
+pub(crate) fn load_units(dir: &Path) -> Result<rules::Units> {
+    let sources = rules::load(dir).with_context(|| format!("failed to load {}", dir.display()))?;
+    let artifact = rules::split(sources.into_iter().map(rules::LoadedSource::into_source).collect());
+    let units = rules::program(&artifact, None).units;
+    ensure!(units.iter().any(|unit| !unit.is_private), "there are no rules in {}", dir.display());
+    Ok(units)
+}
+
 /// A file of the corpus.
-struct Sample {
-    path: PathBuf,
-    size: u64,
+pub(crate) struct Sample {
+    pub(crate) path: PathBuf,
+    pub(crate) size: u64,
 }
 
 /// Returns random files below `dirs` with a total size of at most `max_bytes`.
-fn sample_files(dirs: &[PathBuf], max_bytes: u64) -> Result<Vec<Sample>> {
+pub(crate) fn sample_files(dirs: &[PathBuf], max_bytes: u64) -> Result<Vec<Sample>> {
     let mut files = Vec::new();
     dirs.iter().for_each(|dir| walk(dir, &mut files));
     files.sort_by(|one, other| one.path.cmp(&other.path));

@@ -1,6 +1,6 @@
 //! Benchmarks look-ups by hash in a synthetic corpus, against SQLite and `grep`.
 
-mod peers;
+pub(crate) mod peers;
 
 use std::fs;
 use std::thread::sleep;
@@ -13,13 +13,14 @@ use tokio::runtime::Runtime;
 use types::{FileHash, Tenant};
 
 use self::peers::Peers;
+use crate::cluster::Environments;
 use crate::machine;
 use crate::measure::timed;
 use crate::report::{Better, Report, Row, median};
 use crate::synthetic::{self, BUCKET, Files, Segments, Sizes, Wanted};
 
 /// Number of hashes in the long list. Half of them are present.
-const LIST_HASHES: u32 = 10_000;
+pub(crate) const LIST_HASHES: u32 = 10_000;
 const TARGET_ONE_MS: f64 = 1000.0;
 const TARGET_LIST_MS: f64 = 5000.0;
 const LIST_ROUNDS: usize = 3;
@@ -122,7 +123,7 @@ fn measure_cluster(workload: &Workload, setting: &Setting) -> Result<Times> {
     let directory = fs::canonicalize(server.bucket().join("storage"))?;
     let storage =
         if setting.is_remote { format!("s3://{BUCKET}/storage") } else { format!("file://{}", directory.display()) };
-    let cluster = segments.start_cluster(&storage, &proxy.environment())?;
+    let cluster = segments.start_cluster(&storage, Environments::same(&proxy.environment()))?;
 
     let client = Client::connect(cluster.address(), workload.single[0].hash)?;
     proxy.set_delays(Delays::cloud(LATENCY));
@@ -133,7 +134,7 @@ fn measure_cluster(workload: &Workload, setting: &Setting) -> Result<Times> {
 }
 
 /// Returns the places of each hash in `report`, and checks that it covers every file and member.
-fn places(report: HashReport, total: u32) -> Result<Vec<Vec<String>>> {
+pub(crate) fn places(report: HashReport, total: u32) -> Result<Vec<Vec<String>>> {
     let HashReport { results, coverage, errors, cursor, .. } = report;
     ensure!(errors.is_empty() && cursor.is_none(), "the look-up is incomplete: {errors:?}");
     let members = Files::members(total).into();
@@ -166,7 +167,7 @@ impl Workload {
     }
 }
 
-fn check(wanted: &[Wanted], found: &[Vec<String>]) -> Result<()> {
+pub(crate) fn check(wanted: &[Wanted], found: &[Vec<String>]) -> Result<()> {
     ensure!(found.len() == wanted.len(), "got {} answers for {} hashes", found.len(), wanted.len());
     for (Wanted { hash, place, .. }, found) in wanted.iter().zip(found) {
         ensure!(found.as_slice() == place.as_slice(), "{hash} was found in {found:?} instead of {place:?}");
@@ -175,17 +176,21 @@ fn check(wanted: &[Wanted], found: &[Vec<String>]) -> Result<()> {
 }
 
 /// A blocking wrapper of the client that the CLI and the web server use.
-struct Client {
+pub(crate) struct Client {
     cluster: client::Cluster,
     runtime: Runtime,
 }
 
 impl Client {
-    /// Looks up `warm_up` until that succeeds, because the worker may still be connecting.
-    fn connect(address: &str, warm_up: FileHash) -> Result<Self> {
+    pub(crate) fn new(address: &str) -> Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let cluster = runtime.block_on(async { client::Cluster::new(vec![address.to_owned()], Tenant::default()) });
-        let client = Self { cluster, runtime };
+        Ok(Self { cluster, runtime })
+    }
+
+    /// Looks up `warm_up` until that succeeds, because the worker may still be connecting.
+    fn connect(address: &str, warm_up: FileHash) -> Result<Self> {
+        let client = Self::new(address)?;
         for _ in 1..MAX_POLLS {
             if client.look_up(&[warm_up]).is_ok() {
                 return Ok(client);
@@ -196,7 +201,7 @@ impl Client {
         Ok(client)
     }
 
-    fn look_up(&self, hashes: &[FileHash]) -> Result<HashReport> {
+    pub(crate) fn look_up(&self, hashes: &[FileHash]) -> Result<HashReport> {
         Ok(self.runtime.block_on(self.cluster.look_up_hashes(hashes, &LookUpOptions::default()))?)
     }
 }

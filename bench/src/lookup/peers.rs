@@ -16,14 +16,14 @@ use crate::synthetic::{self, Files, Wanted};
 
 const LISTING: &str = "SHA256SUMS";
 
-pub(super) struct Peers {
+pub(crate) struct Peers {
     database: Connection,
     dir: TempDir,
 }
 
 impl Peers {
     /// Writes the database and the listing for a corpus of `total` files.
-    pub(super) fn create(files: &Files, total: u32) -> Result<Self> {
+    pub(crate) fn create(files: &Files, total: u32) -> Result<Self> {
         let dir = tempfile::tempdir().context("failed to create a temporary directory")?;
         let mut listing = BufWriter::new(File::create(dir.path().join(LISTING))?);
         let database = Connection::open(dir.path().join("files.db"))?;
@@ -46,7 +46,7 @@ impl Peers {
     }
 
     /// Returns the places of each hash, using one indexed query per hash.
-    pub(super) fn sqlite(&self, wanted: &[Wanted]) -> Result<Vec<Vec<String>>> {
+    pub(crate) fn sqlite(&self, wanted: &[Wanted]) -> Result<Vec<Vec<String>>> {
         let transaction = self.database.unchecked_transaction()?;
         let mut select = transaction.prepare("select name from files where sha256 = ?")?;
         let mut found = Vec::new();

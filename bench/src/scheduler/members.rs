@@ -17,7 +17,7 @@ use tokio::runtime::Runtime;
 use super::control;
 use crate::{
     cluster::{ChildProcess, binary_dir},
-    measure::{Cpu, process_tree},
+    measure::{Cpu, peak_memory, process_tree},
 };
 
 const START_TIMEOUT: Duration = Duration::from_secs(120);
@@ -105,6 +105,11 @@ impl Members {
             }
         }
         self.wait(runtime, 3)
+    }
+
+    /// Returns the highest peak memory of any member, in MiB.
+    pub(crate) fn peak_memory(&self) -> Result<f64> {
+        self.running.iter().try_fold(0.0, |highest, member| Ok(peak_memory(member.id())?.max(highest)))
     }
 
     /// Returns the total CPU time of the members since they started.

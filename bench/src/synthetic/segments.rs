@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use types::{ArchiveLimits, FileOrdinal, Tenant};
 
 use super::{BUCKET, Files, PREFIX, etag, in_parallel, is_archive, key};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Environments};
 use crate::machine;
 use crate::scheduler::control;
 
@@ -45,8 +45,8 @@ impl Segments {
         Ok(Self { descriptors: written.into_iter().map(|(descriptor, _)| descriptor).collect(), object_bytes })
     }
 
-    /// Starts a cluster whose `storage` has the objects. `environment` must select an S3 server on loopback.
-    pub(crate) fn start_cluster(&self, storage: &str, environment: &[(&str, String)]) -> Result<Cluster> {
+    /// Starts a cluster whose `storage` has the objects. `environments` must select an S3 server on loopback.
+    pub(crate) fn start_cluster(&self, storage: &str, environments: Environments<'_>) -> Result<Cluster> {
         let request = v1::PutCorpusRequest {
             url: format!("s3://{BUCKET}/{PREFIX}"),
             max_file_bytes: MAX_FILE_BYTES,
@@ -56,7 +56,7 @@ impl Segments {
             ..control::put_corpus_request(control::key(CORPUS))
         };
         // A real worker would take the listing job, so the segments are registered before it starts.
-        Cluster::start_prepared(machine::cores()?, &[], Some(storage), environment, |address| {
+        Cluster::start_prepared(machine::cores()?, &[], Some(storage), environments, |address| {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             let members = [address.to_owned()];
             runtime.block_on(wait_for_leader(&members))?;

@@ -79,12 +79,22 @@ impl S3Server {
 
     /// Atomically creates or replaces an object, with a new ETag and without a request.
     pub fn put(&self, key: &str, content: &[u8]) -> Result<()> {
+        self.write(key, content, None)
+    }
+
+    /// Like [`Self::put`], but with the given ETag, including its quotes.
+    pub fn put_with_etag(&self, key: &str, content: &[u8], etag: &str) -> Result<()> {
+        self.write(key, content, Some(etag))
+    }
+
+    fn write(&self, key: &str, content: &[u8], etag: Option<&str>) -> Result<()> {
         let number = self.puts.fetch_add(1, Ordering::Relaxed);
         let (staged, object) = (self.dir.path().join(format!("staged-{number}")), self.bucket.join(key));
+        let etag = etag.map_or_else(|| format!("\"{number}\""), str::to_owned);
         let write = || {
             fs::write(&staged, content)?;
             // versitygw keeps an object's ETag in this attribute.
-            setxattr(&staged, "user.etag", format!("\"{number}\"").as_bytes(), XattrFlags::empty())?;
+            setxattr(&staged, "user.etag", etag.as_bytes(), XattrFlags::empty())?;
             fs::create_dir_all(object.parent().unwrap_or(&self.bucket))?;
             fs::rename(&staged, &object)
         };

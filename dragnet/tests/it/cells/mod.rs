@@ -4,6 +4,7 @@ mod clients;
 mod failover;
 mod frozen;
 mod hunt;
+mod incremental;
 mod lost;
 mod moves;
 mod restored_access;

@@ -12,7 +12,7 @@ use store::{ObjectInfo, Store, keys};
 const GRACE_MS: u64 = 3_600_000;
 /// Upper bound on the time from a merge's list to its commit, plus the time from a backup's state to its mark.
 const SLACK_MS: u64 = 120_000;
-const MAX_CONCURRENT_REQUESTS: usize = 16;
+const MAX_CONCURRENT_REQUESTS: usize = 64;
 
 /// The merges whose grace period has ended.
 #[derive(Debug, Default)]

@@ -5,9 +5,13 @@
 
 mod deletions;
 pub(crate) mod gc;
+mod marks;
 mod merges;
+mod pace;
+mod pass;
 mod replaced;
 mod storage_heartbeat;
+mod sweep;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -15,7 +19,7 @@ use protocol::v1;
 use scheduling::{AuditAction, Command, Event, Stamp, State};
 use tokio::{
     sync::Semaphore,
-    time::{MissedTickBehavior, interval},
+    time::{Instant, MissedTickBehavior, interval},
 };
 use tonic::{Code, Status};
 use types::{CorpusId, RulesetId, Timestamp};
@@ -29,8 +33,11 @@ use crate::{
     storage::Storage,
 };
 pub(crate) use deletions::Deletions;
-use gc::GcStats;
+use pace::LastPass;
+use pass::GcStats;
 pub(crate) use storage_heartbeat::{heartbeat_loop, storage_time};
+use sweep::SweepError;
+pub(crate) use sweep::Sweeper;
 
 /// Minimum and maximum interval between automatic collections.
 const INTERVAL_RANGE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(3600));
@@ -49,7 +56,7 @@ pub(crate) struct Retention {
     deletions: Arc<Deletions>,
     pins: Arc<Pins>,
     metrics: Arc<Metrics>,
-    /// Allows one garbage collection run at a time, because each run lists the whole object storage.
+    /// Allows one garbage collection run at a time, because a run may list the whole object storage.
     permit: Semaphore,
 }
 
@@ -75,6 +82,17 @@ impl Retention {
         retention: Duration,
         dry_run: bool,
         action: AuditAction,
+    ) -> Result<v1::ForgetResponse, Status> {
+        Box::pin(self.run(retention, dry_run, action, &mut None)).await
+    }
+
+    /// Like [`Self::collect_garbage`], but leaves the stored objects alone unless `last_pass` is outdated.
+    async fn run(
+        &self,
+        retention: Duration,
+        dry_run: bool,
+        action: AuditAction,
+        last_pass: &mut Option<LastPass>,
     ) -> Result<v1::ForgetResponse, Status> {
         let busy = || Status::resource_exhausted("garbage collection is already running; try again later");
         let _permit = self.permit.try_acquire().map_err(|_| busy())?;
@@ -136,42 +154,46 @@ impl Retention {
         count_waiting(&copy, &already_ended, now, retention_ms, &mut response);
         response.waiting_files = copy.corpora().map(|(_, corpus)| corpus.unexpired_gone_files()).sum();
         response.shared_with = users.others;
-        if !response.shared_with.is_empty() {
+        let started = Instant::now();
+        let is_due = last_pass.as_ref().is_none_or(|last| last.is_outdated(started, index, &copy));
+        if !response.shared_with.is_empty() || !is_due {
             return Ok(response);
         }
         if !dry_run {
             (index, copy) = Box::pin(self.pins.settle()).await?;
         }
         let collector = gc::GarbageCollector { index, state: &copy, now: time(), skew_ms, retention_ms };
-        let plan = collector.plan(&self.storage.store).await.map_err(failed)?;
-        let GcStats { removed, waiting } = plan.stats;
-        if !dry_run {
-            // Write the audit record first, so that no object is deleted without one.
-            if removed.objects > 0 {
-                self.audit.record(action.with_change(plan.describe())).await?;
-            }
-            let swept = collector.sweep(&self.storage.store, plan, &self.deletions, Some(&*self.pins)).await;
-            swept.map_err(|error| match error {
-                gc::SweepError::Storage(error) => failed(error),
-                gc::SweepError::Interrupted(status) => status,
-            })?;
-        }
+        let sweeper = (!dry_run).then(|| self.sweeper(&copy, action));
+        let collected = collector.collect(&self.storage.store, sweeper.as_ref()).await;
+        let GcStats { removed, waiting, listed } = collected.map_err(|error| match error {
+            SweepError::Storage(error) => failed(error),
+            SweepError::Interrupted(status) => status,
+        })?;
+        *last_pass = Some(LastPass::new(started, index, &copy, listed));
         (response.objects, response.bytes) = (removed.objects, removed.bytes);
         (response.waiting_objects, response.waiting_bytes) = (waiting.objects, waiting.bytes);
         Ok(response)
+    }
+
+    /// Returns a sweeper for plans that are computed from `state`. It audits its deletions as `action`.
+    fn sweeper<'a>(&'a self, state: &'a State, action: AuditAction) -> Sweeper<'a> {
+        let (deletions, pins) = (Some(&*self.deletions), Some(&*self.pins));
+        Sweeper { store: &self.storage.store, state, deletions, pins, audit: Some((&*self.audit, action)) }
     }
 
     /// Runs garbage collection with the retention period `retention` while this node is the leader.
     pub(crate) async fn gc_loop(&self, retention: Duration) {
         let mut tick = interval((retention / 10).clamp(INTERVAL_RANGE.0, INTERVAL_RANGE.1));
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut is_shared = false;
+        let (mut is_shared, mut last_pass) = (false, None);
         loop {
             tick.tick().await;
             if !self.replica.raft.is_leader() {
+                last_pass = None;
                 continue;
             }
-            match self.collect_garbage(retention, false, AuditAction::automatic("Retention/Forget")).await {
+            let action = AuditAction::automatic("Retention/Forget");
+            match Box::pin(self.run(retention, false, action, &mut last_pass)).await {
                 Ok(v1::ForgetResponse { hunts, versions, objects, bytes, shared_with, dropped_files, .. }) => {
                     if !shared_with.is_empty() && !is_shared {
                         tracing::warn!(

@@ -21,7 +21,10 @@ use crate::{
         LogVersions, Replica,
         identity::{Identity, Origin},
     },
-    maintenance::{access::is_import_due, retention::gc::GarbageCollector},
+    maintenance::{
+        access::is_import_due,
+        retention::{Sweeper, gc::GarbageCollector},
+    },
     proposer::{Proposer, actions::ActionPreparer},
     raft::log_store::LogStore,
     testing::sim::{
@@ -180,9 +183,9 @@ async fn collect_garbage(services: Arc<Services>, store: Store) {
         let (index, state) = services.replica.view.clone_state();
         let now = wall_clock().plus_ms((wall_clock().0 - started.0) * HOUR_MS / 100);
         let collector = GarbageCollector { index, state: &state, now, skew_ms: 0, retention_ms: 0 };
-        let plan = collector.plan(&store).await.unwrap();
-        let has_garbage = plan.stats.removed.objects > 0;
-        if collector.sweep(&store, plan, &services.tenancies.deletions, None).await.is_ok() && has_garbage {
+        let deletions = Some(&*services.tenancies.deletions);
+        let sweeper = Sweeper { store: &store, state: &state, deletions, pins: None, audit: None };
+        if collector.collect(&store, Some(&sweeper)).await.is_ok_and(|stats| stats.removed.objects > 0) {
             tally::count(COLLECTED);
         }
     }

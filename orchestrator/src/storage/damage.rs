@@ -71,6 +71,13 @@ impl Damage {
         self.lock().suspects.pop_first()
     }
 
+    /// Returns segments that have a damaged object or await verification, as many as can be queued again.
+    pub(crate) fn segments(&self) -> Vec<(CorpusId, SegmentOrdinal)> {
+        let inner = self.lock();
+        let damaged = inner.found.keys().filter_map(|object| object.segment());
+        damaged.chain(inner.suspects.iter().copied()).take(MAX_SUSPECTS).collect()
+    }
+
     pub(super) fn restart_round(&self) {
         self.lock().restart_round = true;
     }

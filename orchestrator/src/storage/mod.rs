@@ -7,7 +7,7 @@
 //! ```
 //!
 //! `maintenance` runs the scrub. The Raft log records repairs but not damage, so a new leader must detect the damage
-//! again.
+//! again. The scrub's checkpoint tells it where to look first.
 
 mod adoption;
 pub(crate) mod audited_revocations;

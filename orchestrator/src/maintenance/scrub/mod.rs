@@ -2,26 +2,31 @@
 //!
 //! Catalogs and content indexes are left out. Workers verify them when they read them, and rebuild them if necessary.
 //!
-//! Segments that clients report as damaged are verified first. Objects are read one at a time, so memory use is bounded
-//! by the size of the largest object.
+//! Segments that clients report as damaged are verified first. A few objects are read at a time, which bounds memory
+//! use. The progress of a long round is stored, so that a new leader resumes it.
+
+mod round;
 
 use std::{collections::VecDeque, time::Duration};
 
 use bytes::Bytes;
 use corpus::{Hashes, Identities, Manifest};
-use scheduling::State;
+use futures::future::join_all;
 use store::{Error, Store, keys};
-use tokio::time::{Instant, sleep};
-use types::{CorpusId, RulesetArtifact, SegmentOrdinal};
+use tokio::time::{Instant, MissedTickBehavior, interval};
+use types::RulesetArtifact;
 
 use crate::{
     proposer::Proposer,
     storage::{Storage, damage::Problem, object::Object, repair},
 };
+use round::{Checkpoint, Round};
 
 const TICK: Duration = Duration::from_secs(1);
 /// Minimum interval between the starts of two verification passes over the whole storage.
 const MIN_ROUND: Duration = Duration::from_secs(15);
+/// Interval at which the progress of a round is stored. A shorter round stores none.
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum number of objects to verify per tick in response to clients' damage reports.
 const SUSPECTS_PER_TICK: usize = 32;
 /// Maximum number of verification steps per tick. The rate limit alone would not bound them, because it exempts the
@@ -31,63 +36,33 @@ const MAX_STEPS_PER_TICK: usize = 1_000;
 /// ones.
 const BYTES_PER_OBJECT: u64 = 1 << 20;
 
-/// Verifies and repairs objects while this node is the leader. `rate` is in objects per second. If the rate is 0, only
-/// objects that clients report are verified.
-pub(crate) async fn scrub_loop(storage: &Storage, proposer: &Proposer, rate: u32) {
-    let mut scrub = Scrub { rate: rate.into(), debt: 0, round: None, suspects: VecDeque::new() };
+/// Verifies and repairs objects while this node is the leader. `rate` is in objects per second, and by default grows
+/// with the storage. If the rate is 0, only objects that clients report are verified.
+pub(crate) async fn scrub_loop(storage: &Storage, proposer: &Proposer, rate: Option<u32>) {
+    let mut scrub = Scrub { rate, debt: 0, round: None, saved_at: Instant::now(), suspects: VecDeque::new() };
+    let mut tick = interval(TICK);
+    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        sleep(TICK).await;
+        tick.tick().await;
         if !storage.replica.raft.is_leader() {
             storage.damage.clear();
             scrub.round = None;
         } else if storage.health.last_error().is_some_and(|error| error.is_empty()) {
             scrub.verify_suspects(storage).await;
-            scrub.continue_round(storage).await;
+            Box::pin(scrub.continue_round(storage)).await;
             start_repairs(storage, proposer).await;
         }
     }
 }
 
 struct Scrub {
-    rate: u64,
+    rate: Option<u32>,
     /// Number of objects read in excess of the rate limit.
     debt: u64,
     round: Option<Round>,
+    /// The time of the last checkpoint, or of the start of the round.
+    saved_at: Instant,
     suspects: VecDeque<Object>,
-}
-
-/// One verification pass over the stored objects of all rulesets and segments. Skips tenants that are frozen or
-/// suspended.
-struct Round {
-    started: Instant,
-    queue: VecDeque<Object>,
-    /// The next segment to queue for verification. `None` once all segments are queued.
-    next: Option<(CorpusId, SegmentOrdinal)>,
-}
-
-impl Round {
-    fn new(state: &State) -> Self {
-        let next = Some((CorpusId(0), SegmentOrdinal(0)));
-        let is_served = |id| state.ruleset(id).is_some_and(|ruleset| state.check_write(&ruleset.key.tenant).is_ok());
-        let rulesets = Object::rulesets(state).into_iter().filter(|object| object.ruleset().is_some_and(is_served));
-        Self { started: Instant::now(), queue: rulesets.collect(), next }
-    }
-
-    fn is_over(&self) -> bool {
-        self.queue.is_empty() && self.next.is_none()
-    }
-
-    fn queue_next_segment(&mut self, state: &State) {
-        let Some((first, from)) = self.next.take() else { return };
-        for (id, corpus) in state.corpora().filter(|(id, _)| *id >= first && state.is_corpus_writable(*id)) {
-            let from = if id == first { from } else { SegmentOrdinal(0) };
-            if let Some((segment, _)) = corpus.segments_from(from).next() {
-                self.queue.extend(Object::of_segment(state, id, segment));
-                self.next = Some((id, SegmentOrdinal(segment.0 + 1)));
-                return;
-            }
-        }
-    }
 }
 
 impl Scrub {
@@ -104,26 +79,47 @@ impl Scrub {
     }
 
     async fn continue_round(&mut self, storage: &Storage) {
-        let is_due = self.round.as_ref().is_none_or(|round| round.is_over() && round.started.elapsed() >= MIN_ROUND);
-        if storage.damage.take_restart() || is_due {
-            self.round = Some(storage.replica.view.read(Round::new));
+        let rate = self.rate.map_or_else(|| storage.replica.view.read(round::default_rate), u64::from);
+        if rate == 0 {
+            return;
         }
+        self.start_round_if_due(storage).await;
         let Some(round) = &mut self.round else { return };
-        self.debt = self.debt.saturating_sub(self.rate);
-        for _ in 0..MAX_STEPS_PER_TICK {
-            if self.debt >= self.rate || round.is_over() {
-                return;
+        self.debt = self.debt.saturating_sub(rate);
+        let mut steps = 0;
+        while self.debt < rate && !round.is_over() && steps < MAX_STEPS_PER_TICK {
+            let batch = usize::try_from(rate - self.debt).unwrap_or(usize::MAX).min(round.concurrent_reads());
+            steps += batch;
+            let mut reads = Vec::new();
+            for object in storage.replica.view.read(|state| round.take(state, batch)) {
+                reads.push(Box::pin(verify(storage, object)));
             }
-            let Some(object) = round.queue.pop_front() else {
-                storage.replica.view.read(|state| round.queue_next_segment(state));
-                continue;
-            };
-            self.debt += match verify(storage, object).await {
-                Verified::Intact { bytes } => 1 + bytes / BYTES_PER_OBJECT,
-                Verified::Unknown => 1,
-                Verified::Damaged(_) => 0,
-            };
+            self.debt += join_all(reads).await.into_iter().map(Verified::cost).sum::<u64>();
         }
+        if !round.is_over() && self.saved_at.elapsed() >= CHECKPOINT_INTERVAL {
+            self.saved_at = Instant::now();
+            let checkpoint = Checkpoint { next: round.position(), damaged: storage.damage.segments() };
+            if let Err(error) = checkpoint.write(&storage.store, &storage.replica.identity.cluster_id).await {
+                tracing::debug!(error = error.summary(), "failed to store the progress of the scrub");
+            }
+        }
+    }
+
+    async fn start_round_if_due(&mut self, storage: &Storage) {
+        let first = match &self.round {
+            _ if storage.damage.take_restart() => None,
+            Some(round) if round.is_over() && round.started.elapsed() >= MIN_ROUND => None,
+            Some(_) => return,
+            None => {
+                let checkpoint = Checkpoint::read(&storage.store, &storage.replica.identity.cluster_id).await;
+                for (corpus, segment) in checkpoint.damaged {
+                    storage.damage.suspect(corpus, segment);
+                }
+                checkpoint.next
+            }
+        };
+        self.round = Some(storage.replica.view.read(|state| Round::new(state, first)));
+        self.saved_at = Instant::now();
     }
 }
 
@@ -149,6 +145,17 @@ enum Verified {
     Damaged(Problem),
     /// The object was not verified, because it is no longer needed or the storage failed.
     Unknown,
+}
+
+impl Verified {
+    /// Returns the number of objects that the verification counts as against the rate limit.
+    fn cost(self) -> u64 {
+        match self {
+            Self::Intact { bytes } => 1 + bytes / BYTES_PER_OBJECT,
+            Self::Unknown => 1,
+            Self::Damaged(_) => 0,
+        }
+    }
 }
 
 /// Reads one object and records the result.
@@ -215,20 +222,10 @@ fn is_intact(object: Object, key: &str, content: &Bytes) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::testing::fixtures::{manifest, state_with};
+    use types::{CorpusId, SegmentOrdinal};
 
-    #[test]
-    fn a_round_visits_every_ruleset_and_segment_once() {
-        let state = state_with(&[("red", 2), ("empty", 0), ("blue", 1)]);
-        let mut round = Round::new(&state);
-        while round.next.is_some() {
-            round.queue_next_segment(&state);
-        }
-        let visited: Vec<_> =
-            round.queue.iter().map(|it| it.segment().map(|(id, segment)| (id.0, segment.0))).collect();
-        assert_eq!(visited, [None, None, None, Some((1, 0)), Some((1, 1)), Some((3, 0))]);
-    }
+    use super::*;
+    use crate::testing::fixtures::manifest;
 
     #[test]
     fn truncated_identities_and_those_of_another_segment_are_corrupt() {

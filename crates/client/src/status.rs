@@ -36,7 +36,7 @@ pub fn status_report<'a>(dialer: &'a Dialer, address: &'a str) -> BoxFuture<'a, 
         let mut client = ClusterClient::new(dialer.channel(address).map_err(Error::request("connect"))?);
         let time_limit = dialer.timeout(STATUS_TIMEOUT);
         let response =
-            timeout(time_limit, client.status(v1::StatusRequest { brief: false, tenant: String::new() })).await;
+            timeout(time_limit, client.status(v1::StatusRequest { brief: false, ..Default::default() })).await;
         match response.map_err(|_| Error::Timeout(time_limit))? {
             Ok(response) => {
                 Ok(StatusReport { missing_cells: missing_cells(response.metadata()), status: response.into_inner() })
@@ -53,11 +53,9 @@ pub fn status_report<'a>(dialer: &'a Dialer, address: &'a str) -> BoxFuture<'a, 
 pub(crate) async fn brief_status(dialer: &Dialer, address: &str) -> Result<v1::StatusResponse, Status> {
     let channel = dialer.channel(address).map_err(|error| Status::invalid_argument(error.to_string()))?;
     let mut client = ClusterClient::new(channel);
-    let response = timeout(
-        dialer.timeout(STATUS_TIMEOUT),
-        client.status(v1::StatusRequest { brief: true, tenant: String::new() }),
-    )
-    .await;
+    let response =
+        timeout(dialer.timeout(STATUS_TIMEOUT), client.status(v1::StatusRequest { brief: true, ..Default::default() }))
+            .await;
     Ok(response.unwrap_or_else(|_| Err(Status::deadline_exceeded("the request timed out")))?.into_inner())
 }
 
@@ -74,7 +72,7 @@ pub fn required_trust_domain(addresses: &[String]) -> BoxFuture<'_, Option<Strin
 /// Returns one member's trust domain if that member requires a client certificate. Fails if the member is unreachable.
 async fn probe_trust_domain(address: &str) -> Result<Option<String>, ()> {
     let mut client = ClusterClient::new(Dialer::default().channel(address).map_err(drop)?);
-    match timeout(STATUS_TIMEOUT, client.status(v1::StatusRequest { brief: true, tenant: String::new() }))
+    match timeout(STATUS_TIMEOUT, client.status(v1::StatusRequest { brief: true, ..Default::default() }))
         .await
         .map_err(drop)?
     {

@@ -24,7 +24,7 @@ impl Probe {
     /// Requests a member's brief status.
     pub async fn send(channel: Channel, time_limit: Duration) -> Self {
         let (mut client, request) =
-            (ClusterClient::new(channel), v1::StatusRequest { brief: true, tenant: String::new() });
+            (ClusterClient::new(channel), v1::StatusRequest { brief: true, ..Default::default() });
         match timeout(time_limit, client.status(request)).await {
             Ok(Ok(response)) => Self::Status(Box::new(response.into_inner())),
             Ok(Err(status)) if !is_transport_error(&status) => Self::Refused,

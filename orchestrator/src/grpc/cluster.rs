@@ -26,8 +26,8 @@ pub(crate) struct Service(pub(crate) Arc<Node>);
 #[tonic::async_trait]
 impl cluster_server::Cluster for Service {
     async fn status(&self, request: Request<v1::StatusRequest>) -> Result<Response<v1::StatusResponse>, Status> {
-        let (caller, v1::StatusRequest { brief, tenant: _ }) = admit(request)?;
-        views::status(Arc::clone(&self.0), brief, caller.tenant().cloned()).await.map(Response::new)
+        let (caller, v1::StatusRequest { brief, tenant: _, without_digests }) = admit(request)?;
+        views::status(Arc::clone(&self.0), brief, without_digests, caller.tenant().cloned()).await.map(Response::new)
     }
 
     async fn found(&self, request: Request<v1::FoundRequest>) -> Result<Response<v1::RoleResponse>, Status> {

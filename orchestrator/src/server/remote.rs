@@ -39,7 +39,7 @@ impl Remote for GrpcRemote {
         Box::pin(async move {
             let known = self.channels().remove(&member);
             let channel = known.or_else(|| self.replica.dialer.channel(&self.replica.member(member)?.address).ok())?;
-            let request = v1::StatusRequest { brief: true, tenant: String::new() };
+            let request = v1::StatusRequest { brief: true, ..Default::default() };
             let status = ClusterClient::new(channel.clone()).status(request).await.ok()?.into_inner();
             if (status.node_id, &status.cluster_id) != (member, &self.replica.identity.cluster_id) {
                 return None; // another node has taken over the address

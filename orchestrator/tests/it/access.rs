@@ -365,7 +365,7 @@ async fn cluster_migrates_from_open_to_strict_one_member_at_a_time() {
     }
     assert_eq!(cluster.corpora().await.len(), 3);
     let mut plaintext = ClusterClient::new(Dialer::default().channel(cluster.address(0)).unwrap());
-    let status = plaintext.status(v1::StatusRequest { brief: true, tenant: String::new() }).await.unwrap_err();
+    let status = plaintext.status(v1::StatusRequest { brief: true, ..Default::default() }).await.unwrap_err();
     assert_eq!(status.code(), Code::Unauthenticated);
 }
 

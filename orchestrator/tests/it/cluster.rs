@@ -392,7 +392,7 @@ async fn status_with_dialer(dialer: &Dialer, address: &str) -> Option<v1::Status
     let mut client = ClusterClient::new(dialer.channel(address).unwrap());
     let response = tokio::time::timeout(
         Duration::from_secs(2),
-        client.status(v1::StatusRequest { brief: false, tenant: String::new() }),
+        client.status(v1::StatusRequest { brief: false, ..Default::default() }),
     )
     .await;
     Some(response.ok()?.ok()?.into_inner())

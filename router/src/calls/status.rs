@@ -22,7 +22,8 @@ const NODE_ID: u64 = 1;
 
 impl Call {
     pub(super) async fn status(&self, request: Bytes) -> Outcome {
-        let cells = self.cells_in_status(&decode(&request)?)?;
+        let request = v1::StatusRequest { without_digests: true, ..decode(&request)? };
+        let (cells, request) = (self.cells_in_status(&request)?, encode(&request));
         let requests: Vec<_> = cells.iter().map(|cell| self.cell_status(cell, request.clone())).collect();
         let (mut status, mut missing, mut problems) = (self.own_status(), Missing::new(), Vec::new());
         for (cell, response) in cells.iter().zip(join_all(requests).await) {

@@ -61,7 +61,7 @@ async fn probe(cell: &Cell, address: &str) -> Option<String> {
 
 async fn member_status(cell: &Cell, address: &str) -> Result<v1::StatusResponse, Status> {
     let mut connection = cell.pool.take(address)?;
-    let request = v1::StatusRequest { brief: true, tenant: String::new() };
+    let request = v1::StatusRequest { brief: true, ..Default::default() };
     let response = ClusterClient::new(connection.channel.clone()).status(request).await?;
     connection.is_healthy = true;
     Ok(response.into_inner())

@@ -86,7 +86,10 @@ impl MemberClient {
     pub(crate) async fn status(&mut self, address: &str, brief: bool) -> Result<MemberReport, Status> {
         let response = self
             .client
-            .status(with_timeout(STATUS_TIMEOUT, v1::StatusRequest { brief, tenant: String::new() }))
+            .status(with_timeout(
+                STATUS_TIMEOUT,
+                v1::StatusRequest { brief, tenant: String::new(), without_digests: true },
+            ))
             .await?
             .into_inner();
         if response.advertised_address != address {
@@ -99,7 +102,10 @@ impl MemberClient {
     pub(crate) async fn load(&mut self) -> Result<Load, Status> {
         let response = self
             .client
-            .status(with_timeout(STATUS_TIMEOUT, v1::StatusRequest { brief: false, tenant: String::new() }))
+            .status(with_timeout(
+                STATUS_TIMEOUT,
+                v1::StatusRequest { brief: false, tenant: String::new(), without_digests: true },
+            ))
             .await?
             .into_inner();
         let sessions = response.open_sessions.iter().map(|session| Session {

@@ -127,7 +127,7 @@ fn state(node: &Node, out: &mut MetricWriter<'_>) -> fmt::Result {
         feeds::encode(node, &state, out)?;
         discovery::encode_events(node, &state, out)?;
     }
-    let pending = limit_tenants(state.pending_work());
+    let pending = limit_tenants(node.pending_work(&state));
     let mut family = |name: &str, help: &str, value: fn(&PendingWork) -> u64| {
         let series: Vec<_> = pending
             .iter()

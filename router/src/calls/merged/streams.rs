@@ -66,7 +66,7 @@ impl Call {
     }
 
     async fn ping(&self, cell: Arc<Cell>) -> Result<Arc<Cell>, Error> {
-        let request = encode(&v1::StatusRequest { brief: true, tenant: String::new() });
+        let request = encode(&v1::StatusRequest { brief: true, ..Default::default() });
         cell.unary("/dragnet.v1.Cluster/Status", self.forwarded.as_ref(), request, PING_TIMEOUT).await?;
         Ok(cell)
     }

@@ -15,8 +15,11 @@ use crate::{Cell, Reply};
 /// Timeout for a call that commits at most one Raft log entry. Includes time for the leader to check which log formats
 /// the members support.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(15);
-/// Timeout for a call that transfers stored objects or a tenant's entire state.
+/// Timeout for a call that transfers a batch of stored objects.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(300);
+/// Timeout for a call that encodes or decodes a tenant's entire state, or lists its objects. Listing one directory with
+/// 4 million objects takes about 15 minutes. Keep-alive pings detect a failed cell much sooner.
+const STATE_TIMEOUT: Duration = Duration::from_secs(2 * 3600);
 
 type Client = TenanciesClient<Channel>;
 
@@ -98,7 +101,9 @@ impl Cell for GrpcCell {
     }
 
     fn advance(&self, request: v1::AdvanceRequest) -> Reply<'_, v1::Tenancy> {
-        self.call(COMMAND_TIMEOUT, request, |mut client, request| async move {
+        // This step decodes the state. A retry would first export the state again.
+        let limit = if request.step() == v1::MoveStep::Prepare { TRANSFER_TIMEOUT } else { COMMAND_TIMEOUT };
+        self.call(limit, request, |mut client, request| async move {
             Ok(client.advance(request).await?.into_inner().tenancy.unwrap_or_default())
         })
     }
@@ -110,7 +115,7 @@ impl Cell for GrpcCell {
     }
 
     fn export_state(&self, request: v1::ExportStateRequest) -> Reply<'_, (v1::StateManifest, Vec<Vec<u8>>)> {
-        self.call(TRANSFER_TIMEOUT, request, |mut client, request| async move {
+        self.call(STATE_TIMEOUT, request, |mut client, request| async move {
             let mut parts = client.export_state(request).await?.into_inner();
             let (mut manifest, mut chunks) = (None, Vec::new());
             while let Some(message) = parts.message().await? {
@@ -137,7 +142,7 @@ impl Cell for GrpcCell {
     }
 
     fn list_unnamed_objects(&self, id: v1::MoveId) -> Reply<'_, Vec<v1::ObjectStat>> {
-        self.call(TRANSFER_TIMEOUT, v1::ListUnnamedObjectsRequest { id: Some(id) }, |mut client, request| async move {
+        self.call(STATE_TIMEOUT, v1::ListUnnamedObjectsRequest { id: Some(id) }, |mut client, request| async move {
             client.list_unnamed_objects(request).await?.into_inner().map_ok(|page| page.objects).try_concat().await
         })
     }
@@ -165,7 +170,7 @@ impl Cell for GrpcCell {
     }
 
     fn verify_import(&self, request: v1::VerifyImportRequest) -> Reply<'_, v1::VerifyImportResponse> {
-        self.call(TRANSFER_TIMEOUT, request, |mut client, request| async move {
+        self.call(STATE_TIMEOUT, request, |mut client, request| async move {
             Ok(client.verify_import(request).await?.into_inner())
         })
     }

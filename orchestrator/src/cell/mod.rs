@@ -10,7 +10,8 @@
 //! ```
 //!
 //! `scheduling` decides which steps are valid in the tenant's current state. This module converts requests to commands
-//! and does the I/O. Apart from `probe`, it uses neither sockets nor timers, so the simulator runs it unchanged.
+//! and does the I/O. Apart from `probe` and one background job, it uses neither sockets nor timers, so the simulator
+//! runs it unchanged.
 
 mod objects;
 mod probe;

@@ -1,7 +1,7 @@
 //! Transfers a moving tenant's state in chunks. The source cell exports the chunks, and the target cell stores (stages)
 //! them until the tenant is activated.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use futures::{
     StreamExt as _,
@@ -11,12 +11,20 @@ use protocol::{
     ConvertError,
     v1::{self, state_part::Part},
 };
-use scheduling::{CellCommand, Chunk, MAX_STAGE_COMMAND_BYTES, Phase, State, StateManifest};
+use scheduling::{
+    CellCommand, Chunk, Command, LARGE_MOVES_FORMAT, MAX_STAGE_COMMAND_BYTES, MAX_STAGED_BYTES, Phase, Staging, State,
+    StateManifest,
+};
+use tokio::time::sleep;
 use tonic::Status;
-use types::Digest;
+use types::{Digest, Tenant};
 
 use super::{Cell, MoveId, blocking, parse_digest};
 use crate::proposer::rejection_status;
+
+/// Maximum number of missing chunks in a response. It is more than the next call can carry.
+const MAX_LISTED_CHUNKS: usize = 1_024;
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Cell {
     /// Streams the tenant's current state: first a manifest that lists the state's chunks, then each chunk that the
@@ -30,6 +38,7 @@ impl Cell {
         let (index, state) = self.current_state().await?;
         let exported = blocking(move || state.export_move(&tenant, epoch, index)).await?;
         let (manifest, mut chunks) = exported.map_err(|rejection| rejection_status(&rejection))?;
+        check_size(chunks.iter().map(|chunk| chunk.bytes().len()).sum())?;
         chunks.retain(|chunk| known.insert(chunk.digest()));
         let manifest = Part::Manifest(v1::StateManifest {
             source_index: manifest.source_index,
@@ -58,6 +67,15 @@ impl Cell {
         if manifest.is_none() && request.chunks.is_empty() {
             self.replica.ensure_leader().await?;
         } else {
+            if let Some(manifest) = &manifest
+                && self
+                    .replica
+                    .view
+                    .read(|state| id.check(state, Phase::is_importing).is_ok() && state.needs_large_moves(manifest))
+                && self.proposer.can_propose(LARGE_MOVES_FORMAT).await
+            {
+                self.proposer.propose(Command::EnableFormat13, None).await?;
+            }
             let chunks = request.chunks.into_iter().map(Chunk::new).collect();
             let stage = CellCommand::Stage { tenant: id.tenant.clone(), epoch: id.epoch, manifest, chunks };
             self.propose(stage, None).await?;
@@ -67,6 +85,43 @@ impl Cell {
         }
         self.replica.view.read(|state| staged(state, &id))
     }
+
+    /// Decodes the final copy of an incoming tenant, unless that has been done. The steps of the move would otherwise
+    /// decode it while they are applied, which stalls the member for minutes if the tenant is large.
+    pub(super) async fn assemble_final_copy(&self, tenant: &Tenant) -> Result<(), Status> {
+        let is_due = |staging: &&Staging| staging.is_final() && !staging.is_assembled();
+        let Some(staging) = self.replica.view.read(|state| state.staging(tenant).filter(is_due).cloned()) else {
+            return Ok(());
+        };
+        blocking(move || drop(staging.assemble())).await
+    }
+
+    /// Decodes final copies on every member, so that followers are ready at about the same time as the leader.
+    pub(crate) async fn assemble_loop(&self) {
+        loop {
+            sleep(POLL_INTERVAL).await;
+            let tenants: Vec<Tenant> = self.replica.view.read(|state| {
+                let importing = state.tenancies().filter(|(_, tenancy)| tenancy.phase.is_importing());
+                importing.map(|(tenant, _)| tenant.clone()).collect()
+            });
+            for tenant in tenants {
+                _ = self.assemble_final_copy(&tenant).await; // the step decodes the copy if this fails
+            }
+        }
+    }
+}
+
+/// Fails with `OUT_OF_RANGE`, which aborts the move, if no cell can import a state of this size.
+fn check_size(bytes: usize) -> Result<(), Status> {
+    if bytes <= MAX_STAGED_BYTES {
+        return Ok(());
+    }
+    Err(Status::out_of_range(format!(
+        "the tenant's state has {} MiB, and a move carries at most {} MiB; retire rulesets or remove corpora, and run \
+         `dragnet cluster gc`",
+        bytes.div_ceil(1 << 20),
+        MAX_STAGED_BYTES >> 20
+    )))
 }
 
 fn staged(state: &State, id: &MoveId) -> Result<v1::ImportStateResponse, Status> {
@@ -74,9 +129,9 @@ fn staged(state: &State, id: &MoveId) -> Result<v1::ImportStateResponse, Status>
     let staged = state.staging(&id.tenant).and_then(|staging| {
         let manifest = staging.manifest()?;
         Some(v1::ImportStateResponse {
-            digest: manifest.digest().as_bytes().to_vec(),
+            digest: staging.digest()?.as_bytes().to_vec(),
             source_index: manifest.source_index,
-            missing_chunks: to_bytes(&staging.missing_chunks()),
+            missing_chunks: to_bytes(&staging.missing_chunks().take(MAX_LISTED_CHUNKS).collect::<Vec<_>>()),
         })
     });
     Ok(staged.unwrap_or_default())

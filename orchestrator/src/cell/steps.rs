@@ -24,6 +24,9 @@ impl Cell {
         if !request.requested_by.is_empty() {
             change += &format!("; requested by {}", request.requested_by);
         }
+        if matches!(step, MoveStep::Prepare { .. } | MoveStep::Activate { .. }) {
+            self.assemble_final_copy(&tenant).await?;
+        }
         let revocations = if matches!(step, MoveStep::Activate { .. }) {
             Box::pin(self.revocations_of_staged_copy(&tenant)).await?
         } else if matches!(step, MoveStep::Confirm) {

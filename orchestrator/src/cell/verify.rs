@@ -1,5 +1,7 @@
 //! Checks that this cell can serve an imported tenant, before the source cell gives up ownership.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use protocol::v1;
 use scheduling::{Phase, State};
@@ -12,6 +14,9 @@ use super::{
     storage_failure,
 };
 use crate::storage::object::Object;
+
+/// Number of required objects in one directory at which listing it is cheaper than looking up each object.
+const MIN_KEYS_TO_LIST: usize = 100;
 
 impl Cell {
     /// Checks that the tenant's imported state is usable. With `request.thorough`, also checks that the required
@@ -59,10 +64,49 @@ fn required_keys(state: &State) -> Vec<String> {
 
 /// Returns the keys whose objects do not exist, up to `MAX_KEYS` of them.
 async fn missing(store: &Store, keys: Vec<String>) -> Result<Vec<String>, Status> {
+    let listings = stream::iter(blocking(move || by_directory(keys)).await?);
+    let listings = listings.map(|(dir, keys)| unlisted(store.clone(), dir, keys));
+    let keys: Vec<String> = listings.buffered(CONCURRENT_STATS).try_concat().await?;
     let checks = stream::iter(keys).map(|key| async move {
         let size = store.size(&key).await.map_err(storage_failure)?;
         Ok::<_, Status>(size.is_none().then_some(key))
     });
     let missing = checks.buffered(CONCURRENT_STATS).try_filter_map(future::ok);
     missing.take(MAX_KEYS).try_collect().await
+}
+
+fn by_directory(keys: Vec<String>) -> BTreeMap<String, BTreeSet<String>> {
+    let mut dirs: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for key in keys {
+        dirs.entry(key.rsplit_once('/').map_or("", |(dir, _)| dir).to_owned()).or_default().insert(key);
+    }
+    dirs
+}
+
+/// Returns the `keys` that a listing of `dir` lacks. Returns all of them if they are too few for a listing.
+async fn unlisted(store: Store, dir: String, mut keys: BTreeSet<String>) -> Result<Vec<String>, Status> {
+    if keys.len() >= MIN_KEYS_TO_LIST {
+        let mut objects = store.list_with_times(&dir);
+        while let Some(object) = objects.try_next().await.map_err(storage_failure)? {
+            keys.remove(&object.key);
+        }
+    }
+    Ok(keys.into_iter().collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn missing_objects_are_found_in_listed_and_other_directories() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(&format!("file://{}", dir.path().display())).unwrap();
+        let mut keys: Vec<_> = (0..MIN_KEYS_TO_LIST).map(|number| format!("many/{number}")).collect();
+        keys.extend(["few/1", "few/2"].map(str::to_owned));
+        for key in keys.iter().filter(|key| !key.ends_with("/2")) {
+            store.put(key, "content".into()).await.unwrap();
+        }
+        assert_eq!(missing(&store, keys).await.unwrap(), ["few/2", "many/2"]);
+    }
 }

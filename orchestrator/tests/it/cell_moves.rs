@@ -109,6 +109,20 @@ async fn export_omits_known_chunks_and_import_reports_missing_ones() {
 }
 
 #[tokio::test]
+async fn cell_accepts_the_manifest_of_a_state_of_many_gigabytes() {
+    let (a, b) = Cell::start_pair().await;
+    let moving = Move::begin(&a, &b, 2).await;
+    let chunks: Vec<_> = (0..130_000_u32).map(|number| number.to_be_bytes().repeat(8)).collect();
+    let (digest, first_missing) = (types::Digest::of(&chunks.concat()).as_bytes().to_vec(), chunks[..1_024].to_vec());
+    let manifest = Some(v1::StateManifest { source_index: 1, chunks, digest, frozen: false });
+
+    let staged =
+        b.client().import_state(v1::ImportStateRequest { id: moving.id(), manifest, chunks: Vec::new() }).await;
+
+    assert_eq!(staged.unwrap().into_inner().missing_chunks, first_missing);
+}
+
+#[tokio::test]
 async fn leader_revokes_a_listing_and_aborts_an_abandoned_move() {
     let (a, b) = Cell::start_pair().await;
     a.cluster.put_corpus("files").await;

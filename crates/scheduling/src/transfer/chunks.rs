@@ -10,9 +10,9 @@ use types::Digest;
 
 /// Maximum size of a chunk.
 pub const MAX_CHUNK_BYTES: usize = 256 << 10;
-/// Maximum number of chunks in one tenant's encoded state. At the average chunk size, this allows about 1 GiB of state
-/// and a manifest of 512 KiB.
-pub const MAX_MANIFEST_CHUNKS: usize = 16_384;
+/// Maximum number of chunks in one tenant's encoded state. The largest state has half as many chunks of the average
+/// size. A manifest takes at most 9 MB.
+pub const MAX_MANIFEST_CHUNKS: usize = 1 << 18;
 
 const MIN_CHUNK_BYTES: usize = 8 << 10;
 /// The mask that selects chunk boundaries. A chunk ends when the masked bits of the rolling hash are all 0. This

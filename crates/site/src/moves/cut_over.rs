@@ -150,7 +150,7 @@ impl Driver<'_> {
     }
 
     /// Records a request to abort this move in the placement.
-    async fn request_abort(&self, reason: &str) -> Result<(), Status> {
+    pub(super) async fn request_abort(&self, reason: &str) -> Result<(), Status> {
         let update = self.controller.site.update(|placement| {
             let open = placement.tenants.get_mut(self.tenant).and_then(|placed| placed.open_move.as_mut());
             if let Some(open) = open.filter(|open| open.epoch == self.epoch) {

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use futures::future::join;
 use protocol::v1::MoveStep;
-use tonic::Status;
+use tonic::{Code, Status};
 use tracing::{debug, info};
 use types::{Name, Tenant};
 
@@ -109,7 +109,12 @@ impl Driver<'_> {
             Action::BeginExport => link()?.step(MoveStep::BeginExport).await.map(drop),
             Action::Transfer => {
                 let phase = source.map_err(Status::unavailable)?.phase();
-                Box::pin(self.transfer(&link()?, open, phase, transfer)).await
+                let result = Box::pin(self.transfer(&link()?, open, phase, transfer)).await;
+                // No retry helps a tenant that exceeds a limit.
+                if let Some(status) = result.as_ref().err().filter(|status| status.code() == Code::OutOfRange) {
+                    self.request_abort(status.message()).await?;
+                }
+                result
             }
             Action::HandOff { digest } => {
                 self.tracker.set_stage(Stage::CuttingOver);

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::v1;
-use scheduling::{Chunk, MAX_STAGE_COMMAND_BYTES, StateManifest, TenantState};
-use tonic::Status;
+use scheduling::{Chunk, MAX_STAGE_COMMAND_BYTES, MAX_STAGED_BYTES, StateManifest, TenantState};
+use tonic::{Code, Status};
 use types::Digest;
 
 use super::{Link, objects};
@@ -107,7 +107,7 @@ impl Export {
             });
             let chunks = chunks.map(|chunk| chunk.bytes().to_vec()).collect();
             let request = v1::ImportStateRequest { id: Some(link.id.clone()), manifest: manifest.take(), chunks };
-            let staged = link.target.import_state(request).await;
+            let staged = link.target.import_state(request).await.map_err(explain_limit);
             let staged = staged.map_err(failed_to(format!("stage the state in cell {}", link.to)))?;
             // A different digest means that another controller has staged a newer state.
             if staged.missing_chunks.is_empty() || staged.digest != self.manifest.digest {
@@ -117,6 +117,19 @@ impl Export {
         }
         Err(Status::aborted(format!("failed to copy the tenant: cell {} keeps dropping staged chunks", link.to)))
     }
+}
+
+/// Converts a cell's refusal of a state that exceeds its limits to `OUT_OF_RANGE`, which aborts the move.
+fn explain_limit(status: Status) -> Status {
+    if !matches!(status.code(), Code::InvalidArgument | Code::OutOfRange) {
+        return status;
+    }
+    Status::out_of_range(format!(
+        "the tenant's state is too large ({}); a cell accepts {} GiB, or 1 GiB while one of its members is unreachable \
+         or runs release 0.4 or earlier",
+        status.message(),
+        MAX_STAGED_BYTES >> 30
+    ))
 }
 
 fn parse_digests(digests: &[Vec<u8>]) -> Result<Vec<Digest>, Status> {

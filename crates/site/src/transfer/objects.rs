@@ -6,7 +6,11 @@ use std::{
     time::Duration,
 };
 
-use futures::{StreamExt as _, future::try_join, stream::FuturesUnordered};
+use futures::{
+    StreamExt as _,
+    future::{try_join, try_join_all},
+    stream::FuturesUnordered,
+};
 use protocol::v1;
 use scheduling::{ScanAttempt, TenantObject};
 use store::keys;
@@ -19,12 +23,15 @@ use crate::{Cell, Limits, cell::failed_to, clock::race};
 /// Maximum number of objects in one request for sizes or checksums. This bounds the work per request, as a checksum
 /// reads about 128 KiB per object.
 const KEYS_PER_STAT: usize = 500;
+/// Maximum number of such requests that a cell gets at once.
+const MAX_RUNNING_STATS: usize = 4;
 /// Maximum number and total size of the objects in one batch. The controller holds each batch in memory. An object
 /// above the size limit forms a batch by itself.
 const BATCH: Amount = Amount { objects: 64, bytes: 4 << 20 };
-/// Maximum number of batches that are copied concurrently. Together they hold at most 16 MiB, plus one oversized
-/// object.
-const MAX_RUNNING_BATCHES: usize = 4;
+/// Maximum number of batches that are copied concurrently. A cell reads 8 objects of a batch at a time.
+const MAX_RUNNING_BATCHES: usize = 16;
+/// Total size of the running batches at which no other one starts. Only oversized objects can reach it.
+const MAX_RUNNING_BYTES: u64 = 256 << 20;
 /// Maximum number of attempts to copy an object while other writers keep changing it in the target cell.
 const MAX_ATTEMPTS: usize = 4;
 /// Maximum time that the copy loop sleeps before it rereads the move's rate limits. A changed rate limit takes effect
@@ -86,23 +93,36 @@ pub(super) async fn compare(
 ) -> Result<(Vec<String>, BTreeSet<Difference>), Status> {
     let keys: Vec<_> = keys.into_iter().collect();
     let (mut existing, mut differences) = (Vec::new(), BTreeSet::new());
-    for page in keys.chunks(KEYS_PER_STAT) {
-        let (at_source, at_target) = stat_both(link, page, false).await?;
-        let mut in_doubt = Vec::new();
-        for v1::ObjectStat { key, bytes, .. } in at_source.into_values() {
-            existing.push(key.clone());
-            if !at_target.contains_key(&key) {
-                differences.insert(Difference { key, bytes, replaces: None });
-            } else if is_mutable(&key) {
-                in_doubt.push(key);
-            }
+    for pages in keys.chunks(KEYS_PER_STAT * MAX_RUNNING_STATS) {
+        let mut running = Vec::new();
+        for page in pages.chunks(KEYS_PER_STAT) {
+            running.push(compare_page(link, page));
         }
-        let (at_source, at_target) = stat_both(link, &in_doubt, true).await?;
-        for v1::ObjectStat { key, bytes, sha256 } in at_source.into_values() {
-            let replaces = at_target.get(&key).map(|object| object.sha256.clone());
-            if replaces.as_ref() != Some(&sha256) {
-                differences.insert(Difference { key, bytes, replaces });
-            }
+        for (found, differing) in try_join_all(running).await? {
+            existing.extend(found);
+            differences.extend(differing);
+        }
+    }
+    Ok((existing, differences))
+}
+
+async fn compare_page(link: &Link, page: &[String]) -> Result<(Vec<String>, BTreeSet<Difference>), Status> {
+    let (mut existing, mut differences) = (Vec::new(), BTreeSet::new());
+    let (at_source, at_target) = stat_both(link, page, false).await?;
+    let mut in_doubt = Vec::new();
+    for v1::ObjectStat { key, bytes, .. } in at_source.into_values() {
+        existing.push(key.clone());
+        if !at_target.contains_key(&key) {
+            differences.insert(Difference { key, bytes, replaces: None });
+        } else if is_mutable(&key) {
+            in_doubt.push(key);
+        }
+    }
+    let (at_source, at_target) = stat_both(link, &in_doubt, true).await?;
+    for v1::ObjectStat { key, bytes, sha256 } in at_source.into_values() {
+        let replaces = at_target.get(&key).map(|object| object.sha256.clone());
+        if replaces.as_ref() != Some(&sha256) {
+            differences.insert(Difference { key, bytes, replaces });
         }
     }
     Ok((existing, differences))
@@ -141,7 +161,7 @@ pub(super) async fn copy(
     let (mut running, mut running_bytes) = (FuturesUnordered::new(), 0);
     while !remaining.is_empty() {
         let limits = limits();
-        let has_room = running.len() < MAX_RUNNING_BATCHES && running_bytes < BATCH.bytes * MAX_RUNNING_BATCHES as u64;
+        let has_room = running.len() < MAX_RUNNING_BATCHES && running_bytes < MAX_RUNNING_BYTES;
         let delay = if has_room && !waiting.is_empty() { throttle.delay(link.clock.elapsed(), limits) } else { TICK };
         if delay.is_zero() {
             let batch = take_batch(&mut waiting, throttle.step(limits, BATCH));

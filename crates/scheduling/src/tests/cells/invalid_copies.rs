@@ -5,8 +5,8 @@ use types::{Exception, Tenant};
 
 use super::harness::{advance, name, stage, tenant};
 use crate::{
-    Chunk, Command, ImportError, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, MoveStep, Rejection, RescanScope, SetTriage,
-    StateManifest, TenantState, TriageState,
+    Chunk, Command, ImportError, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, MAX_STAGED_BYTES, MoveStep, Rejection,
+    RescanScope, SetTriage, StateManifest, TenantState, TriageState,
     model::Model,
     tests::harness::{Scenario, destination_spec, failed, found, put_destination},
 };
@@ -110,5 +110,22 @@ fn oversized_parts_are_rejected() {
     ] {
         assert!(matches!(importing(&red).rejection(stage(&red, 2, manifest, chunks)), Rejection::Malformed { .. }));
     }
-    assert_eq!(TenantState::assemble(&manifest(MAX_MANIFEST_CHUNKS), |_| Some(&largest)), Err(ImportError::TooLarge));
+    let assembled = TenantState::assemble(&manifest(MAX_STAGED_BYTES / MAX_CHUNK_BYTES + 1), |_| Some(&largest));
+    assert_eq!(assembled, Err(ImportError::TooLarge { limit: MAX_STAGED_BYTES }));
+}
+
+#[test]
+fn limits_of_a_move_rise_with_log_format_13() {
+    let (red, chunk) = (tenant("red"), Chunk::new([0]));
+    let manifest = |count| StateManifest { source_index: 1, chunks: vec![chunk.digest(); count], frozen: true };
+    let mut cell = importing(&red);
+    let rejection = cell.rejection(stage(&red, 2, manifest(16_385), vec![]));
+    assert_eq!(rejection, Rejection::Malformed { what: "a manifest names 1 to 16384 chunks".to_owned() });
+    assert_eq!([4_096, 4_097].map(|count| cell.state.needs_large_moves(&manifest(count))), [false, true]);
+
+    cell.accept(Command::EnableFormat13);
+    assert!(!cell.state.needs_large_moves(&manifest(16_385)));
+    cell.accept(stage(&red, 2, manifest(16_385), vec![]));
+    let rejection = cell.rejection(stage(&red, 2, manifest(MAX_MANIFEST_CHUNKS + 1), vec![]));
+    assert_eq!(rejection, Rejection::Malformed { what: "a manifest names 1 to 262144 chunks".to_owned() });
 }

@@ -121,6 +121,16 @@ impl v1::VersionRef {
     }
 }
 
+impl v1::FindingsObject {
+    /// Returns the ruleset version in the object's storage key and rows, or 0 if the message has no version.
+    pub fn key_version(&self) -> u32 {
+        match self.stored_version {
+            0 => self.version.as_ref().map_or(0, |version| version.number),
+            stored => stored,
+        }
+    }
+}
+
 impl v1::Segment {
     pub fn manifest(&self) -> Result<Digest, ConvertError> {
         digest("segment.manifest", &self.manifest)

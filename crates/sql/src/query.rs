@@ -36,7 +36,12 @@ fn schema_request(cluster: &Cluster, members: &Members, scope: Scope) -> v1::Rea
         Scope::Tenant => cluster.tenant().to_string(),
         Scope::AllTenants => String::new(),
     };
-    v1::ReadTablesRequest { tenant, from_index: members.log_index, ..v1::ReadTablesRequest::default() }
+    v1::ReadTablesRequest {
+        tenant,
+        from_index: members.log_index,
+        knows_stored_version: true,
+        ..v1::ReadTablesRequest::default()
+    }
 }
 
 /// A validated query, with a snapshot of the tables that it reads.

@@ -88,7 +88,7 @@ fn slow_reader_gets_every_finding_once_although_its_objects_are_replaced_and_del
     let mut lines = BufReader::new(reader.stdout.take().unwrap()).lines().map(Result::unwrap);
     let first = lines.next().unwrap();
 
-    let rules = format!("{RULES} rule unrelated {{ strings: $a = \"straw\" condition: $a }}");
+    let rules = RULES.replace("rule hay", "rule hay : tagged");
     cluster.ok(&["rules", "push", cluster.write_dir("words", &[("words.yar", &rules)]).to_str().unwrap()]);
     cluster.ok(&["hunt", "watch", "--until-caught-up"]);
     fs::remove_dir_all(cluster.data().join("objects/findings/default/words/v1")).unwrap();

@@ -188,12 +188,10 @@ fn a_repair_keeps_the_time_of_intact_findings() {
     let (before, object) = (times(), fixture.only_object("findings"));
 
     fs::remove_file(fixture.only_object("hashes")).unwrap();
-    eventually("the segment is scanned again", || {
-        files_below(&fixture.objects.join("findings")).iter().any(|path| *path != object)
-    });
+    eventually("the segment is scanned again", || !files_below(&fixture.objects.join("hashes")).is_empty());
 
     fixture.wait_until_found(&["a", "b"]);
-    assert_eq!(times(), before);
+    assert_eq!((times(), fixture.only_object("findings")), (before, object));
 }
 
 #[test]

@@ -16,7 +16,7 @@ use futures::future::join_all;
 use protocol::v1::{self, cluster_client::ClusterClient};
 use scheduling::{
     ARCHIVES_FORMAT, BUCKET_READS_FORMAT, IDENTITIES_FORMAT, NEWEST_FORMAT, PARTLY_SCANNED_FORMAT, SCALE_FORMAT, State,
-    YARA_X_FORMAT,
+    UNCHANGED_FORMAT, YARA_X_FORMAT,
 };
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tonic::Status;
@@ -82,6 +82,12 @@ fn oldest_format(others: impl IntoIterator<Item = Option<u32>>) -> u32 {
 fn downgrade_to(format: u32, settle: &mut v1::Settle) {
     for result in &mut settle.results {
         let Some(v1::ruleset_result::Verdict::Done(done)) = &mut result.verdict else { continue };
+        // A member was rolled back or became unreachable after the grant. The next attempt writes the findings.
+        if done.unchanged && format < UNCHANGED_FORMAT {
+            let reason = "unchanged findings cannot be kept until every member is reachable and upgraded";
+            result.verdict = Some(v1::ruleset_result::Verdict::Hindered(reason.to_owned()));
+            continue;
+        }
         done.partly_scanned.retain(|_| format >= PARTLY_SCANNED_FORMAT);
         if format < BUCKET_READS_FORMAT {
             (done.bucket_requests, done.bucket_bytes) = (0, 0);
@@ -232,7 +238,7 @@ impl LogVersions {
 
     async fn query_format(&self, member: &Member) -> Option<u32> {
         let mut client = ClusterClient::new(self.replica.dialer.channel(&member.address).ok()?);
-        let status = timeout(STATUS_TIMEOUT, client.status(v1::StatusRequest { brief: true, tenant: String::new() }))
+        let status = timeout(STATUS_TIMEOUT, client.status(v1::StatusRequest { brief: true, ..Default::default() }))
             .await
             .ok()?
             .ok()?
@@ -286,6 +292,18 @@ mod tests {
             let mut reported = settle(2, 30, Some(1));
             downgrade_to(format, &mut reported);
             assert_eq!(reported, expected);
+        }
+    }
+
+    #[test]
+    fn unchanged_result_is_retried_while_a_member_cannot_read_it() {
+        use v1::ruleset_result::Verdict;
+        for (format, is_done) in [(UNCHANGED_FORMAT - 1, false), (UNCHANGED_FORMAT, true)] {
+            let verdict = Some(Verdict::Done(v1::ScanDone { findings: 1, unchanged: true, ..Default::default() }));
+            let results = vec![v1::RulesetResult { verdict, ..Default::default() }];
+            let mut settle = v1::Settle { results, ..Default::default() };
+            downgrade_to(format, &mut settle);
+            assert_eq!(matches!(settle.results[0].verdict, Some(Verdict::Done(_))), is_done);
         }
     }
 

@@ -5,15 +5,16 @@
 //! this way, and storage credentials never leave the leader. Each stream buffers one range of the object, and fetches
 //! the next only after the client has consumed it.
 
-use std::time::Duration;
+use std::{ops::RangeInclusive, time::Duration};
 
 use bytes::Bytes;
-use futures::{Stream, stream};
+use futures::{Stream, TryStreamExt as _, stream};
 use protocol::{ConvertError, client, v1};
-use scheduling::{Pin, State};
+use scheduling::{Pin, ScanAttempt, State};
 use store::Store;
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
+    task::spawn_blocking,
     time::timeout,
 };
 use tonic::Status;
@@ -32,6 +33,8 @@ static READ_PERMITS: Semaphore = Semaphore::const_new(MAX_CONCURRENT_READS);
 /// The bytes that all streams together may hold in ranges that are larger than a chunk. While they are taken, streams
 /// read single chunks instead of waiting, so a stalled client cannot block the others.
 static RANGE_BUDGET: Semaphore = Semaphore::const_new(4 * RANGE_BYTES as usize);
+/// Limits how many objects are decoded at once to change their version.
+static COPY_PERMITS: Semaphore = Semaphore::const_new(2);
 /// Timeout for one storage request. Healthy storage responds much sooner.
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -41,6 +44,25 @@ pub(super) struct Object {
     pub(super) key: String,
     pub(super) ruleset: RulesetKey,
     pub(super) corpus: Name,
+    /// The latest version for which the object is valid, if it is among the results.
+    current: Option<RulesetVersion>,
+    /// The requested version, if it is later than the stored one.
+    copy_as: Option<RulesetVersion>,
+}
+
+impl Object {
+    /// Streams the object, with the requested version in its rows.
+    pub(super) async fn read(
+        self,
+        store: Store,
+    ) -> Result<impl Stream<Item = Result<v1::ReadFindingsResponse, Status>> + Send, Status> {
+        let chunks = match self.copy_as {
+            Some(version) => Chunks::of_copy(store, self.key, version).await?,
+            None => Chunks::start(store, self.key).await?,
+        };
+        let version = self.current.map_or(0, |version| version.0);
+        Ok(stream::try_unfold(chunks, Chunks::next).map_ok(move |chunk| v1::ReadFindingsResponse { version, ..chunk }))
+    }
 }
 
 /// Returns the findings object that `request` identifies.
@@ -56,25 +78,41 @@ pub(super) fn find(state: &State, request: v1::ReadFindingsRequest) -> Result<Ob
     if let (Ok(tenant), Ok(corpus), Ok(ruleset)) = (tenant.parse::<Tenant>(), corpus.parse(), ruleset.parse()) {
         let pin = Pin { corpus, segment, ruleset, version, lease };
         if state.triage(&tenant).is_some_and(|triage| triage.has_pin(&pin)) {
-            let key = pins::key(&tenant, &pin);
-            return Ok(Object { key, ruleset: RulesetKey { tenant, name: pin.ruleset }, corpus: pin.corpus });
+            let ScanAttempt { ruleset, corpus, .. } = pin.attempt(&tenant);
+            let ids = state.corpus_id(&corpus).zip(state.ruleset_id(&ruleset));
+            let current = ids.and_then(|ids| valid_versions(state, ids, segment, lease)).map(|valid| *valid.end());
+            return Ok(Object { key: pins::key(&tenant, &pin), ruleset, corpus: corpus.name, current, copy_as: None });
         }
     }
     let corpus_id = lookup::corpus(state, &tenant, &corpus, corpus_id)?;
     let ruleset_id = lookup::ruleset(state, &tenant, &ruleset, ruleset_id)?;
-    let current = corpus_id.zip(ruleset_id).and_then(|(corpus_id, ruleset_id)| {
+    let found = corpus_id.zip(ruleset_id).and_then(|ids @ (corpus_id, ruleset_id)| {
         let (corpus, ruleset) = (&state.corpus(corpus_id)?.key, &state.ruleset(ruleset_id)?.key);
-        let found = state.coverage(corpus_id, ruleset_id)?.findings_of(segment);
-        let is_current = found.is_some_and(|found| (found.version, found.lease) == (version, lease));
-        let is_replaced = is_replaced(state, (corpus_id, ruleset_id), segment, version, lease);
-        ((is_current || is_replaced) && corpus.tenant == ruleset.tenant).then(|| Object {
-            key: store::keys::findings(ruleset, version, corpus, segment, lease),
+        let valid = valid_versions(state, ids, segment, lease).filter(|valid| valid.contains(&version));
+        let stored = valid.as_ref().map_or(version, |valid| *valid.start());
+        let is_readable = valid.is_some() || is_replaced(state, ids, segment, version, lease);
+        (is_readable && corpus.tenant == ruleset.tenant).then(|| Object {
+            key: store::keys::findings(ruleset, stored, corpus, segment, lease),
             ruleset: ruleset.clone(),
             corpus: corpus.name.clone(),
+            current: valid.map(|valid| *valid.end()),
+            copy_as: (version != stored).then_some(version),
         })
     });
-    current
-        .ok_or_else(|| Status::not_found("these findings do not exist or have been replaced; list the findings again"))
+    found.ok_or_else(|| Status::not_found("these findings do not exist or have been replaced; list the findings again"))
+}
+
+/// Returns the versions for which a segment's current object is valid, starting with the one that wrote it. Returns
+/// `None` unless `lease` wrote the object.
+fn valid_versions(
+    state: &State,
+    (corpus, ruleset): (CorpusId, RulesetId),
+    segment: SegmentOrdinal,
+    lease: LeaseId,
+) -> Option<RangeInclusive<RulesetVersion>> {
+    let coverage = state.coverage(corpus, ruleset)?;
+    let found = coverage.findings_of(segment).filter(|found| found.lease == lease)?;
+    Some(found.version..=coverage.findings_version(segment)?)
 }
 
 /// Returns whether a segment's result is newer than the attempt with this version and lease.
@@ -101,11 +139,18 @@ pub(super) async fn read(
     store: Store,
     key: String,
 ) -> Result<impl Stream<Item = Result<v1::ReadFindingsResponse, Status>> + Send, Status> {
-    let start = with_permit(&key, store.get_start(&key, CHUNK_BYTES.into())).await?;
-    let missing = || Status::not_found(format!("the object {key} is missing from the object storage"));
-    let (unsent, object_bytes) = start.ok_or_else(missing)?;
-    let chunks = Chunks { store, key, object_bytes, fetched: unsent.len() as u64, unsent, reserved: None };
-    Ok(stream::try_unfold(chunks, Chunks::next))
+    Ok(stream::try_unfold(Chunks::start(store, key).await?, Chunks::next))
+}
+
+fn missing(key: &str) -> Status {
+    Status::not_found(format!("the object {key} is missing from the object storage"))
+}
+
+/// Returns a copy of a findings object whose rows have `version`, or `None` if the object is corrupt.
+fn with_version(object: Bytes, version: RulesetVersion) -> Option<Bytes> {
+    let mut rows = findings::decode(object).ok()?;
+    rows.iter_mut().for_each(|row| row.version = version.0);
+    findings::encode(&rows).ok()
 }
 
 /// The remaining chunks of an object.
@@ -122,6 +167,34 @@ struct Chunks {
 }
 
 impl Chunks {
+    async fn start(store: Store, key: String) -> Result<Self, Status> {
+        let start = with_permit(&key, store.get_start(&key, CHUNK_BYTES.into())).await?;
+        let (unsent, object_bytes) = start.ok_or_else(|| missing(&key))?;
+        Ok(Self { store, key, object_bytes, fetched: unsent.len() as u64, unsent, reserved: None })
+    }
+
+    /// Returns the chunks of a copy of the object whose rows have `version`. Clients of release 0.4 or earlier request
+    /// unchanged findings by their current version, and drop the rows of any other.
+    async fn of_copy(store: Store, key: String, version: RulesetVersion) -> Result<Self, Status> {
+        let mut stored = Self::start(store, key).await?;
+        let mut object = stored.unsent.to_vec();
+        let permit = COPY_PERMITS.acquire().await; // the semaphore is never closed
+        if stored.fetched < stored.object_bytes {
+            let bytes = u32::try_from(stored.object_bytes).unwrap_or(u32::MAX).min(RANGE_BYTES);
+            let busy = |_| client::failing("too many large findings objects are being read; try again".to_owned());
+            stored.reserved = timeout(READ_TIMEOUT, RANGE_BUDGET.acquire_many(bytes)).await.map_err(busy)?.ok();
+            let rest = stored.store.get_range(&stored.key, stored.fetched..stored.object_bytes);
+            object.extend_from_slice(&with_permit(&stored.key, rest).await?);
+        }
+        let copy = move || {
+            let (_permit, object) = (permit, Bytes::from(object));
+            // The client reports a corrupt object itself.
+            with_version(object.clone(), version).unwrap_or(object)
+        };
+        let unsent = spawn_blocking(copy).await.map_err(|error| Status::internal(error.to_string()))?;
+        Ok(Self { object_bytes: unsent.len() as u64, fetched: unsent.len() as u64, unsent, ..stored })
+    }
+
     async fn next(mut self) -> Result<Option<(v1::ReadFindingsResponse, Self)>, Status> {
         if self.unsent.is_empty() {
             if self.fetched >= self.object_bytes {
@@ -130,7 +203,7 @@ impl Chunks {
             self.fetch_range().await?;
         }
         let chunk = self.unsent.split_to(self.unsent.len().min(CHUNK_BYTES as usize));
-        Ok(Some((v1::ReadFindingsResponse { chunk: chunk.into(), object_bytes: self.object_bytes }, self)))
+        Ok(Some((v1::ReadFindingsResponse { chunk: chunk.into(), object_bytes: self.object_bytes, version: 0 }, self)))
     }
 
     async fn fetch_range(&mut self) -> Result<(), Status> {
@@ -169,7 +242,6 @@ pub(super) async fn with_timeout<T>(
 
 #[cfg(test)]
 mod tests {
-    use futures::TryStreamExt as _;
     use testbucket::Bucket;
 
     use super::*;

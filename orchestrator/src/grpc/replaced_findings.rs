@@ -3,11 +3,15 @@
 //! The state knows only the current objects, so the others are listed from object storage. A few hunts are listed at a
 //! time, as the client consumes the stream.
 
-use std::{cmp::Reverse, sync::Arc};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use futures::{Stream, StreamExt as _, TryStreamExt as _, future::join_all, stream};
 use protocol::v1;
-use scheduling::State;
+use scheduling::{Ruleset, State};
 use store::{Store, keys};
 use tonic::Status;
 use types::{CorpusId, RulesetId, RulesetVersion};
@@ -21,27 +25,46 @@ const CONCURRENT_LISTINGS: usize = 8;
 type EarlierHunt = ((CorpusId, RulesetId), RulesetVersion);
 
 /// Streams the replaced objects of the selected hunts, newest version first.
-pub(super) fn list(
+pub(super) async fn list(
     state: State,
     store: Store,
     filter: &HuntFilter<'_>,
-) -> impl Stream<Item = Result<v1::FindingsObject, Status>> + Send + use<> {
-    let mut hunts = Vec::new();
+) -> Result<impl Stream<Item = Result<v1::FindingsObject, Status>> + Send + use<>, Status> {
+    let mut corpora: BTreeMap<RulesetId, Vec<CorpusId>> = BTreeMap::new();
     for (corpus, id, _) in filter.coverage(&state) {
-        let earlier = state.ruleset(id).into_iter().flat_map(|ruleset| ruleset.versions.iter().rev().skip(1));
-        hunts.extend(
-            earlier.zip(0_u32..).map(|(version, age)| ((age, Reverse(version.put_at)), ((corpus, id), version.number))),
-        );
+        corpora.entry(id).or_default().push(corpus);
+    }
+    let mut hunts = Vec::new();
+    for (id, corpora) in corpora {
+        let Some(ruleset) = state.ruleset(id) else { continue };
+        for (age, version) in earlier_versions(&store, ruleset).await?.into_iter().rev().enumerate() {
+            let order = (age, Reverse(ruleset.version(version).map(|version| version.put_at)));
+            hunts.extend(corpora.iter().map(|corpus| (order, ((*corpus, id), version))));
+        }
     }
     hunts.sort_unstable_by_key(|(order, _)| *order);
     let state = Arc::new(state);
-    stream::iter(hunts)
+    Ok(stream::iter(hunts)
         .map(move |(_, hunt)| objects_of(state.clone(), store.clone(), hunt))
         .chunks(CONCURRENT_LISTINGS)
         .then(join_all)
         .flat_map(stream::iter)
         .map_ok(|objects| stream::iter(objects).map(Ok))
-        .try_flatten()
+        .try_flatten())
+}
+
+/// Returns the superseded versions that may have objects in storage. Unchanged findings outlive the version that wrote
+/// them, so this includes versions that retention has deleted.
+async fn earlier_versions(store: &Store, ruleset: &Ruleset) -> Result<BTreeSet<RulesetVersion>, Status> {
+    let current = ruleset.current().number;
+    let mut versions: BTreeSet<_> = ruleset.versions.iter().map(|version| version.number).collect();
+    if versions.len() < current.0 as usize {
+        let prefix = keys::attempt_versions(&ruleset.key);
+        let names = findings::with_timeout(&prefix, store.list_dirs(&prefix)).await?;
+        versions.extend(names.iter().filter_map(|name| name.strip_prefix('v')?.parse().ok().map(RulesetVersion)));
+    }
+    versions.retain(|version| *version < current);
+    Ok(versions)
 }
 
 async fn objects_of(state: Arc<State>, store: Store, hunt: EarlierHunt) -> Result<Vec<v1::FindingsObject>, Status> {

@@ -113,7 +113,7 @@ pub(super) async fn read(
         costs: costs.map(|costs| costs_of(&units, &costs)).unwrap_or_default(),
         ..v1::ReadRulesetResponse::default()
     };
-    let chunks = chunks.map_ok(|v1::ReadFindingsResponse { chunk, object_bytes }| v1::ReadRulesetResponse {
+    let chunks = chunks.map_ok(|v1::ReadFindingsResponse { chunk, object_bytes, .. }| v1::ReadRulesetResponse {
         chunk,
         object_bytes,
         ..v1::ReadRulesetResponse::default()

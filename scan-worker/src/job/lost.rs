@@ -58,11 +58,16 @@ impl Runner {
         let mut results = Vec::new();
         for target in &job.targets {
             let verdict = match self.inputs.prior(job, target).await {
-                Ok((Prior { mut rows, .. }, _)) => {
+                Ok((Prior { mut rows, rule_failures, may_keep }, _)) => {
+                    let unchanged =
+                        may_keep && rule_failures.is_empty() && rows.iter().all(|row| row.file < job.segment.files);
                     rows.retain(|row| row.file < job.segment.files);
                     rows.iter_mut().for_each(|row| row.version = target.to.number.0);
-                    let done =
-                        v1::ScanDone { findings: u32::try_from(rows.len()).unwrap_or(u32::MAX), ..all_gone.clone() };
+                    let done = v1::ScanDone {
+                        findings: u32::try_from(rows.len()).unwrap_or(u32::MAX),
+                        unchanged,
+                        ..all_gone.clone()
+                    };
                     self.write_output(job, target, Merged { rows, rule_failures: Vec::new(), done }).await
                 }
                 Err(error) => input_failure(job, "failed to load the previous findings", &error),

@@ -87,6 +87,8 @@ pub(super) fn of_findings(
     let version = entry.findings.map_or(entry.version, |object| object.version);
     let own = findings.into_iter().filter(|it| (it.version, it.segment) == (version.0, entry.segment.0));
     let mut findings: Vec<_> = own.map(|finding| (finding.id(), Box::new(finding))).collect();
+    // A replay can send findings that later versions did not change.
+    findings.iter_mut().for_each(|(_, finding)| finding.version = entry.version.0);
     findings.sort_by_key(|(id, _)| *id);
     findings.dedup_by_key(|(id, _)| *id);
 

@@ -6,13 +6,16 @@ use protocol::{ConvertError, v1};
 use types::{CorpusKey, LeaseId, RulesetKey, RulesetVersion, SegmentOrdinal};
 
 use super::ObjectReader;
-use crate::{Error, Result};
+use crate::{Cluster, Error, Result};
 
 /// A findings object that has been fetched but not decoded. Decoding takes a few microseconds per finding, so a server
 /// should decode on a blocking thread.
 pub struct Download {
     key: String,
-    version: RulesetVersion,
+    /// The version in the object's key and rows.
+    stored_version: RulesetVersion,
+    /// The version that decoded findings get: the latest for which the object is valid.
+    version: u32,
     segment: SegmentOrdinal,
     /// Number of findings that the leader recorded.
     expected: u32,
@@ -32,18 +35,33 @@ impl Download {
 
     /// Like [`Self::fetch`], for a reader that has already opened the object's storage.
     pub(super) async fn fetch_opened(object: &v1::FindingsObject, reader: &ObjectReader<'_>) -> Result<Self> {
-        let (key, version, segment) = object_key(object)?;
-        let bytes = reader.get(object, &key).await?;
-        Ok(Self { key, version, segment, expected: object.findings, kept: object.kept.clone(), bytes })
+        Self::new(object, reader.get(object, &storage_key(object)?).await?)
+    }
+
+    /// Fetches an object through the leader, whose state supplies the findings' version. Use this for a listing that
+    /// may predate ruleset versions that changed no finding.
+    pub fn fetch_current<'a>(object: &'a v1::FindingsObject, cluster: &'a Cluster) -> BoxFuture<'a, Result<Self>> {
+        Box::pin(async move {
+            let (bytes, current) = cluster.read_findings_and_version(object).await?;
+            let listed = Self::new(object, bytes)?;
+            Ok(Self { version: current.unwrap_or(listed.version), ..listed })
+        })
+    }
+
+    fn new(object: &v1::FindingsObject, bytes: Vec<u8>) -> Result<Self> {
+        let (key, stored_version, segment) = object_key(object)?;
+        let version = object.version.as_ref().map_or(stored_version.0, |version| version.number);
+        Ok(Self { key, stored_version, version, segment, expected: object.findings, kept: object.kept.clone(), bytes })
     }
 
     /// Decodes the object's findings, ignoring any that belong to a different ruleset version or segment than the
     /// leader listed. Of a kept object, returns only the findings for which it is kept.
     pub fn decode(self) -> Result<Vec<Finding>> {
-        let Self { key, version, segment, expected, kept, bytes } = self;
+        let Self { key, stored_version, version, segment, expected, kept, bytes } = self;
         let mut rows =
             findings::decode(bytes.into()).map_err(|source| Error::DecodeFindings { key: key.clone(), source })?;
-        rows.retain(|row| row.version == version.0 && row.segment == segment.0);
+        rows.retain(|row| row.version == stored_version.0 && row.segment == segment.0);
+        rows.iter_mut().for_each(|row| row.version = version);
         if kept.is_empty() {
             check_count(key, rows.len(), expected)?;
         } else {
@@ -55,9 +73,10 @@ impl Download {
     /// Decodes only the findings of selected rules. `wanted` receives a rule name and returns whether to select the
     /// rule.
     pub fn decode_rules(self, wanted: impl Fn(&str) -> bool) -> Result<Selection> {
-        let Self { key, version, segment, expected, kept, bytes } = self;
-        let mut selection = findings::decode_rules(bytes.into(), version.0, segment.0, wanted)
+        let Self { key, stored_version, version, segment, expected, kept, bytes } = self;
+        let mut selection = findings::decode_rules(bytes.into(), stored_version.0, segment.0, wanted)
             .map_err(|source| Error::DecodeFindings { key: key.clone(), source })?;
+        selection.findings.iter_mut().for_each(|row| row.version = version);
         if kept.is_empty() {
             check_count(key, selection.rows, expected)?;
         } else {
@@ -87,7 +106,8 @@ pub(super) fn object_key(
     let missing = ConvertError::missing;
     let ruleset: RulesetKey = object.ruleset.clone().ok_or_else(missing("ruleset"))?.try_into()?;
     let corpus: CorpusKey = object.corpus.clone().ok_or_else(missing("corpus"))?.try_into()?;
-    let version = RulesetVersion(object.version.as_ref().ok_or_else(missing("version"))?.number);
+    let version =
+        object.version.as_ref().map(|_| RulesetVersion(object.key_version())).ok_or_else(missing("version"))?;
     let segment = SegmentOrdinal(object.segment.as_ref().ok_or_else(missing("segment"))?.ordinal);
     let lease: LeaseId = object.lease.ok_or_else(missing("lease"))?.into();
     Ok((store::keys::findings(&ruleset, version, &corpus, segment, lease), version, segment))

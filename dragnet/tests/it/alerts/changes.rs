@@ -49,6 +49,21 @@ fn growing_file_alerts_only_for_new_matches() {
 }
 
 #[test]
+fn unchanged_finding_alerts_once_and_is_replayed_with_the_current_version() {
+    let (fixture, receiver) = (Fixture::start(), Receiver::start());
+    fixture.ok(&format!("alerts add hook --url {}/hook", receiver.origin()));
+    fixture.push("words", &[NEEDLE]);
+    fixture.add_files("dir", 1, "needle");
+    fixture.wait_receipt("hook", [1, 0, 0, 0]);
+    fixture.push("words", &[NEEDLE, THREAD]);
+    fixture.wait_scanned(1);
+    fixture.ok("alerts replay hook");
+    fixture.wait_receipt("hook", [2, 0, 0, 0]);
+    let versions: Vec<_> = receiver.alerts("/hook").iter().map(|alert| alert["data"]["version"].clone()).collect();
+    assert_eq!(versions, [1, 2]);
+}
+
+#[test]
 fn finding_of_a_deleted_file_survives_updates_rescans_repairs_and_merges() {
     let fixture = Fixture::start();
     let corpus = || fixture.objects("corpus show files").remove(0);
@@ -76,9 +91,6 @@ fn finding_of_a_deleted_file_survives_updates_rescans_repairs_and_merges() {
     fs::remove_dir_all(fixture.cluster.data().join("objects/hashes")).unwrap();
     fixture.push("words", &[&NEEDLE.replace("\"needle\"", "\"pin\"")]);
     assert_kept("hashes were lost and its rule was changed");
-    fs::remove_dir_all(fixture.cluster.data().join("objects/findings/default/words/v4")).unwrap();
-    fixture.push("words", &[THREAD]);
-    assert_kept("its object was lost");
     fixture.ok("corpus set files --compaction");
     eventually("the segments are merged", || corpus()["segments"] == 1);
     assert_kept("a merge");

@@ -46,7 +46,8 @@ impl tables_server::Tables for Service {
         &self,
         request: Request<v1::ReadTablesRequest>,
     ) -> Result<Response<Self::ReadTablesStream>, Status> {
-        let (caller, v1::ReadTablesRequest { tenant, tables, findings, from_index }) = admit(request)?;
+        let (caller, v1::ReadTablesRequest { tenant, tables, findings, from_index, knows_stored_version }) =
+            admit(request)?;
         if let Some(unknown) = tables.iter().find(|name| !TABLES.iter().any(|table| table.name == **name)) {
             return Err(Status::not_found(format!("there is no table {unknown}")));
         }
@@ -83,8 +84,10 @@ impl tables_server::Tables for Service {
             };
             let leader = node.replica.leader().map_or(0, |(id, _)| id);
             let source = Source { tenant: &tenant, state: &state, members: node.replica.members(), leader };
+            let all = HuntFilter { tenant: &tenant, ruleset: "", corpus: "" };
+            let findings_in = findings.then(|| all.storage_url(&state, node.storage.store.url(), knows_stored_version));
             // Stops early if the client has disconnected.
-            let _ = writer.write_all(head, &source, &tables, findings.then(|| node.storage.store.url()));
+            let _ = writer.write_all(head, &source, &tables, findings_in);
         });
         let stop = self.0.stop.clone();
         Ok(Response::new(ReceiverStream::new(messages).map(Ok).take_until(stop.cancelled_owned()).boxed()))

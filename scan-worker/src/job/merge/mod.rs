@@ -54,6 +54,8 @@ pub struct SegmentContext<'a> {
 pub struct Prior {
     pub rows: Vec<Finding>,
     pub rule_failures: Vec<RuleFailureRecord>,
+    /// Whether the stored objects may stay in use if the new result equals them.
+    pub may_keep: bool,
 }
 
 /// The complete result of scanning a segment with one ruleset.
@@ -151,7 +153,7 @@ pub fn merge(
         return Err(MissingResults { files: missing });
     }
     excepted.extend(target.kept.iter().filter(|(file, _)| !completed.contains_key(file)));
-    let Prior { rows: prior, rule_failures: prior_failures } = prior;
+    let Prior { rows: prior, rule_failures: prior_failures, may_keep } = prior;
     // A gone file that keeps findings of other rules than the current ones has no result for this version.
     for row in prior.iter().filter(|row| !is_reusable(target, &parts.delta, row.unit, row.file)) {
         if let Some(file) = segment.gone.get(&FileOrdinal(row.file)).filter(|file| !excepted.contains_key(file)) {
@@ -159,10 +161,8 @@ pub fn merge(
             completed.insert(*file, None);
         }
     }
-    for failure in
-        prior_failures.into_iter().filter(|failure| is_reusable(target, &parts.delta, failure.unit, failure.file))
-    {
-        incomplete.reuse(failure);
+    for failure in prior_failures.iter().filter(|it| is_reusable(target, &parts.delta, it.unit, it.file)) {
+        incomplete.reuse(failure.clone());
     }
     if parts.delta.adds_units() {
         for (file, report) in segment.excluded_archives {
@@ -176,8 +176,7 @@ pub fn merge(
         incomplete.add_archives(archives);
     }
     let rescan = Rescan { segment, target, parts, excepted: &excepted, incomplete: &incomplete };
-    let carried = rescan.carry_over(prior, &mut rows);
-    rows.extend(carried);
+    let has_same_rows = rescan.carry_over(prior, &mut rows);
     moves::separate_ids(&mut rows);
     let matched: BTreeSet<_> =
         rows.iter().map(|row| row.file).filter(|file| !excepted.contains_key(&FileOrdinal(*file))).collect();
@@ -185,11 +184,16 @@ pub fn merge(
     let done = v1::ScanDone {
         matched: u32::try_from(matched.len()).expect("a segment's file count fits in u32"),
         findings: u32::try_from(rows.len()).unwrap_or(u32::MAX),
+        unchanged: may_keep && has_same_rows && are_same_failures(&failures, &prior_failures),
         scanned_bytes,
         archives: archives.map(Into::into),
         ..unscanned
     };
     Ok(Merged { rows, rule_failures: failures, done })
+}
+
+fn are_same_failures(first: &[RuleFailureRecord], second: &[RuleFailureRecord]) -> bool {
+    first.iter().collect::<BTreeSet<_>>() == second.iter().collect()
 }
 
 /// Returns the segment's archive statistics, updated with the per-file `reports` from a scan.

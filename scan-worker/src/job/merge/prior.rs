@@ -29,12 +29,14 @@ pub(super) struct Rescan<'a> {
 }
 
 impl Rescan<'_> {
-    /// Returns the `prior` findings that stay beside the `new` ones, with the new version number.
+    /// Appends the `prior` findings that stay to the `new` ones, with the new version number. Returns whether the
+    /// result equals `prior` apart from version numbers.
     ///
     /// A new finding replaces an earlier one of the same identity, or of the same rule before it moved to another
     /// namespace (see [`SegmentContext::follows_moves`]). It inherits the ID and `first_found`, even if that is
     /// unknown.
-    pub(super) fn carry_over(&self, mut prior: Vec<Finding>, new: &mut [Finding]) -> Vec<Finding> {
+    pub(super) fn carry_over(&self, mut prior: Vec<Finding>, new: &mut Vec<Finding>) -> bool {
+        let mut repeats_replaced = new.is_empty();
         if !new.is_empty() && !prior.is_empty() {
             let predecessors = predecessors(&prior, new, |row| self.segment.follows_moves && !self.has_rule(row));
             for (row, earlier) in new.iter_mut().zip(&predecessors) {
@@ -45,12 +47,29 @@ impl Rescan<'_> {
             }
             let replaced: BTreeSet<_> = predecessors.into_iter().flatten().map(identity).collect();
             let stays: Vec<_> = prior.iter().map(|row| !replaced.contains(&identity(row))).collect();
+            let replaced = prior.iter().zip(&stays).filter(|(_, stays)| !**stays).map(|(row, _)| row);
+            repeats_replaced = self.are_same(new.iter().collect(), replaced.collect());
             prior = prior.into_iter().zip(stays).filter(|(_, stays)| *stays).map(|(row, _)| row).collect();
         }
-        let files = &self.segment.manifest.files;
+        let (files, candidates) = (&self.segment.manifest.files, prior.len());
         prior.retain(|row| files.get(row.file as usize).is_some_and(|entry| entry.key == row.key) && self.keeps(row));
         prior.iter_mut().for_each(|row| row.version = self.target.to.number.0);
-        prior
+        let is_unchanged = repeats_replaced && prior.len() == candidates;
+        new.append(&mut prior);
+        is_unchanged
+    }
+
+    /// Returns whether two lists have the same findings, in any order and apart from their version.
+    ///
+    /// An incremental scan repeats incompletely scanned files for every version, so it also ignores `found_in`.
+    fn are_same(&self, mut new: Vec<&Finding>, mut old: Vec<&Finding>) -> bool {
+        new.sort_by(|a, b| identity(a).cmp(&identity(b)));
+        old.sort_by(|a, b| identity(a).cmp(&identity(b)));
+        let is_same = |(new, old): (&Finding, &Finding)| {
+            let found_in = if self.target.from.is_some() { old.found_in } else { new.found_in };
+            *old == Finding { version: old.version, found_in, ..new.clone() }
+        };
+        new.len() == old.len() && new.into_iter().zip(old).all(is_same)
     }
 
     /// Returns whether the new version has the finding's rule in the same namespace, changed or not.

@@ -38,6 +38,7 @@ impl Draft {
             from: None,
             to: Version { number: RulesetVersion(1), digest },
             prior: None,
+            prior_findings: 0,
             prior_has_rule_failures: false,
             excepted: [].into(),
             kept: [].into(),

@@ -48,7 +48,7 @@ fn next_scan(before: Merged, parts: &TargetRules, excepted: &[u32], results: Vec
     let kept = exceptions(&before).into_iter().filter(|(file, _)| !excepted.contains(file));
     let kept = kept.map(|(file, exception)| (FileOrdinal(file), exception)).collect();
     let target = Target { kept, archives: archives_of(&before), ..target(excepted) };
-    run(parts, 2, &target, Prior { rows: before.rows, rule_failures: before.rule_failures }, results)
+    run(parts, 2, &target, Prior { rows: before.rows, rule_failures: before.rule_failures, may_keep: false }, results)
 }
 
 fn archives_of(merged: &Merged) -> SegmentArchives {

@@ -9,6 +9,7 @@ use crate::{job::request::Version, pool::plan::PassTarget};
 
 mod archives;
 mod moves;
+mod unchanged;
 
 const OLD: Digest = Digest::from_bytes([1; 32]);
 const NEW: Digest = Digest::from_bytes([2; 32]);
@@ -40,6 +41,7 @@ fn target(excepted: &[u32]) -> Target {
         from: Some(Version { number: RulesetVersion(1), digest: OLD }),
         to: Version { number: RulesetVersion(2), digest: NEW },
         prior: Some((RulesetVersion(1), LeaseId { index: 1, slot: 0 })),
+        prior_findings: 0,
         prior_has_rule_failures: false,
         excepted: excepted.iter().copied().map(FileOrdinal).collect(),
         kept: BTreeMap::new(),
@@ -78,7 +80,7 @@ fn merged(
     prior: Vec<Finding>,
     results: &mut [FileResult],
 ) -> Result<Merged, MissingResults> {
-    merged_with(&parts().0, None, true, target, planned, Prior { rows: prior, rule_failures: Vec::new() }, results)
+    merged_with(&parts().0, None, true, target, planned, Prior { rows: prior, ..Prior::default() }, results)
 }
 
 fn merged_with(

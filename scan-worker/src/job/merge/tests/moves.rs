@@ -29,7 +29,7 @@ impl Hunt {
         let FileOutcome::Scanned { hits: found, .. } = &mut outcome else { unreachable!() };
         found.iter_mut().zip(namespaces).for_each(|(hit, name)| hit.namespace = (*name).to_owned());
         let parts = TargetRules { delta: Arc::new(delta), full: None };
-        let prior = Prior { rows: std::mem::take(&mut self.rows), rule_failures: Vec::new() };
+        let prior = Prior { rows: std::mem::take(&mut self.rows), ..Prior::default() };
         let results = &mut [file_result(0, false, outcome)];
         self.rows = merged_with(&parts, None, self.follows_moves, &target(&[]), &[0], prior, results).unwrap().rows;
         self.rules = next;

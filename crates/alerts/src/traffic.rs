@@ -11,19 +11,29 @@ pub(crate) struct Traffic(watch::Sender<[LaneTraffic; 2]>);
 
 #[derive(Clone, Copy, Default)]
 struct LaneTraffic {
-    /// Number of waves (groups of concurrent requests) in which the receiver accepted a request.
+    /// Number of waves (groups of concurrent requests) that the lane has started. It sends one at a time.
+    started: u64,
+    /// The latest wave in which the receiver accepted a request, counting from 1.
     accepted: u64,
     /// Whether the lane is waiting for a rate limit, during which the other lane must not send.
     is_throttled: bool,
 }
 
 impl Traffic {
+    pub(crate) fn started(&self, lane: Lane) -> u64 {
+        self.0.borrow()[lane as usize].started
+    }
+
+    pub(crate) fn start_wave(&self, lane: Lane) {
+        self.0.send_modify(|lanes| lanes[lane as usize].started += 1);
+    }
+
     pub(crate) fn accepted(&self, lane: Lane) -> u64 {
         self.0.borrow()[lane as usize].accepted
     }
 
     pub(crate) fn record_acceptance(&self, lane: Lane) {
-        self.0.send_modify(|lanes| lanes[lane as usize].accepted += 1);
+        self.0.send_modify(|lanes| lanes[lane as usize].accepted = lanes[lane as usize].started);
     }
 
     /// Waits until [`Self::accepted`] exceeds `seen`.

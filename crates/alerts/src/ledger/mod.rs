@@ -102,6 +102,11 @@ impl Ledger {
         !self.rejections.is_empty()
     }
 
+    /// Returns whether the latest wave had an alert's first rejection.
+    pub(crate) fn has_new_rejections(&self) -> bool {
+        self.rejections.values().any(|rejections| rejections.first_wave == self.wave)
+    }
+
     /// Returns the next group of concurrent requests. Each request is a list of indices into `keys`.
     ///
     /// The result is empty if every remaining alert was rejected individually and the receiver has accepted nothing

@@ -53,8 +53,8 @@ pub(crate) struct Sender<'a> {
     matcher: Arc<Matcher>,
     queue: Queue,
     ledger: Ledger,
-    /// The number of the other lane's accepted waves that `ledger` knows of.
-    other_accepted: u64,
+    /// The other lane's latest wave that `ledger` knows of or must ignore.
+    other_wave: u64,
 }
 
 impl<'a> Sender<'a> {
@@ -68,7 +68,7 @@ impl<'a> Sender<'a> {
             matcher: Arc::default(),
             queue: Queue::default(),
             ledger,
-            other_accepted: 0,
+            other_wave: 0,
         }
     }
 

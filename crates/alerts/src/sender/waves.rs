@@ -55,6 +55,7 @@ impl Sender<'_> {
             let requests = wave.iter().map(|batch| batch.iter().map(|index| Arc::clone(&alerts[*index])).collect());
             let give_up = || confirmation_deadline(self.shared.signal.subscribe(), destination.revision);
             let requests: Vec<_> = requests.map(|batch| Arc::clone(&endpoint).send(batch, give_up())).collect();
+            self.shared.common.traffic.start_wave(self.shared.lane);
             let attempts = join_all(requests).await;
             if attempts.iter().any(|attempt| matches!(attempt.http_status, None | Some(401 | 403))) {
                 // The proxy's password or CA may have been rotated, and a new client reads them again. Some proxies
@@ -78,7 +79,8 @@ impl Sender<'_> {
     /// Records the other lane's accepted requests, which show that the receiver does not reject everything.
     fn note_other_lane(&mut self) {
         let accepted = self.shared.common.traffic.accepted(self.shared.lane.other());
-        if std::mem::replace(&mut self.other_accepted, accepted) != accepted {
+        if accepted > self.other_wave {
+            self.other_wave = accepted;
             self.ledger.record_other_acceptance();
         }
     }
@@ -109,6 +111,10 @@ impl Sender<'_> {
         let keys_of = |batch: &Vec<usize>| batch.iter().map(|index| keys[*index]).collect::<Vec<_>>();
         let replies: Vec<_> = wave.iter().map(keys_of).zip(attempts.iter().map(|attempt| attempt.reply)).collect();
         let failed = self.ledger.record(&replies);
+        if self.ledger.has_new_rejections() {
+            // The receiver may have broken after it accepted a request that the other lane has already sent.
+            self.other_wave = self.shared.common.traffic.started(self.shared.lane.other());
+        }
         for (batch, attempt) in wave.iter().zip(attempts).filter(|(batch, _)| failed.contains(&keys[batch[0]])) {
             let id = alerts[batch[0]].id(self.shared.key.tenant.0.as_str());
             tracing::warn!(destination = %self.shared.key, %id, status = attempt.http_status, "alert rejected");

@@ -1,7 +1,10 @@
 //! Live alerts during a retrohunt. Segment 0 is older than the hunt, and segment 1 is newer.
 
+use std::sync::Arc;
+
 use scheduling::Command;
 use testkit::asynchronous::eventually;
+use tokio::sync::Notify;
 use types::{AlertFormat, DestinationSpec};
 
 use crate::{
@@ -52,4 +55,22 @@ async fn rejected_alert_fails_once_the_other_lane_is_accepted() {
     let live = cluster.scan(1, &["a"], &[]).await;
     cluster.receipt("hook", [1, 0, 0, 1]).await;
     assert_eq!(receiver.ids(), live.ids);
+}
+
+#[tokio::test]
+async fn request_from_before_the_receiver_broke_fails_no_alert_of_the_other_lane() {
+    let respond = Arc::new(Notify::new());
+    let (cluster, receiver) = start(Behavior::AcceptSlowly(Arc::clone(&respond))).await;
+    cluster.scan(1, &["a"], &[]).await;
+    eventually("the live alert is sent", async || (receiver.attempts() > 0).then_some(())).await;
+    receiver.set(Behavior::Fail(400, None));
+    cluster.scan(0, &["a"], &[]).await;
+    cluster.failure("hook", "400").await;
+    respond.notify_one();
+    cluster.receipt("hook", [1, 1, 0, 0]).await;
+
+    let attempts = receiver.attempts();
+    eventually("the alert is still retried", async || (receiver.attempts() >= attempts + 3).then_some(())).await;
+    receiver.set(Behavior::Accept);
+    cluster.receipt("hook", [2, 0, 0, 0]).await;
 }

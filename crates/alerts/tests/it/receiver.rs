@@ -9,7 +9,7 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use serde_json::Value;
-use tokio::{net::TcpListener, task::JoinSet};
+use tokio::{net::TcpListener, sync::Notify, task::JoinSet};
 
 #[derive(Clone)]
 pub(crate) enum Behavior {
@@ -21,6 +21,8 @@ pub(crate) enum Behavior {
     Hang,
     /// Never responds to requests that contain this text.
     HangOn(&'static str),
+    /// Accepts a request, but responds only when notified.
+    AcceptSlowly(Arc<Notify>),
 }
 
 #[derive(Clone)]
@@ -80,9 +82,13 @@ impl Receiver {
 }
 
 async fn respond(State(log): State<Arc<Mutex<Log>>>, headers: HeaderMap, body: String) -> Response {
+    let mut delay = None;
     let response = {
         let mut log = log.lock().unwrap();
         log.attempts += 1;
+        if let Behavior::AcceptSlowly(notify) = &log.behavior {
+            delay = Some(Arc::clone(notify));
+        }
         match log.behavior.clone() {
             Behavior::Hang => None,
             Behavior::HangOn(text) if body.contains(text) => None,
@@ -91,12 +97,15 @@ async fn respond(State(log): State<Arc<Mutex<Log>>>, headers: HeaderMap, body: S
                 Some((StatusCode::from_u16(status).unwrap(), headers, "Cannot POST /hunter2").into_response())
             }
             Behavior::Reject(text) if body.contains(&text) => Some(StatusCode::BAD_REQUEST.into_response()),
-            Behavior::Accept | Behavior::Reject(_) | Behavior::HangOn(_) => {
+            Behavior::Accept | Behavior::AcceptSlowly(_) | Behavior::Reject(_) | Behavior::HangOn(_) => {
                 log.accepted.push(Request { headers, body });
                 Some(StatusCode::NO_CONTENT.into_response())
             }
         }
     };
+    if let Some(notify) = delay {
+        notify.notified().await;
+    }
     match response {
         Some(response) => response,
         None => std::future::pending().await,

@@ -238,14 +238,6 @@ impl Cluster {
         })
     }
 
-    /// Lists findings objects. An empty ruleset or corpus name matches all rulesets or corpora.
-    pub fn findings(&self, ruleset: String, corpus: String) -> BoxFuture<'_, Result<Streaming<v1::FindingsObject>>> {
-        Box::pin(async move {
-            let tenant = self.tenant.to_string();
-            self.list_findings(v1::ListFindingsRequest { tenant, ruleset, corpus, ..Default::default() }).await
-        })
-    }
-
     pub(crate) async fn list_findings(
         &self,
         request: v1::ListFindingsRequest,
@@ -255,7 +247,7 @@ impl Cluster {
             .await
     }
 
-    /// Reads a findings object through the leader. The object must have been listed by [`Cluster::findings`].
+    /// Reads a findings object through the leader. The leader must have listed the object.
     pub fn read_findings<'a>(&'a self, object: &'a v1::FindingsObject) -> BoxFuture<'a, Result<Vec<u8>>> {
         Box::pin(async move { Ok(self.read_findings_and_version(object).await?.0) })
     }

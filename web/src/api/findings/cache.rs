@@ -180,17 +180,17 @@ impl TenantCache {
         let listing = &mut *self.listing.lock().await;
         let reader = format!("{:?}", scope.identity());
         let has_listed = listing.check.is_due() && self.check(scope, listing).await?;
+        let indexer = listing.indexer.clone().expect("the first check opens the index");
         if listing.readers.get(&reader).is_none_or(Timer::is_due) {
             // Make a listing request only so that the leader audits this user's read. The leader writes the audit
             // record before it responds, so the response can be dropped.
             if !has_listed {
-                scope.cluster().findings(String::new(), String::new()).await?;
+                findings::Listing::with_kept(scope.cluster(), indexer.index.cursor()).await?;
             }
             listing.readers.retain(|_, timer| !timer.is_due());
             listing.readers.insert(reader, Timer::after(SLOW_INTERVAL));
         }
 
-        let indexer = listing.indexer.clone().expect("the first check opens the index");
         listing.task.try_join_next().transpose()?;
         if listing.task.is_empty() && (has_listed || indexer.index.snapshot().coverage().pending > 0) {
             let retries_unreadable = listing.retry.is_due();

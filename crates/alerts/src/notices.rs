@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use formats::{Alert, CapNotice, RetrohuntSummary, Subject};
-use scheduling::{CapWindow, HuntKey, HuntTally, RuleKey, State, Tallies};
+use scheduling::{CapWindow, Hunt, HuntKey, HuntTally, RuleKey, State, Tallies};
 use types::{CorpusId, CorpusKey, Name, RulesetKey, Tenant, Timestamp};
 
 use crate::policy::{Policy, has_ended};
@@ -20,8 +20,18 @@ const SUMMARY_INTERVAL_MS: u64 = 15 * 60 * 1000;
 pub(crate) enum Activity {
     Running,
     CaughtUp,
-    /// The hunt is paused, retired or deleted.
+    /// The hunt is paused, retired or deleted, or only its held or deferred rules remain.
     Stopped,
+}
+
+impl Activity {
+    fn of(hunt: &Hunt) -> Self {
+        match (hunt.caught_up_at, hunt.held_files) {
+            (None, _) => Self::Running,
+            (Some(_), 0) => Self::CaughtUp,
+            (Some(_), _) => Self::Stopped,
+        }
+    }
 }
 
 /// A destination's progress through the outbox.
@@ -79,8 +89,7 @@ pub(crate) fn activity(state: &State, tenant: &Tenant, ruleset: &Name, corpus: O
         let id = state.ruleset_id(&RulesetKey { tenant: tenant.clone(), name: ruleset.clone() })?;
         let (coverage, corpus) = (state.coverage(corpus, id)?, state.corpus(corpus)?);
         let ruleset = state.ruleset(id).filter(|ruleset| state.hunts_in(ruleset, corpus))?;
-        let hunt = coverage.hunt(ruleset.current().number)?;
-        Some(if hunt.caught_up_at.is_some() { Activity::CaughtUp } else { Activity::Running })
+        coverage.hunt(ruleset.current().number).map(Activity::of)
     };
     let found = match corpus {
         Some(name) => state.corpus_id(&CorpusKey { tenant: tenant.clone(), name: name.clone() }).and_then(of),
@@ -134,5 +143,18 @@ impl Notice {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hunt_with_held_rules_has_not_caught_up() {
+        let activity = |caught_up_at, held_files| Activity::of(&Hunt { caught_up_at, held_files, ..Hunt::default() });
+        assert_eq!(activity(None, 1), Activity::Running);
+        assert_eq!(activity(Some(Timestamp(1)), 1), Activity::Stopped);
+        assert_eq!(activity(Some(Timestamp(1)), 0), Activity::CaughtUp);
     }
 }

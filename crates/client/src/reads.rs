@@ -119,7 +119,7 @@ impl From<v1::CorpusReads> for CorpusReads {
             let v1::ReadEstimate { bytes, requests } = estimate.unwrap_or_default();
             ReadEstimate { bytes, requests }
         };
-        let rule = |v1::WithheldRule { namespace, rule, bytes, unit: _ }| WithheldRule { namespace, rule, bytes };
+        let rule = |v1::WithheldRule { namespace, rule, bytes, .. }| WithheldRule { namespace, rule, bytes };
         Self {
             corpus,
             corpus_bytes,

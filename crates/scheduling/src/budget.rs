@@ -49,6 +49,8 @@ pub struct WithheldRule {
     pub unit: Digest,
     /// The bytes that the rule alone would read.
     pub bytes: u64,
+    /// Whether no other rule of the version has this name.
+    pub has_unique_name: bool,
 }
 
 /// A change to the read plans of a ruleset. It is rejected unless the ruleset is active at `version`.

@@ -95,6 +95,42 @@ fn held_rules_run_on_new_files_and_equal_a_full_scan_after_approval() {
 }
 
 #[test]
+fn moved_rule_keeps_its_findings_while_it_is_held() {
+    let fixture = CorpusFixture::start();
+    write_files(&fixture);
+    let _worker = fixture.worker("worker-a");
+    fixture.list_every("100ms");
+    fixture.write("team/old.yar", CHEAP);
+    fixture.ok(&["rules", "push", "team"]);
+    fixture.catch_up();
+    let id = || fixture.objects(&["findings"])[0]["rules"][0]["id"].as_str().unwrap().to_owned();
+    let before = id();
+
+    fixture.ok(&["corpus", "set", "files", "--read-budget", "0"]);
+    fixture.rename("team/old.yar", "team/new.yar");
+    fixture.write("team/helper.yar", "private rule helper { condition: true }");
+    fixture.ok(&["rules", "push", "team"]);
+    assert!(fixture.fails(&WATCH).contains("1 rule (cheap) held"));
+    assert_eq!(count_findings(&fixture), 1);
+
+    fixture.ok(&["rules", "approve", "team"]);
+    fixture.catch_up();
+    assert_eq!((count_findings(&fixture), id()), (json!(1), before));
+}
+
+#[test]
+fn files_that_arrive_before_the_estimate_do_not_count() {
+    let fixture = CorpusFixture::start();
+    write_files(&fixture);
+    let _worker = fixture.worker("worker-a");
+    fixture.write("team.yar", WEAK);
+    fixture.ok(&["rules", "push", "team.yar"]);
+    fixture.ok(&["corpus", "add", "files", "files", "--read-budget", "0"]);
+    fixture.catch_up();
+    assert_eq!(push(&fixture, &[WEAK])["held"], json!([]));
+}
+
+#[test]
 fn estimate_does_not_need_the_sources_of_the_previous_version() {
     let fixture = CorpusFixture::start();
     write_files(&fixture);

@@ -23,7 +23,12 @@ pub(super) fn build(state: &State, id: CorpusId, ruleset: RulesetId) -> Result<O
     let disabled = ruleset.disabled_rules(current.number);
     let disabled_before = from.map(|from| coverage.rules_not_run(ruleset, from)).unwrap_or_default();
     let adds_no_units = current.units_new == 0 && from.is_some_and(|from| from.0 + 1 == current.number.0);
-    let existing = coverage.existing(corpus);
+    let waiting = coverage.read_plan(current.number).filter(|plan| plan.stage == ReadStage::Estimating);
+    let mut existing = coverage.existing(corpus);
+    // These files arrived during the wait, and have been scanned with all rules.
+    if let Some(done) = waiting.and(coverage.done_at(current.number)) {
+        existing -= done;
+    }
     if existing.is_empty() || (adds_no_units && disabled_before.is_subset(&disabled)) {
         return Ok(None);
     }
@@ -32,7 +37,6 @@ pub(super) fn build(state: &State, id: CorpusId, ruleset: RulesetId) -> Result<O
     // A segment without files left is not read, and its manifest may be lost for good.
     let segments = || corpus.segments().filter(|(it, _)| existing.contains(it.0) && !corpus.is_all_gone(*it));
     let indexed: Vec<_> = segments().filter(|(ordinal, _)| has_index(*ordinal)).collect();
-    let waiting = coverage.read_plan(current.number).filter(|plan| plan.stage == ReadStage::Estimating);
     Ok(Some(v1::EstimateReadsOrder {
         target: Some(v1::ScanTarget {
             ruleset_id,
@@ -99,9 +103,9 @@ fn totals<'s>(
 
 /// Converts a worker's result.
 pub(super) fn plan(plan: v1::ReadPlan) -> Result<ReadPlan, Status> {
-    let rule = |v1::WithheldRule { namespace, rule, unit, bytes }| {
+    let rule = |v1::WithheldRule { namespace, rule, unit, bytes, has_unique_name }| {
         let unit = Digest::try_from(unit.as_slice()).map_err(|error| Status::internal(error.to_string()))?;
-        Ok::<_, Status>(WithheldRule { namespace, rule, unit, bytes })
+        Ok::<_, Status>(WithheldRule { namespace, rule, unit, bytes, has_unique_name })
     };
     Ok(ReadPlan {
         stage: if plan.stage() == v1::ReadStage::Held { ReadStage::Held } else { ReadStage::Running },
@@ -116,11 +120,12 @@ pub(super) fn plan(plan: v1::ReadPlan) -> Result<ReadPlan, Status> {
 
 /// Converts a plan for clients, and lists at most `max_rules` rules of each kind.
 pub(crate) fn message(plan: &ReadPlan, max_rules: usize) -> v1::ReadPlan {
-    let describe = |WithheldRule { namespace, rule, unit, bytes }| v1::WithheldRule {
+    let describe = |WithheldRule { namespace, rule, unit, bytes, has_unique_name }| v1::WithheldRule {
         namespace,
         rule,
         unit: unit.as_bytes().to_vec(),
         bytes,
+        has_unique_name,
     };
     let list = |rules: &[WithheldRule]| rules.iter().take(max_rules).cloned().map(describe).collect();
     let stage = match plan.stage {

@@ -337,7 +337,7 @@ impl Inputs {
         Ok(self.parts.insert((from, to), user(target), weight, part))
     }
 
-    async fn artifact(&self, target: &Target, digest: Digest) -> Result<Arc<RulesetArtifact>, Error> {
+    pub(super) async fn artifact(&self, target: &Target, digest: Digest) -> Result<Arc<RulesetArtifact>, Error> {
         if let Some(artifact) = self.artifacts.get(&digest, user(target)) {
             return Ok(artifact);
         }

@@ -83,7 +83,11 @@ impl Coverage {
     pub fn rules_not_run(&self, ruleset: &Ruleset, version: RulesetVersion) -> DisabledRules {
         let mut rules = ruleset.disabled_rules(version);
         for withheld in self.read_plan(version).into_iter().flat_map(ReadPlan::withheld) {
-            rules.insert(&withheld.namespace, &withheld.rule);
+            // If the rule has moved, its findings still name the old file. They must stay until it runs.
+            match withheld.has_unique_name {
+                true => rules.insert_everywhere(&withheld.rule),
+                false => rules.insert(&withheld.namespace, &withheld.rule),
+            }
         }
         rules
     }

@@ -52,6 +52,11 @@ impl DisabledRules {
         }
     }
 
+    /// Adds the rules of this name in all files.
+    pub fn insert_everywhere(&mut self, rule: &str) {
+        self.0.insert(rule.to_owned(), Files { all: true, exceptions: BTreeSet::new() });
+    }
+
     /// Returns whether `other` disables every rule that this set disables, whichever files a ruleset has.
     pub fn is_subset(&self, other: &Self) -> bool {
         self.0.iter().all(|(rule, own)| {

@@ -12,7 +12,6 @@ pub(super) struct Candidate {
     pub(super) rules: usize,
     /// Whether an earlier version held the unit.
     pub(super) is_held: bool,
-    pub(super) is_private: bool,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -56,16 +55,15 @@ pub(super) fn choose(sample: &Sample, candidates: &[Candidate], limits: Limits) 
     choice.held.reverse();
 
     let rules = |units: &[usize]| units.iter().map(|unit| candidates[*unit].rules).sum::<usize>();
-    let is_public = |unit: &usize| !candidates[*unit].is_private;
     let indexed_bytes: f64 = sample.files.iter().map(|file| file.bytes).sum();
     let selective = |share: f64| {
         let count = choice.admitted.partition_point(|unit| own_bytes[*unit] <= share * indexed_bytes);
-        choice.admitted[..count].iter().any(is_public).then_some(count)
+        (count > 0).then_some(count)
     };
     let selective = SELECTIVE_SHARES.into_iter().filter(|_| limits.selective_first).find_map(selective);
     let first = if limits.has_free { 0 } else { selective.unwrap_or(choice.admitted.len()) };
     // The first scan of a segment reads every file that lacks a hash, even without rules.
-    let runs_nothing = limits.is_first && !limits.has_free && !choice.admitted.iter().any(is_public);
+    let runs_nothing = limits.is_first && !limits.has_free && choice.admitted.is_empty();
     let fits = rules(&choice.held) + rules(&choice.admitted[first..]) <= MAX_WITHHELD_RULES;
     if !choice.held.is_empty() && (runs_nothing || rules(&choice.held) > MAX_WITHHELD_RULES) {
         choice.holds_all = true;
@@ -92,7 +90,7 @@ mod tests {
             files: vec![Cost { bytes: 10.0, requests: 1.0 }; 100],
             reads: reads.iter().map(|files| files.clone().map(Vec::from_iter)).collect(),
         };
-        let candidate = |unit| Candidate { rules: 1, is_held: held.contains(&unit), is_private: false };
+        let candidate = |unit| Candidate { rules: 1, is_held: held.contains(&unit) };
         choose(&sample, &(0..reads.len()).map(candidate).collect::<Vec<_>>(), limits)
     }
 

@@ -12,7 +12,7 @@ use protocol::v1;
 use rules::{Unit, Units};
 use telemetry::chain;
 use tokio::task::spawn_blocking;
-use types::MAX_WITHHELD_RULES;
+use types::{MAX_WITHHELD_RULES, RulesetArtifact};
 
 use self::choose::{Candidate, Choice, Limits};
 use super::{Corpus, InputError, Runner, Target};
@@ -36,8 +36,11 @@ impl Runner {
         // Stored hashes answer a hash list, unless it has a kind of hash that the corpus does not store.
         let has_hashes = all_hashes || !units.needs_all_hashes();
         let is_free = |unit: &Unit| has_hashes && !is_held(unit) && requires_hash(unit);
-        let positions: Vec<_> = (0..units.len()).filter(|position| !is_free(units.get(*position))).collect();
-        let has_free = positions.len() < units.len();
+        let has_free = units.iter().any(is_free);
+        // A private unit causes reads only in a scan without public ones.
+        let has_public = units.iter().any(|unit| !unit.is_private);
+        let costs_reads = |unit: &Unit| if unit.is_private { !has_public } else { !is_free(unit) };
+        let positions: Vec<_> = (0..units.len()).filter(|position| costs_reads(units.get(*position))).collect();
         let mut plan = v1::ReadPlan { stage: v1::ReadStage::Running.into(), budget_bytes, ..v1::ReadPlan::default() };
         if positions.is_empty() {
             return Ok(plan);
@@ -54,15 +57,18 @@ impl Runner {
         let sample = Box::pin(self.sample_index(&corpus, order.segments, unindexed, queries)).await?;
         let candidate = |position: &usize| {
             let unit = units.get(*position);
-            Candidate { rules: unit.rules.len(), is_held: is_held(unit), is_private: unit.is_private }
+            Candidate { rules: unit.rules.len(), is_held: is_held(unit) }
         };
         let candidates: Vec<_> = positions.iter().map(candidate).collect();
         let limits = Limits { budget_bytes, selective_first, has_free, is_first: target.from.is_none() };
+        let artifact = self.inputs.artifact(&target, target.to.digest).await.map_err(|error| chain(&error))?;
         let decide = move || {
+            let repeated = repeated_names(&artifact);
             let Choice { admitted, deferred, held, holds_all } = choose::choose(&sample, &candidates, limits);
             let describe = |queries: &[usize]| {
                 let rules = queries.iter().flat_map(|it| withheld(&units, positions[*it], sample.bytes_alone(*it)));
-                rules.take(MAX_WITHHELD_RULES).collect()
+                let rules = rules.take(MAX_WITHHELD_RULES);
+                rules.map(|it| v1::WithheldRule { has_unique_name: !repeated.contains(&it.rule), ..it }).collect()
             };
             (plan.held, plan.deferred) = (describe(&held), describe(&deferred));
             if holds_all {
@@ -86,6 +92,12 @@ fn requires_hash(unit: &Unit) -> bool {
     !unit.is_private && unit.precondition.required_hashes(&mut hashes) && !hashes.is_empty()
 }
 
+/// Returns the rule names that occur in several sources.
+fn repeated_names(artifact: &RulesetArtifact) -> BTreeSet<&String> {
+    let mut seen = BTreeSet::new();
+    artifact.units.iter().flat_map(|unit| &unit.rules).filter(|rule| !seen.insert(*rule)).collect()
+}
+
 fn withheld(units: &Units, position: usize, bytes: u64) -> impl Iterator<Item = v1::WithheldRule> {
     let unit = units.get(position);
     unit.rules.iter().map(move |rule| v1::WithheldRule {
@@ -93,5 +105,6 @@ fn withheld(units: &Units, position: usize, bytes: u64) -> impl Iterator<Item = 
         rule: rule.clone(),
         unit: unit.digest.as_bytes().to_vec(),
         bytes,
+        has_unique_name: false,
     })
 }

@@ -32,6 +32,8 @@ const BATCH: Amount = Amount { objects: 64, bytes: 4 << 20 };
 const MAX_RUNNING_BATCHES: usize = 16;
 /// Total size of the running batches at which no other one starts. Only oversized objects can reach it.
 const MAX_RUNNING_BYTES: u64 = 256 << 20;
+/// Maximum size of an object that a cell accepts.
+const MAX_OBJECT_BYTES: u64 = 1 << 30;
 /// Maximum number of attempts to copy an object while other writers keep changing it in the target cell.
 const MAX_ATTEMPTS: usize = 4;
 /// Maximum time that the copy loop sleeps before it rereads the move's rate limits. A changed rate limit takes effect
@@ -79,6 +81,12 @@ pub(super) fn is_mutable(key: &str) -> bool {
         || keys::parse_identities(key).is_some()
 }
 
+/// Returns whether the object is a content index that the target cell would reject for its size. A move treats it as
+/// lost, and the segment's next scan builds it again.
+fn is_left_behind(key: &str, bytes: u64) -> bool {
+    bytes > MAX_OBJECT_BYTES && keys::parse_index(key).is_some()
+}
+
 /// Compares the given objects between the two cells, and copies any that differ. Applies no rate limit.
 pub(super) async fn synchronize(link: &Link, keys: BTreeSet<String>) -> Result<(), Status> {
     let (_, mut differences) = compare(link, keys).await?;
@@ -110,7 +118,7 @@ async fn compare_page(link: &Link, page: &[String]) -> Result<(Vec<String>, BTre
     let (mut existing, mut differences) = (Vec::new(), BTreeSet::new());
     let (at_source, at_target) = stat_both(link, page, false).await?;
     let mut in_doubt = Vec::new();
-    for v1::ObjectStat { key, bytes, .. } in at_source.into_values() {
+    for v1::ObjectStat { key, bytes, .. } in at_source.into_values().filter(|it| !is_left_behind(&it.key, it.bytes)) {
         existing.push(key.clone());
         if !at_target.contains_key(&key) {
             differences.insert(Difference { key, bytes, replaces: None });
@@ -254,6 +262,14 @@ mod tests {
         let objects = [TenantObject::Manifest(digest), TenantObject::Hashes(digest), identities];
         let answers = objects.map(|object| (object.is_mutable(), is_mutable(&key(&object))));
         assert_eq!(answers, [(false, false), (true, true), (true, true)]);
+    }
+
+    #[test]
+    fn only_oversized_content_indexes_are_left_behind() {
+        let digest = Digest::of(b"manifest");
+        let (index, hashes) = (keys::index(3, &digest), keys::hashes(&digest));
+        let objects = [(&index, 1 << 30), (&index, (1 << 30) + 1), (&hashes, 2 << 30)];
+        assert_eq!(objects.map(|(key, bytes)| is_left_behind(key, bytes)), [false, true, false]);
     }
 
     #[test]

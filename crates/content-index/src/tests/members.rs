@@ -164,5 +164,5 @@ fn encoding_of_members_is_stable() {
     let mut rng = Rng::new(7);
     let members = [content(&mut rng, 300_000), program(b"overlay"), content(&mut rng, 9_000), Vec::new()];
     let object = encode(&manifest(), &[archive(&members, true)]);
-    assert_eq!((crate::ENCODING_VERSION, Digest::of(&object).short().as_str()), (2, "000000000000"));
+    assert_eq!((crate::ENCODING_VERSION, Digest::of(&object).short().as_str()), (2, "e9a19bad7ba8"));
 }

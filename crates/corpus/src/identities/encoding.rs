@@ -23,7 +23,7 @@ use crate::{
 pub(super) const KIND: Kind = Kind { name: "an identities object", tag: b'I', format: 1 };
 /// Upper bound on the size of a file without its members, and of a member without its names.
 const MAX_ROW_BYTES: usize = 128;
-/// Maximum payload size, about 270 MB.
+/// Maximum payload size, about 540 MB.
 const MAX_PAYLOAD_BYTES: usize =
     (1 + MAX_SEGMENT_FILES + MemberBudget::OBJECT.members) * MAX_ROW_BYTES + MemberBudget::OBJECT.path_bytes;
 

@@ -13,6 +13,8 @@ const TIER_RATIO: u64 = 8;
 /// Number of rows below which all runs count as equal.
 const MIN_TIER_ROWS: u64 = 16_384;
 const MAX_SOURCES: usize = 32;
+/// Maximum number of parts that a merge reads for each part that it writes, however few of their rows are valid.
+const MAX_PARTS_PER_STEP: u64 = 8;
 
 impl Corpus {
     /// Returns whether the corpus has a hash index, or is large enough for one.
@@ -32,8 +34,8 @@ impl Corpus {
 }
 
 impl HashIndex {
-    /// Returns the runs to merge next, and their number of valid rows. A run is rewritten alone once most of its rows
-    /// are invalid.
+    /// Returns the runs to merge next, and the number of rows for which to lay out the result. A run is rewritten alone
+    /// once most of its rows are invalid.
     pub fn next_merge(&self) -> Option<(Vec<u64>, u64)> {
         let mut free: Vec<_> = self.runs.iter().filter(|(id, _)| !self.is_merging(**id)).collect();
         free.sort_by_key(|(_, run)| run.valid_rows);
@@ -46,7 +48,7 @@ impl HashIndex {
             smaller += rows;
         }
         let sources = &free[..count];
-        let rows = sources.iter().map(|(_, run)| run.valid_rows).sum();
+        let rows = sources.iter().map(|(_, run)| run.valid_rows.max(run.written_rows / MAX_PARTS_PER_STEP)).sum();
         (count > 0).then(|| (sources.iter().map(|(id, _)| **id).collect(), rows))
     }
 

@@ -122,6 +122,16 @@ fn runs_of_similar_size_are_merged_and_keep_their_packs() {
 }
 
 #[test]
+fn run_with_few_valid_rows_is_rewritten_in_many_parts() {
+    let (mut scenario, corpus, _) = Scenario::with_segments(100);
+    build(&mut scenario, corpus, 1, &Vec::from_iter(0..100), 8_000_000, Lacking::Nothing);
+    for segment in (1..100).map(SegmentOrdinal) {
+        scenario.accept(Command::HashIndex { corpus, command: HashIndexCommand::Uncover { segment } });
+    }
+    assert_eq!(index(&scenario.state, corpus).next_merge(), Some((vec![1], 100_000_000)));
+}
+
+#[test]
 fn counts_of_covered_segments_are_never_stale_in_random_histories() {
     let inputs = |state: &State, id, segment: u32| {
         let (corpus, segment) = (state.corpus(id).unwrap(), SegmentOrdinal(segment));

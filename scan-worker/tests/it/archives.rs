@@ -77,7 +77,7 @@ async fn thief_returns_archives_unless_it_lacks_the_owners_passwords() {
     fs::remove_file(owner.path(LAST)).unwrap();
     let (lease, split) = stalled.finish().await;
 
-    assert_eq!(split.0, unsplit.0);
+    assert_eq!(split.0, unsplit.with_identities_unchanged(true).0);
     assert!(owner.rows(1, 1, lease).await.iter().all(|row| row.member.as_ref().unwrap().path == ["text"]));
 }
 

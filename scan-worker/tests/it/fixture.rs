@@ -300,6 +300,16 @@ impl Results {
         }
     }
 
+    /// Returns the results with this value of `identities_unchanged`, which depends on the segment's earlier jobs.
+    pub(crate) fn with_identities_unchanged(mut self, is_unchanged: bool) -> Self {
+        for result in &mut self.0 {
+            if let Some(Verdict::Done(done)) = &mut result.verdict {
+                done.identities_unchanged = is_unchanged;
+            }
+        }
+        self
+    }
+
     /// Exceptions by file name.
     pub(crate) fn excepted(&self, ruleset: u32, segment: &Segment) -> BTreeMap<String, v1::FileException> {
         let name = |file: u32| String::from_utf8_lossy(&segment.manifest.files[file as usize].key).into_owned();

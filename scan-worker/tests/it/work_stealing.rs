@@ -155,7 +155,7 @@ async fn work_stealing_preserves_findings_counts_and_hashes() {
     fs::remove_file(owner.path(LAST)).unwrap();
     let (lease, split) = stalled.finish().await;
 
-    assert_eq!(split.0, unsplit.0);
+    assert_eq!(split.0, unsplit.with_identities_unchanged(false).0);
     for (ruleset, version, rows) in [(1, 2, 95 + 176), (2, 1, 50), (3, 1, 95), (4, 1, 50)] {
         let sorted = async |lease| {
             let mut rows = owner.rows(ruleset, version, lease).await;

@@ -119,7 +119,7 @@ impl Tenant {
         });
         let expected = self.site.objects(&["scan", "--no-prefilter", "--rules", "words.yar", "files"]);
         let (lines, expected) = (self.run(&["findings"]), findings(&expected));
-        assert!(expected.iter().any(|finding| finding.contains(".zip!/member")), "{expected:?}");
+        assert!(expected.iter().any(|finding| finding.contains(r#".zip ["member"]"#)), "{expected:?}");
         assert_eq!(findings(&lines), expected, "push {}", self.pushes);
         assert_eq!(receipt["findings"], expected.len(), "{receipt}");
         let versions: BTreeSet<_> = lines.iter().flat_map(rules).map(|rule| rule["version"].as_u64()).collect();
@@ -127,12 +127,13 @@ impl Tenant {
     }
 }
 
-/// Returns the path, hash, rule and matches of each finding, sorted.
+/// Returns the path, archive member, hash, rule and matches of each finding, sorted.
 fn findings(lines: &[Value]) -> Vec<String> {
     let mut findings = Vec::new();
     for line in lines {
         let path = line["path"].as_str().and_then(|path| path.rsplit("files/").next()).unwrap_or_default();
-        let describe = |rule: &Value| format!("{path} {} {} {}", line["sha256"], rule["identifier"], rule["strings"]);
+        let file = format!("{path} {} {}", line["member"]["path"], line["sha256"]);
+        let describe = |rule: &Value| format!("{file} {} {}", rule["identifier"], rule["strings"]);
         findings.extend(rules(line).map(describe));
     }
     findings.sort();

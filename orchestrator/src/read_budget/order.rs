@@ -133,13 +133,15 @@ pub(crate) fn message(plan: &ReadPlan, max_rules: usize) -> v1::ReadPlan {
         ReadStage::Running => v1::ReadStage::Running,
         ReadStage::Held => v1::ReadStage::Held,
     };
+    // Until the estimate is ready, the held rules are those of the previous version, which this one may not have.
+    let held: &[WithheldRule] = if plan.stage == ReadStage::Estimating { &[] } else { &plan.held };
     v1::ReadPlan {
         stage: stage.into(),
         estimate: Some(plan.estimate.into()),
         held_estimate: Some(plan.held_estimate.into()),
         budget_bytes: plan.budget_bytes,
-        held: list(&plan.held),
-        held_count: u32::try_from(plan.held.len()).unwrap_or(u32::MAX),
+        held: list(held),
+        held_count: u32::try_from(held.len()).unwrap_or(u32::MAX),
         deferred: list(&plan.deferred),
         deferred_count: u32::try_from(plan.deferred.len()).unwrap_or(u32::MAX),
         error: String::new(),
@@ -149,6 +151,16 @@ pub(crate) fn message(plan: &ReadPlan, max_rules: usize) -> v1::ReadPlan {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn held_rules_are_named_only_after_the_estimate() {
+        let (namespace, rule, unit) = ("a".to_owned(), "weak".to_owned(), Digest::of(b"weak"));
+        let held = vec![WithheldRule { namespace, rule, unit, bytes: 1, has_unique_name: true }];
+        for (stage, count) in [(ReadStage::Estimating, 0), (ReadStage::Running, 1), (ReadStage::Held, 1)] {
+            let plan = message(&ReadPlan { stage, held: held.clone(), ..ReadPlan::default() }, 20);
+            assert_eq!((plan.held.len(), plan.held_count as usize), (count, count));
+        }
+    }
 
     #[test]
     fn sample_is_bounded_and_stands_for_all_bytes() {

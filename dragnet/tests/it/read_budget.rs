@@ -23,8 +23,8 @@ fn push(fixture: &CorpusFixture, rules: &[&str]) -> Value {
     reads()
 }
 
-fn findings(fixture: &CorpusFixture, ruleset: &str) -> String {
-    fixture.ok(&["sql", &format!("select path, rule from findings where ruleset = '{ruleset}' order by 1, 2")])
+fn findings(fixture: &CorpusFixture, ruleset: &str) -> Vec<Value> {
+    fixture.objects(&["sql", &format!("select path, rule from findings where ruleset = '{ruleset}' order by 1, 2")])
 }
 
 fn count_findings(fixture: &CorpusFixture) -> Value {

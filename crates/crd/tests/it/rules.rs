@@ -371,6 +371,8 @@ fn invalid_datasets_corpora_and_rulesets_are_rejected() {
     assert_rejects::<Corpus>(&corpus, &json!({ "url": "file:///var/run/secrets" }), "url must be s3://bucket/prefix");
     assert_rejects::<Corpus>(&corpus, &json!({ "listingInterval": "0s" }), "between 1s and 720h");
     assert_rejects::<Corpus>(&corpus, &json!({ "maxFileSize": "0" }), "maxFileSize must be");
+    let budgeted = merged(&corpus, &json!({ "readBudget": "500Gi" }));
+    assert_rejects::<Corpus>(&budgeted, &json!({ "readBudget": "101%" }), "readBudget must be a size");
     let highest = json!({ "archives": { "maxDepth": 64, "maxMembers": 10_000_000, "maxTotalSize": "1Ti" } });
     for (field, invalid) in [
         ("maxDepth", [json!(0), json!(65)]),

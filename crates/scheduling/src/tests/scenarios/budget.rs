@@ -19,7 +19,13 @@ const RULES: RulesetId = RulesetId(1);
 
 fn rule(name: &str) -> WithheldRule {
     let (namespace, bytes) = (format!("{name}.yar"), name.len() as u64);
-    WithheldRule { namespace, rule: name.to_owned(), unit: Digest::of(name.as_bytes()), bytes, has_unique_name: true }
+    WithheldRule {
+        namespace,
+        rule: name.to_owned(),
+        unit: Digest::of(name.as_bytes()),
+        bytes,
+        has_unique_name: name != "slower",
+    }
 }
 
 fn names(rules: &DisabledRules) -> Vec<String> {

@@ -40,7 +40,7 @@ impl Bucket {
 
     /// Starts a cluster that keeps its objects in the bucket.
     pub(super) fn start_cluster(&self) -> Result<Cluster> {
-        let (orchestrator, worker) = (&self.leader.environment(), &self.worker.environment());
+        let (orchestrator, worker) = (&self.leader_environment(), &self.worker.environment());
         let environments = Environments { orchestrator, worker };
         Cluster::start_prepared(machine::cores()?, &[], Some(&url(STORAGE)), environments, |_| Ok(()))
     }
@@ -48,9 +48,14 @@ impl Bucket {
     /// Like [`Self::start_cluster`], but with a synthetic corpus of `total` files.
     pub(super) fn start_synthetic_cluster(&self, files: &Files, total: u32, per_segment: u32) -> Result<Cluster> {
         let put = |key: &str, content: &[u8]| self.server.put(&format!("{STORAGE}/{key}"), content);
-        let (orchestrator, worker) = (&self.leader.environment(), &self.worker.environment());
+        let (orchestrator, worker) = (&self.leader_environment(), &self.worker.environment());
         let segments = Segments::write(files, total, per_segment, put)?;
         segments.start_cluster(&url(STORAGE), Environments { orchestrator, worker })
+    }
+
+    /// Turns the scrub off, because its reads would be counted with those of alerts.
+    fn leader_environment(&self) -> Vec<(&'static str, String)> {
+        self.leader.environment().into_iter().chain([("DRAGNET_VERIFY_OBJECTS_PER_S", "0".to_owned())]).collect()
     }
 
     /// Gives later requests the delays of a cloud bucket, or none.

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use protocol::v1;
-use scheduling::{ACCESS_FORMAT, AuditAction, CellCommand, Phase, State, Tenancy};
+use scheduling::{ACCESS_FORMAT, AuditAction, CellCommand, Command, NEWEST_FORMAT, Phase, State, Tenancy};
 use tonic::Status;
 use types::Tenant;
 
@@ -30,6 +30,7 @@ impl Cell {
         let wanted = Some(request.tenant).filter(|tenant| !tenant.is_empty());
         let wanted = wanted.map(|tenant| parse_name("tenant", &tenant).map(Tenant)).transpose()?;
         let format = self.log_versions.common_format().await;
+        self.record_format(format).await;
         let (_, state) = self.current_state().await?;
         let mut tenants: BTreeSet<_> = match state.site() {
             Some(_) => state.tenancies().map(|(tenant, _)| tenant).collect(),
@@ -47,6 +48,16 @@ impl Cell {
             access_digest: if has_ledger { state.access().digest().as_bytes().to_vec() } else { Vec::new() },
             access_importing: has_ledger && is_import_due(&state),
         })
+    }
+
+    /// Writes the newest log format to a cell's log once it is the `common` format of all members.
+    ///
+    /// While a member is unreachable, the cell reports the format of its log. An older one would block moves to it.
+    async fn record_format(&self, common: u32) {
+        let is_due = |state: &State| state.site().is_some() && state.format() < NEWEST_FORMAT;
+        if common >= NEWEST_FORMAT && self.replica.view.read(is_due) {
+            _ = Box::pin(self.proposer.propose(Command::EnableFormat13, None)).await; // the next call retries
+        }
     }
 
     pub(crate) async fn claim_tenant(

@@ -10,7 +10,7 @@ use tonic::Code;
 
 use crate::{
     cell::{Cell, Move, TENANT},
-    cluster::{Cluster, eventually},
+    cluster::{Cluster, TIMEOUT, eventually},
     faults::script,
     worker::{FakeWorker, JobHolder, Ledger, Script},
 };
@@ -120,6 +120,31 @@ async fn cell_accepts_the_manifest_of_a_state_of_many_gigabytes() {
         b.client().import_state(v1::ImportStateRequest { id: moving.id(), manifest, chunks: Vec::new() }).await;
 
     assert_eq!(staged.unwrap().into_inner().missing_chunks, first_missing);
+}
+
+#[tokio::test]
+async fn cell_reports_the_newest_format_after_losing_a_member() {
+    use v1::tenancies_client::TenanciesClient;
+
+    let mut cluster = Cluster::start(3).await;
+    let join = |channel| async move {
+        let request = v1::JoinSiteRequest { site_id: "site".to_owned(), cell: "a".to_owned() };
+        TenanciesClient::new(channel).join_site(request).await
+    };
+    cluster.client().call(TIMEOUT, join).await.unwrap();
+    let format = async |cluster: &Cluster| {
+        let list = |channel| async move {
+            TenanciesClient::new(channel).list_tenancies(v1::ListTenanciesRequest::default()).await
+        };
+        cluster.client().call(TIMEOUT, list).await.unwrap().into_inner().format
+    };
+    eventually("all members respond", async || (format(&cluster).await == scheduling::NEWEST_FORMAT).then_some(()))
+        .await;
+
+    let follower = (cluster.wait_for_leader().await + 1) % 3;
+    cluster.kill(follower);
+
+    assert_eq!(format(&cluster).await, scheduling::NEWEST_FORMAT);
 }
 
 #[tokio::test]

@@ -122,7 +122,7 @@ impl<'s> Setup<'s> {
         push(&self.cluster, self.dir, 3)?;
         let busy = p95(1 + EVENTS)?;
         let receipts = self.cluster.dragnet(&["receipt", RULESET])?;
-        let is_running = receipts.iter().any(|it| it["version"] == 3 && it["pending"].as_u64() > Some(0));
+        let is_running = receipts.iter().any(|it| it["version"] == 3 && it["pending_files"].as_u64() > Some(0));
         if !is_running {
             return Ok(Measure::new(Row::skipped("event to alert: the retrohunt ended too early; raise --segments")));
         }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use corpus::{Contents, Hashes, Identities, MemberIdentity};
+use protocol::v1;
 use store::{CasResult, ObjectVersion, Store, keys};
 use tokio::task::spawn_blocking;
 use tracing::{debug, warn};
@@ -61,19 +62,20 @@ impl StoredIdentities {
     }
 
     /// Adds `newer` to the object, and gives each of the segment's `hashes` a row. Writes nothing if the object already
-    /// has all of that. Returns whether it wrote the object.
-    pub(crate) async fn update(mut self, newer: Identities, hashes: Hashes) -> Result<bool, Error> {
+    /// has all of that. Returns whether it wrote the object, and the members that the object now has.
+    pub(crate) async fn update(mut self, newer: Identities, hashes: Hashes) -> Result<(bool, v1::MemberCounts), Error> {
         let additions = Arc::new((newer, hashes));
         for _ in 0..MAX_ATTEMPTS {
             let (stored, additions, manifest) = (self.rows.take(), Arc::clone(&additions), self.manifest);
             let encode = move || {
                 let merged = merge(stored.as_deref(), &additions.0, &additions.1);
-                (stored.as_deref() != Some(&merged)).then(|| merged.encode(&manifest))
+                ((stored.as_deref() != Some(&merged)).then(|| merged.encode(&manifest)), count_members(&merged))
             };
-            let Some(bytes) = spawn_blocking(encode).await? else { return Ok(false) };
+            let (bytes, counts) = spawn_blocking(encode).await?;
+            let Some(bytes) = bytes else { return Ok((false, counts)) };
             if self.replace(bytes).await? {
                 debug!(key = self.key, "identities written");
-                return Ok(true);
+                return Ok((true, counts));
             }
             self = Self::read_key(self.store, self.key, manifest).await?;
         }
@@ -101,6 +103,15 @@ fn merge(stored: Option<&Identities>, newer: &Identities, hashes: &Hashes) -> Id
         }
     }
     merged
+}
+
+fn count_members(identities: &Identities) -> v1::MemberCounts {
+    let mut counts = v1::MemberCounts::default();
+    for row in identities.files.iter().flatten() {
+        counts.members += row.contents.members().len() as u64;
+        counts.incomplete_archives += u64::from(matches!(row.contents, Contents::Archive { is_complete: false, .. }));
+    }
+    counts
 }
 
 fn sort_key(member: &MemberIdentity) -> (&[String], Digest) {
@@ -148,6 +159,14 @@ mod tests {
         let version = merged.version.clone();
         update(merged, archive(8, &["c", "a"])).await;
         assert_eq!(read(&store).await.unwrap().version, version);
+    }
+
+    #[tokio::test]
+    async fn update_that_writes_nothing_reports_the_members_of_other_jobs() {
+        let store = testbucket::Bucket::in_memory().store();
+        update(read(&store).await.unwrap(), archive(5, &["a", "b"])).await;
+        let updated = read(&store).await.unwrap().update(archive(6, &["a"]), Hashes::new(vec![Some(SHA256)])).await;
+        assert_eq!(updated.unwrap(), (false, v1::MemberCounts { members: 2, incomplete_archives: 1 }));
     }
 
     #[tokio::test]

@@ -16,7 +16,7 @@ mod compaction;
 pub(crate) mod dataset_warnings;
 pub(crate) mod demand;
 mod events;
-mod hash_index;
+pub(crate) mod hash_index;
 pub(crate) mod hints;
 mod identities;
 pub(crate) mod job;

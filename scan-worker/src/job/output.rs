@@ -65,6 +65,7 @@ impl Runner {
                 (Ok(identified), Verdict::Done(done)) => {
                     done.identity_level = identified.map(|it| it.level.0);
                     done.identities_unchanged = !writes_hashes && !identified.is_some_and(|it| it.is_changed);
+                    done.member_counts = identified.map(|it| it.members);
                     if is_indexed {
                         report_written(done);
                     }

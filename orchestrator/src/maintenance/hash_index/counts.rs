@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use protocol::v1::{self, CoverageGapKind};
 use types::HashKind;
 
+use crate::leader::hash_index::{INCOMPLETE_ARCHIVES, MEMBERS};
+
 const FILES: u16 = 0;
-const MEMBERS: u16 = 1;
-const INCOMPLETE_ARCHIVES: u16 = 2;
+// 1 and 2 are `MEMBERS` and `INCOMPLETE_ARCHIVES`.
 const UNKNOWN_CONTENTS: u16 = 3;
 /// These are the first of [`GROUP`] counters each. See [`offset_of`].
 const FILES_WITHOUT: u16 = 4;

@@ -111,13 +111,14 @@ impl Runner {
         Box::pin(self.inherit_first_seen(job, &mut rows)).await.map_err(|error| chain(&error))?;
         // The identities come first. A file that has a stored hash would get no first-seen time in another attempt.
         let update = IdentityUpdate { stored, rows, hashes, level };
-        let is_changed = Box::pin(update.write()).await.map_err(|error| chain(&error))?.is_changed || !new.is_empty();
+        let mut identified = Box::pin(update.write()).await.map_err(|error| chain(&error))?;
+        identified.is_changed |= !new.is_empty();
         Box::pin(first_hashes::store(self.inputs.store(), job, &new)).await?;
         if missed == 0 {
-            return Ok(Identified { level, is_changed });
+            return Ok(identified);
         }
         info!(corpus = %job.corpus.key, segment = %job.ordinal, missed, "files could not be hashed; will try again");
-        Ok(Identified { level: job.identity_level, is_changed })
+        Ok(Identified { level: job.identity_level, ..identified })
     }
 }
 

@@ -10,6 +10,7 @@ mod scan;
 use std::{mem, sync::Arc};
 
 use corpus::{Contents, Hashes, Identities, Identity};
+use protocol::v1;
 use tokio::task::spawn_blocking;
 use types::{ContentHashes, Exception, IdentityLevel};
 
@@ -41,6 +42,7 @@ pub(super) struct Identified {
     pub(super) level: IdentityLevel,
     /// Whether an object was written.
     pub(super) is_changed: bool,
+    pub(super) members: v1::MemberCounts,
 }
 
 impl SegmentIdentities {
@@ -53,7 +55,7 @@ impl IdentityUpdate {
     /// Stores the rows if they add anything, and returns the level to report.
     pub(super) async fn write(self) -> Result<Identified, Error> {
         let Self { stored, rows, hashes, level } = self;
-        stored.update(rows, hashes).await.map(|is_changed| Identified { level, is_changed })
+        stored.update(rows, hashes).await.map(|(is_changed, members)| Identified { level, is_changed, members })
     }
 }
 

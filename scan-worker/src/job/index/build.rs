@@ -113,6 +113,7 @@ impl Runner {
         if let Some(backfill) = backfill {
             let identified = Box::pin(self.finish_backfill(&job, backfill, &files, &mut result.results)).await?;
             (done.identity_level, done.identities_unchanged) = (Some(identified.level.0), !identified.is_changed);
+            done.member_counts = Some(identified.members);
         }
         Ok(Some(done))
     }

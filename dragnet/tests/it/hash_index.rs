@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs};
 use serde_json::{Value, json};
 use types::Digest;
 
-use crate::cluster::{Cluster, eventually, stdout};
+use crate::cluster::{Cluster, eventually, stderr, stdout};
 
 const SEGMENTS: usize = 33;
 /// With their long paths, these copies fill more blocks than the index keeps for one hash.
@@ -84,4 +84,14 @@ fn hash_index_answers_as_a_search_of_every_segment_does() {
     assert_eq!(copies(&cluster, &["file 4", "absent"]), json!([1, 0]));
     catch_up();
     assert_eq!(look_up(&cluster, &["common"], &[]).0[0]["copies_capped"], true, "the index was rebuilt");
+
+    let scanned = cluster.objects(&["scan", "--on-cluster", "--stored", &sha256("file 4")]);
+    assert_eq!(scanned.last().unwrap()["receipt"]["clean"], 1);
+    // A search of every segment would fail on the lost objects.
+    fs::remove_dir_all(cluster.data().join("objects/hashes")).unwrap();
+    for text in ["file 3", "absent"] {
+        let output = cluster.run(&["scan", "--on-cluster", "--stored", &sha256(text)]);
+        let message = stdout(&output) + &stderr(&output);
+        assert!(message.contains("no scanned file has the SHA-256"), "{message}");
+    }
 }

@@ -34,7 +34,7 @@ use crate::{
     proposer::{Proposer, rejection_status},
 };
 use probe::ProbedSegments;
-pub(crate) use probe::WorkerProbe;
+pub(crate) use probe::{WorkerProbe, path_of};
 
 /// Implements the `Tenancies` service. Every call works only on the leader.
 pub(crate) struct Cell {

@@ -142,6 +142,7 @@ impl WorkerProbe<'_> {
             corpora: vec![corpus],
             archives: None,
             passwords: Vec::new(),
+            candidates: Vec::new(),
         };
         let (assignment, report) = match self.dispatcher.assign(tenant, &[rules]).await {
             Ok(assigned) => assigned,
@@ -196,7 +197,7 @@ async fn smallest_file(
 }
 
 /// Returns the full path that workers use for the file `key`. `url` is the root of the corpus.
-fn path_of(url: &str, key: &[u8]) -> Vec<u8> {
+pub(crate) fn path_of(url: &str, key: &[u8]) -> Vec<u8> {
     let directory = url::Url::parse(url).ok().filter(|url| url.scheme() == "file");
     let mut path = match directory.and_then(|url| url.to_file_path().ok()) {
         Some(directory) => directory.into_os_string().into_vec(),

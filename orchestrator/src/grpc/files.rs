@@ -10,13 +10,14 @@ use protocol::{
     ConvertError,
     v1::{self, OrderKind, files_server, read_file_order::Action, scan_done_report, scan_order::Part},
 };
-use scheduling::AuditAction;
+use scheduling::{AuditAction, State};
+use store::Store;
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
-use types::{Digest, Tenant};
+use types::{CorpusId, Digest, SegmentOrdinal, Tenant};
 
-use super::{gate, match_windows, on_demand::transfer_timeout};
+use super::{candidates, gate, match_windows, on_demand::transfer_timeout};
 use crate::{
     auth::admit,
     leader::{on_demand::DOWNLOAD_CREDITS, orders},
@@ -123,12 +124,14 @@ impl Read {
         let corpus = orders::corpus(&state, &tenant, &file.corpus)?;
         let action = file_action(action, &tenant, &file.corpus, &file.path, file.digest()?);
         let store = &node.storage.store;
+        let candidates = Box::pin(candidates_for(store, &state, CorpusId(corpus.id), &file)).await;
         let order = Part::ReadFile(v1::ReadFileOrder {
             storage_url: store.url().to_owned(),
             storage_marker: store.marker().unwrap_or_default().to_owned(),
             corpus: Some(corpus),
             file: Some(file),
             action: Some(worker_action),
+            candidates,
         });
         Ok(Self { tenant, order, action })
     }
@@ -143,6 +146,23 @@ impl Read {
             (worker, _) => Err(orders::unexpected_result(&worker)),
         }
     }
+}
+
+/// Returns the segments that can have `file`. Returns `None` if that could be any, or if the request names a segment
+/// that still has all of its files.
+async fn candidates_for(
+    store: &Store,
+    state: &State,
+    id: CorpusId,
+    file: &v1::StoredFile,
+) -> Option<v1::CandidateSegments> {
+    let corpus = state.corpus(id)?;
+    let is_intact = |segment| corpus.segment(segment).is_some() && corpus.gone_of(segment).next().is_none();
+    if file.segment.map(SegmentOrdinal).is_some_and(is_intact) {
+        return None;
+    }
+    let ordinals = candidates::of_key(store, corpus, candidates::key_of(corpus, &file.path)?).await?;
+    Some(candidates::to_wire(id, corpus, ordinals))
 }
 
 /// Adds the accessed file's tenant, corpus, path and hash to the audit record `action`.

@@ -5,6 +5,7 @@ mod alerts;
 mod approvals;
 mod batch;
 pub(crate) mod bootstrap;
+mod candidates;
 mod cluster;
 mod corpora;
 mod coverage;

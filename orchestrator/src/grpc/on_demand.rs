@@ -1,7 +1,7 @@
 //! The `OnDemand` service. Relays a file from the client to a worker in chunks and returns the result, without storing
 //! either.
 
-use std::{pin::Pin, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _};
 use openraft::async_runtime::WatchReceiver as _;
@@ -9,13 +9,13 @@ use protocol::{
     ConvertError, client,
     v1::{self, on_demand_server, scan_done_report, scan_file_order, scan_file_request, scan_file_wish, scan_order},
 };
-use scheduling::{RulesetState, State};
+use scheduling::{Corpus, RulesetState, State};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
-use types::{ArchiveLimits, Digest, Engine, Name, RulesetId, Tenant};
+use types::{ArchiveLimits, CorpusId, Digest, Engine, Name, RulesetId, Tenant};
 
-use super::{files::file_action, first_message, gate, worker::identify};
+use super::{candidates, files::file_action, first_message, gate, search, worker::identify};
 use crate::{
     auth::admit,
     leader::{
@@ -78,7 +78,8 @@ impl on_demand_server::OnDemand for Service {
             Some(_) | None => None,
         };
         let requests_archives = header.archives.is_some_and(|setting| setting.enabled);
-        let order = build_order(&state, &tenant, header, &self.0.storage.store)?;
+        let mut order = build_order(&state, &tenant, header, &self.0.storage.store)?;
+        order.candidates = Box::pin(select_segments(&self.0, &state, &order)).await?;
         let needs_yara_x = uses_yara_x(&state, &order.targets);
         drop(state); // the scan may take minutes
         let with_archives = order.corpora.iter().filter(|corpus| corpus.archives.is_some());
@@ -265,7 +266,45 @@ fn build_order(
     };
     let targets = targets(state, tenant, rulesets)?;
     let (storage_url, storage_marker) = (store.url().to_owned(), store.marker().unwrap_or_default().to_owned());
-    Ok(v1::ScanFileOrder { storage_url, storage_marker, targets, corpora, file: Some(file), archives, passwords })
+    let (file, candidates) = (Some(file), Vec::new());
+    Ok(v1::ScanFileOrder { storage_url, storage_marker, targets, corpora, file, archives, passwords, candidates })
+}
+
+/// Returns the segments that can have the order's stored file, for each corpus whose catalogs or hash index can tell.
+async fn select_segments(
+    node: &Node,
+    state: &State,
+    order: &v1::ScanFileOrder,
+) -> Result<Vec<v1::CandidateSegments>, Status> {
+    let mut selected = Vec::new();
+    for reference in &order.corpora {
+        let id = CorpusId(reference.id);
+        let Some(corpus) = state.corpus(id) else { continue };
+        let ordinals = match &order.file {
+            Some(scan_file_order::File::StoredPath(path)) => segments_at(&node.storage.store, corpus, path).await,
+            Some(scan_file_order::File::StoredSha256(sha256)) => {
+                let invalid = |_| Status::invalid_argument("a SHA-256 digest must be 32 bytes long");
+                let sha256 = Digest::try_from(sha256.as_slice()).map_err(invalid)?;
+                search::segments_with(node, state, id, sha256).await?
+            }
+            Some(scan_file_order::File::Sent(_)) | None => None,
+        };
+        selected.extend(ordinals.map(|ordinals| candidates::to_wire(id, corpus, ordinals)));
+    }
+    Ok(selected)
+}
+
+/// Returns the segments that can have the file at `path`. Workers try it both literally and without its escapes.
+async fn segments_at(store: &store::Store, corpus: &Corpus, path: &[u8]) -> Option<BTreeSet<u32>> {
+    let unescaped = std::str::from_utf8(path).ok().map(corpus::parse_key).filter(|unescaped| unescaped != path);
+    let mut ordinals: Option<BTreeSet<u32>> = None;
+    for path in [Some(path), unescaped.as_deref()] {
+        if let Some(key) = path.and_then(|path| candidates::key_of(corpus, path)) {
+            let more = candidates::of_key(store, corpus, key).await?;
+            ordinals.get_or_insert_default().extend(more);
+        }
+    }
+    ordinals
 }
 
 fn check_passwords(header: &v1::ScanFileWish) -> Result<(), Status> {

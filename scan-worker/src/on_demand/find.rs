@@ -1,4 +1,6 @@
-//! Finds a corpus file by path or hash. Unless the request names its segment, all are searched from newest to oldest.
+//! Finds a corpus file by path or hash.
+//!
+//! Segments are searched from newest to oldest: the candidates that the leader has selected, or else all of them.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -54,14 +56,15 @@ pub(super) async fn find(
     leader: &LeaderClient,
     corpora: Vec<Corpus>,
     query: &FileQuery,
+    candidates: &[v1::CandidateSegments],
 ) -> Result<Option<OnDemandFile>, String> {
     // Try the literal path first, because a name may contain a backslash.
-    let found = find_exactly(runner, leader, corpora.clone(), query).await?;
+    let found = find_exactly(runner, leader, corpora.clone(), query, candidates).await?;
     if found.is_none()
         && let FileQuery::Path(path) = query
         && let Some(path) = unescaped(path)
     {
-        return find_exactly(runner, leader, corpora, &FileQuery::Path(path)).await;
+        return find_exactly(runner, leader, corpora, &FileQuery::Path(path), candidates).await;
     }
     Ok(found)
 }
@@ -71,6 +74,7 @@ async fn find_exactly(
     leader: &LeaderClient,
     corpora: Vec<Corpus>,
     query: &FileQuery,
+    candidates: &[v1::CandidateSegments],
 ) -> Result<Option<OnDemandFile>, String> {
     let (mut first_error, mut searches) = (None, Vec::new());
     for corpus in corpora {
@@ -85,7 +89,8 @@ async fn find_exactly(
                 continue;
             }
         };
-        searches.push(find_in(runner, leader, corpus, source, query));
+        let candidates = candidates.iter().find(|it| it.corpus_id == corpus.id.0);
+        searches.push(find_in(runner, leader, corpus, source, query, candidates));
     }
     let mut searches = stream::iter(searches).buffered(CONCURRENT_CORPORA);
     while let Some(found) = searches.next().await {
@@ -104,13 +109,14 @@ async fn find_in(
     corpus: Corpus,
     source: Origin,
     query: &FileQuery,
+    candidates: Option<&v1::CandidateSegments>,
 ) -> Result<Option<OnDemandFile>, String> {
     let search_key = match query {
         FileQuery::Sha256(sha256) => Some(SearchKey::Sha256(*sha256)),
         FileQuery::Path(path) => key_of(&source, path),
     };
     let Some(search_key) = search_key else { return Ok(None) };
-    let entry = search_corpus(runner.inputs.store(), leader, &corpus, &search_key).await?;
+    let entry = search_corpus(runner.inputs.store(), leader, &corpus, &search_key, candidates).await?;
     Ok(entry.map(|entry| on_demand_file(corpus, source, entry)))
 }
 
@@ -120,6 +126,7 @@ pub(super) async fn find_path(
     corpus: &Corpus,
     path: &[u8],
     first_segment: Option<u32>,
+    candidates: Option<&v1::CandidateSegments>,
 ) -> Result<Option<(Origin, FileEntry)>, String> {
     let source = open_origin(runner, corpus).await?;
     let Some(key) = key_of(&source, path) else { return Ok(None) };
@@ -128,14 +135,13 @@ pub(super) async fn find_path(
     {
         return Ok(Some((source, entry)));
     }
-    let entry = search_corpus(runner.inputs.store(), &runner.leader, corpus, &key).await?;
+    let entry = search_corpus(runner.inputs.store(), &runner.leader, corpus, &key, candidates).await?;
     Ok(entry.map(|entry| (source, entry)))
 }
 
-/// Searches a segment without listing the others. Errors are left to the search of all segments.
+/// Searches a segment without listing the others. Errors are left to the search of the corpus.
 async fn search_one_segment(runner: &Runner, corpus: &Corpus, ordinal: u32, key: SearchKey) -> Option<FileEntry> {
-    let request = v1::ListSegmentsRequest { corpus_id: corpus.id.0, ordinals: vec![ordinal], ..Default::default() };
-    let answer = runner.leader.call(LIST_SEGMENTS_TIMEOUT, |channel| pages(channel, request.clone())).await.ok()?;
+    let answer = list_selected(&runner.leader, corpus, vec![ordinal]).await.ok()?;
     let segment = answer.iter().flat_map(|page| &page.segments).find(|it| it.ordinal == ordinal)?.clone();
     let gone = answer.iter().flat_map(|page| &page.gone).find(|it| it.ordinal == ordinal).map(|it| it.files.clone());
     search_segment(runner.inputs.store().clone(), segment, gone.unwrap_or_default(), false, key).await.ok().flatten()
@@ -159,9 +165,50 @@ async fn search_corpus(
     leader: &LeaderClient,
     corpus: &Corpus,
     search_key: &SearchKey,
+    candidates: Option<&v1::CandidateSegments>,
 ) -> Result<Option<FileEntry>, String> {
-    let pages = leader.call(LIST_SEGMENTS_TIMEOUT, |channel| list_segments(channel, corpus.id, 0)).await;
-    let pages = pages.map_err(|error| chain(&error))?;
+    let Some(candidates) = candidates else {
+        let all = leader.call(LIST_SEGMENTS_TIMEOUT, |channel| list_segments(channel, corpus.id, 0)).await;
+        return Box::pin(search_listed(store, leader, corpus, search_key, all.map_err(|error| chain(&error))?)).await;
+    };
+    let listed = list_selected(leader, corpus, candidates.ordinals.clone()).await?;
+    if let Some(entry) = Box::pin(search_listed(store, leader, corpus, search_key, listed)).await? {
+        return Ok(Some(entry));
+    }
+    // A merge or a listing may have moved the file since the leader selected the candidates.
+    let request = v1::ListSegmentsRequest { from_ordinal: candidates.next_ordinal, ..empty_request(corpus.id) };
+    let newer = list(leader, request).await?.into_iter().flat_map(|page| page.segments);
+    let newer: Vec<_> = newer.map(|segment| segment.ordinal).collect();
+    let listed = list_selected(leader, corpus, newer).await?;
+    Box::pin(search_listed(store, leader, corpus, search_key, listed)).await
+}
+
+async fn list(
+    leader: &LeaderClient,
+    request: v1::ListSegmentsRequest,
+) -> Result<Vec<v1::ListSegmentsResponse>, String> {
+    leader.call(LIST_SEGMENTS_TIMEOUT, |channel| pages(channel, request.clone())).await.map_err(|error| chain(&error))
+}
+
+/// Lists those of `ordinals` that are still part of the corpus, with their gone files.
+async fn list_selected(
+    leader: &LeaderClient,
+    corpus: &Corpus,
+    ordinals: Vec<u32>,
+) -> Result<Vec<v1::ListSegmentsResponse>, String> {
+    if ordinals.is_empty() {
+        return Ok(Vec::new()); // the leader would list all
+    }
+    list(leader, v1::ListSegmentsRequest { corpus_id: corpus.id.0, ordinals, ..Default::default() }).await
+}
+
+async fn search_listed(
+    store: &Store,
+    leader: &LeaderClient,
+    corpus: &Corpus,
+    search_key: &SearchKey,
+    pages: Vec<v1::ListSegmentsResponse>,
+) -> Result<Option<FileEntry>, String> {
     let gone = pages.iter().flat_map(|page| &page.gone).map(|gone| (gone.ordinal, gone.files.clone()));
     let gone: BTreeMap<u32, Vec<u32>> = gone.collect();
     let segments: Vec<v1::Segment> = pages.into_iter().flat_map(|page| page.segments).collect();
@@ -201,8 +248,7 @@ async fn files_without_result(
 ) -> Result<BTreeMap<u32, Vec<u32>>, String> {
     let scanned_of = segments.iter().map(|segment| segment.ordinal).collect();
     let request = v1::ListSegmentsRequest { scanned_of, ..empty_request(corpus.id) };
-    let answer = leader.call(LIST_SEGMENTS_TIMEOUT, |channel| pages(channel, request.clone())).await;
-    let scanned = answer.map_err(|error| chain(&error))?.into_iter().flat_map(|page| page.scanned);
+    let scanned = list(leader, request).await?.into_iter().flat_map(|page| page.scanned);
     Ok(scanned.map(|segment| (segment.ordinal, segment.files)).collect())
 }
 

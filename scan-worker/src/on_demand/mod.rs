@@ -274,7 +274,16 @@ async fn execute(
     chunks: mpsc::Receiver<Vec<u8>>,
 ) -> Result<Outcome, String> {
     let started = Instant::now();
-    let v1::ScanFileOrder { storage_url: _, storage_marker: _, targets, file, corpora, archives, passwords } = order;
+    let v1::ScanFileOrder {
+        storage_url: _,
+        storage_marker: _,
+        targets,
+        file,
+        corpora,
+        archives,
+        passwords,
+        candidates,
+    } = order;
     let archives = archives.map(ArchiveLimits::try_from).transpose().map_err(|error| chain(&error))?;
     let targets = targets.into_iter().map(Target::from_wire).collect::<Result<Vec<_>, _>>();
     let targets = targets.map_err(|error| chain(&error))?;
@@ -289,7 +298,7 @@ async fn execute(
     };
     let file = match query {
         Err(sent) => receive(sent, archives, chunks).await?,
-        Ok(query) => match find(runner, leader, corpora, &query).await? {
+        Ok(query) => match find(runner, leader, corpora, &query, &candidates).await? {
             Some(file) => file,
             None => return Ok(Outcome::Missing(not_found_message(&query))),
         },

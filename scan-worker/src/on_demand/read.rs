@@ -74,7 +74,7 @@ pub(super) async fn execute(
     };
     let corpus = Corpus::from_wire(corpus).map_err(|error| chain(&error))?;
     let read = async {
-        let file = OpenFile::open(runner, corpus, &stored).await?;
+        let file = OpenFile::open(runner, corpus, &stored, order.candidates.as_ref()).await?;
         match action {
             Action::Inspect(inspection) => file.inspect(runner, launcher, Parts::of_inspection(&inspection)?).await,
             Action::Read(range) => file.inspect(runner, launcher, Parts::of_range(&range)?).await,
@@ -137,9 +137,14 @@ struct OpenFile {
 }
 
 impl OpenFile {
-    async fn open(runner: &Runner, corpus: Corpus, stored: &v1::StoredFile) -> Result<Self, Failure> {
+    async fn open(
+        runner: &Runner,
+        corpus: Corpus,
+        stored: &v1::StoredFile,
+        candidates: Option<&v1::CandidateSegments>,
+    ) -> Result<Self, Failure> {
         let sha256 = stored.digest().map_err(|error| chain(&error))?;
-        let found = find_path(runner, &corpus, &stored.path, stored.segment).await?;
+        let found = find_path(runner, &corpus, &stored.path, stored.segment, candidates).await?;
         let missing = || Failure::Missing(format!("is not in corpus {} at present", corpus.key.name));
         let (source, entry) = found.ok_or_else(missing)?;
         let (origin, listed, max_bytes) = (source.clone(), entry.clone(), corpus.max_file_bytes);

@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use protocol::{
     MAX_MESSAGE_BYTES,
     look_up::Query,
-    v1::{self, search_client::SearchClient},
+    v1::{self, PathMatch, search_client::SearchClient},
 };
 use tokio::time::Instant;
 use types::{FileHash, HashKind, Name};
@@ -63,7 +63,8 @@ impl Cluster {
         options: &'a LookUpOptions,
     ) -> BoxFuture<'a, Result<HashReport>> {
         Box::pin(async move {
-            let found = self.look_up(Query::Hashes(hashes.to_vec()), options, usize::MAX).await?;
+            let found =
+                self.look_up(Query::Hashes(hashes.to_vec()), PathMatch::Unspecified, options, usize::MAX).await?;
             Ok(HashReport::new(hashes, found, options))
         })
     }
@@ -73,7 +74,10 @@ impl Cluster {
     pub fn look_up_path<'a>(&'a self, text: &'a str, options: &'a LookUpOptions) -> BoxFuture<'a, Result<PathReport>> {
         Box::pin(async move {
             let query = Query::Path(corpus::parse_key(text.trim()));
-            Ok(PathReport::new(self.look_up(query, options, options.place_limit()).await?, options))
+            Ok(PathReport::new(
+                self.look_up(query, PathMatch::Unspecified, options, options.place_limit()).await?,
+                options,
+            ))
         })
     }
 
@@ -83,7 +87,12 @@ impl Cluster {
         Box::pin(async move {
             let options = LookUpOptions { corpora: vec![corpus.clone()], is_bounded: true, ..LookUpOptions::default() };
             let path = corpus::parse_key(path);
-            let found = self.look_up(Query::Path(path.clone()), &options, usize::MAX).await?;
+            let find = |path_match| Box::pin(self.look_up(Query::Path(path.clone()), path_match, &options, usize::MAX));
+            // A catalog finds an existing file, but a gone one may be in any segment that has gone files.
+            let mut found = find(PathMatch::Existing).await?;
+            if found.progress.next.is_empty() && found.file_at(&path).is_none_or(|place| place.gone) {
+                found = find(PathMatch::AnyVersion).await?;
+            }
             // A part that was not searched may have a newer file at the path.
             found.file_at(&path).filter(|place| !place.gone || found.is_complete()).ok_or_else(|| {
                 let gaps = found.progress.coverage();
@@ -94,7 +103,13 @@ impl Cluster {
     }
 
     /// Requests pages until the look-up is complete, reaches its bounds, or has more than `wanted` places.
-    async fn look_up(&self, query: Query, options: &LookUpOptions, wanted: usize) -> Result<Found> {
+    async fn look_up(
+        &self,
+        query: Query,
+        path_match: PathMatch,
+        options: &LookUpOptions,
+        wanted: usize,
+    ) -> Result<Found> {
         let (wire, kinds) = (v1::FileQuery::from(&query), query.kinds());
         wire.parse().map_err(|error| Error::InvalidInput(error.to_string()))?;
         let progress = Progress::resume(options.cursor.as_deref().unwrap_or_default(), query.digest())?;
@@ -105,6 +120,7 @@ impl Cluster {
             cursor: progress.next.clone(),
             reads_gaps: true,
             allows_capping: options.max_places != 0,
+            path_match: path_match.into(),
         };
         let call = |channel, request: v1::LookUpFilesRequest| async move {
             SearchClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).look_up(request).await

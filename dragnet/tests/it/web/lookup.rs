@@ -1,6 +1,10 @@
 //! Tests looking up files, the pages of files without findings, search exports and the attention list.
 
-use std::{fs, path::PathBuf, process::Command};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 use serde_json::{Value, json};
 use types::Digest;
@@ -103,6 +107,48 @@ fn every_stored_file_can_be_found_and_read() {
     content_needs_a_curator(&setup);
     attention_lists_waiting_approvals(&setup);
     deleted_files_keep_their_pages(&setup);
+}
+
+/// Starts a cluster with 40 files in several key ranges. Each contains its name. Returns the files' directory too.
+fn start_with_ranges(list_every: &str) -> (Web, PathBuf) {
+    let web = Web::start_in(vec![("DRAGNET_RULESET_WAIT", "1h"), ("DRAGNET_RANGE_FILES", "16")], |_| ());
+    let names: Vec<_> = (10..50).map(|number: u32| number.to_string()).collect();
+    let files: Vec<_> = names.iter().map(|name| (name.as_str(), name.as_str())).collect();
+    let dir = web.cluster.write_dir("files", &files).canonicalize().unwrap();
+    web.cluster.ok(&["corpus", "add", "files", dir.to_str().unwrap(), "--no-compaction", "--list-every", list_every]);
+    eventually("all ranges are listed", || {
+        let corpus = web.cluster.objects(&["corpus", "show", "files"]).remove(0);
+        corpus["files"] == 40 && corpus["ranges"].as_u64() > Some(1) && corpus["pending_ranges"] == 0
+    });
+    (web, dir)
+}
+
+/// Returns the URL of a route of the default tenant, for the file `name` in `dir`.
+fn by_path(route: &str, dir: &Path, name: &str) -> String {
+    let path: String = byte_serialize(dir.join(name).to_str().unwrap().as_bytes()).collect();
+    format!("/tenants/default/{route}?corpus=files&path={path}")
+}
+
+#[test]
+fn catalogs_find_a_path_and_rule_it_out_without_manifests() {
+    let (web, dir) = start_with_ranges("24h");
+    let (admin, details) = (web.admin(), format!("files/{}/details", sha256("33")));
+    assert_eq!(admin.get(&by_path("lookup/file", &dir, "33")).ok()["size"], 2);
+    assert_eq!(admin.get(&by_path(&details, &dir, "33")).ok()["size"], 2);
+
+    // A search of every segment could no longer tell that a file is absent.
+    fs::remove_dir_all(web.cluster.data().join("objects/manifests")).unwrap();
+    admin.get(&by_path("lookup/file", &dir, "33a")).error(404);
+    admin.get(&by_path(&details, &dir, "33a")).error(404);
+    admin.get(&by_path("lookup/file", &dir, "33")).error(409);
+}
+
+#[test]
+fn gone_file_is_found_by_its_path_although_catalogs_omit_it() {
+    let (web, dir) = start_with_ranges("200ms");
+    fs::remove_file(dir.join("33")).unwrap();
+    eventually("the file is gone", || web.cluster.objects(&["corpus", "show", "files"])[0]["gone_files"] == 1);
+    assert_eq!(web.admin().get(&by_path("lookup/file", &dir, "33")).ok()["gone"], true);
 }
 
 fn unhashed_files_open_by_path(setup: &Setup) {

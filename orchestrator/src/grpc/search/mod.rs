@@ -3,9 +3,11 @@
 mod indexed;
 mod look_up;
 mod page;
+mod pending;
 mod read_ahead;
 mod reports;
 mod snapshots;
+mod stored;
 mod workers;
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -13,20 +15,24 @@ use std::{collections::BTreeMap, sync::Arc};
 use protocol::{
     ConvertError,
     coverage::Subject,
+    look_up::Query,
     v1::{self, search_server},
 };
-use scheduling::{AuditAction, State};
+use scheduling::{AuditAction, Corpus, State};
+use store::Store;
 use tonic::{Request, Response, Status};
 use types::{CorpusId, Digest, Name, Tenant};
 
+pub(super) use self::stored::segments_with;
 use self::{
     indexed::IndexedLookUp,
     page::{Cursor, GoneFiles, Origin, Page},
+    pending::Pending,
     read_ahead::{Key, ReadAhead},
     reports::Reports,
     snapshots::{Corpora, Snapshots},
 };
-use super::{coverage, gate};
+use super::{candidates, coverage, gate};
 use crate::{auth::admit, leader::orders, node::Node};
 
 const MAX_CORPORA: usize = 64;
@@ -63,10 +69,10 @@ impl Service {
     ) -> Result<Scope, Status> {
         let selected = select(state, tenant, names)?;
         let now = Origin { index, epoch: state.tenancy(tenant).map_or(0, |tenancy| tenancy.epoch) };
-        let position = Cursor::parse(cursor, now)?;
+        let mut position = Cursor::parse(cursor, now)?;
         let current = selected.keys().filter_map(|id| Some((*id, state.shared_corpus(*id)?))).collect();
         let snapshot = self.snapshots.get_or_insert(position.origin.index, current);
-        position.check_index(&snapshot)?;
+        position.resume(&snapshot)?;
         let listed = selected.keys().copied().filter(|_| cursor.is_empty());
         let gaps = coverage::of_listings(&self.node, state, listed, subject);
         let corpora = if names.is_empty() {
@@ -94,7 +100,7 @@ impl search_server::Search for Service {
         pattern.to_rule().map_err(|error| Status::invalid_argument(error.to_string()))?;
         let Scope { snapshot, position, corpora, mut gaps } =
             self.scope((index, &state), &tenant, &corpora, &cursor, Subject::Contents)?;
-        let page = Page::at(&state, &snapshot, position, GoneFiles::Skipped);
+        let page = Page::at(&state, &snapshot, &position, GoneFiles::Skipped);
         drop(state); // a page takes seconds
         let action = caller.audit_action("Search/Find").about_cluster(format!("{} in {corpora}", describe(&pattern)));
         self.audit(action, &tenant, Digest::of(pattern.query.as_bytes())).await?;
@@ -115,20 +121,26 @@ impl search_server::Search for Service {
         &self,
         request: Request<v1::LookUpFilesRequest>,
     ) -> Result<Response<v1::LookUpFilesResponse>, Status> {
-        let (caller, v1::LookUpFilesRequest { tenant, query, corpora, cursor, reads_gaps, allows_capping }) =
-            admit(request)?;
+        let (caller, request) = admit(request)?;
+        let v1::LookUpFilesRequest { tenant, query, corpora, cursor, reads_gaps, allows_capping, path_match } = request;
         let (index, state) = gate::read_snapshot(&self.node, &tenant).await?;
         let tenant = tenant.parse::<Tenant>().map_err(|error| Status::invalid_argument(error.to_string()))?;
         let query = query.unwrap_or_default().parse()?;
-        let Scope { snapshot, position, corpora, mut gaps } =
+        let Scope { snapshot, mut position, corpora, mut gaps } =
             self.scope((index, &state), &tenant, &corpora, &cursor, query.subject())?;
-        // Workers of release 0.4 cannot read an index.
-        let workers = &self.node.on_demand;
-        let may_use_index = query.subject() == Subject::Contents
-            && (workers.supports(&tenant, v1::OrderKind::HashIndex) || !workers.has_workers(&tenant));
-        let indexed = if may_use_index { Page::of_hash_index(&state, &snapshot, position) } else { None };
+        if let (Query::Path(path), Some((id, corpus))) = (&query, snapshot.first_key_value())
+            && cursor.is_empty()
+            && snapshot.len() == 1
+        {
+            let wanted = v1::PathMatch::try_from(path_match).unwrap_or_default();
+            if let Some(pending) = segments_at(&self.node.storage.store, corpus, path, wanted).await {
+                position.restrict(*id, pending);
+            }
+        }
+        let may_use_index = query.subject() == Subject::Contents && can_read_index(&self.node, &tenant);
+        let indexed = if may_use_index { Page::of_hash_index(&state, &snapshot, &position) } else { None };
         let mut page =
-            if indexed.is_some() { None } else { Page::at(&state, &snapshot, position, GoneFiles::Included) };
+            if indexed.is_some() { None } else { Page::at(&state, &snapshot, &position, GoneFiles::Included) };
         if let Some(page) = page.as_mut().filter(|_| query.subject() == Subject::Contents) {
             page.explain_missing_hashes(&state);
         }
@@ -155,6 +167,26 @@ impl search_server::Search for Service {
         }
         Ok(Response::new(v1::LookUpFilesResponse { gaps: Some(gaps), ..response }))
     }
+}
+
+/// Returns false if all of the tenant's workers run release 0.4, which cannot read a hash index.
+fn can_read_index(node: &Node, tenant: &Tenant) -> bool {
+    node.on_demand.supports(tenant, v1::OrderKind::HashIndex) || !node.on_demand.has_workers(tenant)
+}
+
+/// Returns the segments that can have the `wanted` files at `path`, or `None` if that could be any.
+async fn segments_at(store: &Store, corpus: &Corpus, path: &[u8], wanted: v1::PathMatch) -> Option<Pending> {
+    let includes_gone = match wanted {
+        v1::PathMatch::Unspecified => return None,
+        v1::PathMatch::Existing => false,
+        v1::PathMatch::AnyVersion => true,
+    };
+    let Some(key) = candidates::key_of(corpus, path) else { return Pending::new(corpus, []) };
+    let mut ordinals = candidates::of_key(store, corpus, key).await?;
+    if includes_gone {
+        ordinals.extend(corpus.gone().map(|(ordinal, _)| ordinal.0));
+    }
+    Pending::new(corpus, ordinals)
 }
 
 /// Searches one page, and adds its gaps to `gaps`. `reports` holds the results from beyond the previous page, and keeps

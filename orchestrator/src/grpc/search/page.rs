@@ -11,6 +11,7 @@ use tonic::Status;
 use types::{CorpusId, Name, SegmentDescriptor, SegmentOrdinal};
 
 use super::{
+    pending::Pending,
     reports::{Position, start_of},
     snapshots::Corpora,
 };
@@ -21,13 +22,15 @@ use crate::leader::{job, orders};
 const MAX_SEGMENTS: usize = 512;
 
 /// The position of a search: the first file that has not been searched yet.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Cursor {
     corpus: u32,
     segment: u32,
     file: u32,
     pub(super) origin: Origin,
     stage: Stage,
+    /// The only segments of `corpus` that are left to search, if the cursor lists them.
+    pending: Option<Pending>,
 }
 
 /// The progress of a look-up by hash within one corpus. `revision` is that of the corpus's hash index.
@@ -60,6 +63,10 @@ impl Cursor {
             return Ok(Self { origin: now, ..Self::default() });
         }
         let invalid = || Status::invalid_argument("invalid cursor; use the cursor from the previous response");
+        let (text, pending) = match text.split_once(':') {
+            Some((text, pending)) => (text, Some(Pending::parse(pending).ok_or_else(invalid)?)),
+            None => (text, None),
+        };
         let numbers: Option<Vec<u64>> = text.splitn(9, '.').map(|number| number.parse().ok()).collect();
         let (position, origin, stage) = match numbers.as_deref() {
             Some(&[corpus, segment, file]) => ([corpus, segment, file], now, &[][..]),
@@ -79,44 +86,60 @@ impl Cursor {
             return Err(Status::aborted("the tenant moved to another cell during the search; search again"));
         }
         let [Ok(corpus), Ok(segment), Ok(file)] = position.map(u32::try_from) else { return Err(invalid()) };
-        Ok(Self { corpus, segment, file, origin, stage })
+        Ok(Self { corpus, segment, file, origin, stage, pending })
     }
 
-    /// Fails if the cursor skips the covered segments of an index that has changed since. That can happen only if the
-    /// search has lost its snapshot.
-    pub(super) fn check_index(self, selected: &Corpora) -> Result<(), Status> {
-        match (self.stage, selected.get(&CorpusId(self.corpus))) {
-            (Stage::Uncovered { revision }, Some(corpus)) if revision != corpus.hash_index.revision() => Err(
-                Status::aborted("the hash index changed while the look-up was interrupted; look up the hashes again"),
-            ),
-            _ => Ok(()),
+    /// Adapts the cursor to `selected`, which has changed if the search has lost its snapshot.
+    ///
+    /// Fails if the hash index has changed, and the uncovered segments were too many to list.
+    pub(super) fn resume(&mut self, selected: &Corpora) -> Result<(), Status> {
+        let Some(corpus) = selected.get(&CorpusId(self.corpus)) else { return Ok(()) };
+        if let Some(pending) = &mut self.pending {
+            pending.follow_merges(corpus);
+        } else if matches!(self.stage, Stage::Uncovered { revision } if revision != corpus.hash_index.revision()) {
+            // Not ABORTED, which clients would retry with the same cursor.
+            return Err(Status::failed_precondition(
+                "the hash index changed while the look-up was interrupted; look up the hashes again",
+            ));
         }
+        Ok(())
     }
 
-    fn stage_in(self, corpus: CorpusId) -> Stage {
+    /// Limits a new search of one corpus to some of its segments.
+    pub(super) fn restrict(&mut self, corpus: CorpusId, pending: Pending) {
+        (self.corpus, self.pending) = (corpus.0, Some(pending));
+    }
+
+    fn pending_in(&self, corpus: CorpusId) -> Option<&Pending> {
+        self.pending.as_ref().filter(|_| corpus.0 == self.corpus)
+    }
+
+    fn stage_in(&self, corpus: CorpusId) -> Stage {
         if corpus.0 == self.corpus { self.stage } else { Stage::Start }
     }
 
-    /// Returns whether none of a corpus's files has been searched.
-    fn is_before(self, corpus: CorpusId) -> bool {
+    /// Returns whether all of a corpus's files are left to search.
+    fn is_before(&self, corpus: CorpusId) -> bool {
         (self.corpus, self.segment, self.file) <= (corpus.0, 0, 0)
             && !matches!(self.stage_in(corpus), Stage::Uncovered { .. })
+            && self.pending_in(corpus).is_none()
     }
 
-    fn to_text(self) -> String {
-        let Self { corpus, segment, file, origin: Origin { index, epoch }, stage } = self;
+    fn to_text(&self) -> String {
+        let Self { corpus, segment, file, origin: Origin { index, epoch }, stage, pending } = self;
         let stage = match stage {
             Stage::Start => String::new(),
             Stage::Index { revision, first_key } => format!(".1.{revision}.{first_key}"),
             Stage::Uncovered { revision } => format!(".2.{revision}"),
             Stage::Direct => ".3".to_owned(),
         };
-        format!("{corpus}.{segment}.{file}.{index}.{epoch}{stage}")
+        let pending = pending.as_ref().map(|pending| format!(":{}", pending.to_text(*segment))).unwrap_or_default();
+        format!("{corpus}.{segment}.{file}.{index}.{epoch}{stage}{pending}")
     }
 
     /// Returns the index of the first file to search in a segment, or `None` if the cursor is already past that
     /// segment.
-    fn first_file(self, corpus: CorpusId, ordinal: SegmentOrdinal) -> Option<u32> {
+    fn first_file(&self, corpus: CorpusId, ordinal: SegmentOrdinal) -> Option<u32> {
         match (corpus.0, ordinal.0).cmp(&(self.corpus, self.segment)) {
             std::cmp::Ordering::Less => None,
             std::cmp::Ordering::Equal => Some(self.file),
@@ -137,6 +160,8 @@ pub(super) struct Page {
     pub(super) id: CorpusId,
     origin: Origin,
     pub(super) stage: Stage,
+    /// As in the cursor. In a page for the hash index, the uncovered segments.
+    pending: Option<Pending>,
     pub(super) name: Name,
     /// The corpus to search, or `None` if it is suspended.
     pub(super) corpus: Option<v1::CorpusRef>,
@@ -158,7 +183,7 @@ struct Remaining<'c> {
 impl Page {
     /// Returns the page that starts at `cursor`, or `None` if no file is left. The running time is linear in the number
     /// of segments plus the number of deleted or changed files.
-    pub(super) fn at(state: &State, selected: &Corpora, cursor: Cursor, gone: GoneFiles) -> Option<Self> {
+    pub(super) fn at(state: &State, selected: &Corpora, cursor: &Cursor, gone: GoneFiles) -> Option<Self> {
         let page = Self::without_segments(state, selected, cursor, gone)?;
         let corpus = selected.get(&page.id)?;
         let segments = remaining(page.id, corpus, cursor, gone).take(MAX_SEGMENTS).map(|next| v1::SearchSegment {
@@ -171,13 +196,15 @@ impl Page {
     }
 
     /// Returns the page that starts at `cursor` if it is one for its corpus's hash index. It has no segments.
-    pub(super) fn of_hash_index(state: &State, selected: &Corpora, cursor: Cursor) -> Option<Self> {
+    pub(super) fn of_hash_index(state: &State, selected: &Corpora, cursor: &Cursor) -> Option<Self> {
         let page = Self::without_segments(state, selected, cursor, GoneFiles::Included)?;
-        let has_runs = !selected.get(&page.id)?.hash_index.runs().is_empty();
-        (has_runs && page.corpus.is_some() && cursor.is_before(page.id) && page.stage != Stage::Direct).then_some(page)
+        let corpus = selected.get(&page.id)?;
+        let is_usable = !corpus.hash_index.runs().is_empty() && page.corpus.is_some() && page.stage != Stage::Direct;
+        (is_usable && cursor.is_before(page.id))
+            .then(|| Self { pending: Pending::new(corpus, corpus.uncovered()), ..page })
     }
 
-    fn without_segments(state: &State, selected: &Corpora, cursor: Cursor, gone: GoneFiles) -> Option<Self> {
+    fn without_segments(state: &State, selected: &Corpora, cursor: &Cursor, gone: GoneFiles) -> Option<Self> {
         let mut corpora = selected.range(CorpusId(cursor.corpus)..).filter_map(|(id, corpus)| {
             let files = match gone {
                 GoneFiles::Included if cursor.is_before(*id) => corpus.files,
@@ -192,6 +219,7 @@ impl Page {
             id,
             origin: cursor.origin,
             stage: cursor.stage_in(id),
+            pending: cursor.pending_in(id).cloned(),
             name: corpus.key.name.clone(),
             corpus: job::corpus_ref(state, id),
             segments: Vec::new(),
@@ -242,39 +270,53 @@ impl Page {
     }
 
     /// Returns the next cursor and the number of remaining files, after `covered` files that end before `next`.
-    pub(super) fn continue_at(&self, next: Position, covered: u64) -> (String, u64) {
-        self.next_cursor(self.id.0, next, self.stage, covered)
+    pub(super) fn continue_at(&self, (segment, file): Position, covered: u64) -> (String, u64) {
+        let (stage, pending) = (self.stage, self.pending.clone());
+        self.next_cursor(&Cursor { segment, file, stage, pending, ..self.start() }, covered)
     }
 
     /// Like [`Self::continue_at`], for a look-up that continues at the start of this corpus in another stage.
     pub(super) fn continue_in(&self, stage: Stage, covered: u64) -> (String, u64) {
-        self.next_cursor(self.id.0, (0, 0), stage, covered)
+        let pending = if matches!(stage, Stage::Uncovered { .. }) { self.pending.clone() } else { None };
+        self.next_cursor(&Cursor { stage, pending, ..self.start() }, covered)
     }
 
     /// Returns a cursor that starts this corpus again, with the state at the log `index` or a later one.
     pub(super) fn restart_at(&self, index: u64) -> String {
-        Cursor { corpus: self.id.0, origin: Origin { index, ..self.origin }, ..Cursor::default() }.to_text()
+        Cursor { origin: Origin { index, ..self.origin }, ..self.start() }.to_text()
     }
 
     /// Like [`Self::continue_at`], but skips the rest of this corpus.
     pub(super) fn continue_at_next_corpus(&self) -> (String, u64) {
-        self.next_cursor(self.id.0.saturating_add(1), (0, 0), Stage::Start, self.corpus_files)
+        self.next_cursor(&Cursor { corpus: self.id.0.saturating_add(1), ..self.start() }, self.corpus_files)
     }
 
-    fn next_cursor(&self, corpus: u32, (segment, file): Position, stage: Stage, covered: u64) -> (String, u64) {
+    /// Returns the cursor at the start of this corpus.
+    fn start(&self) -> Cursor {
+        Cursor { corpus: self.id.0, origin: self.origin, ..Cursor::default() }
+    }
+
+    fn next_cursor(&self, cursor: &Cursor, covered: u64) -> (String, u64) {
         let remaining_files = self.total_files.saturating_sub(covered);
-        let cursor = Cursor { corpus, segment, file, origin: self.origin, stage };
         (if remaining_files == 0 { String::new() } else { cursor.to_text() }, remaining_files)
     }
 }
 
-fn remaining(id: CorpusId, corpus: &Corpus, cursor: Cursor, gone: GoneFiles) -> impl Iterator<Item = Remaining<'_>> {
-    let segments: Box<dyn Iterator<Item = (SegmentOrdinal, &SegmentDescriptor)> + '_> = match cursor.stage_in(id) {
-        Stage::Uncovered { .. } => Box::new(
-            corpus.uncovered().into_iter().map(SegmentOrdinal).filter_map(|it| Some((it, corpus.segment(it)?))),
-        ),
-        Stage::Start | Stage::Index { .. } | Stage::Direct => Box::new(corpus.segments()),
-    };
+fn remaining<'c>(
+    id: CorpusId,
+    corpus: &'c Corpus,
+    cursor: &'c Cursor,
+    gone: GoneFiles,
+) -> impl Iterator<Item = Remaining<'c>> {
+    let live = move |ordinal: SegmentOrdinal| Some((ordinal, corpus.segment(ordinal)?));
+    let segments: Box<dyn Iterator<Item = (SegmentOrdinal, &'c SegmentDescriptor)> + 'c> =
+        match (cursor.pending_in(id), cursor.stage_in(id)) {
+            (Some(pending), _) => Box::new(pending.ordinals(corpus).filter_map(live)),
+            (None, Stage::Uncovered { .. }) => {
+                Box::new(corpus.uncovered().into_iter().map(SegmentOrdinal).filter_map(live))
+            }
+            (None, Stage::Start | Stage::Index { .. } | Stage::Direct) => Box::new(corpus.segments()),
+        };
     segments.filter_map(move |(ordinal, segment)| {
         let first_file = cursor.first_file(id, ordinal)?;
         let skipped = match gone {
@@ -288,15 +330,70 @@ fn remaining(id: CorpusId, corpus: &Corpus, cursor: Cursor, gone: GoneFiles) -> 
 
 #[cfg(test)]
 mod tests {
+    use scheduling::{
+        Command, CompactionCommand, CompactionResult, Grant, HashIndexCommand, IndexedSegment, Lacking, Work,
+    };
+    use types::{Digest, LeaseId};
+
     use super::*;
+    use crate::testing::fixtures::{SESSION, commit, state_with};
+
+    const CORPUS: CorpusId = CorpusId(1);
+
+    fn corpora(state: &State) -> Corpora {
+        Corpora::from([(CORPUS, state.shared_corpus(CORPUS).unwrap())])
+    }
+
+    /// Adds a segment to the hash index, at the log indexes `id` and `id + 1`.
+    fn cover(state: &mut State, id: u64, ordinal: u32) {
+        let segment = SegmentOrdinal(ordinal);
+        let record = IndexedSegment { pack: id, start: 0, rows: 1, counts: Vec::new(), lacking: Lacking::Nothing };
+        let begin = HashIndexCommand::BeginBuild { id, segments: vec![segment] };
+        let finish = HashIndexCommand::FinishBuild { id, buckets: 1, segments: vec![(segment, record)] };
+        commit(state, id, Command::HashIndex { corpus: CORPUS, command: begin });
+        commit(state, id + 1, Command::HashIndex { corpus: CORPUS, command: finish });
+    }
+
+    /// Returns the segments that a leader without the look-up's snapshot searches next.
+    fn resumed(state: &State, cursor: &str) -> Vec<u32> {
+        let (selected, mut cursor) = (corpora(state), Cursor::parse(cursor, Origin::default()).unwrap());
+        cursor.resume(&selected).unwrap();
+        assert!(Page::of_hash_index(state, &selected, &cursor).is_none());
+        let page = Page::at(state, &selected, &cursor, GoneFiles::Included).unwrap();
+        page.segments.iter().map(|segment| start_of(segment).0).collect()
+    }
+
+    #[test]
+    fn new_leader_searches_the_segments_that_were_uncovered_when_the_index_was_read() {
+        let mut state = state_with(&[("red", 4)]);
+        cover(&mut state, 100, 0);
+        let page = Page::of_hash_index(&state, &corpora(&state), &Cursor::default()).unwrap();
+        let revision = state.corpus(CORPUS).unwrap().hash_index.revision();
+        let (cursor, remaining_files) = page.continue_in(Stage::Uncovered { revision }, 1);
+        assert_eq!(remaining_files, 3);
+
+        cover(&mut state, 102, 1);
+        let command = HashIndexCommand::Uncover { segment: SegmentOrdinal(0) };
+        commit(&mut state, 104, Command::HashIndex { corpus: CORPUS, command });
+        assert_eq!(resumed(&state, &cursor), [1, 2, 3]);
+
+        let work = Work::Compact { corpus: CORPUS, sources: vec![SegmentOrdinal(2), SegmentOrdinal(3)] };
+        commit(&mut state, 105, Command::GrantLeases { grants: vec![Grant { session: SESSION, work }] });
+        let segment = SegmentDescriptor { manifest: Digest::of(b"merged"), files: 2, bytes: 2 };
+        let result = CompactionResult::Done { segment, index_format: 0, results: Vec::new(), identity_level: None };
+        let lease = LeaseId { index: 105, slot: 0 };
+        commit(&mut state, 106, Command::Compaction(CompactionCommand::Settle { lease, result }));
+        assert_eq!(resumed(&state, &cursor), [1, 4]);
+    }
 
     #[test]
     fn cursor_has_a_position_and_an_origin() {
         let now = Origin { index: 9, epoch: 2 };
         assert_eq!(Cursor::parse("", now).unwrap(), Cursor { origin: now, ..Cursor::default() });
-        let cursor = Cursor { corpus: 1, segment: 20, file: 300, origin: now, stage: Stage::Start };
+        let cursor = Cursor { corpus: 1, segment: 20, file: 300, origin: now, ..Cursor::default() };
         for stage in [Stage::Index { revision: 5, first_key: 6 }, Stage::Uncovered { revision: 5 }, Stage::Direct] {
-            assert_eq!(Cursor::parse(&Cursor { stage, ..cursor }.to_text(), now).unwrap(), Cursor { stage, ..cursor });
+            let cursor = Cursor { stage, pending: Pending::parse("30.20.2"), ..cursor };
+            assert_eq!(Cursor::parse(&cursor.to_text(), now).unwrap(), cursor);
         }
         assert_eq!(Cursor::parse("1.20.300", now).unwrap(), cursor);
         assert_eq!(
@@ -304,7 +401,7 @@ mod tests {
             Cursor { origin: Origin { index: 4, ..now }, ..cursor }
         );
         assert_eq!(Cursor::parse("1.20.300.4.1", now).unwrap_err().code(), tonic::Code::Aborted);
-        for text in ["1.2", "1.2.3.4", "1.2.x", "1..3", "1.2.-3", "1.2.4294967296"] {
+        for text in ["1.2", "1.2.3.4", "1.2.x", "1..3", "1.2.-3", "1.2.4294967296", "1.2.3:"] {
             assert!(Cursor::parse(text, now).is_err(), "{text}");
         }
     }

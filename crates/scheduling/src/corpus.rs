@@ -1,9 +1,6 @@
 //! The replicated state of a corpus.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
@@ -13,7 +10,8 @@ use types::{
 };
 
 use crate::{
-    Compaction, Discovery, HashIndex, IdentityLevels, IndexState, Predecessors, compaction::Expiry, paged::PagedMap,
+    Compaction, Discovery, HashIndex, IdentityLevels, IndexState, PendingWork, Predecessors, compaction::Expiry,
+    manifest_set::ManifestSet, paged::PagedMap, segment_list::SegmentList,
 };
 
 /// A corpus: its segments and listing status.
@@ -23,11 +21,8 @@ pub struct Corpus {
     pub spec: CorpusSpec,
     pub created_at: Timestamp,
     /// The live segments, by ascending ordinal.
-    ///
-    /// The list can take megabytes and changes far less often than leases. Its own `Arc` keeps it from being copied
-    /// when a lease changes in a corpus that a snapshot shares.
-    segments: Arc<Vec<SegmentDescriptor>>,
-    manifests: Arc<BTreeSet<Digest>>,
+    segments: SegmentList,
+    manifests: ManifestSet,
     /// Number of files in the live segments. Includes files that have since been deleted or changed.
     pub files: u64,
     /// Total size of the files in the live segments, as reported by workers. Saturates at `u64::MAX`.
@@ -105,8 +100,8 @@ impl Corpus {
             key,
             spec,
             created_at: now,
-            segments: Arc::default(),
-            manifests: Arc::default(),
+            segments: SegmentList::default(),
+            manifests: ManifestSet::default(),
             files: 0,
             bytes: 0,
             gone: PagedMap::new(),
@@ -134,8 +129,13 @@ impl Corpus {
     pub fn segments_from(&self, first: SegmentOrdinal) -> impl Iterator<Item = (SegmentOrdinal, &SegmentDescriptor)> {
         let mut ordinals = self.live();
         ordinals.remove_range(..first.0);
-        let descriptors = self.segments.get(self.live_before(first)..).unwrap_or_default();
-        ordinals.into_iter().map(SegmentOrdinal).zip(descriptors)
+        ordinals.into_iter().map(SegmentOrdinal).zip(self.segments.iter_from(self.live_before(first)))
+    }
+
+    /// Sums the live segments from `first` to `last`, inclusive, without reading most of them.
+    pub(crate) fn sum_of_segments(&self, first: u32, last: u32) -> PendingWork {
+        let end = SegmentOrdinal(last.saturating_add(1));
+        self.segments.sum(self.live_before(SegmentOrdinal(first))..self.live_before(end))
     }
 
     /// Returns a segment, or `None` if it was dropped or does not exist yet.
@@ -218,8 +218,8 @@ impl Corpus {
         }
         self.files += u64::from(segment.files);
         self.bytes = self.bytes.saturating_add(segment.bytes);
-        Arc::make_mut(&mut self.manifests).insert(segment.manifest);
-        Arc::make_mut(&mut self.segments).push(segment);
+        self.manifests.insert(segment.manifest);
+        self.segments.push(segment);
         true
     }
 
@@ -230,10 +230,9 @@ impl Corpus {
             return false;
         }
         let position = self.live_before(segment);
-        let old = std::mem::replace(&mut Arc::make_mut(&mut self.segments)[position].manifest, manifest);
-        let manifests = Arc::make_mut(&mut self.manifests);
-        manifests.remove(&old);
-        manifests.insert(manifest);
+        let old = self.segments.replace_manifest(position, manifest);
+        self.manifests.remove(&old);
+        self.manifests.insert(manifest);
         Arc::make_mut(&mut self.predecessors.shared).insert(segment, old);
         self.index.forget(segment);
         self.identities.forget(segment);
@@ -266,19 +265,13 @@ impl Corpus {
             return;
         }
         let was_saturated = self.bytes == u64::MAX;
-        // Move only the part of the list that follows the first dropped segment. It is usually short, because most
-        // merges involve recent segments.
-        let segments = Arc::make_mut(&mut self.segments);
-        for (removed, position) in positions.iter().copied().enumerate() {
-            let (segment, end) = (segments[position], positions.get(removed + 1).copied().unwrap_or(segments.len()));
-            segments.copy_within(position + 1..end, position - removed);
+        for segment in self.segments.remove(&positions) {
             self.files -= u64::from(segment.files);
             self.bytes = self.bytes.saturating_sub(segment.bytes);
-            Arc::make_mut(&mut self.manifests).remove(&segment.manifest);
+            self.manifests.remove(&segment.manifest);
         }
-        segments.truncate(segments.len() - positions.len());
         if was_saturated {
-            self.bytes = segments.iter().map(|segment| segment.bytes).fold(0, u64::saturating_add);
+            self.bytes = self.segments.sum(0..self.segments.len()).bytes;
         }
         for ordinal in ordinals {
             Arc::make_mut(&mut self.dropped).insert(ordinal.0);
@@ -307,7 +300,7 @@ impl Corpus {
     pub(crate) fn exported(&self) -> Self {
         let listing = Listing { lease: None, ..self.listing.clone() };
         Self {
-            manifests: Arc::default(),
+            manifests: ManifestSet::default(),
             leased: RoaringBitmap::new(),
             listing,
             compaction: Compaction { lease: None, sources: 0, ..self.compaction.clone() },
@@ -326,7 +319,8 @@ impl Corpus {
 
     /// Reverses [`Self::exported`].
     pub(crate) fn imported(&self) -> Self {
-        Self { manifests: Arc::new(self.segments.iter().map(|segment| segment.manifest).collect()), ..self.clone() }
+        let manifests: Vec<_> = self.segments.iter().map(|segment| segment.manifest).collect();
+        Self { manifests: manifests.into(), ..self.clone() }
     }
 
     /// Checks that an exported corpus is consistent.

@@ -1,12 +1,13 @@
 //! Sums the files and bytes of pending segments, for status responses and metrics.
 //!
 //! A segment's size never changes and its ordinal is never reused. The sum over a block of ordinals therefore stays
-//! valid until one of its segments becomes or stops being pending.
+//! valid until one of its segments becomes or stops being pending. A block that is wholly pending, as after a new
+//! ruleset version, is summed from stored totals.
 
 use std::collections::BTreeMap;
 
 use roaring::RoaringBitmap;
-use types::{CorpusId, SegmentOrdinal, Tenant, Timestamp};
+use types::{CorpusId, SegmentDescriptor, SegmentOrdinal, Tenant, Timestamp};
 
 use crate::{Corpus, State, WorkClass, planner::CorpusBacklog};
 
@@ -22,7 +23,14 @@ pub struct PendingWork {
 }
 
 impl PendingWork {
-    fn merge(&mut self, other: Self) {
+    /// Returns the work of scanning `segments`.
+    pub(crate) fn of<'a>(segments: impl Iterator<Item = &'a SegmentDescriptor>) -> Self {
+        let mut sum = Self::default();
+        segments.for_each(|it| sum.merge(Self { segments: 1, files: it.files.into(), bytes: it.bytes }));
+        sum
+    }
+
+    pub(crate) fn merge(&mut self, other: Self) {
         self.segments += other.segments;
         self.files += other.files;
         self.bytes = self.bytes.saturating_add(other.bytes);
@@ -68,11 +76,15 @@ impl BlockSums {
         let mut changed = &self.segments ^ &segments;
         while let Some(ordinal) = changed.min() {
             let (first, last) = (ordinal & !(BLOCK_SEGMENTS - 1), ordinal | (BLOCK_SEGMENTS - 1));
-            let block = corpus.segments_from(SegmentOrdinal(first)).take_while(|(it, _)| it.0 <= last);
-            let mut sum = PendingWork::default();
-            for (_, segment) in block.filter(|(it, _)| segments.contains(it.0)) {
-                sum.merge(PendingWork { segments: 1, files: segment.files.into(), bytes: segment.bytes });
-            }
+            let whole = corpus.sum_of_segments(first, last);
+            let sum = match segments.range_cardinality(first..=last) {
+                0 => PendingWork::default(),
+                pending if pending == whole.segments => whole,
+                _ => {
+                    let block = corpus.segments_from(SegmentOrdinal(first)).take_while(|(it, _)| it.0 <= last);
+                    PendingWork::of(block.filter(|(it, _)| segments.contains(it.0)).map(|(_, segment)| segment))
+                }
+            };
             self.blocks.insert(first, sum);
             changed.remove_range(..=last);
         }
@@ -83,7 +95,7 @@ impl BlockSums {
 impl State {
     /// Returns the pending work by tenant and class, including segments in backoff. Empty entries are omitted.
     ///
-    /// Runs in O(segments). Use a [`PendingWorkCache`] for repeated calls.
+    /// Reads the segments of partly pending blocks. Use a [`PendingWorkCache`] for repeated calls.
     pub fn pending_work(&self) -> BTreeMap<(Tenant, WorkClass), PendingWork> {
         PendingWorkCache::default().update(self)
     }
@@ -91,7 +103,7 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use types::{CorpusKey, CorpusSpec, Digest, SegmentDescriptor};
+    use types::{CorpusKey, CorpusSpec, Digest};
 
     use super::*;
 
@@ -112,5 +124,9 @@ mod tests {
         sums.update(&corpus, [4_096, 4_098, 9_999].into());
         assert_eq!(bytes(&sums), [0, 8_194, 7]);
         assert_eq!(sums.blocks[&4_096], PendingWork { segments: 2, files: 4, bytes: 8_194 });
+
+        sums.update(&corpus, corpus.live());
+        let sum = |ordinals: std::ops::Range<u64>| ordinals.sum::<u64>();
+        assert_eq!(bytes(&sums), [sum(0..4_096) - 1, sum(4_096..8_192) - 4_097, sum(8_192..10_000)]);
     }
 }

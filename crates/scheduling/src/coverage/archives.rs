@@ -49,11 +49,11 @@ impl Coverage {
 
     /// Returns the segments whose latest result includes archives.
     pub fn archives(&self) -> impl Iterator<Item = (SegmentOrdinal, &SegmentArchives)> {
-        self.archives.iter().map(|(segment, archives)| (*segment, archives))
+        self.archives.iter()
     }
 
     pub fn archives_of(&self, segment: SegmentOrdinal) -> Option<&SegmentArchives> {
-        self.archives.get(&segment)
+        self.archives.get(segment)
     }
 
     /// Returns the files that a job must rescan with all rules, instead of only those that changed since version
@@ -155,7 +155,7 @@ impl Coverage {
         for (segment, archives) in self.archives.iter().filter(|(segment, _)| done.contains(segment.0)) {
             let files: BTreeSet<_> = archives.incomplete().map(|(file, _)| file).collect();
             if !files.is_empty() {
-                self.archive_rescans.insert(*segment, ArchiveRescan { files, with_exceptions: true });
+                self.archive_rescans.insert(segment, ArchiveRescan { files, with_exceptions: true });
                 segments.insert(segment.0);
             }
         }

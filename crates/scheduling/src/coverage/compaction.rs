@@ -150,7 +150,7 @@ impl Coverage {
         // Cap the count so that the segment has no more archives than files.
         archives.files = archives.files.min(u64::from(layout.files()).saturating_sub(archives.listed.len() as u64));
         if !archives.is_empty() {
-            Arc::make_mut(&mut self.archives).insert(merged, archives);
+            self.archives.insert(merged, archives);
         }
     }
 
@@ -230,7 +230,9 @@ impl Coverage {
         remove_shared(excepted, segment);
         remove_shared(partly_scanned, segment);
         remove_shared(reasons, segment);
-        remove_shared(archives, segment);
+        if archives.get(segment).is_some() {
+            archives.remove(segment);
+        }
         attempts.remove(segment);
         abandoned.remove(&segment);
         marked_for_rescan.remove(segment.0);

@@ -81,8 +81,8 @@ pub struct Coverage {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     opens_archives: bool,
     /// The archives in each segment's latest result. Segments without archives have no entry.
-    #[serde(default, skip_serializing_if = "is_empty")]
-    archives: Arc<BTreeMap<SegmentOrdinal, SegmentArchives>>,
+    #[serde(default, skip_serializing_if = "PagedMap::is_empty")]
+    archives: PagedMap<SegmentOrdinal, SegmentArchives>,
     /// The archives that await a rescan because their last scan was incomplete, by segment. Each of these segments is
     /// also in `marked_for_rescan`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -429,7 +429,7 @@ impl Coverage {
         self.missing.clear();
         self.rule_failures.clear();
         self.reasons = Arc::default();
-        self.archives = Arc::default();
+        self.archives = PagedMap::default();
         self.archive_rescans.clear();
         self.backdated.clear();
         self.lacking_rules.clear();
@@ -518,7 +518,7 @@ impl Coverage {
         let outcomes = [(Outcome::Matched, u64::from(matched)), (Outcome::Clean, clean)];
         let outcomes =
             outcomes.into_iter().chain(excepted.into_iter().map(|exception| (Outcome::Excepted(exception), 1)));
-        let archives = self.archives.get(&segment).map(SegmentArchives::totals).unwrap_or_default();
+        let archives = self.archives.get(segment).map(SegmentArchives::totals).unwrap_or_default();
         if add {
             hunt.archives.merge(&archives);
             outcomes.for_each(|(outcome, files)| hunt.outcomes.add(outcome, files));
@@ -607,9 +607,9 @@ impl Coverage {
 
         if let Some(archives) = archives.as_ref().filter(|archives| !archives.is_empty()) {
             hunt.archives.merge(&archives.totals());
-            Arc::make_mut(&mut self.archives).insert(ordinal, archives.clone());
-        } else if self.archives.contains_key(&ordinal) {
-            Arc::make_mut(&mut self.archives).remove(&ordinal);
+            self.archives.insert(ordinal, archives.clone());
+        } else if self.archives.get(ordinal).is_some() {
+            self.archives.remove(ordinal);
         }
         if rule_failures.is_empty() {
             self.rule_failures.remove(&ordinal);

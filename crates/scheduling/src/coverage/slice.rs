@@ -40,7 +40,7 @@ impl Coverage {
             missing: copy_rows(&self.missing, segments.clone()),
             reasons: Arc::new(copy_rows(&self.reasons, segments.clone())),
             opens_archives: self.opens_archives,
-            archives: Arc::new(copy_rows(&self.archives, segments.clone())),
+            archives: PagedMap::default(),
             archive_rescans: copy_rows(&self.archive_rescans, segments.clone()),
             backdated: copy_bits(&self.backdated, segments.clone()),
             index_excluded: PagedMap::default(),
@@ -52,6 +52,9 @@ impl Coverage {
             sliced.set_index_excluded(position, self.index_excluded_of(segment));
             if let Some(object) = self.findings_of(segment) {
                 sliced.findings.insert(position, *object);
+            }
+            if let Some(archives) = self.archives_of(segment) {
+                sliced.archives.insert(position, archives.clone());
             }
         }
         for (version, done) in sliced.done.clone() {

@@ -83,7 +83,9 @@ impl Coverage {
             done |= segments;
         }
         let mut of_results = (self.excepted.keys().chain(self.partly_scanned.keys()).chain(self.rule_failures.keys()))
-            .chain(self.reasons.keys().chain(self.abandoned.keys()).chain(self.archives.keys()));
+            .chain(self.reasons.keys().chain(self.abandoned.keys()))
+            .copied()
+            .chain(self.archives().map(|(segment, _)| segment));
         if !self.marked_for_rescan.is_subset(&done)
             || !self.lacking_rules.is_subset(&done)
             || !of_results.all(|segment| done.contains(segment.0))

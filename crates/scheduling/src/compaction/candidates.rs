@@ -18,9 +18,11 @@ use crate::{Corpus, Coverage, State};
 /// segment.
 const MIN_SOURCES_WHILE_GROWING: usize = 16;
 /// Maximum number of findings per ruleset in one merge. The worker holds them in memory.
-const MAX_FINDINGS: u64 = 50_000;
+pub(super) const MAX_FINDINGS: u64 = 50_000;
 /// Maximum estimated size of a merged content index. The worker holds it in memory twice.
-const MAX_INDEX_BYTES: u64 = 256 << 20;
+pub(super) const MAX_INDEX_BYTES: u64 = 256 << 20;
+/// Number of mergeable segments from which one merge's sources are chosen. Sorting them takes a few milliseconds.
+const WINDOW: usize = 8_192;
 /// The [size] of a full segment.
 const FULL: u64 = MAX_SEGMENT_FILES as u64;
 
@@ -35,24 +37,46 @@ pub(super) fn has_room(segment: &SegmentDescriptor, max_bytes: u64) -> bool {
     size(segment, max_bytes) <= FULL / 2
 }
 
+/// Returns the segments, from `first` onward, that are small enough for [`State::compaction_candidates`].
+pub(super) fn small_segments(corpus: &Corpus, first: SegmentOrdinal) -> impl Iterator<Item = u32> {
+    corpus.segments_from(first).filter(|(_, it)| has_room(it, BASE_SEGMENT_BYTES)).map(|(ordinal, _)| ordinal.0)
+}
+
+/// Estimates the size of the content index for files of `bytes`, whose archive members count for up to 4 times as much.
+pub(super) fn estimate_index_bytes(percent: u64, bytes: u64, member_bytes: u64) -> u64 {
+    bytes.saturating_add(member_bytes.min(bytes.saturating_mul(4))).saturating_mul(percent) / 100
+}
+
 impl State {
     /// Returns the segments to merge in a corpus's next compaction, in ascending order. Returns `None` if no compaction
     /// is needed.
     ///
     /// While files keep arriving, a merge needs 16 segments, or enough to fill one new segment. If `is_quiet` is set, 2
-    /// segments are enough. Runs in O(segments × log segments), plus a few bitmap operations per ruleset.
+    /// segments are enough. Runs in O(segments). Use a [`MergePlanner`](super::MergePlanner) for repeated calls.
     pub fn compaction_candidates(&self, id: CorpusId, now: Timestamp, is_quiet: bool) -> Option<Vec<SegmentOrdinal>> {
+        self.candidates_among(id, &small_segments(self.corpus(id)?, SegmentOrdinal(0)).collect(), now, is_quiet)
+    }
+
+    /// Like [`Self::compaction_candidates`], given the corpus's [small segments](small_segments).
+    pub(super) fn candidates_among(
+        &self,
+        id: CorpusId,
+        small: &RoaringBitmap,
+        now: Timestamp,
+        is_quiet: bool,
+    ) -> Option<Vec<SegmentOrdinal>> {
         let corpus = self.corpus(id).filter(|it| !it.spec.no_compaction && it.compaction.lease.is_none())?;
-        let small = corpus.segments().filter(|(_, it)| has_room(it, BASE_SEGMENT_BYTES)).map(|(ordinal, _)| ordinal.0);
-        let small: RoaringBitmap = small.collect();
         let shrinkable = corpus.expiry.keys().filter(|segment| corpus.files_to_omit(**segment).is_some());
         let shrinkable: RoaringBitmap = shrinkable.map(|segment| segment.0).collect();
         if (small.len() < 2 && shrinkable.is_empty()) || !self.is_schedulable(id) {
             return None;
         }
-        let idle = self.idle_segments(id, corpus, &small | &shrinkable, now);
-        let groups = self.groups(id, corpus, &idle & small);
-        let merge = groups.iter().find_map(|group| self.choose(id, group, BASE_SEGMENT_BYTES, is_quiet));
+        let idle = self.idle_segments(id, corpus, small | &shrinkable, now);
+        let mut newest_first = (&idle & small).into_iter().rev();
+        let windows = std::iter::repeat_with(|| Vec::from_iter(newest_first.by_ref().take(WINDOW)));
+        let windows = windows.take_while(|window| !window.is_empty());
+        let mut groups = windows.flat_map(|window| self.groups(id, corpus, window.into_iter().rev().collect()));
+        let merge = groups.find_map(|group| self.choose(id, &group, BASE_SEGMENT_BYTES, is_quiet));
         merge.or_else(|| (idle & shrinkable).min().map(|segment| vec![SegmentOrdinal(segment)]))
     }
 
@@ -97,14 +121,13 @@ impl State {
         groups
     }
 
-    /// Estimates the size of a segment's content index, in which archive members count for up to 4 times the size of
-    /// the files. Returns `None` if the corpus has no index.
+    /// Estimates the size of a segment's content index. Returns `None` if the corpus has no index.
     fn index_bytes(&self, id: CorpusId, segment: SegmentOrdinal) -> Option<u64> {
         let corpus = self.corpus(id)?;
         let (percent, bytes) = (corpus.spec.index?.percent, corpus.segment(segment)?.bytes.min(MAX_SEGMENT_BYTES));
         let archives = self.coverage_of(id).filter_map(|(_, coverage)| coverage.archives_of(segment));
-        let members = archives.map(|it| it.totals().expanded_bytes).max().unwrap_or(0).min(4 * bytes);
-        Some((bytes + members) * u64::from(percent) / 100)
+        let members = archives.map(|it| it.totals().expanded_bytes).max().unwrap_or(0);
+        Some(estimate_index_bytes(percent.into(), bytes, members))
     }
 
     /// Chooses segments to merge from `group`, smallest first. Returns `None` if no merge is worthwhile.

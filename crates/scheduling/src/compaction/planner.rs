@@ -5,8 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use roaring::RoaringBitmap;
 use types::{CorpusId, SegmentOrdinal, Timestamp};
 
+use super::candidates::small_segments;
 use crate::State;
 
 /// Time without new files after which a corpus is quiet.
@@ -31,6 +33,9 @@ struct MergeSearch {
     merges: u64,
     search_at: Timestamp,
     found: Option<Vec<SegmentOrdinal>>,
+    /// The small segments before `unexamined`. A segment's size never changes, so each is examined once.
+    small: RoaringBitmap,
+    unexamined: SegmentOrdinal,
 }
 
 impl MergePlanner {
@@ -57,7 +62,10 @@ impl MergePlanner {
         }
         let is_stale = watch.found.as_ref().is_some_and(|sources| state.check_merge_grant(id, sources).is_err());
         if is_stale || merges != watch.merges || now >= watch.search_at {
-            watch.found = state.compaction_candidates(id, now, now >= watch.arrived_at.plus_ms(QUIET_MS));
+            watch.small.extend(small_segments(corpus, watch.unexamined));
+            watch.small -= corpus.dropped();
+            watch.unexamined = corpus.next_ordinal();
+            watch.found = state.candidates_among(id, &watch.small, now, now >= watch.arrived_at.plus_ms(QUIET_MS));
             (watch.merges, watch.search_at) = (merges, now.plus_ms(SEARCH_INTERVAL_MS));
         }
         watch.found.clone()

@@ -85,3 +85,12 @@ fn few_segments_are_merged_after_a_quiet_period() {
     scenario.merge(corpus, &[0, 1]);
     assert_eq!(next_after(&mut scenario, 0), Some(2), "a merge does not end the quiet period");
 }
+
+#[test]
+fn one_search_sorts_only_the_newest_segments() {
+    let (mut scenario, corpus) = unscanned(&[1; 4_096]);
+    scenario.list(corpus, &[1; 4_096]);
+    scenario.list(corpus, &[1; 100]);
+    let sources = MergePlanner::default().next(&scenario.state, corpus, scenario.now()).unwrap();
+    assert_eq!(Vec::from_iter(sources.iter().map(|source| source.0)), Vec::from_iter(100..612));
+}

@@ -3,7 +3,7 @@
 use roaring::RoaringBitmap;
 use types::{BASE_SEGMENT_BYTES, CorpusId, MAX_SEGMENT_BYTES, MAX_SEGMENT_FILES, SegmentOrdinal, Timestamp};
 
-use super::candidates::has_room;
+use super::candidates::{MAX_FINDINGS, MAX_INDEX_BYTES, estimate_index_bytes, has_room};
 use crate::{Corpus, State};
 
 /// Number of segments that a corpus without a content index keeps at least, so that a sweep has a job for every worker.
@@ -67,18 +67,32 @@ impl State {
     /// such merges are due. The cost does not grow with the corpus's files.
     pub fn merged_segment_count(&self, id: CorpusId) -> Option<u32> {
         let corpus = self.corpus(id).filter(|it| it.max_merged_bytes() > BASE_SEGMENT_BYTES)?;
-        let by_files = corpus.files.div_ceil(MAX_SEGMENT_FILES as u64);
-        let by_bytes = corpus.bytes.div_ceil(corpus.max_merged_bytes());
+        let needed = self.segments_by_limit(id, corpus);
         let count = corpus.segment_count();
         let is_due = if count > MAX_EXAMINED {
-            // Merges end when nearly every segment is over half full, by one measure or the other.
-            u64::from(count) > 2 * (by_files + by_bytes) + u64::from(MAX_EXAMINED / 2)
+            // Merges end when nearly every segment is over half full, by any of the limits.
+            let leftovers = u64::from(MAX_EXAMINED / 2 + count / 16);
+            u64::from(count) > 2 * needed.iter().sum::<u64>() + leftovers
         } else {
             // A search leaves out the sources of running jobs.
             corpus.compaction.lease.is_some()
                 || !corpus.index.running.is_empty()
                 || !self.large_merges((id, corpus), &corpus.live(), self.now(), true, 1).is_empty()
         };
-        u32::try_from(by_files.max(by_bytes)).ok().filter(|merged| is_due && *merged < count)
+        u32::try_from(needed.into_iter().max()?).ok().filter(|merged| is_due && *merged < count)
+    }
+
+    /// Returns the number of full segments that a corpus needs under each limit of [`Self::choose`].
+    fn segments_by_limit(&self, id: CorpusId, corpus: &Corpus) -> [u64; 4] {
+        // Earlier versions count too, because a new version's totals start at 0.
+        let hunts = || self.coverage_of(id).flat_map(|(_, coverage)| coverage.hunts()).map(|(_, hunt)| hunt);
+        let members = hunts().map(|hunt| hunt.archives.expanded_bytes).max().unwrap_or(0);
+        let percent = corpus.spec.index.map_or(0, |index| u64::from(index.percent));
+        [
+            corpus.files.div_ceil(MAX_SEGMENT_FILES as u64),
+            corpus.bytes.div_ceil(corpus.max_merged_bytes()),
+            estimate_index_bytes(percent, corpus.bytes, members).div_ceil(MAX_INDEX_BYTES),
+            hunts().map(|hunt| hunt.findings).max().unwrap_or(0).div_ceil(MAX_FINDINGS),
+        ]
     }
 }

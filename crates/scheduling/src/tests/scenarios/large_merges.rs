@@ -1,6 +1,9 @@
 //! Merging segments into large ones, without holding up look-ups.
 
-use types::{BASE_SEGMENT_BYTES, CorpusId, IndexSpec, MAX_SEGMENT_BYTES, SegmentDescriptor, SegmentOrdinal};
+use types::{
+    ArchiveLimits, BASE_SEGMENT_BYTES, CorpusId, IndexSpec, MAX_SEGMENT_BYTES, SegmentArchives, SegmentDescriptor,
+    SegmentOrdinal,
+};
 
 use super::merges::settle;
 use crate::{
@@ -123,4 +126,27 @@ fn merged_index_fits_in_memory() {
     scenario.accept(Command::EnableFormat13);
     let job = scenario.grant_to("a").unwrap();
     assert_eq!(scenario.planner.merge_to_prepare(&scenario.state, job.lease).unwrap().len(), 12);
+}
+
+#[test]
+fn estimate_agrees_with_the_policy_on_large_archives() {
+    for (count, bytes, expected) in [(1_000, BASE_SEGMENT_BYTES, Some(200)), (500, 1 << 30, None)] {
+        let mut scenario = Scenario::new();
+        let corpus = scenario.put_corpus("files");
+        scenario.respecify(corpus, |spec| {
+            (spec.index, spec.archives) = (Some(IndexSpec::DEFAULT), Some(ArchiveLimits::DEFAULT));
+        });
+        let listing = scenario.start_listing(corpus);
+        let segments = (0..count).map(|_| SegmentDescriptor { bytes, ..scenario.segment(16) }).collect();
+        scenario.accept(Command::AppendSegments { lease: listing.lease, segments, gone: Vec::new() });
+        scenario.finish_listing(&listing);
+        let rules = scenario.push("rules", &["a"]);
+        let archives = SegmentArchives { files: 16, members: 16, expanded_bytes: 4 * bytes, ..Default::default() };
+        let done = AttemptResult::Done(ScanDone { archives: Some(archives), ..ScanDone::default() });
+        (0..count).for_each(|segment| scenario.scan_first((corpus, rules), segment, &done));
+
+        let stored = scenario.stored(corpus);
+        let merges = scenario.state.large_merges((corpus, stored), &stored.live(), scenario.now(), true, 1);
+        assert_eq!((scenario.state.merged_segment_count(corpus), merges.is_empty()), (expected, expected.is_none()));
+    }
 }

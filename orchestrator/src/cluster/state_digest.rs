@@ -1,7 +1,7 @@
 //! Computes the state digests used to compare members.
 //!
 //! The cost grows with the state, and every `Status` call can request a digest. The computation is therefore limited to
-//! 10% of a core, and continues in the background if it is slow. Later calls report its result with its log index.
+//! 10% of a core. No call waits for the digest of a large state. Later calls report it with its log index.
 
 use std::{
     collections::VecDeque,
@@ -12,6 +12,7 @@ use std::{
 
 use scheduling::State;
 use tokio::{
+    sync::OwnedMutexGuard,
     task::spawn_blocking,
     time::{Instant, timeout},
 };
@@ -24,9 +25,13 @@ const UNTHROTTLED_DURATION: Duration = Duration::from_millis(50);
 /// Ratio of the pause after a slow digest computation to the time that it took. A ratio of 9 limits digests to 10% of a
 /// core.
 const COOLDOWN_FACTOR: u32 = 9;
-/// Maximum time that a call waits for a digest. A router waits 1.5 s for a status.
-const MAX_WAIT: Duration = Duration::from_secs(1);
+/// Maximum time that a call waits for the digest of a small state. A client waits 2 s for a status.
+const MAX_WAIT: Duration = Duration::from_millis(500);
+/// Number of segments above which a state is large. They encode to about 1 MB.
+const LARGE_SEGMENTS: u64 = if cfg!(test) { 10 } else { 10_000 };
 const MAX_RECENT: usize = 8;
+
+type Compute = Box<dyn FnOnce() -> io::Result<Digest> + Send>;
 
 #[derive(Debug, Default)]
 pub(crate) struct StateDigests {
@@ -46,35 +51,52 @@ struct History {
 impl StateDigests {
     /// Returns the latest digests with their log indexes. `index` is the last log index applied to `state`.
     ///
-    /// The digest of `state` is among them, unless the call is rate-limited or the computation is slow.
+    /// The digest of a small `state` is among them, unless the call is rate-limited or the computation is slow.
     pub(crate) async fn recent(&self, index: u64, state: State) -> Vec<(u64, Digest)> {
-        self.recent_with(index, Box::new(move || Digest::of_stream(|out| codec::encode_to(out, &state)))).await
+        let segments: u64 = state.corpora().map(|(_, corpus)| u64::from(corpus.segment_count())).sum();
+        let compute: Compute = Box::new(move || Digest::of_stream(|out| codec::encode_to(out, &state)));
+        if segments > LARGE_SEGMENTS {
+            self.start_in_background(index, compute);
+            return lock(&self.history).recent.iter().copied().collect();
+        }
+        self.recent_with(index, compute).await
     }
 
-    async fn recent_with(
-        &self,
-        index: u64,
-        compute: Box<dyn FnOnce() -> io::Result<Digest> + Send>,
-    ) -> Vec<(u64, Digest)> {
+    fn start_in_background(&self, index: u64, compute: Compute) {
+        if let Ok(computing) = Arc::clone(&self.computing).try_lock_owned()
+            && let Some(job) = self.job(index, compute, computing)
+            && let Err(error) = service::process::spawn_low_priority("state-digest", job)
+        {
+            tracing::warn!(%error, "failed to start computing the state's digest");
+        }
+    }
+
+    async fn recent_with(&self, index: u64, compute: Compute) -> Vec<(u64, Digest)> {
         let update = async {
             let computing = Arc::clone(&self.computing).lock_owned().await;
-            if !lock(&self.history).is_due(index) {
-                return;
+            if let Some(job) = self.job(index, compute, computing) {
+                drop(spawn_blocking(job).await);
             }
-            let history = Arc::clone(&self.history);
-            let task = spawn_blocking(move || {
-                let started = Instant::now();
-                match compute() {
-                    Ok(digest) => lock(&history).record(index, digest, started.elapsed()),
-                    Err(error) => tracing::warn!(%error, "failed to compute the state's digest"),
-                }
-                drop(computing);
-            });
-            drop(task.await);
         };
         let is_slow = lock(&self.history).last_duration > MAX_WAIT;
         _ = timeout(if is_slow { Duration::ZERO } else { MAX_WAIT }, update).await;
         lock(&self.history).recent.iter().copied().collect()
+    }
+
+    /// Returns the job that computes and records a digest, or `None` if none is due.
+    fn job(&self, index: u64, compute: Compute, computing: OwnedMutexGuard<()>) -> Option<Box<dyn FnOnce() + Send>> {
+        if !lock(&self.history).is_due(index) {
+            return None;
+        }
+        let history = Arc::clone(&self.history);
+        Some(Box::new(move || {
+            let started = Instant::now();
+            match compute() {
+                Ok(digest) => lock(&history).record(index, digest, started.elapsed()),
+                Err(error) => tracing::warn!(%error, "failed to compute the state's digest"),
+            }
+            drop(computing);
+        }))
     }
 }
 
@@ -101,6 +123,8 @@ fn lock(history: &Mutex<History>) -> MutexGuard<'_, History> {
 mod tests {
     use std::sync::mpsc;
 
+    use futures::FutureExt as _;
+
     use super::*;
     use crate::testing::fixtures::state_with;
 
@@ -114,6 +138,17 @@ mod tests {
         let (digests, state) = (StateDigests::default(), state_with(&[("blue", 3)]));
         let expected = Digest::of(&codec::encode(&state).unwrap());
         digests.recent(7, state).await;
+        assert_eq!(finished(&digests).await, [(7, expected)]);
+    }
+
+    #[tokio::test]
+    async fn call_does_not_wait_for_the_digest_of_a_large_state() {
+        let (digests, state) = (StateDigests::default(), state_with(&[("blue", 11)]));
+        let expected = Digest::of(&codec::encode(&state).unwrap());
+        let running = digests.computing.lock().await;
+        assert_eq!(digests.recent(6, state.clone()).now_or_never(), Some(Vec::new()));
+        drop(running);
+        assert!(digests.recent(7, state).now_or_never().is_some());
         assert_eq!(finished(&digests).await, [(7, expected)]);
     }
 

@@ -1,8 +1,11 @@
-//! Runs background work on a low-priority thread so that it does not delay scheduling.
+//! Runs background work so that it does not delay scheduling.
 
 use std::io;
 
-use tokio::sync::oneshot;
+use tokio::{
+    runtime::{Handle, RuntimeFlavor},
+    sync::oneshot,
+};
 
 /// Runs `work` on a new low-priority thread. The work completes even if the future is dropped.
 pub(crate) async fn spawn_low_priority<T: Send + 'static>(
@@ -16,4 +19,31 @@ pub(crate) async fn spawn_low_priority<T: Send + 'static>(
         service::process::spawn_low_priority("low-priority", work)?;
     }
     result.await.map_err(|_| io::Error::other("the low-priority thread panicked"))?
+}
+
+/// Runs `work` on this thread, after moving the thread's other tasks to another one. Use it for a pass over all
+/// segments that borrows a clone of the state. Such a pass can take seconds, and would hold up Raft's heartbeats.
+pub(crate) fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
+    let can_move = Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
+    if can_move { tokio::task::block_in_place(work) } else { work() }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{sync::mpsc, time::Duration};
+
+    use tokio::task::JoinSet;
+
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn other_tasks_run_during_blocking_work() {
+        let mut tasks = JoinSet::new();
+        tasks.spawn(async {
+            let ((sender, receiver), mut others) = (mpsc::channel(), JoinSet::new());
+            others.spawn(async move { sender.send(()) });
+            run_blocking(|| receiver.recv_timeout(Duration::from_secs(30)))
+        });
+        assert_eq!(tasks.join_all().await, [Ok(())]);
+    }
 }

@@ -27,6 +27,7 @@ pub(crate) use self::order::message;
 use crate::{
     cluster::Replica,
     leader::{on_demand::Dispatcher, orders},
+    low_priority::run_blocking,
     proposer::Proposer,
 };
 
@@ -203,7 +204,7 @@ impl ReadBudgets {
             (rules.key.clone(), stored.key.name.clone(), state.read_budget(stored, &rules.key));
         let plan = state.coverage(corpus, ruleset).and_then(|coverage| coverage.read_plan(version));
         let is_awaited = plan.is_some_and(|plan| plan.stage == ReadStage::Estimating);
-        let order = order::build(&state, corpus, ruleset)?;
+        let order = run_blocking(|| order::build(&state, corpus, ruleset))?;
         drop(state);
         let estimated = match order {
             Some(order) => self.ask_worker(&key.tenant, order, is_awaited).await,

@@ -32,7 +32,7 @@ use super::{
     merges::{self, DueMerges},
     pass::GcStats,
 };
-use crate::maintenance::pins;
+use crate::{low_priority::run_blocking, maintenance::pins};
 
 /// The directories whose objects have a retention period, each with the number of directory levels below it.
 pub(super) const ROOTS: [(&str, u8); 7] = [
@@ -79,10 +79,12 @@ pub(super) struct LiveSet<'a> {
 impl<'a> LiveSet<'a> {
     pub(super) fn new(state: &'a State) -> Self {
         let mut segments = Vec::new();
-        for (_, corpus) in state.corpora() {
-            segments.extend(corpus.segments().map(|(ordinal, it)| (short_digest(&it.manifest), corpus, ordinal)));
-        }
-        segments.sort_unstable_by_key(|(digest, ..)| *digest);
+        run_blocking(|| {
+            for (_, corpus) in state.corpora() {
+                segments.extend(corpus.segments().map(|(ordinal, it)| (short_digest(&it.manifest), corpus, ordinal)));
+            }
+            segments.sort_unstable_by_key(|(digest, ..)| *digest);
+        });
         let versions = state.rulesets().flat_map(|(_, ruleset)| &ruleset.versions).map(|version| version.digest);
         let held = state.feeds().filter_map(|(_, feed)| feed.review()).map(|review| review.digest);
         let mut live = Self {
@@ -133,9 +135,11 @@ impl GarbageCollector<'_> {
     pub(super) async fn plan_catalogs(&self, store: &Store) -> Result<(Vec<ObjectInfo>, GcStats), store::Error> {
         let live: BTreeSet<_> = self.state.corpora().flat_map(|(_, corpus)| corpus.discovery.catalogs()).collect();
         let mut runs = BTreeSet::new();
-        for (_, corpus) in self.state.corpora() {
-            runs.extend(corpus.hash_index.objects().into_iter().map(|id| (corpus.key.clone(), id)));
-        }
+        run_blocking(|| {
+            for (_, corpus) in self.state.corpora() {
+                runs.extend(corpus.hash_index.objects().into_iter().map(|id| (corpus.key.clone(), id)));
+            }
+        });
         let written_before = self.first_listing().0.saturating_sub(MIN_RETENTION_MS);
         let is_paused = Deletions::are_paused(self.state);
         let (mut overdue, mut stats) = (Vec::new(), GcStats::default());

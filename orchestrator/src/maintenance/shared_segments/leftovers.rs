@@ -3,27 +3,21 @@
 //! The state has no record of such a corpus, but the objects that it left in the storage give it away. Only buckets are
 //! examined, because the listings of a directory include inode numbers and change times.
 
-use std::collections::BTreeMap;
-
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use scheduling::State;
+use scheduling::{Corpus, State};
 use store::{Error, Store, keys};
-use types::SegmentOrdinal;
+use types::{Digest, SegmentOrdinal};
 
 use super::{
     CONCURRENT_REQUESTS, Segment,
     search::{is_directory, segments},
 };
+use crate::low_priority::run_blocking;
 
 /// Returns the segments for whose manifest another tenant has identities, and those that [`find_older`] accepts. Lists
 /// the hashes and identities objects, but reads none.
 pub(super) async fn find_all(state: &State, store: &Store) -> Result<Vec<Segment>, Error> {
-    let mut by_manifest: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for (id, corpus) in state.corpora().filter(|(_, corpus)| !is_directory(corpus)) {
-        for segment in segments(id, corpus, SegmentOrdinal(0)) {
-            by_manifest.entry(segment.manifest).or_default().push((segment, corpus));
-        }
-    }
+    let by_manifest = run_blocking(|| bucket_segments(state));
     if by_manifest.is_empty() {
         return Ok(Vec::new());
     }
@@ -32,9 +26,10 @@ pub(super) async fn find_all(state: &State, store: &Store) -> Result<Vec<Segment
     let mut objects = store.list_with_times(keys::IDENTITIES).chain(store.list_with_times(keys::HASHES));
     while let Some(object) = objects.try_next().await? {
         if let Some((tenant, manifest)) = keys::parse_identities(&object.key) {
-            let holders = by_manifest.get(&manifest).into_iter().flatten();
+            let holders = holders_of(&by_manifest, manifest).iter();
             shared.extend(holders.filter(|(_, corpus)| corpus.key.tenant != tenant).map(|(segment, _)| *segment));
-        } else if let Some(holders) = keys::parse_manifest(&object.key).and_then(|it| by_manifest.get(&it)) {
+        } else if let Some(manifest) = keys::parse_manifest(&object.key) {
+            let holders = holders_of(&by_manifest, manifest);
             // Corpora that exist side by side are left to the search of the state, which knows their locations.
             if holders.iter().all(|(_, corpus)| object.written_at_ms < corpus.created_at.0) {
                 older.extend(holders.iter().map(|(segment, _)| *segment));
@@ -43,6 +38,24 @@ pub(super) async fn find_all(state: &State, store: &Store) -> Result<Vec<Segment
     }
     shared.extend(find_older(state, store, &older).await?);
     Ok(shared)
+}
+
+/// A segment with its corpus.
+type Holder<'a> = (Segment, &'a Corpus);
+
+/// Returns the segments of all buckets, sorted by manifest.
+fn bucket_segments(state: &State) -> Vec<Holder<'_>> {
+    let mut all = Vec::new();
+    for (id, corpus) in state.corpora().filter(|(_, corpus)| !is_directory(corpus)) {
+        all.extend(segments(id, corpus, SegmentOrdinal(0)).map(|segment| (segment, corpus)));
+    }
+    all.sort_unstable_by_key(|(segment, _)| (segment.manifest, segment.corpus));
+    all
+}
+
+fn holders_of<'s, 'a>(sorted: &'s [Holder<'a>], manifest: Digest) -> &'s [Holder<'a>] {
+    let rest = &sorted[sorted.partition_point(|(segment, _)| segment.manifest < manifest)..];
+    &rest[..rest.partition_point(|(segment, _)| segment.manifest == manifest)]
 }
 
 /// Returns the `segments` whose hashes were written before their corpus was added.

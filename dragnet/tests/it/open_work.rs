@@ -143,6 +143,24 @@ fn garbage_collection_spares_a_started_finding_that_the_search_missed() {
 }
 
 #[test]
+fn work_between_two_collections_restarts_the_retention_period() {
+    let (cluster, [a, ..]) = start();
+    push(&cluster, "other");
+    let objects = cluster.data().join("objects/findings/default/words/v1/files");
+    let is_stored = || fs::read_dir(&objects).into_iter().flatten().next().is_some();
+    collect_garbage(&cluster);
+    cluster.ok(&["triage", "set", "in_progress", &a]);
+    eventually("the finding is kept", || inbox(&cluster) == ["a kept"]);
+    cluster.ok(&["triage", "set", "resolved", &a]);
+    collect_garbage(&cluster);
+    assert!(is_stored(), "a backup from before the finding was closed needs the object");
+    eventually("the object is deleted", || {
+        collect_garbage(&cluster);
+        !is_stored()
+    });
+}
+
+#[test]
 fn lost_object_is_replaced_by_its_repair() {
     let (cluster, [a, ..]) = start();
     cluster.ok(&["triage", "set", "in_progress", &a]);

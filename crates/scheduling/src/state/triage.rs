@@ -25,7 +25,8 @@ impl State {
         pins.filter(move |(pin, _)| !self.is_result(&pin.attempt(tenant)))
     }
 
-    fn is_result(&self, attempt: &ScanAttempt) -> bool {
+    /// Returns whether the findings object of `attempt` is among the results.
+    pub fn is_result(&self, attempt: &ScanAttempt) -> bool {
         let ids = self.corpus_id(&attempt.corpus).zip(self.ruleset_id(&attempt.ruleset));
         let found = ids.and_then(|(corpus, ruleset)| self.coverage(corpus, ruleset)?.findings_of(attempt.segment));
         found.is_some_and(|found| (found.version, found.lease) == (attempt.version, attempt.lease))

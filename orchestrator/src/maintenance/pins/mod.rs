@@ -237,11 +237,28 @@ impl Pins {
     }
 
     async fn propose(&self, tenant: &Tenant, found: &[(u128, Pin)]) -> Result<(), Status> {
+        self.restart_retention(tenant, found).await;
         for findings in found.chunks(MAX_PINS_PER_COMMAND) {
             let command = PinFindings { tenant: tenant.clone(), findings: findings.to_vec() };
             self.proposer.propose(Command::PinFindings(command), None).await?;
         }
         Ok(())
+    }
+
+    /// Rewrites the objects that garbage collection may have marked, which restarts their retention period.
+    ///
+    /// The next collection may not come before the findings are closed. It would then trust the old mark, and delete an
+    /// object that a recent backup refers to.
+    async fn restart_retention(&self, tenant: &Tenant, found: &[(u128, Pin)]) {
+        let mut objects: BTreeSet<&Pin> = found.iter().map(|(_, object)| object).collect();
+        self.replica.view.read(|state| objects.retain(|object| !state.is_result(&object.attempt(tenant))));
+        for object in objects {
+            let key = key(tenant, object);
+            // Pin the object even if the storage is full, because the open work matters more than the backup.
+            if let Err(error) = Box::pin(search::rewrite(&self.store, &key)).await {
+                tracing::warn!(key, %error, "failed to restart the retention period of a pinned object");
+            }
+        }
     }
 }
 

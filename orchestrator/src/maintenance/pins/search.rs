@@ -77,6 +77,15 @@ pub(super) async fn read_ids(store: &Store, tenant: &Tenant, object: &Pin) -> Re
     spawn_blocking(decode).await.map_err(|error| Status::internal(error.to_string()))
 }
 
+/// Writes an object again with the same content, unless it is missing.
+pub(super) async fn rewrite(store: &Store, key: &str) -> Result<(), store::Error> {
+    let _permit = READ_PERMITS.acquire().await;
+    match store.get_optional(key).await? {
+        Some(bytes) => store.put(key, bytes).await,
+        None => Ok(()),
+    }
+}
+
 fn failed(error: &store::Error) -> Status {
     protocol::client::failing(format!("failed to look for open findings in the object storage: {}", error.summary()))
 }

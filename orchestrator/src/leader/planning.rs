@@ -220,14 +220,15 @@ impl Planning {
         position.map(|position| self.in_live_slots.swap_remove(position)).is_some()
     }
 
-    /// Returns the command that gives live alerts their own queue, if one of `grants` may cause an alert and every
-    /// member can read it. It is not proposed earlier, because it rules out a rollback.
+    /// Returns the command that keeps new files apart from backlogs, if every member can read it and one of `grants` may
+    /// cause an alert or belongs to a first listing. It is not proposed earlier, because it rules out a rollback.
     pub(super) fn enable_live_lane(&self, state: &State, grants: &[Grant]) -> Option<Command> {
         let has_alerts = |grant: &Grant| {
             matches!(grant.work, Work::Scan { .. })
                 && state.corpus(grant.work.corpus()).is_some_and(|corpus| state.alerts(&corpus.key.tenant).is_some())
         };
-        let is_due = state.format() < scheduling::LIVE_LANE_FORMAT && grants.iter().any(has_alerts);
+        let needs_format = |grant: &Grant| has_alerts(grant) || state.is_listing_backlog(grant.work.corpus());
+        let is_due = state.format() < scheduling::LIVE_LANE_FORMAT && grants.iter().any(needs_format);
         (is_due && self.format.supports(state, scheduling::LIVE_LANE_FORMAT)).then_some(Command::EnableFormat13)
     }
 
@@ -414,6 +415,23 @@ mod tests {
         let v1::ScanTarget { from, from_before_enabling, disabled, disabled_before, .. } = job.targets.remove(0);
         assert_eq!((from, from_before_enabling.map(|version| version.number)), (None, Some(2)));
         assert_eq!((disabled, disabled_before), (Vec::new(), vec![v1::RuleRef::from(&rule)]));
+    }
+
+    #[test]
+    fn first_listing_of_a_hunted_corpus_enables_the_live_lane() {
+        let (mut state, format) = (state_with(&[("default", 1)]), Arc::<NegotiatedVersion>::default());
+        let listed = state.corpus(CorpusId(1)).unwrap().clone();
+        let key = types::CorpusKey { name: "added".parse().unwrap(), ..listed.key };
+        let spec = types::CorpusSpec { url: "file:///added".to_owned(), ..listed.spec };
+        crate::testing::fixtures::commit(&mut state, 100, Command::PutCorpus { key, spec });
+        let planning = Planning::new(&state, Arc::clone(&format));
+        let enables = |id| {
+            let grant = Grant { session: SESSION, work: Work::List { corpus: CorpusId(id) } };
+            planning.enable_live_lane(&state, &[grant]).is_some()
+        };
+        assert_eq!([1, 2].map(enables), [false, false]);
+        format.set(scheduling::LIVE_LANE_FORMAT);
+        assert_eq!([1, 2].map(enables), [false, true]);
     }
 
     #[test]

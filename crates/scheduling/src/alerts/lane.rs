@@ -11,10 +11,10 @@ pub const LIVE_LANE_FORMAT: u32 = 13;
 /// for each lane.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Lane {
-    /// Retrohunts and replays. Before [`LIVE_LANE_FORMAT`], live results too.
+    /// Retrohunts, replays and the files of a corpus's first listing. Before [`LIVE_LANE_FORMAT`], all results.
     #[default]
     Retroactive,
-    /// [Live](super::OutboxEntry::live) results.
+    /// The other [live](super::OutboxEntry::live) results.
     Live,
 }
 

@@ -58,6 +58,19 @@ pub struct Discovery {
     /// Number of files missed by change notifications. A file counts as missed if a listing adds it while notifications
     /// are enabled. The corpus's first listing does not count.
     pub files_missed_by_events: u64,
+    /// The segments that the corpus's first listing added after a hunt had started. They are
+    /// [fresh](crate::Coverage::is_fresh), but their scans and alerts queue like those of a retrohunt. Added in log
+    /// format 13.
+    #[serde(default, skip_serializing_if = "is_empty")]
+    pub(crate) first_listed: Arc<RoaringBitmap>,
+    /// Whether a restore has cleared the time of the last listing, so that the next one is not the first. Added in log
+    /// format 13.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) was_listed: bool,
+}
+
+fn is_empty(segments: &RoaringBitmap) -> bool {
+    segments.is_empty()
 }
 
 /// A contiguous range of a corpus's file keys. It ends where the next range starts.
@@ -164,10 +177,22 @@ impl Discovery {
         self.ranges.values().filter_map(|range| range.catalog)
     }
 
-    /// Removes a dropped segment from `catalogued`.
+    /// Returns whether a segment holds files that already existed when the corpus was added to a running hunt.
+    pub(crate) fn is_first_listed(&self, segment: SegmentOrdinal) -> bool {
+        self.first_listed.contains(segment.0)
+    }
+
+    /// Returns whether any state requires [`LIVE_LANE_FORMAT`](crate::LIVE_LANE_FORMAT).
+    pub(crate) fn tracks_first_listing(&self) -> bool {
+        self.was_listed || !self.first_listed.is_empty()
+    }
+
+    /// Removes the records of a dropped segment.
     pub(crate) fn forget(&mut self, segment: SegmentOrdinal) {
-        if self.catalogued.contains(segment.0) {
-            Arc::make_mut(&mut self.catalogued).remove(segment.0);
+        for segments in [&mut self.catalogued, &mut self.first_listed] {
+            if segments.contains(segment.0) {
+                Arc::make_mut(segments).remove(segment.0);
+            }
         }
     }
 
@@ -182,7 +207,7 @@ impl Discovery {
             && self.ranges.keys().next().is_none_or(Vec::is_empty)
             && self.ranges.iter().all(|(start, range)| start.len() <= MAX_RANGE_KEY_BYTES && range.through <= next)
             && self.pending == self.count_pending()
-            && self.catalogued.max().is_none_or(|last| last < next.0);
+            && self.catalogued.max().max(self.first_listed.max()).is_none_or(|last| last < next.0);
         if is_valid { Ok(()) } else { Err("its key ranges do not add up") }
     }
 

@@ -23,6 +23,8 @@ pub(super) struct DiscoveryRow {
     pub(super) look_up_backoff: Backoff,
     pub(super) look_up_error: Option<String>,
     pub(super) catalogued: BTreeSet<SegmentOrdinal>,
+    pub(super) first_listed: BTreeSet<SegmentOrdinal>,
+    pub(super) was_listed: bool,
     pub(super) ranges: BTreeMap<Vec<u8>, KeyRange>,
 }
 
@@ -39,6 +41,8 @@ impl DiscoveryRow {
             look_up_backoff: discovery.look_up_backoff,
             look_up_error: discovery.look_up_error.clone(),
             catalogued: discovery.catalogued().iter().map(SegmentOrdinal).collect(),
+            first_listed: discovery.first_listed.iter().map(SegmentOrdinal).collect(),
+            was_listed: discovery.was_listed,
             ranges: discovery.ranges().map(|it| (it.start.to_vec(), it.range.clone())).collect(),
         }
     }

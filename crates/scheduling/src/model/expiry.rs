@@ -123,6 +123,7 @@ impl Model {
         self.merge_backoffs.remove(&(corpus, segment));
         let row = self.corpus_row(corpus);
         row.discovery.catalogued.remove(&segment);
+        row.discovery.first_listed.remove(&segment);
         row.index.forget(segment);
         row.identities.remove(&segment);
         row.predecessors.shared.remove(&segment);

@@ -40,6 +40,13 @@ impl Model {
             }
         }
         self.count_new_files(&work, files);
+        // Disabled rules and the live lane have the same log format.
+        let is_hunted = self.skips_disabled_rules && !self.hunted_rulesets(corpus).is_empty();
+        let row = self.corpus_row(corpus);
+        if is_hunted && row.last_done_at.is_none() && !row.discovery.was_listed && !matches!(work, Work::LookUp { .. })
+        {
+            row.discovery.first_listed.extend(&added);
+        }
         if let (Work::ListRange { .. }, Some(row)) = (work, self.leases.get_mut(&lease)) {
             row.appended.extend(&added);
         }

@@ -202,6 +202,10 @@ impl Model {
         let corpus = merge.corpus;
         let segment = self.add_segment(corpus, descriptor);
         self.copy_gone(merge, segment);
+        let first_listed = &mut self.corpus_row(corpus).discovery.first_listed;
+        if merge.sources.iter().all(|source| first_listed.contains(source)) {
+            first_listed.insert(segment);
+        }
         for ruleset in self.hunted_rulesets(corpus) {
             let key = (corpus, ruleset, segment);
             if let Some(row) = self.merged_row(lease, merge, reported(results, ruleset)) {

@@ -52,8 +52,9 @@ impl Model {
             entry = self.with_unscanned(corpus, entry, unscanned);
         }
         if !specs.is_empty() && (findings.is_some() || !entry.unscanned.is_empty()) {
+            let is_arrival = live && !self.corpora[&corpus].discovery.first_listed.contains(&segment);
             // Disabled rules and the live lane have the same log format.
-            let lane = if live && self.skips_disabled_rules { Lane::Live } else { Lane::Retroactive };
+            let lane = if is_arrival && self.skips_disabled_rules { Lane::Live } else { Lane::Retroactive };
             let rows = self.alerts.tenants.entry(tenant).or_default();
             rows.lanes[lane as usize].push(entry);
             rows.drop_overflow(lane);

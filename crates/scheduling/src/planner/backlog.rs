@@ -137,7 +137,7 @@ impl CorpusBacklog {
             pending.weak.extend(is_weak.then_some(ruleset_id));
             *pending.class_mut(WorkClass::Background) |= &segments & coverage.outdated();
             segments -= coverage.outdated();
-            let fresh = coverage.fresh(&segments);
+            let fresh = coverage.fresh(&segments) - &*corpus.discovery.first_listed;
             all_fresh |= &fresh;
             match ruleset.priority {
                 Priority::Urgent => *pending.class_mut(WorkClass::Urgent) |= &segments,

@@ -35,7 +35,8 @@ impl State {
             return false;
         };
         let is_hunting = |ruleset| self.ruleset(ruleset).is_some_and(|ruleset| self.hunts_in(ruleset, corpus));
-        self.coverage_of(id).any(|(ruleset, coverage)| coverage.is_fresh(segment) && is_hunting(ruleset))
+        !corpus.discovery.is_first_listed(segment)
+            && self.coverage_of(id).any(|(ruleset, coverage)| coverage.is_fresh(segment) && is_hunting(ruleset))
     }
 }
 

@@ -131,6 +131,9 @@ impl State {
             return Err("the merged manifest is already in the corpus");
         }
         corpus.copy_gone(layout, merged);
+        if sources.iter().all(|source| corpus.discovery.is_first_listed(*source)) {
+            Arc::make_mut(&mut corpus.discovery.first_listed).insert(merged.0);
+        }
         corpus.compaction.merges = corpus.compaction.merges.saturating_add(1);
         corpus.compaction.last_error = None;
         self.update_coverage(id, |ruleset, current, coverage, corpus| {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use types::{CorpusId, FileOrdinal, LeaseId, MAX_SEGMENT_FILES, SegmentDescriptor, SegmentOrdinal, Skipped, Timestamp};
 
 use super::{State, malformed, truncate_error};
-use crate::{Corpus, Event, ListingResult, Rejection, Work};
+use crate::{Corpus, Event, LIVE_LANE_FORMAT, ListingResult, Rejection, Work};
 
 /// Initial backoff after a failed listing. The backoff doubles with each consecutive failure, up to 32 s.
 ///
@@ -25,11 +25,15 @@ impl State {
         if segments.iter().any(|segment| segment.files == 0 || segment.files as usize > MAX_SEGMENT_FILES) {
             return Err(malformed(format!("a segment has 1 to {MAX_SEGMENT_FILES} files")));
         }
-        let now = self.now;
+        let (now, is_backlog) = (self.now, self.format >= LIVE_LANE_FORMAT && self.is_listing_backlog(id));
         let corpus = self.corpus_mut(id).ok_or(Rejection::UnknownCorpus)?;
         let (first, files_before) = (corpus.next_ordinal(), corpus.files);
         let count = segments.into_iter().filter(|segment| corpus.append(*segment)).count();
         corpus.note_appended(lease, first, corpus.files - files_before, now);
+        if is_backlog && corpus.discovery.look_up != Some(lease) {
+            let appended = first.0..corpus.next_ordinal().0;
+            Arc::make_mut(&mut corpus.discovery.first_listed).extend(appended);
+        }
         for (segment, files) in &gone {
             for file in files {
                 corpus.mark_gone(*segment, *file);
@@ -44,6 +48,13 @@ impl State {
         let count = u32::try_from(count).unwrap_or(u32::MAX);
         events.push(Event::SegmentsAppended { corpus: id, first, count });
         Ok(())
+    }
+
+    /// Returns whether a hunt has started in a corpus whose first listing is not complete. The files that this listing
+    /// finds are new to the hunt, but must not delay those that arrive later.
+    pub fn is_listing_backlog(&self, id: CorpusId) -> bool {
+        self.corpus(id).is_some_and(|corpus| corpus.listing.last_done_at.is_none() && !corpus.discovery.was_listed)
+            && self.coverage_of(id).next().is_some()
     }
 
     pub(super) fn settle_listing(
@@ -73,10 +84,11 @@ impl State {
     /// Call this on a state restored from a backup. Events that were acknowledged since the backup are not sent again.
     pub fn invalidate_listings(&mut self) {
         let with_events = self.corpora().filter(|(_, corpus)| corpus.spec.events.is_some());
-        let now = self.now;
+        let (now, has_format) = (self.now, self.format >= LIVE_LANE_FORMAT);
         for id in with_events.map(|(id, _)| id).collect::<Vec<_>>() {
             if let Some(corpus) = self.corpus_mut(id) {
                 corpus.request_listing(now);
+                corpus.discovery.was_listed |= has_format && corpus.listing.last_done_at.is_some();
                 corpus.listing.last_done_at = None;
             }
             self.update_progress(id);

@@ -52,7 +52,8 @@ impl State {
         let history = history.after(replaced, &excepted, lost);
 
         let (tenant, key) = (hunt.corpus.key.tenant.clone(), hunt.key);
-        let lane = if live && self.format >= LIVE_LANE_FORMAT { Lane::Live } else { Lane::Retroactive };
+        let is_arrival = live && !hunt.corpus.discovery.is_first_listed(segment);
+        let lane = if is_arrival && self.format >= LIVE_LANE_FORMAT { Lane::Live } else { Lane::Retroactive };
         let Some(alerts) = self.alerts_mut(&tenant) else { return };
         alerts.set_history(&key, segment, history);
         if let Some(entry) = entry {

@@ -92,6 +92,7 @@ fn slice_discovery(id: CorpusId, whole: &Discovery, slice: Slice) -> Discovery {
     let renumber = |through: &mut SegmentOrdinal| through.0 = slice.count_before(id, through.0);
     let mut discovery = Discovery { tail_files: 0, files_from_events: 0, files_missed_by_events: 0, ..whole.clone() };
     discovery.catalogued = Arc::new(slice_bits(id, &whole.catalogued, slice));
+    discovery.first_listed = Arc::new(slice_bits(id, &whole.first_listed, slice));
     Arc::make_mut(&mut discovery.ranges).values_mut().for_each(|range| renumber(&mut range.through));
     for job in discovery.jobs.values_mut() {
         renumber(&mut job.through);

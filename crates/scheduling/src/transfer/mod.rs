@@ -160,7 +160,9 @@ impl Contents {
         let mut hunts = self.corpora.iter().flat_map(|corpus| corpus.hunts.values());
         if self.rulesets.iter().any(|ruleset| !ruleset.disabled.is_empty()) {
             crate::DISABLED_RULES_FORMAT
-        } else if self.alerts.as_deref().is_some_and(Alerts::uses_live_lane) {
+        } else if self.alerts.as_deref().is_some_and(Alerts::uses_live_lane)
+            || self.corpora.iter().any(|it| it.corpus.discovery.tracks_first_listing())
+        {
             crate::LIVE_LANE_FORMAT
         } else if self.uses_read_budgets() {
             crate::READ_BUDGET_FORMAT

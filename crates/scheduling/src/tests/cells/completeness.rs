@@ -66,6 +66,7 @@ fn snapshots_backups_and_moves_keep_all_tenant_state() {
             cell_with_unchanged_findings(),
             restricted_cell(),
             cell_with_live_alerts(),
+            cell_with_late_corpus(),
             cell_with_disabled_rules(),
             cell_with_held_rules(),
         ])
@@ -210,6 +211,14 @@ fn cell_with_live_alerts() -> Scenario {
         failed: 0,
         tallies: Some(Tallies { windows: [(rule, CapWindow::default())].into(), ..Tallies::default() }),
     })));
+    scenario.accept(join("source"));
+    scenario
+}
+
+/// Returns a restored cell with a corpus that was added after the ruleset.
+fn cell_with_late_corpus() -> Scenario {
+    let (mut scenario, _) = Scenario::with_late_corpus();
+    scenario.state.invalidate_listings();
     scenario.accept(join("source"));
     scenario
 }

@@ -132,6 +132,7 @@ fn overflow_of_a_retrohunt_drops_no_live_alert() {
     let mut scenario = with_entries(0);
     scenario.accept(Command::EnableFormat13);
     let corpus = scenario.put_corpus("inbox");
+    scenario.list(corpus, &[]);
     scenario.list(corpus, &[10]);
     (0..11).for_each(|_| scenario.scan_next(&found(1, 2, &[])));
     let queued = |scenario: &Scenario, lane| scenario.state.outbox(&Tenant::default(), lane).unwrap().len();

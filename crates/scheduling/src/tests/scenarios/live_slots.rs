@@ -1,11 +1,33 @@
-//! New files overtake a retrohunt, in the queue and through live slots.
+//! New files overtake a retrohunt and the first scan of a corpus, in the queue and through live slots.
 
-use types::{CorpusSelection, Tenant};
+use types::{CorpusId, CorpusSelection, EventSource, Tenant};
 
+use super::disabled_rules::commit;
 use crate::{
-    Command, Priority, Share,
-    tests::harness::{Job, Scenario, push},
+    Command, Lane, ListingResult, Priority, Share, Work,
+    tests::harness::{Job, Scenario, destination_spec, found, push, put_destination},
 };
+
+impl Scenario {
+    /// Sets up a ruleset, and then a corpus with events whose first listing has found 2 segments.
+    pub(in crate::tests) fn with_late_corpus() -> (Self, CorpusId) {
+        let mut scenario = Self::new();
+        scenario.accept(Command::EnableFormat13);
+        scenario.push("rules", &["a"]);
+        let corpus = scenario.put_corpus("files");
+        scenario.respecify(corpus, |spec| spec.events = Some(EventSource::Webhook));
+        let listing = scenario.start_listing(corpus);
+        scenario.append_checked(&listing, 2);
+        scenario.finish_listing(&listing);
+        (scenario, corpus)
+    }
+
+    /// Appends `count` small segments, and checks that the reference model agrees.
+    fn append_checked(&mut self, job: &Job, count: usize) {
+        let segments = (0..count).map(|_| self.segment(10)).collect();
+        commit(self, Command::AppendSegments { lease: job.lease, segments, gone: Vec::new() });
+    }
+}
 
 fn segments(jobs: &[Job]) -> Vec<u32> {
     jobs.iter().map(|job| job.segment().0).collect()
@@ -45,4 +67,53 @@ fn one_live_scan_may_exceed_a_quota_that_a_sweep_fills() {
     assert_eq!((segments(&live), scenario.grant_live("a", 3)), (vec![3], Vec::new()));
     scenario.finish(&live[0]);
     assert_eq!(segments(&scenario.grant_live("a", 3)), [4]);
+}
+
+#[test]
+fn first_listing_delays_neither_the_scans_nor_the_alerts_of_new_files() {
+    let (mut scenario, corpus) = Scenario::with_late_corpus();
+    scenario.accept(put_destination("hook", destination_spec(), true));
+    let mut jobs = scenario.grant_many("busy", 1);
+    scenario.list(corpus, &[10, 4_000]);
+    jobs.extend(scenario.grant_live("busy", 3));
+    jobs.extend(scenario.grant_many("idle", 9));
+    assert_eq!(segments(&jobs), [0, 2, 3, 1]);
+
+    for job in &jobs {
+        commit(&mut scenario, Command::SettleAttempt { lease: job.lease, results: job.results(&found(1, 1, &[])) });
+    }
+    let queued = |lane| -> Vec<_> {
+        let entries = scenario.state.outbox(&Tenant::default(), lane).unwrap().entries();
+        entries.map(|entry| (entry.segment.0, entry.live)).collect()
+    };
+    assert_eq!(Lane::ALL.map(queued), [[(0, true), (1, true)], [(2, true), (3, true)]]);
+}
+
+#[test]
+fn event_during_the_first_listing_precedes_the_files_of_all_corpora() {
+    let (mut scenario, _) = Scenario::with_late_corpus();
+    let corpus = scenario.put_corpus("large");
+    let listing = scenario.start_listing(corpus);
+    scenario.append_checked(&listing, 2);
+    scenario.end_listing(&listing, ListingResult::Split { boundaries: Vec::new() });
+    let look_up = scenario.grant("lister", Work::LookUp { corpus });
+    scenario.append_checked(&look_up, 1);
+    let job = scenario.grant_to("a").unwrap();
+    assert_eq!((job.corpus(), job.segment().0), (corpus, 2));
+}
+
+#[test]
+fn merged_files_of_a_first_listing_stay_behind_new_files() {
+    let (mut scenario, corpus) = Scenario::with_late_corpus();
+    scenario.merge(corpus, &[0, 1]);
+    scenario.list(corpus, &[10]);
+    assert_eq!(segments(&scenario.grant_many("a", 9)), [3, 2]);
+}
+
+#[test]
+fn listing_after_a_restore_finds_new_files() {
+    let (mut scenario, corpus) = Scenario::with_late_corpus();
+    scenario.state.invalidate_listings();
+    scenario.list(corpus, &[10]);
+    assert_eq!(segments(&scenario.grant_many("a", 9)), [2, 0, 1]);
 }

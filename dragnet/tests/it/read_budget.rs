@@ -119,6 +119,29 @@ fn moved_rule_keeps_its_findings_while_it_is_held() {
 }
 
 #[test]
+fn hash_list_is_charged_for_the_files_that_have_no_hashes_yet() {
+    let fixture = CorpusFixture::start_with(&["--ruleset-wait", "1h"]);
+    write_files(&fixture);
+    let _worker = fixture.worker("worker-a");
+    fixture.list_every("100ms");
+    fixture.next_listing();
+    fixture.hunt("first");
+    fixture.ok(&["rules", "retire", "first"]);
+    fixture.write("staged", "unhashed");
+    fixture.rename("staged", "files/new");
+    fixture.next_listing();
+    let list = |digit: &str| {
+        format!(r#"import "hash" rule listed {{ condition: hash.md5(0, filesize) == "{}" }}"#, digit.repeat(32))
+    };
+
+    fixture.ok(&["corpus", "set", "files", "--read-budget", "7"]);
+    assert_eq!(push(&fixture, &[&list("1")])["held"], json!([{"namespace": "team", "rule": "listed", "bytes": 8}]));
+    fixture.ok(&["corpus", "set", "files", "--read-budget", "8"]);
+    let reads = push(&fixture, &[&list("2")]);
+    assert_eq!((&reads["estimate"]["bytes"], &reads["held"]), (&json!(8), &json!([])));
+}
+
+#[test]
 fn files_that_arrive_before_the_estimate_do_not_count() {
     let fixture = CorpusFixture::start();
     write_files(&fixture);

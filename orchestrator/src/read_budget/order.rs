@@ -3,7 +3,7 @@
 use protocol::v1;
 use scheduling::{Corpus, ReadPlan, ReadStage, State, WithheldRule};
 use tonic::Status;
-use types::{CorpusId, Digest, ReadEstimate, RulesetId, SegmentDescriptor, SegmentOrdinal};
+use types::{CorpusId, Digest, IdentityLevel, ReadEstimate, RulesetId, SegmentDescriptor, SegmentOrdinal};
 
 use crate::leader::job;
 
@@ -37,6 +37,10 @@ pub(super) fn build(state: &State, id: CorpusId, ruleset: RulesetId) -> Result<O
     // A segment without files left is not read, and its manifest may be lost for good.
     let segments = || corpus.segments().filter(|(it, _)| existing.contains(it.0) && !corpus.is_all_gone(*it));
     let indexed: Vec<_> = segments().filter(|(ordinal, _)| has_index(*ordinal)).collect();
+    let lacking = |level: IdentityLevel| {
+        let complete = corpus.identities.containing(level);
+        Some(totals(corpus, segments().filter(|(ordinal, _)| !complete.contains(ordinal.0))))
+    };
     Ok(Some(v1::EstimateReadsOrder {
         target: Some(v1::ScanTarget {
             ruleset_id,
@@ -54,6 +58,8 @@ pub(super) fn build(state: &State, id: CorpusId, ruleset: RulesetId) -> Result<O
         selective_first: waiting.is_some() && state.feed(&ruleset.key).is_some_and(|feed| feed.spec.selective_first),
         held_units: waiting.iter().flat_map(|plan| &plan.held).map(|rule| rule.unit.as_bytes().to_vec()).collect(),
         all_hashes: corpus.spec.all_hashes,
+        lacking_sha256: lacking(corpus.spec.identity_level() & (IdentityLevel::WRITTEN | IdentityLevel::MEMBERS)),
+        lacking_any_hash: lacking(corpus.spec.identity_level()),
         ..v1::EstimateReadsOrder::default()
     }))
 }
@@ -160,6 +166,23 @@ mod tests {
             let plan = message(&ReadPlan { stage, held: held.clone(), ..ReadPlan::default() }, 20);
             assert_eq!((plan.held.len(), plan.held_count as usize), (count, count));
         }
+    }
+
+    #[test]
+    fn request_counts_the_segments_that_lack_each_kind_of_hash() {
+        use scheduling::Command;
+        use types::CorpusSpec;
+
+        use crate::testing::fixtures::{commit, scan_segment, state_with};
+
+        let mut state = state_with(&[("default", 3)]);
+        let stored = state.corpus(CorpusId(1)).unwrap().clone();
+        let spec = CorpusSpec { all_hashes: true, ..stored.spec };
+        scan_segment(&mut state, 100, SegmentOrdinal(0), Some(IdentityLevel::WRITTEN));
+        scan_segment(&mut state, 102, SegmentOrdinal(1), Some(spec.identity_level()));
+        commit(&mut state, 104, Command::PutCorpus { key: stored.key, spec });
+        let order = build(&state, CorpusId(1), RulesetId(1)).unwrap().unwrap();
+        assert_eq!([order.lacking_sha256, order.lacking_any_hash].map(|it| it.unwrap().bytes), [1, 2]);
     }
 
     #[test]

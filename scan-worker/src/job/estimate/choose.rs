@@ -18,7 +18,7 @@ pub(super) struct Candidate {
 pub(super) struct Limits {
     pub(super) budget_bytes: Option<u64>,
     pub(super) selective_first: bool,
-    /// Whether the version also has new hash rules. They read nothing, but only in a scan of their own.
+    /// Whether the version also has new hash rules. They skip hashed files, but only in a scan of their own.
     pub(super) has_free: bool,
     /// Whether no earlier version has scanned the corpus.
     pub(super) is_first: bool,

@@ -12,7 +12,7 @@ use protocol::v1;
 use rules::{Unit, Units};
 use telemetry::chain;
 use tokio::task::spawn_blocking;
-use types::{MAX_WITHHELD_RULES, RulesetArtifact};
+use types::{FileHash, HashKind, MAX_WITHHELD_RULES, RulesetArtifact};
 
 use self::choose::{Candidate, Choice, Limits};
 use super::{Corpus, InputError, Runner, Target};
@@ -34,18 +34,26 @@ impl Runner {
         let is_held = |unit: &Unit| held.contains(unit.digest.as_bytes().as_slice());
 
         // Stored hashes answer a hash list, unless it has a kind of hash that the corpus does not store.
-        let has_hashes = all_hashes || !units.needs_all_hashes();
-        let is_free = |unit: &Unit| has_hashes && !is_held(unit) && requires_hash(unit);
+        let needs_all_hashes = units.iter().flat_map(required_hashes).any(|hash| hash.kind() != HashKind::Sha256);
+        let has_kinds = all_hashes || !needs_all_hashes;
+        // The list still reads the files that have no such hash yet.
+        let unhashed =
+            (if needs_all_hashes { order.lacking_any_hash } else { order.lacking_sha256 }).unwrap_or_default();
+        let unindexed = order.unindexed.unwrap_or_default();
+        let skips_files = !order.segments.is_empty() || unhashed.bytes < unindexed.bytes;
+        let uses_hashes = has_kinds && skips_files && budget_bytes.is_none_or(|budget| unhashed.bytes <= budget);
+        let is_free = |unit: &Unit| uses_hashes && !is_held(unit) && requires_hash(unit);
         let has_free = units.iter().any(is_free);
+        let hash_reads = if has_free { unhashed } else { v1::ReadEstimate::default() };
         // A private unit causes reads only in a scan without public ones.
         let has_public = units.iter().any(|unit| !unit.is_private);
         let costs_reads = |unit: &Unit| if unit.is_private { !has_public } else { !is_free(unit) };
         let positions: Vec<_> = (0..units.len()).filter(|position| costs_reads(units.get(*position))).collect();
         let mut plan = v1::ReadPlan { stage: v1::ReadStage::Running.into(), budget_bytes, ..v1::ReadPlan::default() };
         if positions.is_empty() {
+            plan.estimate = Some(hash_reads);
             return Ok(plan);
         }
-        let unindexed = order.unindexed.unwrap_or_default();
         if budget_bytes.is_none() && !selective_first && held.is_empty() {
             let queries = vec![Query::any_unit(Arc::clone(&units))];
             let sample = Box::pin(self.sample_index(&corpus, order.segments, unindexed, queries)).await?;
@@ -60,25 +68,35 @@ impl Runner {
             Candidate { rules: unit.rules.len(), is_held: is_held(unit) }
         };
         let candidates: Vec<_> = positions.iter().map(candidate).collect();
+        let budget_bytes = budget_bytes.map(|budget| budget - hash_reads.bytes);
         let limits = Limits { budget_bytes, selective_first, has_free, is_first: target.from.is_none() };
         let artifact = self.inputs.artifact(&target, target.to.digest).await.map_err(|error| chain(&error))?;
         let decide = move || {
             let repeated = repeated_names(&artifact);
             let Choice { admitted, deferred, held, holds_all } = choose::choose(&sample, &candidates, limits);
+            // The sample would charge a held hash rule for the files that have hashes too.
+            let is_hash_rule = |query: &usize| has_kinds && requires_hash(units.get(positions[*query]));
+            let bytes_alone =
+                |query: &usize| if is_hash_rule(query) { unhashed.bytes } else { sample.bytes_alone(*query) };
+            let held_cost = |queries: Vec<usize>| -> v1::ReadEstimate {
+                let has_only_hashes = !queries.is_empty() && queries.iter().all(is_hash_rule);
+                if has_only_hashes { unhashed } else { sample.cost(queries).into() }
+            };
             let describe = |queries: &[usize]| {
-                let rules = queries.iter().flat_map(|it| withheld(&units, positions[*it], sample.bytes_alone(*it)));
+                let rules = queries.iter().flat_map(|it| withheld(&units, positions[*it], bytes_alone(it)));
                 let rules = rules.take(MAX_WITHHELD_RULES);
                 rules.map(|it| v1::WithheldRule { has_unique_name: !repeated.contains(&it.rule), ..it }).collect()
             };
             (plan.held, plan.deferred) = (describe(&held), describe(&deferred));
             if holds_all {
                 plan.set_stage(v1::ReadStage::Held);
-                plan.held_estimate = Some(sample.cost(0..candidates.len()).into());
+                plan.held_estimate = Some(held_cost((0..candidates.len()).collect()));
             } else {
                 let (first, second) = (sample.cost(admitted), sample.cost(deferred));
-                let (bytes, requests) = (first.bytes + second.bytes, first.requests + second.requests);
+                let bytes = hash_reads.bytes + first.bytes + second.bytes;
+                let requests = hash_reads.requests + first.requests + second.requests;
                 plan.estimate = Some(v1::ReadEstimate { bytes, requests });
-                plan.held_estimate = Some(sample.cost(held).into());
+                plan.held_estimate = Some(held_cost(held));
             }
             plan
         };
@@ -88,8 +106,13 @@ impl Runner {
 
 /// Returns whether the unit can match only files with certain hashes.
 fn requires_hash(unit: &Unit) -> bool {
+    !required_hashes(unit).is_empty()
+}
+
+/// Returns hashes of which every file that a public unit matches has one, or none if there are no such hashes.
+fn required_hashes(unit: &Unit) -> Vec<FileHash> {
     let mut hashes = Vec::new();
-    !unit.is_private && unit.precondition.required_hashes(&mut hashes) && !hashes.is_empty()
+    if !unit.is_private && unit.precondition.required_hashes(&mut hashes) { hashes } else { Vec::new() }
 }
 
 /// Returns the rule names that occur in several sources.

@@ -49,8 +49,9 @@ pub struct WithheldRule {
     pub unit: Digest,
     /// The bytes that the rule alone would read.
     pub bytes: u64,
-    /// Whether no other rule of the version has this name.
-    pub has_unique_name: bool,
+    /// The other namespaces in which the version has a rule of this name, or `None` if the plan has no room for them.
+    /// A plan lists at most [`MAX_WITHHELD_RULES`] in total.
+    pub namesakes: Option<Vec<String>>,
 }
 
 /// A change to the read plans of a ruleset. It is rejected unless the ruleset is active at `version`.
@@ -111,8 +112,12 @@ impl ReadPlan {
         }
     }
 
+    fn namesakes(&self) -> impl Iterator<Item = &String> {
+        self.held.iter().chain(&self.deferred).flat_map(|rule| rule.namesakes.iter().flatten())
+    }
+
     pub(crate) fn check(&self) -> Result<(), &'static str> {
-        let is_bounded = self.held.len() + self.deferred.len() <= MAX_WITHHELD_RULES;
+        let is_bounded = (self.held.len() + self.deferred.len()).max(self.namesakes().count()) <= MAX_WITHHELD_RULES;
         is_bounded.then_some(()).ok_or("a read plan withholds too many rules")
     }
 }
@@ -134,7 +139,8 @@ impl BudgetCommand {
     pub(crate) fn estimated_size(&self) -> usize {
         512 + match &self.change {
             BudgetChange::Decide { plan, .. } => {
-                plan.held.iter().chain(&plan.deferred).map(|it| 128 + it.namespace.len() + it.rule.len()).sum()
+                let rules = plan.held.iter().chain(&plan.deferred).map(|it| 128 + it.namespace.len() + it.rule.len());
+                rules.chain(plan.namesakes().map(|namespace| 4 + namespace.len())).sum()
             }
             BudgetChange::Approve { by, .. } => by.len(),
             BudgetChange::Resume => 0,

@@ -1,5 +1,7 @@
 //! Tests read estimates, and the rules that a corpus's read budget holds until they are approved.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
 use crate::{cluster::eventually, corpus_fixture::CorpusFixture};
@@ -116,6 +118,37 @@ fn moved_rule_keeps_its_findings_while_it_is_held() {
     fixture.ok(&["rules", "approve", "team"]);
     fixture.catch_up();
     assert_eq!((count_findings(&fixture), id()), (json!(1), before));
+}
+
+#[test]
+fn moved_rule_keeps_its_findings_while_it_is_held_beside_a_rule_of_the_same_name() {
+    let fixture = CorpusFixture::start();
+    write_files(&fixture);
+    let _worker = fixture.worker("worker-a");
+    fixture.list_every("100ms");
+    fixture.next_listing();
+    fixture.write("team/old.yar", CHEAP);
+    fixture.write("team/other.yar", &CHEAP.replace("needle", "clean!"));
+    fixture.ok(&["rules", "push", "team"]);
+    fixture.catch_up();
+    let ids = || -> BTreeSet<_> {
+        fixture.objects(&["findings"]).iter().map(|file| file["rules"][0]["id"].as_str().unwrap().to_owned()).collect()
+    };
+    let before = ids();
+    assert_eq!(before.len(), 10);
+
+    fixture.ok(&["corpus", "set", "files", "--read-budget", "0"]);
+    fixture.rename("team/old.yar", "team/new.yar");
+    for comment in ["", "// a later version"] {
+        fixture.write("team/new.yar", &format!("{CHEAP}\n{comment}"));
+        fixture.ok(&["rules", "push", "team"]);
+        assert!(fixture.fails(&WATCH).contains("1 rule (cheap) held"));
+        assert_eq!(ids(), before);
+    }
+
+    fixture.ok(&["rules", "approve", "team"]);
+    fixture.catch_up();
+    assert_eq!((count_findings(&fixture), ids()), (json!(10), before));
 }
 
 #[test]

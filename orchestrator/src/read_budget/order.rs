@@ -109,9 +109,9 @@ fn totals<'s>(
 
 /// Converts a worker's result.
 pub(super) fn plan(plan: v1::ReadPlan) -> Result<ReadPlan, Status> {
-    let rule = |v1::WithheldRule { namespace, rule, unit, bytes, has_unique_name }| {
+    let rule = |v1::WithheldRule { namespace, rule, unit, bytes, namesakes, lists_namesakes }| {
         let unit = Digest::try_from(unit.as_slice()).map_err(|error| Status::internal(error.to_string()))?;
-        Ok::<_, Status>(WithheldRule { namespace, rule, unit, bytes, has_unique_name })
+        Ok::<_, Status>(WithheldRule { namespace, rule, unit, bytes, namesakes: lists_namesakes.then_some(namesakes) })
     };
     Ok(ReadPlan {
         stage: if plan.stage() == v1::ReadStage::Held { ReadStage::Held } else { ReadStage::Running },
@@ -126,12 +126,13 @@ pub(super) fn plan(plan: v1::ReadPlan) -> Result<ReadPlan, Status> {
 
 /// Converts a plan for clients, and lists at most `max_rules` rules of each kind.
 pub(crate) fn message(plan: &ReadPlan, max_rules: usize) -> v1::ReadPlan {
-    let describe = |WithheldRule { namespace, rule, unit, bytes, has_unique_name }| v1::WithheldRule {
+    let describe = |WithheldRule { namespace, rule, unit, bytes, namesakes }| v1::WithheldRule {
         namespace,
         rule,
         unit: unit.as_bytes().to_vec(),
         bytes,
-        has_unique_name,
+        lists_namesakes: namesakes.is_some(),
+        namesakes: namesakes.unwrap_or_default(),
     };
     let list = |rules: &[WithheldRule]| rules.iter().take(max_rules).cloned().map(describe).collect();
     let stage = match plan.stage {
@@ -161,7 +162,7 @@ mod tests {
     #[test]
     fn held_rules_are_named_only_after_the_estimate() {
         let (namespace, rule, unit) = ("a".to_owned(), "weak".to_owned(), Digest::of(b"weak"));
-        let held = vec![WithheldRule { namespace, rule, unit, bytes: 1, has_unique_name: true }];
+        let held = vec![WithheldRule { namespace, rule, unit, bytes: 1, namesakes: None }];
         for (stage, count) in [(ReadStage::Estimating, 0), (ReadStage::Running, 1), (ReadStage::Held, 1)] {
             let plan = message(&ReadPlan { stage, held: held.clone(), ..ReadPlan::default() }, 20);
             assert_eq!((plan.held.len(), plan.held_count as usize), (count, count));

@@ -84,9 +84,9 @@ impl Coverage {
         let mut rules = ruleset.disabled_rules(version);
         for withheld in self.read_plan(version).into_iter().flat_map(ReadPlan::withheld) {
             // If the rule has moved, its findings still name the old file. They must stay until it runs.
-            match withheld.has_unique_name {
-                true => rules.insert_everywhere(&withheld.rule),
-                false => rules.insert(&withheld.namespace, &withheld.rule),
+            match &withheld.namesakes {
+                Some(namesakes) => rules.insert_except(namesakes, &withheld.rule),
+                None => rules.insert(&withheld.namespace, &withheld.rule),
             }
         }
         rules

@@ -52,9 +52,10 @@ impl DisabledRules {
         }
     }
 
-    /// Adds the rules of this name in all files.
-    pub fn insert_everywhere(&mut self, rule: &str) {
-        self.0.insert(rule.to_owned(), Files { all: true, exceptions: BTreeSet::new() });
+    /// Adds the rules of this name in all files except `namespaces`, whose rules stay as they are.
+    pub fn insert_except(&mut self, namespaces: &[String], rule: &str) {
+        let exceptions = namespaces.iter().filter(|namespace| !self.contains(namespace, rule)).cloned().collect();
+        self.0.insert(rule.to_owned(), Files { all: true, exceptions });
     }
 
     /// Returns whether `other` disables every rule that this set disables, whichever files a ruleset has.
@@ -129,6 +130,15 @@ mod tests {
         let rules = [("x", "a"), ("y", "a"), ("z", "a"), ("x", "b"), ("y", "b"), ("x", "c")];
         let expected = [false, true, true, true, false, false];
         assert_eq!(rules.map(|(namespace, rule)| disabled.contains(namespace, rule)), expected);
+    }
+
+    #[test]
+    fn excepted_files_stay_as_they_are() {
+        let mut rules = set("x:a");
+        rules.insert_except(&["x", "y", "z"].map(str::to_owned), "a");
+        assert_eq!(rules, set("a y:a z:a"));
+        rules.insert_except(&["w", "x", "z"].map(str::to_owned), "a");
+        assert_eq!(rules, set("a z:a"));
     }
 
     #[test]

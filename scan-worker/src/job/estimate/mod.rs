@@ -5,7 +5,10 @@
 mod choose;
 mod sample;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use content_index::Query;
 use protocol::v1;
@@ -72,7 +75,6 @@ impl Runner {
         let limits = Limits { budget_bytes, selective_first, has_free, is_first: target.from.is_none() };
         let artifact = self.inputs.artifact(&target, target.to.digest).await.map_err(|error| chain(&error))?;
         let decide = move || {
-            let repeated = repeated_names(&artifact);
             let Choice { admitted, deferred, held, holds_all } = choose::choose(&sample, &candidates, limits);
             // The sample would charge a held hash rule for the files that have hashes too.
             let is_hash_rule = |query: &usize| has_kinds && requires_hash(units.get(positions[*query]));
@@ -84,10 +86,10 @@ impl Runner {
             };
             let describe = |queries: &[usize]| {
                 let rules = queries.iter().flat_map(|it| withheld(&units, positions[*it], bytes_alone(it)));
-                let rules = rules.take(MAX_WITHHELD_RULES);
-                rules.map(|it| v1::WithheldRule { has_unique_name: !repeated.contains(&it.rule), ..it }).collect()
+                rules.take(MAX_WITHHELD_RULES).collect()
             };
             (plan.held, plan.deferred) = (describe(&held), describe(&deferred));
+            add_namesakes(&mut plan, &artifact);
             if holds_all {
                 plan.set_stage(v1::ReadStage::Held);
                 plan.held_estimate = Some(held_cost((0..candidates.len()).collect()));
@@ -115,10 +117,24 @@ fn required_hashes(unit: &Unit) -> Vec<FileHash> {
     if !unit.is_private && unit.precondition.required_hashes(&mut hashes) { hashes } else { Vec::new() }
 }
 
-/// Returns the rule names that occur in several sources.
-fn repeated_names(artifact: &RulesetArtifact) -> BTreeSet<&String> {
-    let mut seen = BTreeSet::new();
-    artifact.units.iter().flat_map(|unit| &unit.rules).filter(|rule| !seen.insert(*rule)).collect()
+/// Lists the other sources that have a rule of each withheld rule's name, as far as the plan has room for them.
+fn add_namesakes(plan: &mut v1::ReadPlan, artifact: &RulesetArtifact) {
+    let mut namespaces = BTreeMap::<&str, Vec<&String>>::new();
+    for unit in &artifact.units {
+        for rule in &unit.rules {
+            namespaces.entry(rule).or_default().push(&artifact.sources[unit.source as usize].namespace);
+        }
+    }
+    let mut room = MAX_WITHHELD_RULES;
+    for withheld in plan.held.iter_mut().chain(&mut plan.deferred) {
+        let all = namespaces.get(withheld.rule.as_str()).into_iter().flatten();
+        let others: Vec<_> = all.filter(|it| ***it != withheld.namespace).take(room + 1).collect();
+        if others.len() <= room {
+            room -= others.len();
+            withheld.namesakes = others.into_iter().map(|namespace| (*namespace).clone()).collect();
+            withheld.lists_namesakes = true;
+        }
+    }
 }
 
 fn withheld(units: &Units, position: usize, bytes: u64) -> impl Iterator<Item = v1::WithheldRule> {
@@ -128,6 +144,6 @@ fn withheld(units: &Units, position: usize, bytes: u64) -> impl Iterator<Item = 
         rule: rule.clone(),
         unit: unit.digest.as_bytes().to_vec(),
         bytes,
-        has_unique_name: false,
+        ..v1::WithheldRule::default()
     })
 }

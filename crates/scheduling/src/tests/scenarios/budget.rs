@@ -24,7 +24,7 @@ fn rule(name: &str) -> WithheldRule {
         rule: name.to_owned(),
         unit: Digest::of(name.as_bytes()),
         bytes,
-        has_unique_name: name != "slower",
+        namesakes: (name != "slower").then(Vec::new),
     }
 }
 

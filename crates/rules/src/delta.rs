@@ -49,8 +49,8 @@ pub struct Program {
     /// Sorted digests of the units that are in both the old and the new ruleset version, and that have no newly enabled
     /// rule. The existing findings of these units are reused.
     pub carried: Vec<Digest>,
-    /// The names of the new version's disabled rules.
-    pub disabled: BTreeSet<String>,
+    /// The new version's disabled rules: the namespaces of each name.
+    pub disabled: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// Maps every rule in a ruleset version, including private rules, to the unit that reports the rule's findings.
@@ -95,12 +95,15 @@ impl Analyzer<'_> {
         let mut units = Units::new(self, to, new.iter().copied());
         units.disable(&disabled.to);
         let rules = to.units.iter().flat_map(|unit| rules_of(to, unit));
-        let skipped = rules.filter(|(namespace, rule)| disabled.to.contains(namespace, rule));
+        let mut skipped = BTreeMap::<String, BTreeSet<String>>::new();
+        for (namespace, rule) in rules.filter(|(namespace, rule)| disabled.to.contains(namespace, rule)) {
+            skipped.entry(rule.to_owned()).or_default().insert(namespace.to_owned());
+        }
         Program {
             units,
             owners: owners(to, new.into_iter(), &disabled.to),
             carried: others.iter().map(|unit| unit.digest).filter(|digest| old.contains(digest)).collect(),
-            disabled: skipped.map(|(_, rule)| rule.to_owned()).collect(),
+            disabled: skipped,
         }
     }
 }

@@ -152,6 +152,29 @@ fn moved_rule_keeps_its_findings_while_it_is_held_beside_a_rule_of_the_same_name
 }
 
 #[test]
+fn moved_rule_keeps_its_findings_while_another_rule_of_its_name_is_held() {
+    let fixture = CorpusFixture::start();
+    write_files(&fixture);
+    let _worker = fixture.worker("worker-a");
+    fixture.ok(&["corpus", "add", "files", "files", "--list-every", "100ms", "--index"]);
+    fixture.write("team/old.yar", CHEAP);
+    fixture.ok(&["rules", "push", "team"]);
+    fixture.catch_up();
+    let ids = || {
+        let rules = fixture.objects(&["findings"])[0]["rules"].clone();
+        Vec::from_iter(rules.as_array().unwrap().iter().map(|rule| rule["id"].clone()))
+    };
+    let before = ids();
+
+    fixture.ok(&["corpus", "set", "files", "--read-budget", "50%"]);
+    fixture.rename("team/old.yar", "team/new.yar");
+    fixture.write("team/other.yar", &WEAK.replace("weak", "cheap"));
+    fixture.ok(&["rules", "push", "team"]);
+    assert!(fixture.fails(&WATCH).contains("1 rule (cheap) held"));
+    assert_eq!(ids(), before);
+}
+
+#[test]
 fn hash_list_is_charged_for_the_files_that_have_no_hashes_yet() {
     let fixture = CorpusFixture::start_with(&["--ruleset-wait", "1h"]);
     write_files(&fixture);

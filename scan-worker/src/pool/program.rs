@@ -1,7 +1,7 @@
 //! Programs: the sets of rules that a scanner compiles together.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
 };
 
@@ -30,7 +30,7 @@ pub struct AnalyzedRules {
     /// reused.
     pub reused_units: Vec<Digest>,
     /// See [`rules::Program::disabled`].
-    pub disabled_rules: BTreeSet<String>,
+    pub disabled_rules: BTreeMap<String, BTreeSet<String>>,
     /// The compile error, once a scanner has reported one. Compilation is not retried while these rules stay cached.
     pub failure: OnceLock<String>,
     /// Whether the rules may use enrichment variables.

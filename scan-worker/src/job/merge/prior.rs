@@ -76,12 +76,12 @@ impl Rescan<'_> {
     fn has_rule(&self, row: &Finding) -> bool {
         self.parts.delta.reused_units.binary_search(&row.unit).is_ok()
             || self.current_unit(row).is_some()
-            || self.is_disabled(row)
+            || self.parts.delta.disabled_rules.get(&row.rule).is_some_and(|it| it.contains(&row.namespace))
     }
 
     /// Returns whether the new version has the finding's rule but does not run it. The rule may have changed or moved.
     fn is_disabled(&self, row: &Finding) -> bool {
-        self.target.disables(row) && self.parts.delta.disabled_rules.contains(&row.rule)
+        self.target.disables(row) && self.parts.delta.disabled_rules.contains_key(&row.rule)
     }
 
     /// Returns the unit that owns the finding's rule, if it is among the loaded ones.

@@ -68,7 +68,8 @@ pub(super) async fn find_due(
         let created = objects.iter().map(|object| object.written_at_ms).min().unwrap_or(0);
         let lifetime = created..=list.written_at_ms.saturating_add(SLACK_MS);
         if created > first_mark && !marks.iter().any(|mark| lifetime.contains(&mark.written_at_ms)) {
-            unneeded.extend(objects);
+            // An object that was rewritten after the merge has been pinned, so a later backup may refer to it.
+            unneeded.extend(objects.into_iter().filter(|object| object.written_at_ms <= list.written_at_ms));
         }
     }
     // Of the marks that precede all lists, the last one protects every segment that the others do.
@@ -104,7 +105,8 @@ mod tests {
             ("brief", "", 25),
             ("brief-findings", "", 26),
             ("retried", "", 27),
-            ("replaced/a", "upgraded\nbacked-up\nbrief lost brief-findings\nretried\n", 30),
+            ("replaced/a", "upgraded\nbacked-up\nbrief lost brief-findings pinned\nretried\n", 30),
+            ("pinned", "", 35),
             ("backup-marks/new", "", 40),
             ("recent", "", 45),
             ("replaced/b", "retried\nrecent\n", 50),

@@ -43,8 +43,8 @@ impl Model {
         // Disabled rules and the live lane have the same log format.
         let is_hunted = self.skips_disabled_rules && !self.hunted_rulesets(corpus).is_empty();
         let row = self.corpus_row(corpus);
-        if is_hunted && row.last_done_at.is_none() && !row.discovery.was_listed && !matches!(work, Work::LookUp { .. })
-        {
+        let was_listed = row.last_done_at.is_some() || row.discovery.was_listed || row.discovery.cost_ms > 0;
+        if is_hunted && !was_listed && !matches!(work, Work::LookUp { .. }) {
             row.discovery.first_listed.extend(&added);
         }
         if let (Work::ListRange { .. }, Some(row)) = (work, self.leases.get_mut(&lease)) {

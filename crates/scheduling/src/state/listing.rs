@@ -53,8 +53,10 @@ impl State {
     /// Returns whether a hunt has started in a corpus whose first listing is not complete. The files that this listing
     /// finds are new to the hunt, but must not delay those that arrive later.
     pub fn is_listing_backlog(&self, id: CorpusId) -> bool {
-        self.corpus(id).is_some_and(|corpus| corpus.listing.last_done_at.is_none() && !corpus.discovery.was_listed)
-            && self.coverage_of(id).next().is_some()
+        let Some(Corpus { listing, discovery, .. }) = self.corpus(id) else { return false };
+        // Restoring a backup of an older log format cannot set `was_listed`, but keeps the last listing's cost.
+        let was_listed = listing.last_done_at.is_some() || discovery.was_listed || discovery.cost_ms > 0;
+        !was_listed && self.coverage_of(id).next().is_some()
     }
 
     pub(super) fn settle_listing(

@@ -117,3 +117,18 @@ fn listing_after_a_restore_finds_new_files() {
     scenario.list(corpus, &[10]);
     assert_eq!(segments(&scenario.grant_many("a", 9)), [2, 0, 1]);
 }
+
+#[test]
+fn listing_after_restoring_an_older_format_finds_new_files() {
+    let (mut scenario, corpus, _) = Scenario::with_segments(2);
+    scenario.respecify(corpus, |spec| (spec.events, spec.adaptive_listing) = (Some(EventSource::Webhook), true));
+    let listing = scenario.start_listing(corpus);
+    scenario.wait_ms(10);
+    scenario.finish_listing(&listing);
+    scenario.state.invalidate_listings();
+    scenario.accept(Command::EnableFormat13);
+    let listing = scenario.start_listing(corpus);
+    scenario.append_checked(&listing, 1);
+    scenario.finish_listing(&listing);
+    assert_eq!(segments(&scenario.grant_many("a", 9)), [2, 0, 1]);
+}

@@ -243,7 +243,10 @@ impl LogVersions {
             .ok()?
             .ok()?
             .into_inner();
-        (status.node_id == member.id).then_some(status.log_format)
+        let format = (status.node_id == member.id).then_some(status.log_format)?;
+        // A member that was rolled back must not get newer entries until the next poll.
+        self.negotiated.0.fetch_min(format, Ordering::Relaxed);
+        Some(format)
     }
 
     /// Keeps the [`NegotiatedVersion`] up to date by polling the members. Calls `on_supported` each time they all

@@ -128,6 +128,7 @@ fn backup_from_the_last_surviving_member_restores_a_new_cluster() {
         |address: &str| nodes.objects(&["cluster", "snapshot", address]).remove(0)["index"].as_u64().unwrap();
     let committed = snapshot_index(&nodes.address(0));
     eventually("the survivor has applied the change", || snapshot_index(&survivor) >= committed);
+    eventually("the leader has marked its storage", || nodes.dir.path().join("objects/markers/blue").exists());
     let has_corpus = |address: &str| {
         let corpora = dragnet(&["corpus", "list", "--json", "--cluster", address]).output().unwrap();
         stdout(&corpora).contains("kept")

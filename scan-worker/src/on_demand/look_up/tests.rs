@@ -256,6 +256,42 @@ async fn hash_index_finds_members_after_a_merge_and_reports_a_truncated_run() {
 }
 
 #[tokio::test]
+async fn hash_index_reads_nearby_blocks_with_one_request() {
+    use corpus::hash_index::{Row, key_of};
+    use v1::hash_index_order::Task;
+
+    let (mut fixture, all) = (Fixture::new(), Vec::from_iter((0..16_000).map(|number| format!("{number:05}"))));
+    for names in all.chunks(4_000) {
+        let names = Vec::from_iter(names.iter().map(String::as_str));
+        fixture.scan(&names, names.iter().map(|name| Some(identity(name))).collect()).await;
+    }
+    let run = |task| {
+        let order = v1::HashIndexOrder { corpus: Some(fixture.corpus.clone()), task: Some(task), ..Default::default() };
+        index::execute(fixture.bucket.store(), order)
+    };
+    let built = run(Task::Build(v1::BuildHashRun { id: 1, segments: fixture.segments.clone() })).await;
+    // Each segment's places take about 170 kB, so only the last file is far from the others.
+    let names = ["00000", "00100", "03999", "04000", "15999"];
+    let mut keys = names.map(|name| key_of(&hashes_of(name).get(HashKind::Md5).unwrap()));
+    keys.sort_unstable();
+    let runs = vec![v1::HashRun { id: 1, buckets: built.buckets, segments: Vec::new() }];
+    let found = run(Task::Find(v1::FindHashRows { runs, keys: keys.into() })).await;
+    let mut blocks = Vec::from_iter(Row::decode_all(&found.rows[0]).map(|Row { segment, block, .. }| v1::PlaceBlock {
+        pack: 1,
+        start: built.segments[segment as usize].start,
+        segment,
+        block,
+    }));
+    blocks.sort_by_key(|block| (block.segment, block.block));
+
+    let (before, query) = (fixture.bucket.reads(), Some((&query(HashKind::Md5, &names)).into()));
+    let read = run(Task::Read(v1::ReadHashPlaces { query, blocks })).await;
+    assert_eq!(fixture.bucket.reads() - before, 2);
+    assert_eq!(read.files, [0, 100, 3_999, 0, 3_999]);
+    assert_eq!(Vec::from_iter(read.places.iter().map(|place| place.segment)), [0, 0, 0, 1, 3]);
+}
+
+#[tokio::test]
 async fn only_a_whole_hash_costs_a_manifest() {
     let mut small = Fixture::new();
     small.scan(&["a"], vec![Some(identity("a"))]).await;

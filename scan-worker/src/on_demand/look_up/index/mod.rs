@@ -12,10 +12,17 @@ use bytes::Bytes;
 use protocol::v1::{self, hash_index_order::Task};
 use store::Store;
 use telemetry::chain;
-use tokio::task::JoinError;
+use tokio::{sync::Semaphore, task::JoinError};
 use types::CorpusKey;
 
 use crate::job::Corpus;
+
+/// Number of concurrent reads in one order. With [`MAX_READ_BYTES`], they take about 256 MiB at most, and usually 10.
+const CONCURRENT_READS: usize = 256;
+/// Two ranges are read together if at most this many bytes lie between them. They take 3 ms at 80 MB/s, a tenth of a
+/// request's latency.
+const MAX_GAP_BYTES: u64 = 256 << 10;
+const MAX_READ_BYTES: u64 = 1 << 20;
 
 /// The reason why a task failed.
 #[derive(Debug)]
@@ -51,12 +58,13 @@ impl From<JoinError> for Failure {
 struct Index {
     store: Store,
     corpus: CorpusKey,
+    reads: Semaphore,
 }
 
 impl Index {
     /// Reads a part of an object of the run or pack `id`. Returns fewer bytes if the object ends earlier.
     async fn read(&self, id: u64, key: &str, range: Range<u64>) -> Result<Bytes, Failure> {
-        let start = range.start;
+        let (start, _permit) = (range.start, self.reads.acquire().await);
         match Box::pin(self.store.get_range(key, range)).await {
             Ok(bytes) => Ok(bytes),
             Err(error @ store::Error::NotFound { .. }) => Err(Failure { reason: error.summary(), damaged: Some(id) }),
@@ -67,6 +75,12 @@ impl Index {
             },
         }
     }
+}
+
+/// Returns whether a request that reads `range` of an object should also read `next`.
+fn is_near(range: &Range<u64>, next: &Range<u64>) -> bool {
+    (range.start..=range.end + MAX_GAP_BYTES).contains(&next.start)
+        && range.start / MAX_READ_BYTES == next.start / MAX_READ_BYTES
 }
 
 /// Returns whether an order runs beside the worker's other orders.
@@ -85,7 +99,7 @@ pub(in crate::on_demand) async fn execute(store: Store, order: v1::HashIndexOrde
 
 async fn run_task(store: Store, order: v1::HashIndexOrder) -> Result<v1::HashIndexReport, Failure> {
     let corpus = Corpus::from_wire(order.corpus.unwrap_or_default()).map_err(|error| Failure::other(chain(&error)))?;
-    let index = Index { store, corpus: corpus.key.clone() };
+    let index = Index { store, corpus: corpus.key.clone(), reads: Semaphore::new(CONCURRENT_READS) };
     match order.task {
         Some(Task::Build(task)) => Box::pin(build::run(&index, &corpus, task)).await,
         Some(Task::Merge(task)) => Box::pin(runs::merge(&index, task)).await,

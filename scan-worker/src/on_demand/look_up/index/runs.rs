@@ -6,15 +6,10 @@ use corpus::hash_index::{Row, Run};
 use futures::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
 use protocol::v1;
 use store::keys;
-use tokio::{sync::Semaphore, task::spawn_blocking};
+use tokio::task::spawn_blocking;
 
-use super::{Failure, Index};
+use super::{Failure, Index, is_near};
 
-/// Number of concurrent reads in one order. With [`MAX_READ_BYTES`], they take at most 256 MiB, and usually 10.
-const CONCURRENT_READS: usize = 256;
-/// Two buckets are read together if at most this many bytes lie between them, which cost less than a request.
-const MAX_GAP_BYTES: u64 = 64 << 10;
-const MAX_READ_BYTES: u64 = 1 << 20;
 /// Number of keys that a look-up searches together, and of such chunks that it searches at once.
 const KEYS_PER_CHUNK: usize = 1_024;
 const CONCURRENT_CHUNKS: usize = 4;
@@ -23,17 +18,7 @@ const FULL_REPORT_ROWS: usize = 10_000;
 
 type Selection<'s> = dyn Fn(&Row) -> bool + Sync + 's;
 
-/// Reads buckets of runs, with a shared limit on the number of requests.
-struct RunReader<'i> {
-    index: &'i Index,
-    reads: Semaphore,
-}
-
-impl<'i> RunReader<'i> {
-    fn new(index: &'i Index) -> Self {
-        Self { index, reads: Semaphore::new(CONCURRENT_READS) }
-    }
-
+impl Index {
     /// Returns the selected rows of `buckets`, which must be ascending. Takes two round trips.
     async fn rows(&self, run: Run, buckets: &[u32], select: &Selection<'_>) -> Result<Vec<Row>, Failure> {
         let mut reads = Vec::new();
@@ -45,17 +30,15 @@ impl<'i> RunReader<'i> {
 
     async fn rows_of_part(&self, run: Run, buckets: &[u32], select: &Selection<'_>) -> Result<Vec<Row>, Failure> {
         let (Some(&first), Some(&last)) = (buckets.first(), buckets.last()) else { return Ok(Vec::new()) };
-        let key = keys::hash_run(&self.index.corpus, run.id, Run::part_of(first));
-        let permit = self.reads.acquire().await;
-        let offsets = self.index.read(run.id, &key, Run::offsets_range(first, last)).await?;
-        drop(permit);
+        let key = keys::hash_run(&self.corpus, run.id, Run::part_of(first));
+        let offsets = self.read(run.id, &key, Run::offsets_range(first, last)).await?;
         let mut located = Vec::new();
         for &bucket in buckets {
             let range = Run::locate(&offsets, first, bucket).map_err(|error| Failure::corrupt(run.id, &key, &error))?;
             located.push((bucket, range));
         }
         let mut reads = Vec::new();
-        for span in coalesce(&located) {
+        for span in located.chunk_by(|(_, range), (_, next)| is_near(range, next)) {
             reads.push(self.rows_of_span(run, &key, span, select));
         }
         Ok(try_join_all(reads).await?.concat())
@@ -70,8 +53,7 @@ impl<'i> RunReader<'i> {
         select: &Selection<'_>,
     ) -> Result<Vec<Row>, Failure> {
         let (Some((_, first)), Some((_, last))) = (span.first(), span.last()) else { return Ok(Vec::new()) };
-        let _permit = self.reads.acquire().await;
-        let bytes = self.index.read(run.id, key, first.start..last.end).await?;
+        let bytes = self.read(run.id, key, first.start..last.end).await?;
         let position = |offset: u64| usize::try_from(offset - first.start).unwrap_or(usize::MAX);
         let mut rows = Vec::new();
         for (bucket, range) in span {
@@ -100,22 +82,14 @@ fn buckets_of(run: Run, keys: &[u64]) -> Vec<u32> {
     buckets
 }
 
-/// Groups buckets into spans whose byte ranges are ascending and close together.
-fn coalesce(located: &[(u32, Range<u64>)]) -> Vec<&[(u32, Range<u64>)]> {
-    let is_near = |a: &Range<u64>, b: &Range<u64>| {
-        (a.end..=a.end + MAX_GAP_BYTES).contains(&b.start) && a.start / MAX_READ_BYTES == b.start / MAX_READ_BYTES
-    };
-    located.chunk_by(|(_, a), (_, b)| is_near(a, b)).collect()
-}
-
 fn run_of(wire: &v1::HashRun) -> Run {
     Run { id: wire.id, buckets: wire.buckets.max(1) }
 }
 
 /// Finds the rows of the task's leading keys, until the report is full.
 pub(super) async fn find(index: &Index, task: v1::FindHashRows) -> Result<v1::HashIndexReport, Failure> {
-    let (reader, runs) = (RunReader::new(index), Vec::from_iter(task.runs.iter().map(run_of)));
-    let searches: Vec<_> = task.keys.chunks(KEYS_PER_CHUNK).map(|keys| reader.find(&runs, keys)).collect();
+    let runs = Vec::from_iter(task.runs.iter().map(run_of));
+    let searches: Vec<_> = task.keys.chunks(KEYS_PER_CHUNK).map(|keys| index.find(&runs, keys)).collect();
     let mut results = stream::iter(searches).buffered(CONCURRENT_CHUNKS);
     let (mut report, mut total) = (v1::HashIndexReport { rows: vec![Vec::new(); runs.len()], ..Default::default() }, 0);
     for keys in task.keys.chunks(KEYS_PER_CHUNK) {
@@ -138,11 +112,11 @@ pub(super) async fn find(index: &Index, task: v1::FindHashRows) -> Result<v1::Ha
 
 /// Writes one part of a merged run. It holds about a million rows, however large the runs are.
 pub(super) async fn merge(index: &Index, task: v1::MergeHashRuns) -> Result<v1::HashIndexReport, Failure> {
-    let (reader, output, part) = (RunReader::new(index), run_of(&task.output.unwrap_or_default()), task.part);
+    let (output, part) = (run_of(&task.output.unwrap_or_default()), task.part);
     let wanted = output.keys_of(part);
     let mut reads = Vec::new();
     for source in &task.sources {
-        reads.push(valid_rows(&reader, source, &wanted));
+        reads.push(valid_rows(index, source, &wanted));
     }
     let sources = try_join_all(reads).await?;
     let encoded = spawn_blocking(move || {
@@ -156,11 +130,11 @@ pub(super) async fn merge(index: &Index, task: v1::MergeHashRuns) -> Result<v1::
 }
 
 /// Returns the rows of `source` that have one of the `wanted` keys and are still valid.
-async fn valid_rows(reader: &RunReader<'_>, source: &v1::HashRun, wanted: &Range<u64>) -> Result<Vec<Row>, Failure> {
+async fn valid_rows(index: &Index, source: &v1::HashRun, wanted: &Range<u64>) -> Result<Vec<Row>, Failure> {
     let run = run_of(source);
     let buckets = Vec::from_iter(run.bucket_of(wanted.start)..=run.bucket_of(wanted.end.saturating_sub(1)));
     let select = |row: &Row| {
         wanted.contains(&row.key) && (row.is_overflow() || source.segments.binary_search(&row.segment).is_ok())
     };
-    reader.rows(run, &buckets, &select).await
+    index.rows(run, &buckets, &select).await
 }

@@ -62,6 +62,7 @@ pub(super) fn measure(args: &Args, mb: u32) -> Result<Vec<Measure>> {
     let (_, expected) = setup.hunt("all", dir.path(), &plain)?;
     setup.bucket.set_delayed(true);
     let (peer, _) = setup.hunt("peer", &rules[1], &plain)?;
+    let (matching_peer, _) = setup.hunt("matching-peer", &rules[0], &plain)?;
     let wrong: Vec<_> = found.symmetric_difference(&expected).take(10).collect();
     ensure!(wrong.is_empty(), "the findings differ from those of a full scan: {wrong:?}");
 
@@ -73,7 +74,7 @@ pub(super) fn measure(args: &Args, mb: u32) -> Result<Vec<Measure>> {
                 "a rule that matches often (peer: no index)",
                 "s",
                 hunts[0].seconds,
-                peer.seconds,
+                matching_peer.seconds,
                 Better::Lower,
             ),
             Row::standalone("first scan with the index, CPU", "s/GB", first.cpu_seconds / (f64::from(mb) / 1e3)),
@@ -121,6 +122,11 @@ impl Setup {
         let (mut hunts, mut all) = (Vec::new(), BTreeSet::new());
         for (number, rule) in rules.iter().enumerate() {
             let (hunt, findings) = self.hunt(&format!("rule-{number}"), rule, corpus)?;
+            let Hunt { seconds, cpu_seconds, file_requests, other_requests, .. } = hunt;
+            println!(
+                "  rule {number}: {seconds:.1} s, {cpu_seconds:.1} CPU s, {file_requests} file requests, \
+                 {other_requests} others"
+            );
             hunts.push(hunt);
             all.extend(findings);
         }

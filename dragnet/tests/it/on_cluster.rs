@@ -69,6 +69,31 @@ fn push(cluster: &Cluster, name: &str, rule: &str) {
 const NEEDLE: &str = r#"rule needle { strings: $a = "needle" condition: $a }"#;
 
 #[test]
+fn stored_scan_passes_over_stale_copies_and_names_a_missing_directory() {
+    let cluster = Cluster::start();
+    let files = cluster.write_dir("files", &[("a", "needle"), ("b", "needle"), ("c", "needle")]);
+    let files = files.canonicalize().unwrap();
+    let (dir, sha256) = (files.to_str().unwrap(), Digest::of(b"needle").to_string());
+    cluster.ok(&["corpus", "add", "files", dir, "--list-every", "1h"]);
+    push(&cluster, "words", NEEDLE);
+    cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
+
+    fs::remove_file(files.join("a")).unwrap();
+    fs::write(files.join("b"), "changed").unwrap();
+    assert_eq!(run_scan(&cluster, &["--stored", &sha256]).1[0]["path"], format!("{dir}/c"));
+    fs::remove_file(files.join("c")).unwrap();
+    assert_eq!(counts(&run_scan(&cluster, &["--stored", &sha256]).1, ["files", "gone"]), [1, 1]);
+
+    fs::rename(&files, files.with_extension("away")).unwrap();
+    for file in [sha256, format!("{dir}/b")] {
+        let (code, _, message) = run_scan(&cluster, &["--stored", &file]);
+        assert!(code == Some(1) && message.contains(&format!("directory {dir:?} does not exist")), "{message}");
+    }
+    let message = run_scan(&cluster, &["--stored", &Digest::of(b"absent").to_string()]).2;
+    assert!(message.contains("no scanned file has the SHA-256"), "{message}");
+}
+
+#[test]
 fn oversized_or_changed_stored_file_is_not_counted_as_a_crash() {
     let cluster = Cluster::start();
     let files = cluster.write_dir("files", &[("large", &"x".repeat(5000)), ("changed", "before")]);

@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use corpus::{FileEntry, Hashes, Manifest};
+use corpus::{FileEntry, Hashes, Manifest, Presence};
 use futures::{StreamExt as _, stream};
 use protocol::{client::LeaderClient, v1};
 use store::{Store, keys};
@@ -12,6 +12,7 @@ use telemetry::chain;
 use tokio::task::spawn_blocking;
 use types::Digest;
 
+use super::look_up::paths::root_of;
 use crate::{
     job::{Corpus, OnDemandFile, Runner},
     listing::index::{empty_request, list_segments, pages},
@@ -25,6 +26,8 @@ const CONCURRENT_CORPORA: usize = 4;
 /// Maximum number of unreadable segments to skip while searching for a file. Exceeding this limit indicates a storage
 /// failure.
 const MAX_UNREADABLE_SEGMENTS: usize = 64;
+/// Maximum number of changed or deleted copies to pass over in one corpus. Each costs another search.
+const MAX_STALE_COPIES: usize = 32;
 const LIST_SEGMENTS_TIMEOUT: Duration = Duration::from_secs(60);
 const REPAIR_HINT: &str = "see `dragnet cluster storage` for the repair";
 
@@ -46,10 +49,23 @@ pub(super) fn unescaped(path: &[u8]) -> Option<Vec<u8>> {
 #[derive(Clone)]
 enum SearchKey {
     Key(Vec<u8>),
-    Sha256(Digest),
+    /// A file with this hash whose key is not in `except`.
+    Sha256 {
+        sha256: Digest,
+        except: Vec<Vec<u8>>,
+    },
 }
 
-/// Finds a file in `corpora`. Returns `None` if no corpus has the file, or if the file has been deleted or changed.
+/// A file that a corpus lists.
+pub(super) enum Found {
+    Current(OnDemandFile),
+    /// A copy that changed or vanished after it was listed. Scanning it reports that.
+    Stale(OnDemandFile),
+    /// The reason why the directory of the file's corpus cannot be opened.
+    Inaccessible(String),
+}
+
+/// Finds a file in `corpora`. Returns `None` if no corpus lists the file.
 /// Returns an error if the file was not found and a part of the corpora could not be searched.
 pub(super) async fn find(
     runner: &Runner,
@@ -57,7 +73,7 @@ pub(super) async fn find(
     corpora: Vec<Corpus>,
     query: &FileQuery,
     candidates: &[v1::CandidateSegments],
-) -> Result<Option<OnDemandFile>, String> {
+) -> Result<Option<Found>, String> {
     // Try the literal path first, because a name may contain a backslash.
     let found = find_exactly(runner, leader, corpora.clone(), query, candidates).await?;
     if found.is_none()
@@ -75,49 +91,82 @@ async fn find_exactly(
     corpora: Vec<Corpus>,
     query: &FileQuery,
     candidates: &[v1::CandidateSegments],
-) -> Result<Option<OnDemandFile>, String> {
-    let (mut first_error, mut searches) = (None, Vec::new());
+) -> Result<Option<Found>, String> {
+    let mut searches = Vec::new();
     for corpus in corpora {
-        let source = match open_origin(runner, &corpus).await {
-            Ok(source) => source,
-            // The corpus is not accessible from this worker. If the path is in its bucket, the user must learn why.
-            Err(reason) => {
-                let is_inside = matches!(query, FileQuery::Path(path) if path.starts_with(corpus.url.as_bytes()));
-                if is_inside && !corpus.url.starts_with("file:") {
-                    first_error.get_or_insert(reason);
-                }
-                continue;
-            }
-        };
         let candidates = candidates.iter().find(|it| it.corpus_id == corpus.id.0);
-        searches.push(find_in(runner, leader, corpus, source, query, candidates));
+        searches.push(find_in(runner, leader, corpus, query, candidates));
     }
     let mut searches = stream::iter(searches).buffered(CONCURRENT_CORPORA);
+    let (mut first_error, mut fallback) = (None, None);
     while let Some(found) = searches.next().await {
         match found {
-            Ok(Some(file)) => return Ok(Some(file)),
-            Ok(None) => {}
+            Ok(Some(Found::Current(_))) => return found,
+            Ok(other) => fallback = fallback.or(other),
             Err(error) => first_error = first_error.or(Some(error)),
         }
     }
-    first_error.map_or(Ok(None), Err)
+    first_error.map_or(Ok(fallback), Err)
+}
+
+/// Reports that a corpus cannot be opened. For a bucket that is an error, because a retry may succeed.
+fn inaccessible(corpus: &Corpus, reason: String) -> Result<Option<Found>, String> {
+    if corpus.url.starts_with("file:") { Ok(Some(Found::Inaccessible(reason))) } else { Err(reason) }
 }
 
 async fn find_in(
     runner: &Runner,
     leader: &LeaderClient,
     corpus: Corpus,
-    source: Origin,
     query: &FileQuery,
     candidates: Option<&v1::CandidateSegments>,
-) -> Result<Option<OnDemandFile>, String> {
-    let search_key = match query {
-        FileQuery::Sha256(sha256) => Some(SearchKey::Sha256(*sha256)),
-        FileQuery::Path(path) => key_of(&source, path),
+) -> Result<Option<Found>, String> {
+    let path = match query {
+        FileQuery::Sha256(sha256) => return Box::pin(find_copy(runner, leader, corpus, *sha256, candidates)).await,
+        FileQuery::Path(path) => path,
     };
-    let Some(search_key) = search_key else { return Ok(None) };
-    let entry = search_corpus(runner.inputs.store(), leader, &corpus, &search_key, candidates).await?;
-    Ok(entry.map(|entry| on_demand_file(corpus, source, entry)))
+    let source = match open_origin(runner, &corpus).await {
+        Ok(source) => source,
+        Err(reason) if path.starts_with(&root_of(&corpus.url)) => return inaccessible(&corpus, reason),
+        Err(_) => return Ok(None),
+    };
+    let Some(key) = key_of(&source, path) else { return Ok(None) };
+    let entry = search_corpus(runner.inputs.store(), leader, &corpus, &key, candidates).await?;
+    Ok(entry.map(|entry| Found::Current(on_demand_file(corpus, source, entry))))
+}
+
+/// Finds a file with this hash, and prefers one that is still as it was listed.
+///
+/// The corpus is opened only if it has such a file, so that an inaccessible one does not fail other searches.
+async fn find_copy(
+    runner: &Runner,
+    leader: &LeaderClient,
+    corpus: Corpus,
+    sha256: Digest,
+    candidates: Option<&v1::CandidateSegments>,
+) -> Result<Option<Found>, String> {
+    let (mut stale_keys, mut stale) = (Vec::new(), None);
+    while stale_keys.len() < MAX_STALE_COPIES {
+        let key = SearchKey::Sha256 { sha256, except: stale_keys.clone() };
+        let Some(entry) = search_corpus(runner.inputs.store(), leader, &corpus, &key, candidates).await? else { break };
+        let source = match open_origin(runner, &corpus).await {
+            Ok(source) => source,
+            Err(reason) => return inaccessible(&corpus, reason),
+        };
+        let presence = source.look_up(vec![entry.key.clone()], Vec::new()).await;
+        let is_current = match presence.as_deref() {
+            Ok([Presence::Present(listed)]) => listed.entry == entry,
+            Ok(_) => false,
+            Err(_) => true, // the scan reports why the file cannot be read
+        };
+        stale_keys.push(entry.key.clone());
+        let file = on_demand_file(corpus.clone(), source, entry);
+        if is_current {
+            return Ok(Some(Found::Current(file)));
+        }
+        stale.get_or_insert(file);
+    }
+    Ok(stale.map(Found::Stale))
 }
 
 /// Finds the file at exactly `path` in one corpus, and searches `first_segment` before the others.
@@ -214,7 +263,7 @@ async fn search_listed(
     let segments: Vec<v1::Segment> = pages.into_iter().flat_map(|page| page.segments).collect();
     let scanned = match search_key {
         SearchKey::Key(_) => BTreeMap::new(),
-        SearchKey::Sha256(_) => files_without_result(leader, corpus, &segments).await?,
+        SearchKey::Sha256 { .. } => files_without_result(leader, corpus, &segments).await?,
     };
     let searches = segments.into_iter().rev().map(|segment| {
         let gone = gone.get(&segment.ordinal).cloned().unwrap_or_default();
@@ -273,14 +322,18 @@ async fn search_segment(
             let mut indexes = (0..manifest.files.len()).filter(|index| manifest.files[*index].key == key);
             Ok(indexes.find(is_present).map(|index| manifest.files[index].clone()))
         }
-        SearchKey::Sha256(sha256) => {
+        SearchKey::Sha256 { sha256, except } => {
             let Some(hashes) = read_hashes(&store, digest).await? else {
                 let lost = || format!("the object {} is missing; {REPAIR_HINT}", keys::hashes(&digest));
                 return if has_results { Err(lost()) } else { Ok(None) };
             };
-            let mut indexes = (0..hashes.0.len()).filter(|index| hashes.0[*index] == Some(sha256));
-            let Some(index) = indexes.find(is_present) else { return Ok(None) };
-            Ok(manifest(&store, digest).await?.files.get(index).cloned())
+            let indexes = (0..hashes.0.len()).filter(|index| hashes.0[*index] == Some(sha256));
+            let indexes: Vec<_> = indexes.filter(is_present).collect();
+            if indexes.is_empty() {
+                return Ok(None);
+            }
+            let files = manifest(&store, digest).await?.files;
+            Ok(indexes.into_iter().filter_map(|index| files.get(index)).find(|it| !except.contains(&it.key)).cloned())
         }
     }
 }
@@ -325,7 +378,8 @@ mod tests {
         store.put(&keys::manifest(&digest), bytes).await.unwrap();
         let (key, segment) = (keys::hashes(&digest), v1::Segment::new(SegmentOrdinal(0), &manifest.descriptor()));
         let search = |has_results| {
-            search_segment(store.clone(), segment.clone(), Vec::new(), has_results, SearchKey::Sha256(sha256))
+            let key = SearchKey::Sha256 { sha256, except: Vec::new() };
+            search_segment(store.clone(), segment.clone(), Vec::new(), has_results, key)
         };
         assert_eq!(search(false).await, Ok(None));
         assert_eq!(search(true).await, Err(format!("the object {key} is missing; {REPAIR_HINT}")));

@@ -36,7 +36,7 @@ use tracing::{debug, info};
 use types::ArchiveLimits;
 
 use self::{
-    find::{FileQuery, find, unescaped},
+    find::{FileQuery, Found, find, unescaped},
     read::ChunkSender,
 };
 use crate::{
@@ -299,7 +299,8 @@ async fn execute(
     let file = match query {
         Err(sent) => receive(sent, archives, chunks).await?,
         Ok(query) => match find(runner, leader, corpora, &query, &candidates).await? {
-            Some(file) => file,
+            Some(Found::Current(file) | Found::Stale(file)) => file,
+            Some(Found::Inaccessible(reason)) => return Ok(Outcome::Missing(reason)),
             None => return Ok(Outcome::Missing(not_found_message(&query))),
         },
     };
@@ -316,7 +317,10 @@ fn not_found_message(query: &FileQuery) -> String {
             format!("file {path} was not found in any corpus; specify the path as it appears in findings")
         }
         FileQuery::Sha256(sha256) => {
-            format!("no scanned file has the SHA-256 {sha256}; the file may have been changed or deleted")
+            format!(
+                "no scanned file has the SHA-256 {sha256}; `dragnet lookup` also finds deleted files and archive \
+                 members, and says what is not hashed yet"
+            )
         }
     }
 }

@@ -8,7 +8,7 @@ pub(super) mod index;
 mod missing;
 mod objects;
 mod page;
-mod paths;
+pub(super) mod paths;
 #[cfg(test)]
 mod tests;
 

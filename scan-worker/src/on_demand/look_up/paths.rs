@@ -38,7 +38,7 @@ impl PathFilter {
 /// Returns the prefix that turns a key of the corpus at `url` into its path in findings.
 ///
 /// It does not open the corpus, so a look-up also works on a worker that cannot reach it.
-pub(super) fn root_of(url: &str) -> Vec<u8> {
+pub(in crate::on_demand) fn root_of(url: &str) -> Vec<u8> {
     let local = Url::parse(url).ok().filter(|parsed| parsed.scheme() == "file");
     let mut root = match local.and_then(|parsed| parsed.to_file_path().ok()) {
         Some(directory) => directory.into_os_string().into_vec(),

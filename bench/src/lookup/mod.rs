@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use client::look_up::{FilePlace, HashCoverage, HashReport, LookUpOptions};
-use testcluster::{Checkout, Delays, S3Proxy, S3Server};
+use testcluster::{Checkout, Deadline, Delays, S3Proxy, S3Server, eventually};
 use tokio::runtime::Runtime;
 use types::{FileHash, Tenant};
 
@@ -27,6 +27,7 @@ const LIST_ROUNDS: usize = 3;
 /// Time after which a measurement starts no further round.
 const MAX_ROUNDS_TIME: Duration = Duration::from_secs(3);
 const LATENCY: Duration = Duration::from_millis(20);
+const INDEX_TIMEOUT: Duration = Duration::from_secs(3600);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum number of attempts while the worker connects (about 30 s).
 const MAX_POLLS: u32 = 300;
@@ -126,6 +127,9 @@ fn measure_cluster(workload: &Workload, setting: &Setting) -> Result<Times> {
     let cluster = segments.start_cluster(&storage, Environments::same(&proxy.environment()))?;
 
     let client = Client::connect(cluster.address(), workload.single[0].hash)?;
+    eventually("the hash index is built", Deadline::after(INDEX_TIMEOUT), || {
+        Ok(cluster.dragnet(&["status"])?.iter().all(|status| status["background"].is_null()).then_some(()))
+    })?;
     proxy.set_delays(Delays::cloud(LATENCY));
     workload.time(|wanted| {
         let hashes: Vec<_> = wanted.iter().map(|it| it.hash).collect();

@@ -81,6 +81,15 @@ fn explain(code: &str) -> Option<&'static str> {
     }
 }
 
+/// Explains a denied read. S3 reports a missing KMS permission as `AccessDenied`, and names it only in the message.
+fn explain_denial(error: &Failure) -> &'static str {
+    if error.to_string().contains("kms:Decrypt") {
+        "access to the object's KMS key is denied; allow kms:Decrypt"
+    } else {
+        "access to the object is denied"
+    }
+}
+
 impl Store {
     /// Returns the server's reason for a failed read, if the failure is specific to the object being read.
     pub(crate) async fn object_error_reason(&self, error: &Failure) -> Option<String> {
@@ -88,7 +97,7 @@ impl Store {
         let is_denied = matches!(error, Failure::PermissionDenied { .. }) && !is_storage_failure(error);
         let explanation = match explain(&code) {
             Some(explanation) => explanation,
-            None if is_denied && self.has_access(&code).await => "access to the object is denied",
+            None if is_denied && self.has_access(&code).await => explain_denial(error),
             None => return None,
         };
         Some(match error::response_status(&error.to_string()) {

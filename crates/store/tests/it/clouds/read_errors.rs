@@ -32,6 +32,11 @@ fn respond(request: &Request) -> Reply {
         return Reply::content(request, b"content").with("ETag", "\"0x1\"").with("Last-Modified", LAST_MODIFIED);
     }
     match request.path.rsplit('/').next().unwrap().split_once('-') {
+        Some(("403", "kms")) => Reply::new(
+            403,
+            "<Error><Code>AccessDenied</Code><Message>User: reader is not authorized to perform: kms:Decrypt on \
+             resource: key</Message></Error>",
+        ),
         Some((status, code)) => Reply::error(status.parse().unwrap(), code),
         None => Reply::error(404, "BlobNotFound"),
     }
@@ -88,6 +93,10 @@ async fn child_process_classifies_errors() {
     assert_eq!(
         outcome("mixed", "403-InvalidObjectState").await,
         format!("{archived}: 403 Forbidden (InvalidObjectState)")
+    );
+    assert_eq!(
+        outcome("mixed", "403-kms").await,
+        "access to the object's KMS key is denied; allow kms:Decrypt: 403 Forbidden (AccessDenied)"
     );
     for (code, all_denied) in [("AccessDenied", "unlistable"), ("AuthorizationPermissionMismatch", "unreadable")] {
         let key = format!("403-{code}");

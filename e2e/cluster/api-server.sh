@@ -58,11 +58,13 @@ launch etcd etcd --data-dir "$folder/etcd" --unsafe-no-fsync --log-level warn \
 make_authority
 server_certificate apiserver /CN=kube-apiserver DNS:localhost,IP:127.0.0.1
 client admin /O=system:masters/CN=admin "https://127.0.0.1:$port"
+# OpenShift enables the check of owner references.
 launch kube-apiserver kube-apiserver --etcd-servers "http://127.0.0.1:$client_port" --bind-address 127.0.0.1 --secure-port "$port" \
     --advertise-address 127.0.0.1 --endpoint-reconciler-type none --service-cluster-ip-range 10.96.0.0/16 \
     --client-ca-file "$keys/ca.crt" --tls-cert-file "$keys/apiserver.crt" --tls-private-key-file "$keys/apiserver.key" \
     --authorization-mode RBAC --service-account-issuer https://kubernetes.default.svc.cluster.local \
     --service-account-key-file "$keys/service-account.key" --service-account-signing-key-file "$keys/service-account.key" \
+    --enable-admission-plugins OwnerReferencesPermissionEnforcement \
     --disable-admission-plugins ServiceAccount --enable-priority-and-fairness=false --v 1
 serves() { kubectl --kubeconfig "$keys/admin.kubeconfig" --request-timeout 2s get --raw /readyz; }
 wait_for "the API server" 300 serves || { tail -n 20 "$folder/kube-apiserver.log" >&2; exit 1; }

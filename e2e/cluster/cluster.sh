@@ -72,12 +72,14 @@ control_plane() {
     launch "$prefix" etcd etcd --data-dir "$folder/etcd" --unsafe-no-fsync --listen-peer-urls http://127.0.0.1:2380 \
         --listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379
     # Aggregator routing: webhooks are called at the addresses of their pods, since no kube-proxy runs beside the API server.
+    # OpenShift enables the check of owner references.
     launch "$prefix" kube-apiserver kube-apiserver --etcd-servers http://127.0.0.1:2379 --bind-address :: \
         --advertise-address "$api_address" --service-cluster-ip-range "$services" --client-ca-file "$keys/ca.crt" \
         --tls-cert-file "$keys/apiserver.crt" --tls-private-key-file "$keys/apiserver.key" \
         --kubelet-certificate-authority "$keys/ca.crt" --kubelet-preferred-address-types InternalIP \
         --kubelet-client-certificate "$keys/kubelet-client.crt" --kubelet-client-key "$keys/kubelet-client.key" \
         --allow-privileged --authorization-mode Node,RBAC --enable-aggregator-routing \
+        --enable-admission-plugins OwnerReferencesPermissionEnforcement \
         --service-account-issuer https://kubernetes.default.svc.cluster.local \
         --service-account-key-file "$keys/service-account.key" --service-account-signing-key-file "$keys/service-account.key"
     wait_for "the API server" 300 kubectl get --raw /readyz

@@ -181,9 +181,14 @@ subjects:
   resources: [persistentvolumeclaims]
   verbs: [get, list, watch, patch, delete]
 # In each namespace, one Secret holds the certificates and tokens of managed pods, and one the orchestrators' keyring.
+# OpenShift demands `delete` to change an object's owner references. The keyring has no owner.
 - apiGroups: [""]
   resources: [secrets]
-  resourceNames: [dragnet-identities, dragnet-keyring]
+  resourceNames: [dragnet-identities]
+  verbs: [get, create, patch, delete]
+- apiGroups: [""]
+  resources: [secrets]
+  resourceNames: [dragnet-keyring]
   verbs: [get, create, patch]
 {{- with .Values.rbac.userSecrets }}
 # The secrets of alert destinations and rule feeds. The operator cannot read users' other Secrets.
@@ -197,7 +202,7 @@ subjects:
 - apiGroups: [""]
   resources: [secrets]
   resourceNames: [dragnet-viewer, dragnet-analyst, dragnet-curator, dragnet-admin]
-  verbs: [get, create, patch]
+  verbs: [get, create, patch, delete]
 {{- end }}
 {{- with include "dragnet.formerSecrets" . }}
 # Admin tokens of servers that an older operator started, needed until those servers are replaced.

@@ -579,6 +579,16 @@ rules:
   - ''
   resourceNames:
   - dragnet-identities
+  resources:
+  - secrets
+  verbs:
+  - get
+  - create
+  - patch
+  - delete
+- apiGroups:
+  - ''
+  resourceNames:
   - dragnet-keyring
   resources:
   - secrets

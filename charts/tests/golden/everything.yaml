@@ -1316,6 +1316,16 @@ rules:
   - ''
   resourceNames:
   - dragnet-identities
+  resources:
+  - secrets
+  verbs:
+  - get
+  - create
+  - patch
+  - delete
+- apiGroups:
+  - ''
+  resourceNames:
   - dragnet-keyring
   resources:
   - secrets

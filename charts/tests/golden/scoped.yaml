@@ -1760,6 +1760,16 @@ rules:
   - ''
   resourceNames:
   - dragnet-identities
+  resources:
+  - secrets
+  verbs:
+  - get
+  - create
+  - patch
+  - delete
+- apiGroups:
+  - ''
+  resourceNames:
   - dragnet-keyring
   resources:
   - secrets
@@ -1789,6 +1799,7 @@ rules:
   - get
   - create
   - patch
+  - delete
 - apiGroups:
   - events.k8s.io
   resources:
@@ -1942,6 +1953,16 @@ rules:
   - ''
   resourceNames:
   - dragnet-identities
+  resources:
+  - secrets
+  verbs:
+  - get
+  - create
+  - patch
+  - delete
+- apiGroups:
+  - ''
+  resourceNames:
   - dragnet-keyring
   resources:
   - secrets
@@ -1971,6 +1992,7 @@ rules:
   - get
   - create
   - patch
+  - delete
 - apiGroups:
   - events.k8s.io
   resources:

@@ -171,6 +171,10 @@ fn operator_account_has_only_the_required_permissions() {
         &["patch", "orchestrators.dragnet.dev", "--subresource=status", "-n", "default"],
         &["get", "secrets/dragnet-identities", "-n", "default"],
         &["patch", "secrets/dragnet-keyring", "-n", "default"],
+        // OpenShift demands these to change owner references.
+        &["delete", "secrets/dragnet-identities", "-n", "default"],
+        &["delete", "secrets/dragnet-viewer", "-n", "default"],
+        &["update", "orchestrators.dragnet.dev", "--subresource=finalizers", "-n", "default"],
         &["get", "secrets/dragnet-alerts", "-n", "default"],
         &["create", "events.events.k8s.io", "-n", "default"],
         &["update", "leases.coordination.k8s.io/dragnet-operator", "-n", "dragnet-system"],
@@ -183,6 +187,7 @@ fn operator_account_has_only_the_required_permissions() {
         &["patch", "secrets/dragnet-alerts", "-n", "default"],
         &["list", "secrets", "-n", "default"],
         &["delete", "secrets", "-n", "default"],
+        &["delete", "secrets/dragnet-keyring", "-n", "default"],
         &["create", "statefulsets.apps", "-n", "dragnet-system"],
         &["get", "secrets", "-n", "kube-system"],
         &["create", "pods", "-n", "default"],

@@ -15,13 +15,16 @@ RUN apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-
 WORKDIR /dragnet
 COPY . .
 ARG REVISION=unknown
+# A source archive of YARA in the build context, to link instead of the bundled libyara. `make image` sets it.
+ARG LIBYARA=
 # `dragnet` contains the other servers.
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/build \
     export XDG_CACHE_HOME=/build CARGO_TARGET_DIR=/build DRAGNET_REVISION="$REVISION" \
     && tools/rocksdb.sh \
     && ROCKSDB_LIB_DIR="$(tools/rocksdb.sh --where)" ROCKSDB_STATIC=1 \
-        cargo build --locked --profile dist --package dragnet --package operator --package statsd-filter \
-    && tools/image-root.sh /build/dist /image
+        tools/libyara.sh cargo build --locked --profile dist --package dragnet --package operator --package statsd-filter \
+        ${LIBYARA:+--no-default-features --features=dragnet/system-libyara} \
+    && tools/libyara.sh tools/image-root.sh /build/dist /image
 
 FROM scratch
 COPY --from=build /image /

@@ -20,8 +20,12 @@ endif
 # Makes Cargo compile exactly the files that differ from the last build, in whichever checkout that was.
 CARGO := tools/with-sources.sh cargo
 
+# LIBYARA names a source archive of YARA, which build, dist, install and image link instead of the bundled libyara.
+export LIBYARA
+BUILD := tools/libyara.sh $(CARGO) build --locked $(if $(LIBYARA),--no-default-features --features dragnet/system-libyara)
+
 .DEFAULT_GOAL := help
-.PHONY: help demo test check e2e faults after-test cluster bench setup build dist install env
+.PHONY: help demo test check e2e faults after-test cluster bench setup build dist image install env
 
 # Where `make install` puts it; ~/.local/bin is on most people's PATH, and needs no root.
 PREFIX ?= $(HOME)/.local
@@ -95,18 +99,27 @@ setup: ## install all build and test dependencies on Debian, or list the missing
 
 build: ## build the programs, optimized
 	@tools/setup.sh build
-	@$(CARGO) build --locked --release --workspace --bins
+	@$(BUILD) --release --workspace --bins
 
 dist: ## build a .deb and a .tar.gz, with link-time optimization, in target/dist
 	@tools/setup.sh package
-	@$(CARGO) build --locked --profile dist --package dragnet
-	@tools/package.sh dist "$(CARGO_TARGET_DIR)/dist/dragnet" target/dist
+	@$(BUILD) --profile dist --package dragnet
+	@tools/libyara.sh tools/package.sh dist "$(CARGO_TARGET_DIR)/dist/dragnet" target/dist
+
+image: DOCKER ?= docker
+image: IMAGE ?= dragnet
+image: ## build the container image, tagged IMAGE (default: dragnet); DOCKER=podman uses Podman
+ifdef LIBYARA
+	@install -D -m 0644 "$(LIBYARA)" target/libyara-source
+endif
+	@$(DOCKER) build --file Containerfile --tag "$(IMAGE)" --build-arg REVISION="$$(git rev-parse --short=12 HEAD)" \
+		$(if $(LIBYARA),--build-arg LIBYARA=target/libyara-source) .
 
 install: ## install dragnet in PREFIX (default: ~/.local)
 	@tools/package.sh check "$(PREFIX)"
 	@tools/setup.sh build
-	@$(CARGO) build --locked --release --package dragnet
-	@tools/package.sh install "$(BIN)/dragnet" "$(PREFIX)"
+	@$(BUILD) --release --package dragnet
+	@tools/libyara.sh tools/package.sh install "$(BIN)/dragnet" "$(PREFIX)"
 
 env: ## print the environment variables for running cargo directly
 	@tools/with-sources.sh true

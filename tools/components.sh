@@ -28,7 +28,7 @@ defined() { # HEADER MACRO_PATTERN
 
 # Lists the C and C++ libraries whose sources a crate bundles. Keep NOTICE in step with these.
 bundled_libraries() { # CRATE DIRECTORY
-    local version
+    local version source
     case $1 in
         aws-lc-sys)
             version=$(defined "$2/aws-lc/include/openssl/base.h" AWSLC_VERSION_NUMBER_STRING)
@@ -58,8 +58,9 @@ bundled_libraries() { # CRATE DIRECTORY
             component generic/lz4 lz4 "$version" BSD-2-Clause "$2/liblz4/lib/LICENSE"
             ;;
         yara-sys)
-            version=$(defined "$2/yara/libyara/include/yara/libyara.h" 'YR_[A-Z]+_VERSION')
-            component generic/yara libyara "$version" BSD-3-Clause "$2/yara/COPYING"
+            source=${DRAGNET_LIBYARA_SOURCE:-$2/yara}
+            version=$(defined "$source/libyara/include/yara/libyara.h" 'YR_[A-Z]+_VERSION')
+            component generic/yara libyara "$version" BSD-3-Clause "$source/COPYING"
             ;;
         zstd-sys)
             version=$(defined "$2/zstd/lib/zstd.h" 'ZSTD_VERSION_[A-Z]+')

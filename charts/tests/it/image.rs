@@ -28,7 +28,8 @@ fn dockerignore_matches_containerignore() {
     // BuildKit reads `<name of the Containerfile>.dockerignore` rather than `.containerignore`.
     assert_eq!(read("Containerfile.dockerignore"), read(".containerignore"));
     for line in read(".containerignore").lines().filter_map(|line| line.strip_prefix('!')) {
-        assert!(root().join(line).exists(), "{line} does not exist");
+        // `make image` creates the entries in `target`.
+        assert!(line.starts_with("target/") || root().join(line).exists(), "{line} does not exist");
     }
 }
 
@@ -59,7 +60,7 @@ fn build_context_has_every_referenced_file() {
             seen.push(word.to_owned());
         }
     }
-    assert_eq!(seen, ["tools/rocksdb.sh", "tools/image-root.sh"]);
+    assert_eq!(seen, ["tools/rocksdb.sh", "tools/libyara.sh", "tools/libyara.sh", "tools/image-root.sh"]);
 
     // Also check the files that the script references. `$here` is the script's directory.
     let script = read("tools/image-root.sh");

@@ -28,6 +28,13 @@ pub enum Error {
         .server.as_ref().map_or_else(String::new, |server| format!(" at {server}"))
     )]
     NoConditionalWrites { url: String, server: Option<String> },
+    /// The server rejects a conditional write although its precondition holds.
+    #[error(
+        "{url}{} rejects conditional writes with a matching ETag (If-Match), so objects cannot be updated; upgrade \
+         the server, or use storage that supports them, such as Amazon S3",
+        .server.as_ref().map_or_else(String::new, |server| format!(" at {server}"))
+    )]
+    NoCompareAndSwap { url: String, server: Option<String> },
     /// The cluster's marker object is missing: the storage is not mounted, or does not belong to this cluster.
     #[error("the object storage {url} lacks this cluster's marker {marker}; check that it is mounted")]
     MarkerMissing { url: String, marker: String },
@@ -43,7 +50,10 @@ impl Error {
     /// Returns whether a retry may succeed without a configuration change.
     pub fn is_retryable(&self) -> bool {
         match self {
-            Self::Url { .. } | Self::NotFound { .. } | Self::NoConditionalWrites { .. } => false,
+            Self::Url { .. }
+            | Self::NotFound { .. }
+            | Self::NoConditionalWrites { .. }
+            | Self::NoCompareAndSwap { .. } => false,
             Self::Cancelled { .. } | Self::MarkerMissing { .. } => true,
             Self::File { source, .. } => !is_permanent_io(source.kind()) && source.kind() != io::ErrorKind::NotFound,
             Self::Open { source, .. }

@@ -3,8 +3,17 @@
 //! Reads have an idle timeout but no total timeout, so a download may take hours if it makes progress. Writes have a
 //! total timeout, because the server is silent until they finish. `AWS_READ_TIMEOUT` overrides the idle timeout, and
 //! `AWS_TIMEOUT` sets a timeout for whole responses.
+//!
+//! Each conditional write has its own connection. MinIO closes a connection after it rejects a write, without
+//! `Connection: close`, so the next request on that connection would be reset.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use futures::future::BoxFuture;
 use jiff::fmt::rfc2822::{DateTimeParser, DateTimePrinter};
@@ -27,6 +36,21 @@ const MIN_UPLOAD_RATE: u64 = 16 << 10;
 /// An object's size as known to the caller, for responses without `Content-Length`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KnownSize(pub(crate) u64);
+
+/// Marks a request as a conditional write, and records whether any of its attempts had an unknown outcome.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ConditionalWrite(Arc<AtomicBool>);
+
+impl ConditionalWrite {
+    /// Returns whether the server may have applied an attempt without confirming it.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    fn set_in_doubt(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
 
 /// An event in the HTTP exchanges of one read, which may include retries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,14 +84,72 @@ pub(crate) fn options() -> ClientOptions {
 
 pub(crate) fn connect(options: &ClientOptions) -> Result<HttpClient, object_store::Error> {
     let reader = ReqwestConnector::default().connect(options)?;
-    let writer = ReqwestConnector::default().connect(&options.clone().with_read_timeout_disabled())?;
-    Ok(HttpClient::new(TimeoutClient { reader, writer }))
+    let write_options = options.clone().with_read_timeout_disabled();
+    let writer = ReqwestConnector::default().connect(&write_options)?;
+    Ok(HttpClient::new(TimeoutClient { reader, writer, write_options, unpooled_writer: OnceLock::new() }))
 }
 
 #[derive(Debug)]
 struct TimeoutClient {
     reader: HttpClient,
     writer: HttpClient,
+    write_options: ClientOptions,
+    /// Created on first use, because a client loads the system's CA certificates, and most never need this one.
+    unpooled_writer: OnceLock<HttpClient>,
+}
+
+impl TimeoutClient {
+    fn unpooled_writer(&self) -> Result<&HttpClient, HttpError> {
+        if let Some(client) = self.unpooled_writer.get() {
+            return Ok(client);
+        }
+        let client = ReqwestConnector::default().connect(&self.write_options.clone().with_pool_max_idle_per_host(0));
+        let client = client.map_err(|error| HttpError::new(HttpErrorKind::Connect, error))?;
+        Ok(self.unpooled_writer.get_or_init(|| client))
+    }
+
+    /// Sends one attempt of a conditional write. `object_store` retries errors of the kind `Request`.
+    async fn write_if(
+        &self,
+        request: HttpRequest,
+        limit: Duration,
+        state: &ConditionalWrite,
+    ) -> Result<HttpResponse, HttpError> {
+        match write(self.unpooled_writer()?, request, limit).await {
+            Ok(response) if response.status().as_u16() == 409 => {
+                let (head, body) = response.into_parts();
+                let body = body.bytes().await?;
+                // S3 reports a concurrent request, which may itself fail. The precondition was not evaluated.
+                if String::from_utf8_lossy(&body).contains("<Code>ConditionalRequestConflict</Code>") {
+                    let reason = "another request for the object is in progress";
+                    return Err(HttpError::new_boxed(HttpErrorKind::Request, reason.into()));
+                }
+                Ok(HttpResponse::from_parts(head, body.into()))
+            }
+            Ok(response) => {
+                if response.status().is_server_error() {
+                    state.set_in_doubt();
+                }
+                Ok(response)
+            }
+            Err(error) if error.kind() == HttpErrorKind::Connect => Err(error),
+            Err(error) => {
+                state.set_in_doubt();
+                // A retry is safe. If this attempt was applied, the precondition no longer holds.
+                let is_reset = error.kind() == HttpErrorKind::Interrupted;
+                Err(if is_reset { HttpError::new(HttpErrorKind::Request, error) } else { error })
+            }
+        }
+    }
+}
+
+/// Sends a write and receives its whole response within `limit`.
+async fn write(client: &HttpClient, request: HttpRequest, limit: Duration) -> Result<HttpResponse, HttpError> {
+    let exchange = async {
+        let (head, body) = client.execute(request).await?.into_parts();
+        Ok::<_, HttpError>(HttpResponse::from_parts(head, body.bytes().await?.into()))
+    };
+    timeout(limit, exchange).await.map_err(|error: Elapsed| HttpError::new(HttpErrorKind::Timeout, error))?
 }
 
 impl HttpService for TimeoutClient {
@@ -84,14 +166,10 @@ impl HttpService for TimeoutClient {
             observe(ReadEvent::Sent);
             let response = match write_timeout(&request) {
                 None => self.reader.execute(request).await?,
-                Some(limit) => {
-                    let exchange = async {
-                        let (head, body) = self.writer.execute(request).await?.into_parts();
-                        Ok::<_, HttpError>(HttpResponse::from_parts(head, body.bytes().await?.into()))
-                    };
-                    let timed_out = |error: Elapsed| HttpError::new(HttpErrorKind::Timeout, error);
-                    timeout(limit, exchange).await.map_err(timed_out)??
-                }
+                Some(limit) => match request.extensions().get::<ConditionalWrite>().cloned() {
+                    Some(state) => self.write_if(request, limit, &state).await?,
+                    None => write(&self.writer, request, limit).await?,
+                },
             };
             if matches!(response.status().as_u16(), 429 | 503) {
                 observe(ReadEvent::Throttled);

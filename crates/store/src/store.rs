@@ -15,6 +15,7 @@ use url::Url;
 
 use crate::{
     Error, clouds,
+    conditional_write_probe::EtagForm,
     durable::{self, DurableDirs},
     key_escaping,
     marker::{CachedCheck, Marker},
@@ -41,7 +42,7 @@ pub(crate) struct Inner {
     /// The server's endpoint, if one is configured.
     pub(crate) server: Option<String>,
     /// Set once the conditional write probe has passed.
-    pub(crate) probe_passed: OnceCell<()>,
+    pub(crate) probe_passed: OnceCell<EtagForm>,
     /// Caches a successful credential check. While the cache is valid, an access-denied error on a read is assumed to
     /// affect only that object, not the whole store.
     pub(crate) has_access: CachedCheck,

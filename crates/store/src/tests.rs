@@ -1,9 +1,8 @@
 //! Tests the S3 client against a scripted, misbehaving server.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex},
-};
+mod conditional_writes;
+
+use std::sync::{Arc, Mutex};
 
 use futures::StreamExt as _;
 use object_store::{BackoffConfig, RetryConfig};
@@ -176,59 +175,6 @@ async fn accepts_responses_without_content_length() {
     assert_eq!(server.read(7).await, b"content");
     assert_eq!(server.store.get("file").await.unwrap(), "content");
     assert_eq!(server.store.get_range("file", 2..9).await.unwrap(), "content");
-}
-
-/// Starts a bucket that accepts every object and honours only the given conditional headers.
-async fn bucket_honoring(headers: &'static [&str]) -> Server {
-    let objects = Mutex::new(BTreeSet::new());
-    Server::start(move |request| {
-        let path = request.split(' ').nth(1).unwrap().to_owned();
-        let honors = |header| headers.contains(&header) && request.contains(&format!("{header}: "));
-        let is_new = objects.lock().unwrap().insert(path);
-        let is_rejected = (honors("if-none-match") && !is_new) || honors("if-match");
-        let status = if is_rejected { "412 Precondition Failed" } else { "200 OK" };
-        (response(status, "content-length: 0\r\n", b""), AfterResponse::Close)
-    })
-    .await
-}
-
-#[tokio::test]
-async fn rejects_server_without_conditional_writes_before_writing() {
-    for headers in [&[][..], &["if-none-match"], &["if-match"]] {
-        let server = bucket_honoring(headers).await;
-        let store = server.store.clone().requiring_conditional_writes();
-        for written in
-            [store.put("file", "content".into()).await, server.store.put_new("file", "x".into()).await.map(drop)]
-        {
-            let error = written.unwrap_err();
-            assert!(matches!(error, Error::NoConditionalWrites { .. }) && !error.is_retryable(), "{error:?}");
-            let message = error.to_string();
-            assert!(
-                message.contains("s3://bucket at http://127.0.0.1:") && message.contains("conditional writes"),
-                "{message}"
-            );
-        }
-        let requests = server.requests.lock().unwrap();
-        assert!(!requests.iter().any(|request| request.contains("/file")), "{requests:?}");
-    }
-}
-
-#[tokio::test]
-async fn probes_conditional_writes_only_once() {
-    let server = bucket_honoring(&["if-none-match", "if-match"]).await;
-    let store = server.store.clone().requiring_conditional_writes();
-    store.put("file", "content".into()).await.unwrap();
-    assert!(store.put_new("other", "content".into()).await.unwrap());
-    assert!(!store.put_new("other", "content".into()).await.unwrap());
-    let requests = server.requests.lock().unwrap();
-    assert_eq!(requests.iter().filter(|request| request.contains("/conditional-writes")).count(), 3);
-}
-
-#[tokio::test]
-async fn does_not_probe_unless_required() {
-    let server = bucket_honoring(&[]).await;
-    server.store.put("file", "content".into()).await.unwrap();
-    assert_eq!(server.requests.lock().unwrap().len(), 1);
 }
 
 /// Responds with only 10 bytes of the 100-byte object per request.

@@ -99,7 +99,7 @@ impl Costs {
             && pending.last_write.is_none_or(|last_write| last_write.elapsed() >= WRITE_INTERVAL)
     }
 
-    /// Adds the buffered costs to the stored object. On failure they are kept for the next write.
+    /// Adds the buffered costs to the stored object. Those that were certainly not added are kept for the next write.
     pub async fn write(&self, store: &Store) {
         let mut unwritten = self.take();
         if unwritten.values().any(|cost| cost.ran > 0) {
@@ -157,6 +157,8 @@ impl Costs {
 
 /// Merges `unwritten` into the stored costs, and removes the merged entries from `unwritten`. Returns `false` if every
 /// attempt conflicted with a concurrent writer.
+///
+/// If a write has an unknown outcome or is cancelled, its entries count as merged, so that none is added twice.
 async fn merge_into_store(store: &Store, unwritten: &mut BTreeMap<Digest, UnitCost>) -> Result<bool, store::Error> {
     for _ in 0..MAX_ATTEMPTS {
         let stored = store.get_versioned(keys::UNIT_COSTS).await?;
@@ -170,9 +172,16 @@ async fn merge_into_store(store: &Store, unwritten: &mut BTreeMap<Digest, UnitCo
         let mut remaining = unwritten.clone();
         costs.add(&mut remaining);
         let bytes = serde_json::to_vec(&costs).expect("a map with digest keys serializes to JSON");
-        if store.compare_and_swap(keys::UNIT_COSTS, version.as_ref(), bytes.into()).await? == CasResult::Done {
-            *unwritten = remaining;
-            return Ok(true);
+        let before = mem::replace(unwritten, remaining);
+        match store.compare_and_swap(keys::UNIT_COSTS, version.as_ref(), bytes.into()).await {
+            Ok(CasResult::Done) => return Ok(true),
+            Ok(CasResult::Conflict) => *unwritten = before,
+            Err(error) => {
+                if !error.is_retryable() || error.is_full() {
+                    *unwritten = before;
+                }
+                return Err(error);
+            }
         }
     }
     Ok(false)
@@ -180,7 +189,22 @@ async fn merge_into_store(store: &Store, unwritten: &mut BTreeMap<Digest, UnitCo
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
+
     use super::*;
+
+    #[tokio::test]
+    async fn costs_of_an_unconfirmed_write_are_not_added_again() {
+        let bucket = testbucket::Bucket::in_memory();
+        let store = bucket.store();
+        let costs = BTreeMap::from([(Digest::of(b"unit"), UnitCost { files: 1, ran: 1, time_ns: 1 })]);
+        assert!(merge_into_store(&store, &mut costs.clone()).await.unwrap());
+
+        bucket.expect_concurrent_writes(2); // the next write gets no response
+        let mut unwritten = costs;
+        assert!(merge_into_store(&store, &mut unwritten).now_or_never().is_none());
+        assert_eq!(unwritten, BTreeMap::new());
+    }
 
     #[test]
     fn superseded_rules_are_counted_but_not_kept() {

@@ -22,6 +22,9 @@ const MAX_CONCURRENT_RANGES: usize = 16;
 pub enum Failure {
     /// The object was deleted or replaced.
     Gone,
+    /// The storage returns content that cannot be tied to the listed version, and another listing will not help. Holds
+    /// the reason. Only [`Downloader::download`] returns this.
+    Unsettled(String),
     /// The current version exceeds the size limit. Only [`Downloader::download_current`] returns this.
     TooLarge,
     /// The storage works, but does not return this object. Holds the reason, which does not name the object.
@@ -31,7 +34,7 @@ pub enum Failure {
 }
 
 /// The reason why one attempt failed.
-enum AttemptError {
+pub(crate) enum AttemptError {
     Final(Failure),
     /// An error that may concern the object or the whole storage.
     Store(store::Error),
@@ -41,7 +44,7 @@ enum AttemptError {
 #[derive(Clone, Debug)]
 pub struct Downloader {
     store: Store,
-    concurrency: Arc<Concurrency>,
+    pub(crate) concurrency: Arc<Concurrency>,
     hedger: Arc<Hedger>,
 }
 
@@ -56,26 +59,22 @@ impl Downloader {
 
     /// Downloads the listed version of an object into an anonymous file.
     ///
-    /// Every request is conditional on the ETag, so the file never mixes two versions.
+    /// The file has the listed size, and never mixes two versions.
     pub async fn download(&self, entry: &Entry, usage: &Usage) -> Result<File, Failure> {
         // The second attempt reads the whole object at once, in case the server does not support ranges.
         let attempt = |is_first| self.read(entry, if is_first { RANGE_BYTES } else { u64::MAX }, usage);
-        self.try_twice(&entry.key, attempt).await
+        match self.try_twice(&entry.key, attempt).await {
+            Err(Failure::Gone) => Box::pin(self.try_twice(&entry.key, |_| self.settle(entry, usage))).await,
+            result => result,
+        }
     }
 
     /// Downloads whichever version of an object exists now, and returns it with its size.
     pub async fn download_current(&self, key: &str, max_bytes: u64, usage: &Usage) -> Result<(File, u64), Failure> {
         let attempt = |_| async move {
             let _permit = self.concurrency.acquire().await;
-            let (size, read) = self.store.read_current(key, self.observer(usage)).await?;
-            let content = content(read)?;
-            if size > max_bytes {
-                return Err(AttemptError::Final(Failure::TooLarge));
-            }
-            let file = memfd::create(size)?;
-            write(content, &file, 0..size, usage).await?;
-            memfd::seal(&file);
-            Ok((file, size))
+            let (version, read) = self.store.read_current(key, self.observer(usage)).await?;
+            save(content(read)?, version.bytes, max_bytes, usage).await
         };
         self.try_twice(key, attempt).await
     }
@@ -137,7 +136,7 @@ impl Downloader {
         Ok(())
     }
 
-    fn observer(&self, usage: &Usage) -> ReadObserver {
+    pub(crate) fn observer(&self, usage: &Usage) -> ReadObserver {
         let (usage, concurrency) = (usage.clone(), Arc::clone(&self.concurrency));
         ReadObserver::new(move |event| match event {
             ReadEvent::Sent => usage.record(1, 0),
@@ -155,12 +154,39 @@ fn ranges(size: u64, max_bytes: u64) -> impl Iterator<Item = Range<u64>> {
 
 type Content = BoxStream<'static, Result<Bytes, store::Error>>;
 
-fn content(read: Read) -> Result<Content, AttemptError> {
+pub(crate) fn content(read: Read) -> Result<Content, AttemptError> {
     match read {
         Read::Content(content) => Ok(content),
         Read::Gone => Err(AttemptError::Final(Failure::Gone)),
         Read::Unreadable(reason) => Err(AttemptError::Final(Failure::Unreadable(reason))),
     }
+}
+
+/// Writes a whole object to an anonymous file, and returns it with its size. `bytes` is the size that the server has
+/// announced, if any.
+pub(crate) async fn save(
+    mut content: Content,
+    bytes: Option<u64>,
+    max_bytes: u64,
+    usage: &Usage,
+) -> Result<(File, u64), AttemptError> {
+    if bytes.is_some_and(|bytes| bytes > max_bytes) {
+        return Err(AttemptError::Final(Failure::TooLarge));
+    }
+    let (file, mut size) = (memfd::create(bytes.unwrap_or(max_bytes))?, 0);
+    while let Some(chunk) = content.try_next().await? {
+        usage.record(0, chunk.len() as u64);
+        if chunk.len() as u64 > max_bytes - size {
+            return Err(AttemptError::Final(Failure::TooLarge));
+        }
+        file.write_all_at(&chunk, size)?;
+        size += chunk.len() as u64;
+    }
+    if bytes.is_some_and(|bytes| bytes != size) {
+        return Err(AttemptError::Final(Failure::Gone));
+    }
+    memfd::seal(&file);
+    Ok((file, size))
 }
 
 /// Writes `content` to `range` of `file`. Content of another length belongs to another version.

@@ -13,6 +13,7 @@ mod concurrency;
 mod downloader;
 mod hedge;
 pub mod memfd;
+mod settle;
 mod usage;
 
 pub use buffer::{Buffer, Reservation, Share};

@@ -7,7 +7,12 @@ use futures::{StreamExt as _, stream::BoxStream};
 use object_store::{GetOptions, ObjectMeta, ObjectStore as _, ObjectStoreExt as _, path::Path};
 
 use crate::{
-    Error, ReadObserver, Store, http_client::KnownSize, key_escaping, read_errors::is_storage_failure, store::parse_key,
+    Error, ReadObserver, Store,
+    http_client::{AcceptGzip, KnownSize},
+    key_escaping,
+    read_errors::is_storage_failure,
+    store::parse_key,
+    version::{UNKNOWN_SIZE, Version, etag_of, is_strong},
 };
 
 /// An object in a listing.
@@ -66,18 +71,24 @@ impl Store {
         if !etag.bytes().all(|byte| (b' '..=b'~').contains(&byte)) {
             return Ok(Read::Unreadable(UNSENDABLE.to_owned()));
         }
-        // Synthetic ETags, used for stores that have none, cannot be sent as a precondition.
-        let if_match = (!etag.starts_with(SYNTHETIC_ETAG_PREFIX)).then(|| etag.clone());
-        let is_whole = range.is_none();
+        let if_match = is_strong(etag).then(|| etag.clone());
         let mut options = GetOptions { if_match, range: range.map(Into::into), ..GetOptions::default() };
         options.extensions.insert(KnownSize(*bytes));
-        let is_listed = |found: &ObjectMeta| etag_of(found) == *etag && (is_whole || found.size == *bytes);
+        let is_listed = |found: &Version| found.has_etag(etag) && found.bytes == Some(*bytes);
         Ok(self.read_object(key, options, observer, is_listed).await?.1)
     }
 
-    /// Reads the current version of a listed object. Returns its size, or 0 if there is no content.
-    pub async fn read_current(&self, key: &str, observer: ReadObserver) -> Result<(u64, Read), Error> {
-        self.read_object(key, GetOptions::default(), Some(observer), |_| true).await
+    /// Reads the current version of a listed object. The [`Version`] is empty if there is no content.
+    pub async fn read_current(&self, key: &str, observer: ReadObserver) -> Result<(Version, Read), Error> {
+        self.read_object(key, any_version(), Some(observer), |_| true).await
+    }
+
+    /// Like [`Store::read_current`], but accepts gzip, so that R2 and Google do not decompress an object that is stored
+    /// with `Content-Encoding: gzip`. R2 may then compress other objects, so the caller must check the size.
+    pub async fn read_stored(&self, key: &str, observer: ReadObserver) -> Result<(Version, Read), Error> {
+        let mut options = any_version();
+        options.extensions.insert(AcceptGzip);
+        self.read_object(key, options, Some(observer), |_| true).await
     }
 
     async fn read_object(
@@ -85,25 +96,29 @@ impl Store {
         key: &str,
         mut options: GetOptions,
         observer: Option<ReadObserver>,
-        is_wanted: impl FnOnce(&ObjectMeta) -> bool,
-    ) -> Result<(u64, Read), Error> {
+        is_wanted: impl FnOnce(&Version) -> bool,
+    ) -> Result<(Version, Read), Error> {
         let name = if self.is_local() { key.to_owned() } else { key_escaping::escape(key) };
-        let Ok(path) = Path::parse(name) else { return Ok((0, Read::Unreadable(UNSENDABLE.to_owned()))) };
+        let Ok(path) = Path::parse(name) else {
+            return Ok((Version::default(), Read::Unreadable(UNSENDABLE.to_owned())));
+        };
         if let Some(observer) = observer.clone() {
             options.extensions.insert(observer);
         }
         let to_error = |source| Error::Get { key: key.to_owned(), source: Box::new(source) };
         use object_store::Error as Failure;
         match self.inner.objects.get_opts(&path, options).await {
-            Ok(found) if is_wanted(&found.meta) => {
-                Ok((found.meta.size, Read::Content(self.observed_stream(key, path, found, observer))))
+            Ok(found) if is_wanted(&Version::of(&found.meta)) => {
+                Ok((Version::of(&found.meta), Read::Content(self.observed_stream(key, path, found, observer))))
             }
             // A missing bucket is a 404 too.
             Err(source) if is_storage_failure(&source) => Err(to_error(source)),
-            Ok(_) | Err(Failure::NotFound { .. } | Failure::Precondition { .. }) => Ok((0, Read::Gone)),
+            Ok(_) | Err(Failure::NotFound { .. } | Failure::Precondition { .. }) => {
+                Ok((Version::default(), Read::Gone))
+            }
             Err(source) => {
                 let reason = Box::pin(self.object_error_reason(&source)).await;
-                reason.map(|reason| (0, Read::Unreadable(reason))).ok_or_else(|| to_error(source))
+                reason.map(|reason| (Version::default(), Read::Unreadable(reason))).ok_or_else(|| to_error(source))
             }
         }
     }
@@ -122,19 +137,16 @@ impl Store {
 }
 
 const UNSENDABLE: &str = "the object's key or ETag cannot be sent in a request";
-const SYNTHETIC_ETAG_PREFIX: &str = "modified ";
+
+fn any_version() -> GetOptions {
+    let mut options = GetOptions::default();
+    // Without a size, a chunked response would be buffered in memory, however large it is.
+    options.extensions.insert(KnownSize(UNKNOWN_SIZE));
+    options
+}
 
 pub(crate) fn entry(object: &ObjectMeta, is_local: bool) -> Entry {
     let name = object.location.as_ref();
     let key = if is_local { name.to_owned() } else { key_escaping::unescape(name) };
     Entry { key, bytes: object.size, etag: etag_of(object) }
-}
-
-fn etag_of(object: &ObjectMeta) -> String {
-    match &object.e_tag {
-        // Azure listings omit the quotes that its other responses have and that preconditions require.
-        Some(etag) if etag.starts_with("0x") => format!("\"{etag}\""),
-        Some(etag) => etag.clone(),
-        None => format!("{SYNTHETIC_ETAG_PREFIX}{} {}", object.last_modified.timestamp_micros(), object.size),
-    }
 }

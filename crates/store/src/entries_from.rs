@@ -3,7 +3,7 @@
 use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
 use object_store::{ObjectMeta, ObjectStore as _, ObjectStoreExt as _, path::Path};
 
-use crate::{Entry, Error, Store, entries::entry, key_escaping};
+use crate::{Entry, Error, Store, Version, entries::entry, key_escaping, version::is_strong};
 
 impl Store {
     /// Like [`Store::entries`], but asks the server to skip the keys before `start`. Some of those keys may still
@@ -48,6 +48,23 @@ impl Store {
         Ok(None)
     }
 
+    /// Returns what a listing says about one object, or `None` if it does not show the object. Costs one page of a
+    /// listing, and requires that the server lists in byte order.
+    pub async fn listed_version(&self, key: &str) -> Result<Option<Version>, Error> {
+        let mut listed = match parse_offset(&offset_before(key.as_bytes())) {
+            Some(offset) => self.inner.objects.list_with_offset(None, &offset),
+            None => self.inner.objects.list(None),
+        };
+        let to_error = |source| Error::List { prefix: String::new(), source: Box::new(source) };
+        while let Some(object) = listed.try_next().await.map_err(to_error)? {
+            let found = entry(&object, self.is_local()).key;
+            if found.as_str() >= key {
+                return Ok((found == key).then(|| Version::of(&object)));
+            }
+        }
+        Ok(None)
+    }
+
     /// Returns the listing entry for one object, or `None` if the object or the bucket does not exist. Usually costs
     /// one `HEAD` request.
     pub async fn entry(&self, key: &str) -> Result<Option<Entry>, Error> {
@@ -55,7 +72,7 @@ impl Store {
         let name = if is_local { key.to_owned() } else { key_escaping::escape(key) };
         let Ok(path) = Path::parse(name) else { return Ok(None) };
         match self.inner.objects.head(&path).await {
-            Ok(found) if found.e_tag.as_ref().is_some_and(|etag| !etag.starts_with("W/")) => {
+            Ok(found) if found.e_tag.as_ref().is_some_and(|etag| is_strong(etag)) => {
                 Ok(Some(Entry { key: key.to_owned(), ..entry(&found, is_local) }))
             }
             Err(object_store::Error::NotFound { .. }) => Ok(None),

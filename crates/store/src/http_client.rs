@@ -18,7 +18,7 @@ use std::{
 use futures::future::BoxFuture;
 use jiff::fmt::rfc2822::{DateTimeParser, DateTimePrinter};
 use object_store::{
-    ClientOptions,
+    ClientOptions, HeaderValue,
     client::{
         HttpClient, HttpConnector as _, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
         ReqwestConnector,
@@ -51,6 +51,10 @@ impl ConditionalWrite {
         self.0.store(true, Ordering::Relaxed);
     }
 }
+
+/// Marks a read that sends `Accept-Encoding: gzip`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct AcceptGzip;
 
 /// An event in the HTTP exchanges of one read, which may include retries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -153,12 +157,15 @@ async fn write(client: &HttpClient, request: HttpRequest, limit: Duration) -> Re
 }
 
 impl HttpService for TimeoutClient {
-    fn call<'s, 'f>(&'s self, request: HttpRequest) -> BoxFuture<'f, Result<HttpResponse, HttpError>>
+    fn call<'s, 'f>(&'s self, mut request: HttpRequest) -> BoxFuture<'f, Result<HttpResponse, HttpError>>
     where
         's: 'f,
         Self: 'f,
     {
         Box::pin(async move {
+            if request.extensions().get::<AcceptGzip>().is_some() {
+                request.headers_mut().insert("accept-encoding", HeaderValue::from_static("gzip"));
+            }
             let is_head = request.method() == "HEAD";
             let known_size = request.extensions().get().copied();
             let observer = request.extensions().get::<ReadObserver>().cloned();

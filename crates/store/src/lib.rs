@@ -33,6 +33,7 @@ mod read_errors;
 mod resume;
 mod s3_config;
 mod store;
+mod version;
 
 #[cfg(test)]
 mod tests;
@@ -45,3 +46,4 @@ pub use error::{Error, summarize};
 pub use http_client::{ReadEvent, ReadObserver};
 pub use list::{ListedObject, ObjectInfo};
 pub use store::Store;
+pub use version::Version;

@@ -12,7 +12,12 @@ use futures::{
 };
 use object_store::{GetOptions, GetRange, GetResult, ObjectStore as _, path::Path};
 
-use crate::{Error, ReadObserver, Store, read_errors::is_storage_failure, store::local_error};
+use crate::{
+    Error, ReadObserver, Store,
+    read_errors::is_storage_failure,
+    store::local_error,
+    version::{UNKNOWN_SIZE, is_strong},
+};
 
 pub(crate) type ChunkStream = BoxStream<'static, Result<Bytes, Error>>;
 
@@ -20,7 +25,7 @@ struct Download {
     store: Store,
     key: String,
     path: Path,
-    /// The ETag, without which a download cannot be resumed safely.
+    /// The ETag, if the download can be resumed safely. That requires a strong one, and a known length.
     etag: Option<String>,
     offset: u64,
     end: u64,
@@ -49,7 +54,11 @@ impl Store {
             store: self.clone(),
             key: key.to_owned(),
             path,
-            etag: found.meta.e_tag.clone().filter(|_| !self.is_local()),
+            etag: found
+                .meta
+                .e_tag
+                .clone()
+                .filter(|etag| !self.is_local() && is_strong(etag) && found.meta.size != UNKNOWN_SIZE),
             offset: found.range.start,
             end: found.range.end,
             chunks: found.into_stream(),

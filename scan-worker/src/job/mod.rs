@@ -38,6 +38,7 @@ mod scan;
 mod search;
 mod stolen;
 mod unmatchable;
+mod unsettled;
 pub mod variables;
 mod verdict;
 
@@ -158,6 +159,7 @@ impl Runner {
         };
 
         scanned.superseded = changes::superseded(stored_hashes.as_ref(), &scanned.result);
+        Box::pin(unsettled::record_reasons(&scanned, prepared)).await;
         scanned.excluded_archives = index.excluded_archives(&identities.known);
         // The leader requests identities only once every member reads log format 12.
         scanned.follows_moves = !job.corpus.identity_level.is_none();

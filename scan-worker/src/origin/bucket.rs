@@ -1,19 +1,22 @@
 //! Lists and fetches the objects of a corpus in a bucket.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::File,
     sync::{Arc, Mutex, PoisonError, atomic::AtomicBool},
 };
 
 use corpus::{FileEntry, ListingSummary};
 use download::{Downloader, Failure, Usage};
-use futures::{StreamExt as _, stream::BoxStream};
+use futures::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream::BoxStream};
 use store::{Entry, Store};
 use tokio::runtime::Handle;
 use types::{Exception, Skipped};
 
 use super::OpenError;
+
+/// Number of keys that [`Bucket::still_listed`] looks up at once.
+const CONCURRENT_LISTINGS: usize = 16;
 
 /// A corpus in object storage.
 #[derive(Clone, Debug)]
@@ -73,6 +76,11 @@ impl Bucket {
         let listed = Entry { key, bytes: entry.size, etag: entry.etag.clone() };
         self.downloader.download(&listed, &self.usage).await.map_err(|failure| match failure {
             Failure::Gone => OpenError::Outcome(Exception::Gone),
+            // The scan reads a copy, as for a replaced object, so that matches are still found.
+            Failure::Unsettled(reason) => {
+                self.record_reason(entry, reason);
+                OpenError::Outcome(Exception::Gone)
+            }
             Failure::TooLarge => OpenError::Outcome(Exception::TooLarge),
             Failure::Unreadable(reason) => self.record_unreadable(entry, reason),
             Failure::Transient(reason) => OpenError::Transient(reason),
@@ -80,8 +88,36 @@ impl Bucket {
     }
 
     fn record_unreadable(&self, entry: &FileEntry, reason: String) -> OpenError {
-        self.unreadable.lock().unwrap_or_else(PoisonError::into_inner).insert(entry.key.clone(), reason);
+        self.record_reason(entry, reason);
         OpenError::Outcome(Exception::Unreadable)
+    }
+
+    /// Records why the storage does not return the listed version of an object. If a scan finds such an object gone, it
+    /// counts as unreadable instead.
+    pub(crate) fn record_reason(&self, entry: &FileEntry, reason: String) {
+        self.unreadable.lock().unwrap_or_else(PoisonError::into_inner).insert(entry.key.clone(), reason);
+    }
+
+    /// Returns those of `entries` that a new listing shows unchanged.
+    pub(crate) async fn still_listed<'e>(&self, entries: &[&'e FileEntry]) -> Result<Vec<&'e FileEntry>, store::Error> {
+        let mut etags = BTreeMap::new();
+        if self.is_sorted().await? {
+            let keys: Vec<_> = entries.iter().map(|entry| String::from_utf8_lossy(&entry.key).into_owned()).collect();
+            for keys in keys.chunks(CONCURRENT_LISTINGS) {
+                let versions = try_join_all(keys.iter().map(|key| self.store.listed_version(key))).await?;
+                let listed = keys.iter().zip(versions);
+                etags.extend(listed.filter_map(|(key, version)| Some((key.clone().into_bytes(), version?.etag))));
+            }
+        } else {
+            let (keys, mut listing): (BTreeSet<_>, _) =
+                (entries.iter().map(|it| &it.key[..]).collect(), self.store.entries());
+            while let Some(Entry { key, etag, bytes: _ }) = listing.try_next().await? {
+                if keys.contains(key.as_bytes()) {
+                    etags.insert(key.into_bytes(), etag);
+                }
+            }
+        }
+        Ok(entries.iter().copied().filter(|entry| etags.get(&entry.key) == Some(&entry.etag)).collect())
     }
 
     /// Returns the storage's error message if an earlier fetch found the object unreadable.

@@ -28,4 +28,5 @@ mod scans;
 mod sessions;
 mod storage_profiles;
 mod throughput;
+mod unsettled;
 mod work_stealing;

@@ -31,9 +31,31 @@ pub(crate) struct Bucket {
     pub(crate) notes: BTreeMap<String, &'static str>,
     /// Whether every request fails with 400, which clients do not retry.
     pub(crate) broken: bool,
+    pub(crate) quirks: BTreeMap<String, Quirk>,
     pub(crate) reads: u64,
     pub(crate) lists: u64,
 }
+
+/// A way in which an object's download disagrees with its listing.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Quirk {
+    /// Listings and responses have this ETag, and `If-Match` is ignored.
+    ListedAs(&'static str),
+    /// Listings have the ETag without quotes, which `If-Match` rejects.
+    Unquoted,
+    /// Unless the request accepts gzip, the response has other, longer content and a weak ETag.
+    Transcoded,
+    /// The response lacks the last byte.
+    Short,
+    /// The response has one more byte.
+    Long,
+    NewEtagInListings,
+    /// Every response has a new ETag, and this `Last-Modified`.
+    NewEtagInDownloads(&'static str),
+}
+
+/// The modification time of every object.
+pub(crate) const MODIFIED: &str = "Fri, 22 Nov 2024 20:00:00 GMT";
 
 type Shared = Arc<Mutex<Bucket>>;
 
@@ -102,11 +124,17 @@ async fn list(State(bucket): State<Shared>, Query(query): Query<BTreeMap<String,
     let contents: String = page
         .iter()
         .map(|(key, content)| {
+            let tag = match bucket.quirks.get(*key) {
+                Some(Quirk::ListedAs(tag)) => (*tag).to_owned(),
+                Some(Quirk::Unquoted) => etag(content).replace('"', ""),
+                Some(Quirk::NewEtagInListings) => format!("\"{}\"", bucket.lists),
+                Some(_) | None => etag(content),
+            };
             let key = key.replace('\n', "&#xA;");
             format!(
-                "<Contents><Key>{key}</Key><LastModified>2026-11-22T20:00:00.000Z</LastModified><ETag>{}</ETag>\
+                "<Contents><Key>{key}</Key><LastModified>2024-11-22T20:00:00.250Z</LastModified><ETag>{}</ETag>\
                  <Size>{}</Size></Contents>",
-                etag(content).replace('"', "&quot;"),
+                tag.replace('"', "&quot;"),
                 content.len()
             )
         })
@@ -136,12 +164,23 @@ async fn read(State(bucket): State<Shared>, Path(key): Path<String>, headers: He
         return (*status, format!("<Error><Code>{code}</Code></Error>")).into_response();
     }
     let Some(content) = bucket.objects.get(&key) else { return StatusCode::NOT_FOUND.into_response() };
-    let tag = etag(content);
-    if headers.get(header::IF_MATCH).is_some_and(|wanted| wanted.to_str().unwrap() != tag) {
+    let (mut content, mut tag, mut modified) = (content.clone(), etag(content), MODIFIED);
+    let quirk = bucket.quirks.get(&key).copied();
+    if let Some(Quirk::ListedAs(listed)) = quirk {
+        listed.clone_into(&mut tag);
+    } else if headers.get(header::IF_MATCH).is_some_and(|wanted| wanted.to_str().unwrap() != tag) {
         return StatusCode::PRECONDITION_FAILED.into_response();
     }
-    let modified = "Sun, 22 Nov 2026 20:00:00 GMT".to_owned();
-    let mut response = ([(header::ETAG, tag), (header::LAST_MODIFIED, modified)], content.clone()).into_response();
+    match quirk {
+        Some(Quirk::Transcoded) if !headers.contains_key(header::ACCEPT_ENCODING) => {
+            (content, tag) = (vec![b'x'; 100], format!("W/{tag}"));
+        }
+        Some(Quirk::Short) => content.truncate(content.len() - 1),
+        Some(Quirk::Long) => content.push(b'!'),
+        Some(Quirk::NewEtagInDownloads(date)) => (tag, modified) = (format!("\"{}\"", bucket.reads), date),
+        Some(_) | None => {}
+    }
+    let mut response = ([(header::ETAG, tag), (header::LAST_MODIFIED, modified.to_owned())], content).into_response();
     if bucket.gzipped.contains(&key) {
         response.headers_mut().insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     }

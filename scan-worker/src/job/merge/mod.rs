@@ -49,6 +49,18 @@ pub struct SegmentContext<'a> {
     pub now: Timestamp,
 }
 
+impl SegmentContext<'_> {
+    /// Returns the outcome of a file whose listed content the scan did not find. See [`super::unsettled`].
+    fn exception_if_not_found(&self, file: FileOrdinal) -> Exception {
+        match self.source {
+            Origin::Bucket(bucket) if bucket.unreadable_reason(&self.manifest.files[file.0 as usize]).is_some() => {
+                Exception::Unreadable
+            }
+            Origin::Bucket(_) | Origin::Directory(_) | Origin::Uploaded(_) => Exception::Gone,
+        }
+    }
+}
+
 /// The segment's results from the previous ruleset version.
 #[derive(Debug, Default)]
 pub struct Prior {
@@ -105,14 +117,20 @@ pub fn merge(
         };
         completed.insert(*file, None);
         match outcome {
+            FileOutcome::Excepted(Exception::Gone) => {
+                excepted.insert(*file, segment.exception_if_not_found(*file));
+            }
             FileOutcome::Excepted(exception) => {
                 excepted.insert(*file, *exception);
             }
             // A file can change faster than it is listed and scanned, so a ruleset's first scan keeps the matches in
-            // whatever it read. For later versions, the file's next entry is scanned with all rules anyway.
+            // whatever it read. For later versions, the file's next entry is scanned with all rules anyway, unless it
+            // gets none.
             FileOutcome::Scanned { hashes, hits, .. } if segment.superseded.contains(file) => {
-                excepted.insert(*file, Exception::Gone);
-                let Some(sha256) = hashes.map(|hashes| hashes.sha256).filter(|_| target.from.is_none()) else {
+                let exception = segment.exception_if_not_found(*file);
+                excepted.insert(*file, exception);
+                let keeps_matches = target.from.is_none() || exception == Exception::Unreadable;
+                let Some(sha256) = hashes.map(|hashes| hashes.sha256).filter(|_| keeps_matches) else {
                     continue;
                 };
                 let hits = hits.extract_if(.., |hit| hit.part == part);

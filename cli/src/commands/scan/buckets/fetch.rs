@@ -89,7 +89,7 @@ impl Fetcher {
             Err(Failure::Gone) => {
                 ListedFile::unavailable(path, Exception::Gone, "it was deleted after it was listed".to_owned())
             }
-            Err(Failure::Unreadable(reason) | Failure::Transient(reason)) => {
+            Err(Failure::Unreadable(reason) | Failure::Unsettled(reason) | Failure::Transient(reason)) => {
                 ListedFile::unavailable(path, Exception::Unreadable, one_line(&reason))
             }
         };
@@ -105,7 +105,7 @@ impl Fetcher {
         mut room: Reservation,
     ) -> Result<(File, u64, Reservation), Failure> {
         match downloader.download(entry, &self.usage).await {
-            Err(Failure::Gone) => {}
+            Err(Failure::Gone | Failure::Unsettled(_)) => {}
             result => return result.map(|file| (file, entry.bytes, room)),
         }
         self.usage.add(1, 0);

@@ -54,7 +54,7 @@ pub(super) async fn find(url: &str) -> Result<Found, ListError> {
         if entry.bytes == 0 {
             found.empty.push(entry.key.into());
         } else {
-            if !has_etag(&entry) {
+            if !entry.has_server_etag() {
                 // An S3 gateway in front of a file system omits the ETag from listings if the file was not uploaded
                 // through the gateway. A request for the object itself returns an ETag based on the modification time.
                 entry.etag = store.etag(&entry.key).await.map_err(failed)?.unwrap_or_default();
@@ -102,10 +102,6 @@ async fn find_object(url: &str) -> Option<RemoteObject> {
     Some(RemoteObject { store, entry: Entry { key, bytes, etag } })
 }
 
-fn has_etag(entry: &Entry) -> bool {
-    !entry.etag.trim_matches('"').is_empty()
-}
-
 /// Returns the download directory, which is inside a build's temporary directory. The name of each downloaded file or
 /// database is its index in [`Build::sources`].
 pub(crate) fn download_dir(temp_dir: &Path) -> PathBuf {
@@ -141,7 +137,7 @@ pub(crate) async fn download(
 impl RemoteObject {
     fn into_file(self, path: PathBuf) -> FoundFile {
         let Entry { key, bytes, etag } = &self.entry;
-        let revision = has_etag(&self.entry).then(|| format!("{bytes} {etag}"));
+        let revision = self.entry.has_server_etag().then(|| format!("{bytes} {etag}"));
         FoundFile { path, name: key.into(), revision, object: Some(self) }
     }
 

@@ -265,7 +265,7 @@ pub(crate) fn env_pairs() -> Vec<(String, String)> {
 ///
 /// A store that is configured by prefixed variables still reads these without the prefix, because the platform fixes
 /// their names and they are not specific to a bucket.
-const WORKLOAD_IDENTITY_VARS: [&str; 11] = [
+const WORKLOAD_IDENTITY_VARS: [&str; 12] = [
     "AWS_ROLE_ARN",
     "AWS_ROLE_SESSION_NAME",
     "AWS_WEB_IDENTITY_TOKEN_FILE",
@@ -277,6 +277,7 @@ const WORKLOAD_IDENTITY_VARS: [&str; 11] = [
     "AZURE_FEDERATED_TOKEN_FILE",
     "AZURE_TENANT_ID",
     "GOOGLE_APPLICATION_CREDENTIALS",
+    "IDENTITY_ENDPOINT",
 ];
 
 pub(crate) fn select_prefixed(all: Vec<(String, String)>, prefix: &str) -> Vec<(String, String)> {

@@ -7,9 +7,10 @@ use futures::{StreamExt as _, stream::BoxStream};
 use object_store::{GetOptions, ObjectMeta, ObjectStore as _, ObjectStoreExt as _, path::Path};
 
 use crate::{
-    Error, ReadObserver, Store,
+    Error, ReadObserver, Store, client_encryption,
     http_client::{AcceptGzip, KnownSize},
     key_escaping,
+    listing_page::is_lossy,
     read_errors::is_storage_failure,
     store::parse_key,
     version::{UNKNOWN_SIZE, Version, etag_of, is_strong},
@@ -98,21 +99,22 @@ impl Store {
         observer: Option<ReadObserver>,
         is_wanted: impl FnOnce(&Version) -> bool,
     ) -> Result<(Version, Read), Error> {
+        let unreadable = |reason: &str| Ok((Version::default(), Read::Unreadable(reason.to_owned())));
         let name = if self.is_local() { key.to_owned() } else { key_escaping::escape(key) };
-        let Ok(path) = Path::parse(name) else {
-            return Ok((Version::default(), Read::Unreadable(UNSENDABLE.to_owned())));
-        };
+        let Ok(path) = Path::parse(name) else { return unreadable(UNSENDABLE) };
         if let Some(observer) = observer.clone() {
             options.extensions.insert(observer);
         }
         let to_error = |source| Error::Get { key: key.to_owned(), source: Box::new(source) };
         use object_store::Error as Failure;
         match self.inner.objects.get_opts(&path, options).await {
+            Ok(found) if client_encryption::is_encrypted(&found.attributes) => unreadable(client_encryption::REASON),
             Ok(found) if is_wanted(&Version::of(&found.meta)) => {
                 Ok((Version::of(&found.meta), Read::Content(self.observed_stream(key, path, found, observer))))
             }
             // A missing bucket is a 404 too.
             Err(source) if is_storage_failure(&source) => Err(to_error(source)),
+            Err(Failure::NotFound { .. }) if is_lossy(key) && !self.is_local() => unreadable(ALTERED_KEY),
             Ok(_) | Err(Failure::NotFound { .. } | Failure::Precondition { .. }) => {
                 Ok((Version::default(), Read::Gone))
             }
@@ -136,6 +138,8 @@ impl Store {
     }
 }
 
+const ALTERED_KEY: &str =
+    "no object has the listed key, in which the server may have replaced a control character; rename the object";
 const UNSENDABLE: &str = "the object's key or ETag cannot be sent in a request";
 
 fn any_version() -> GetOptions {

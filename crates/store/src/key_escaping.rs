@@ -20,7 +20,7 @@ use object_store::{
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use quick_xml::escape as xml;
 
-use crate::http_client;
+use crate::{http_client, pagination::LoopDetector};
 
 /// The escape for DEL. U+E000 to U+E01F escape the other control characters.
 const DELETE: char = '\u{E020}';
@@ -124,17 +124,19 @@ impl HttpConnector for Connector {
             client,
             signer: Arc::clone(&self.signer),
             accept_gzip: self.accept_gzip,
+            loops: LoopDetector::default(),
         }))
     }
 }
 
 /// HTTP middleware that unescapes keys in requests and escapes them in listings.
 #[derive(Debug)]
-struct KeyEscapingClient {
-    client: HttpClient,
+pub(crate) struct KeyEscapingClient {
+    pub(crate) client: HttpClient,
     signer: Arc<OnceLock<Signer>>,
     /// Whether to send `Accept-Encoding: gzip`. Without it, Google decompresses objects that are stored gzipped.
     accept_gzip: bool,
+    pub(crate) loops: LoopDetector,
 }
 
 impl HttpService for KeyEscapingClient {
@@ -147,22 +149,14 @@ impl HttpService for KeyEscapingClient {
             if let Some(path) = unescape_path(request.uri().path()) {
                 self.rewrite_path(&path, &mut request).await?;
             }
-            let Some((before, after)) = request.uri().query().and_then(listing_key_tags) else {
+            let Some(key_tags) = request.uri().query().and_then(listing_key_tags) else {
                 // Requests without an authorization header fetch tokens, not objects.
                 if self.accept_gzip && request.method() == "GET" && request.headers().contains_key("authorization") {
                     request.headers_mut().insert("accept-encoding", HeaderValue::from_static("gzip"));
                 }
                 return self.client.execute(request).await;
             };
-            let response = self.client.execute(request).await?;
-            if !response.status().is_success() {
-                return Ok(response);
-            }
-            let (head, body) = response.into_parts();
-            let page = body.bytes().await?;
-            let decoded = std::str::from_utf8(&page).ok().and_then(decode_names);
-            let renamed = decoded.and_then(|page| escape_listing(&page, before, after));
-            Ok(HttpResponse::from_parts(head, renamed.map_or_else(|| page.into(), Into::into)))
+            self.list(request, key_tags).await
         })
     }
 }
@@ -172,6 +166,11 @@ impl KeyEscapingClient {
     async fn rewrite_path(&self, path: &str, request: &mut HttpRequest) -> Result<(), HttpError> {
         let url = request.uri().to_string().replacen(request.uri().path(), path, 1);
         *request.uri_mut() = url.parse().map_err(|error| HttpError::new(HttpErrorKind::Request, error))?;
+        self.sign(request).await
+    }
+
+    /// Signs a request again after a change to its URL.
+    pub(crate) async fn sign(&self, request: &mut HttpRequest) -> Result<(), HttpError> {
         let to_error = |error| HttpError::new(HttpErrorKind::Request, error);
         let signed = request.headers().get("authorization").and_then(|header| header.to_str().ok());
         let Some(signed) = signed.map(str::to_owned) else { return Ok(()) }; // anonymous request
@@ -216,7 +215,7 @@ fn unescape_path(path: &str) -> Option<String> {
 /// Replaces each `<Name Encoded="true">` of an Azure listing with a plain `<Name>`.
 ///
 /// Azure percent-encodes a name that XML cannot hold, such as one with U+FFFF. Returns `None` for a malformed page.
-fn decode_names(page: &str) -> Option<String> {
+pub(crate) fn decode_names(page: &str) -> Option<String> {
     let mut parts = page.split("<Name Encoded=");
     let mut decoded = parts.next()?.to_owned();
     for part in parts {
@@ -236,13 +235,23 @@ fn decode_names(page: &str) -> Option<String> {
 }
 
 /// Escapes the keys in a listing page. Returns `None` for a malformed page, which is then passed on unchanged.
-fn escape_listing(page: &str, before: &str, after: &str) -> Option<String> {
+pub(crate) fn escape_listing(page: &str, before: &str, after: &str) -> Option<String> {
+    rename_keys(page, before, after, escape)
+}
+
+/// Replaces each key in a listing page. Returns `None` for a malformed page.
+pub(crate) fn rename_keys(
+    page: &str,
+    before: &str,
+    after: &str,
+    mut rename: impl FnMut(&str) -> String,
+) -> Option<String> {
     let mut parts = page.split(before);
     let mut renamed = parts.next()?.to_owned();
     for part in parts {
         let (key, rest) = part.split_once(after)?;
         renamed.push_str(before);
-        renamed.push_str(&xml::escape(escape(&xml::unescape(key).ok()?)));
+        renamed.push_str(&xml::escape(rename(&xml::unescape(key).ok()?)));
         renamed.push_str(after);
         renamed.push_str(rest);
     }

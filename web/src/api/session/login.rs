@@ -82,10 +82,7 @@ async fn finish_oidc_login(
 ) -> Result<Response, ApiError> {
     let oidc = oidc(&state)?;
     let step = match query {
-        OidcCallback { error: Some(error), .. } => {
-            let kind = if error == "access_denied" { FailureKind::Denied } else { FailureKind::Failed };
-            Err(kind.because(format!("the provider returned the error {error:.100}")))
-        }
+        OidcCallback { error: Some(error), .. } => Err(Failure::from_provider(&error)),
         OidcCallback { code: Some(code), state: Some(login), .. } => {
             Box::pin(oidc.finish(&state, &headers, code, &login)).await
         }

@@ -50,6 +50,18 @@ pub(crate) struct Failure {
     pub(crate) user: Option<Name>,
 }
 
+impl Failure {
+    /// Explains the error code that the provider sent to the callback.
+    pub(crate) fn from_provider(error: &str) -> Self {
+        let kind = if error == "access_denied" { FailureKind::Denied } else { FailureKind::Failed };
+        let advice = match error {
+            "invalid_scope" => "; list only `scopes` that the client has (by default, Keycloak has no scope `groups`)",
+            _ => "",
+        };
+        kind.because(format!("the provider returned the error {error:.100}{advice}"))
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum FailureKind {
     /// The provider or the cluster cannot be reached.
@@ -190,26 +202,41 @@ impl Oidc {
     }
 }
 
-/// Explains why no grant matches a user. The kind of failure does not reveal whether an address has a grant.
+/// Explains why no grant matches a user. The reason lists every possible cause. The kind of failure does not reveal
+/// whether an address has a grant.
 fn explain_no_role(config: &Config, User { name, identity, .. }: &User) -> Failure {
-    let has_unverified = identity.has_unverified_email || identity.has_dropped_address;
-    let (kind, reason) = match &identity.groups {
-        _ if identity.has_group_overage && config.has_group_grants() => {
-            (FailureKind::TooManyGroups, TOO_MANY_GROUPS.to_owned())
-        }
-        _ if has_unverified && config.needs_verified_email(identity) => {
-            let reason = "the provider did not verify the e-mail address; for Entra ID, add the optional claims \
-                          `email` and `xms_edov`, or grant by `subject`";
-            (FailureKind::UnverifiedEmail, reason.to_owned())
-        }
-        Some(groups) => (FailureKind::NoRole, format!("no grant matches the groups of {name}: {groups:?}")),
-        None => {
-            let advice =
-                "check `scopes` and `groups_claim`; if the provider has no groups, grant by `email` or `subject`";
-            (FailureKind::NoRole, format!("the provider sent no groups for {name}; {advice}"))
-        }
+    let is_unverified =
+        (identity.has_unverified_email || identity.has_dropped_address) && config.needs_verified_email(identity);
+    let (kind, mut reason) = if identity.has_group_overage && config.has_group_grants() {
+        (FailureKind::TooManyGroups, TOO_MANY_GROUPS.to_owned())
+    } else {
+        let kind = if is_unverified { FailureKind::UnverifiedEmail } else { FailureKind::NoRole };
+        (kind, explain_groups(name, identity.groups.as_deref()))
     };
+    if is_unverified {
+        let is_entra = config.issuer.url().host_str().is_some_and(|host| host.contains("microsoftonline"));
+        let remedy = if is_entra { "add the optional claims `email` and `xms_edov`" } else { "verify it there" };
+        reason = format!(
+            "{reason}. Also, the provider did not verify the e-mail address, so no grant can match it; {remedy}, or \
+             grant by `subject`"
+        );
+    }
     kind.because(format!("user {name} with subject {} has no role: {reason}", identity.subject))
+}
+
+fn explain_groups(name: &Name, groups: Option<&[String]>) -> String {
+    match groups {
+        Some(groups) if groups.iter().any(|group| group.starts_with('/')) => format!(
+            "no grant matches the groups of {name}: {groups:?}; grant by these paths, or turn off `Full group path` \
+             in Keycloak's mapper"
+        ),
+        Some(groups) => format!("no grant matches the groups of {name}: {groups:?}"),
+        None => format!(
+            "the provider sent no groups for {name}; check `scopes` and `groups_claim`, and that the provider adds \
+             the claim to the ID token (Keycloak needs a Group Membership mapper); if it has no groups, grant by \
+             `email` or `subject`"
+        ),
+    }
 }
 
 /// Returns whether a redirect to `path` stays within the UI.
@@ -249,6 +276,38 @@ mod tests {
             assert_eq!(failure.kind.code(), expected, "{id_token}");
             assert!(failure.reason.starts_with("user kim with subject sub-7 has no role: "), "{}", failure.reason);
         }
+    }
+
+    #[test]
+    fn refusal_logs_both_the_groups_and_the_unverified_address() {
+        let reason = |issuer: &str, groups: serde_json::Value| {
+            let grants = json!([
+                {"group": "soc", "role": "analyst", "tenant": "red"},
+                {"email": "ada@example.com", "role": "curator", "tenant": "red"},
+            ]);
+            let config = json!({"issuer": issuer, "client_id": "dragnet", "grants": grants});
+            let config: Config = serde_json::from_value(config).unwrap();
+            let id_token = json!({"email": "kim@example.com", "email_verified": false, "groups": groups});
+            let identity = Identity::new(&config, "sub-7", &id_token, None);
+            explain_no_role(&config, &User { name: "kim".parse().unwrap(), identity, is_complete: true }).reason
+        };
+        for (groups, expected) in [
+            (json!(["/soc"]), r#"["/soc"]; grant by these paths, or turn off `Full group path`"#),
+            (json!(["other"]), r#"no grant matches the groups of kim: ["other"]. Also"#),
+            (json!(null), "Group Membership mapper"),
+        ] {
+            let reason = reason("https://id.example", groups);
+            assert!(reason.contains(expected) && reason.contains("did not verify the e-mail address"), "{reason}");
+            assert!(!reason.contains("xms_edov"), "{reason}");
+        }
+        assert!(reason("https://login.microsoftonline.com/tenant/v2.0", json!([])).contains("xms_edov"));
+    }
+
+    #[test]
+    fn rejected_scope_names_the_setting() {
+        assert!(Failure::from_provider("invalid_scope").reason.contains("`scopes`"));
+        let denied = Failure::from_provider("access_denied");
+        assert_eq!((denied.kind.code(), &*denied.reason), ("denied", "the provider returned the error access_denied"));
     }
 
     #[test]

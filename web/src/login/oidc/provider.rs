@@ -29,6 +29,7 @@ use super::{
 /// How long the provider's metadata is cached. Starting a login needs no credentials, so without the cache anyone could
 /// trigger a request to the provider at will.
 const METADATA_TTL: Duration = Duration::from_secs(60);
+const SIGNING_KEY_ADVICE: &str = "at the provider, select an RS256 or ES256 signing key for this client";
 
 type Client =
     CoreClient<EndpointSet, EndpointNotSet, EndpointNotSet, EndpointNotSet, EndpointMaybeSet, EndpointMaybeSet>;
@@ -167,9 +168,7 @@ impl Provider {
             Some((_, metadata)) => metadata,
             None => {
                 let metadata = CoreProviderMetadata::discover_async(self.config.issuer.clone(), &self.transport).await;
-                let metadata = metadata.map_err(|error| {
-                    FailureKind::Unavailable.because(format!("discovery failed: {}", telemetry::chain(&error)))
-                })?;
+                let metadata = metadata.map_err(|error| discovery_failed(&error))?;
                 *cache() = Some((Instant::now(), metadata.clone()));
                 metadata
             }
@@ -187,11 +186,26 @@ fn failed<E: std::error::Error>(operation: &'static str) -> impl FnOnce(E) -> Fa
     move |error| FailureKind::Failed.because(format!("failed to {operation}: {}", telemetry::chain(&error)))
 }
 
+fn discovery_failed(error: &impl std::error::Error) -> Failure {
+    let mut reason = format!("discovery failed: {}", telemetry::chain(error));
+    // Without a signing key, Authentik serves `{}` as its key set.
+    if reason.contains("missing field `keys`") {
+        reason = format!("{reason}; the key set is empty; {SIGNING_KEY_ADVICE}");
+    }
+    FailureKind::Unavailable.because(reason)
+}
+
 fn invalid_token(error: ClaimsVerificationError) -> Failure {
-    let is_audience = matches!(error, ClaimsVerificationError::InvalidAudience(_));
+    let advice = match error {
+        ClaimsVerificationError::InvalidAudience(_) => {
+            Some("if that audience is your own project, add it to `trusted_audiences`")
+        }
+        ClaimsVerificationError::SignatureVerification(_) => Some(SIGNING_KEY_ADVICE),
+        _ => None,
+    };
     let mut failure = failed("verify the ID token")(error);
-    if is_audience {
-        failure.reason.push_str("; if that audience is your own project, add it to `trusted_audiences`");
+    if let Some(advice) = advice {
+        failure.reason = format!("{}; {advice}", failure.reason);
     }
     failure
 }
@@ -213,9 +227,21 @@ fn payload(jwt: &str) -> Option<Map<String, Value>> {
 
 #[cfg(test)]
 mod tests {
+    use openidconnect::{SignatureVerificationError, core::CoreJsonWebKeySet};
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn unusable_signing_key_gets_advice() {
+        let reason =
+            |keys: &str| discovery_failed(&serde_json::from_str::<CoreJsonWebKeySet>(keys).unwrap_err()).reason;
+        assert!(reason("{}").ends_with(SIGNING_KEY_ADVICE), "{}", reason("{}"));
+        assert!(!reason("<html>").contains(SIGNING_KEY_ADVICE));
+        let unsupported = SignatureVerificationError::UnsupportedAlg("P521".to_owned());
+        let failure = invalid_token(ClaimsVerificationError::SignatureVerification(unsupported));
+        assert!(failure.reason.ends_with(SIGNING_KEY_ADVICE), "{}", failure.reason);
+    }
 
     #[test]
     fn token_with_several_audiences_must_be_issued_to_this_client() {

@@ -61,6 +61,7 @@ const MAX_NOTICES: usize = 64;
 pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
     let up::Args {
         dir,
+        storage: _,
         orchestrators,
         cells: _,
         scanners,

@@ -3,7 +3,7 @@
 //! ```text
 //! D/lock                      locked by the running `up`; contains its process ID
 //! D/up.json                   ports, number of members, whether the cluster was bootstrapped
-//! D/objects/                  object storage
+//! D/objects/                  object storage, or empty with --storage; its group decides who may connect
 //! D/orchestrator-1..N/        Raft log and snapshots of each member
 //! D/kv-server-1..N/           dataset versions that each key-value server has fetched
 //! D/topology.json             hash slots of the key-value servers
@@ -53,6 +53,9 @@ pub(crate) struct Settings {
     /// True once the cluster exists. From then on, a member without data joins this cluster and never bootstraps a new
     /// one.
     pub(crate) bootstrapped: bool,
+    /// The URL of the object storage, or `None` for `objects` in the data directory. Fixed at bootstrap.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) storage: Option<String>,
     /// URLs of the locally served datasets.
     #[serde(default)]
     pub(crate) datasets: Vec<String>,
@@ -86,6 +89,9 @@ impl Settings {
     /// The format version of `up.json` for a site. A standalone cluster uses a different version. Releases without site
     /// support therefore reject a site's directory instead of starting it as a standalone cluster.
     pub(crate) const SITE_FORMAT: u32 = 2;
+    /// The format version of `up.json` with a storage URL. Releases without `--storage` reject it instead of starting
+    /// the cluster on an empty `objects` directory.
+    pub(crate) const STORAGE_FORMAT: u32 = 3;
 
     /// Merges command-line options with the stored settings. Fails if they conflict with an existing cluster.
     pub(crate) fn merge(stored: Option<Self>, port: Option<u16>, orchestrators: Option<u16>) -> Result<Self> {
@@ -96,6 +102,7 @@ impl Settings {
                 port: fresh.0,
                 orchestrators: fresh.1,
                 bootstrapped: false,
+                storage: None,
                 datasets: Vec::new(),
                 kv_servers: 0,
                 kv: Vec::new(),
@@ -107,7 +114,7 @@ impl Settings {
                 cells: None,
             });
         };
-        if ![Self::FORMAT, Self::SITE_FORMAT].contains(&stored.format) {
+        if ![Self::FORMAT, Self::SITE_FORMAT, Self::STORAGE_FORMAT].contains(&stored.format) {
             bail!("this directory was written by another version of dragnet (format {})", stored.format);
         }
         if !stored.bootstrapped {
@@ -250,6 +257,7 @@ impl Layout {
         self.root.join("objects")
     }
 
+    /// Returns the URL of the default object storage.
     pub(crate) fn storage_url(&self) -> Result<String> {
         let url = Url::from_file_path(self.objects()).ok().context("failed to convert the path to a URL")?;
         Ok(url.into())
@@ -371,6 +379,7 @@ mod tests {
             port: 7701,
             orchestrators: 3,
             bootstrapped,
+            storage: None,
             datasets,
             kv_servers: 2,
             kv,

@@ -18,6 +18,7 @@ mod ports;
 mod process;
 mod site;
 mod specs;
+mod storage;
 pub(crate) mod web;
 
 use std::{
@@ -62,6 +63,7 @@ Examples:
   dragnet up --orchestrators 1 --scanners 2   a smaller cluster
   dragnet up --cells 2                        two cells behind a router, with tenants that can move
   dragnet up --dir /srv/dragnet --port 7801   a second cluster on the same machine
+  dragnet up --storage s3://bucket/dragnet    keep rulesets and findings in a bucket
   dragnet up --retention 90d                  forget deleted files and old rules after 90 days
   dragnet up --group analysts                 also allow the members of a group
   dragnet up --dataset file:///srv/packages   serve a dataset for lookups by file hash
@@ -70,6 +72,11 @@ pub(crate) struct Args {
     /// Data directory [default: ~/.local/share/dragnet]
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
+    /// Object storage for rulesets, manifests and findings, such as s3://BUCKET/PREFIX. Its endpoint and credentials
+    /// come from the environment. Remembered across restarts, and cannot change [default: objects in the data
+    /// directory]
+    #[arg(long, value_name = "URL", conflicts_with_all = ["cells", "demo"])]
+    pub(crate) storage: Option<String>,
     /// Number of orchestrators, 1 or 3; with 3 the cluster tolerates one failure [default: 3]
     #[arg(long, value_name = "N", value_parser = parse_member_count)]
     pub(crate) orchestrators: Option<u16>,
@@ -165,6 +172,7 @@ pub(crate) fn scanner_count(given: Option<std::num::NonZeroUsize>) -> usize {
 pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
     let Args {
         dir,
+        storage,
         orchestrators,
         cells,
         scanners: requested_scanners,
@@ -193,6 +201,8 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
     let layout = Layout::create(&root)?;
     let _lock = layout.lock()?;
     let settings = Settings::merge(layout.settings()?, port, orchestrators)?.with_cells(cells)?;
+    let remembered_storage = settings.storage.clone();
+    let settings = settings.with_storage(storage.as_deref(), &layout)?;
     let settings = settings.with_datasets(datasets, kv, kv_servers, no_datasets).with_group(group, no_group);
     let settings = settings.with_archive_passwords(archive_passwords, no_archive_passwords)?;
     let settings = settings.with_storage_profiles(storage_profiles, no_storage_profiles)?;
@@ -200,7 +210,13 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
     let settings = Settings { dark_reads: settings.dark_reads.merge(dark_reads)?, ..settings };
     let kv = KvConfig::from_settings(&settings).await?;
     settings.dark_reads.check(&kv)?;
+    let is_new_storage = settings.storage != remembered_storage;
+    check_storage(&settings, is_new_storage).await?;
     prepare(&layout, &settings, &kv).await?;
+    if is_new_storage {
+        // After an interrupted first start, the next one must not mistake this cluster's marker for another's.
+        layout.save(&settings)?;
+    }
     for dataset_dir in kv.datasets.iter().filter_map(|dataset| permissions::world_readable_dataset(&dataset.url)) {
         print_status(&format!(
             "warning: other users can read the dataset in {dataset_dir:?}; restrict it with `chmod o=`"
@@ -230,6 +246,19 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
     };
     shut_down(&cluster, &web, &mut stop).await;
     result
+}
+
+/// Checks the storage that `--storage` selected. A remembered storage causes only a warning, because a cluster must be
+/// able to start while its storage is unavailable or lost.
+async fn check_storage(settings: &Settings, is_new: bool) -> Result<()> {
+    let Some(url) = &settings.storage else { return Ok(()) };
+    if is_new {
+        return storage::check_new(url).await;
+    }
+    if let Err(error) = storage::check_access(url).await {
+        print_status(&format!("warning: {error:#}"));
+    }
+    Ok(())
 }
 
 /// Runs preflight checks, and creates the directories and the keyring.
@@ -285,6 +314,9 @@ fn print_summary(config: &ClusterConfig, web: Option<&WebAccess>, out: &mut Out)
             "ready": true, "cluster": addresses, "dir": dir, "scanners": scanners, "datasets": dataset_names(kv),
             "kv_admin": kv.admin_addresses(), "metrics": kv.metrics_port().map(|port| format!("127.0.0.1:{port}"))
         });
+        if let Some(url) = &settings.storage {
+            summary["storage"] = url.as_str().into();
+        }
         if settings.is_site() {
             summary["cells"] = cells.iter().map(|cell| (cell.name.clone(), cell.address())).collect();
         }
@@ -303,6 +335,9 @@ fn print_summary(config: &ClusterConfig, web: Option<&WebAccess>, out: &mut Out)
     } else {
         let members = plural(settings.orchestrators.into(), "orchestrator");
         out.line(format!("Dragnet is up: {members} at {address}, a worker with {scanners}"))?;
+    }
+    if let Some(url) = &settings.storage {
+        out.line(format!("storage {url}"))?;
     }
     out.line(format!("data {}, logs {}\n", layout.root().display(), layout.logs().display()))?;
     if kv.servers() > 0 {

@@ -11,11 +11,11 @@ use std::{
 use anyhow::{Context as _, Result};
 use auth::accounts::group_id;
 use cli::report::UsageError;
-use url::Url;
 
 use super::{
     kv::MAX_SERVERS,
     layout::{Layout, Settings},
+    storage,
 };
 
 const OWNER_ONLY: u32 = 0o700;
@@ -52,7 +52,9 @@ pub(super) fn create_dirs(layout: &Layout, settings: &Settings) -> Result<()> {
     let unused = (servers + 1..=MAX_SERVERS).map(|server| layout.kv_server(server)).filter(|dir| dir.is_dir());
     let servers = (1..=servers).map(|server| layout.kv_server(server)).chain(unused);
     let shared = [layout.objects(), layout.logs()];
-    let dirs: Vec<PathBuf> = shared.into_iter().chain(members).chain(servers).collect();
+    // A missing storage directory is not created, because its volume may be unmounted.
+    let storage = settings.storage.as_deref().and_then(storage::local_dir).filter(|dir| dir.is_dir());
+    let dirs: Vec<PathBuf> = shared.into_iter().chain(storage).chain(members).chain(servers).collect();
     for dir in &dirs {
         let created = DirBuilder::new().recursive(true).mode(OWNER_ONLY).create(dir);
         created.with_context(|| format!("failed to create {}", dir.display()))?;
@@ -66,7 +68,7 @@ pub(super) fn create_dirs(layout: &Layout, settings: &Settings) -> Result<()> {
 
 /// Returns the directory of a `file://` dataset if its permissions let every local account read it.
 pub(super) fn world_readable_dataset(url: &str) -> Option<PathBuf> {
-    let dir = Url::parse(url).ok().filter(|url| url.scheme() == "file")?.to_file_path().ok()?.canonicalize().ok()?;
+    let dir = storage::local_dir(url)?.canonicalize().ok()?;
     let is_searchable = |path: &Path| fs::metadata(path).is_ok_and(|it| it.permissions().mode() & 0o001 != 0);
     dir.ancestors().all(is_searchable).then_some(dir)
 }
@@ -157,7 +159,7 @@ mod tests {
         let dataset = dir.path().canonicalize().unwrap().join("known");
         fs::create_dir(&dataset).unwrap();
         fs::set_permissions(&dataset, Permissions::from_mode(0o755)).unwrap();
-        let url = Url::from_file_path(&dataset).unwrap();
+        let url = url::Url::from_file_path(&dataset).unwrap();
         for (parent, expected) in [(0o755, Some(dataset)), (0o750, None)] {
             fs::set_permissions(dir.path(), Permissions::from_mode(parent)).unwrap();
             assert_eq!(world_readable_dataset(url.as_str()), expected);

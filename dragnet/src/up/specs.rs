@@ -54,7 +54,7 @@ pub(super) fn orchestrator(config: &ClusterConfig, member: Member<'_>, mode: Sta
     let mut flag = |name: &str, value: OsString| args.extend([name.into(), value]);
     flag("--dir", home.orchestrator(number).into());
     flag("--listen", own.into());
-    flag("--storage", home.storage_url()?.into());
+    flag("--storage", settings.storage.clone().map_or_else(|| home.storage_url(), Ok)?.into());
     flag("--local-auth", layout.objects().into());
     flag("--keyring", layout.keyring().into());
     if let Some(ms) = settings.retention_ms {

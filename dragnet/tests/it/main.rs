@@ -57,6 +57,7 @@ mod systemd;
 mod triage_prune;
 mod unchanged_findings;
 mod up;
+mod up_storage;
 mod wake;
 mod web;
 mod without_cluster;

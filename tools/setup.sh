@@ -5,8 +5,9 @@
 #   tools/setup.sh package  that, and what packages are made with
 #   tools/setup.sh test     build dependencies, and the peers that `make test` compares with
 #   tools/setup.sh check    build dependencies, and the linters of `make check`
-#   tools/setup.sh          that, and what tests and benches need: peers, foreign clients, a server for object
-#                           storage, Prometheus' own check of alerts, Spark, a Kubernetes cluster
+#   tools/setup.sh servers  build dependencies, and the storage servers and Keycloak of `make servers`
+#   tools/setup.sh          what `test` and `check` install, and what system tests and benches need: peers, foreign
+#                           clients, two S3 servers, Prometheus' own check of alerts, Spark, a Kubernetes cluster
 #
 # On Debian and its derivatives, missing packages are installed with sudo, which may ask for a password in a terminal. If
 # that is not possible, the command to run is printed. Rust is never installed from here: that is the user's toolchain.
@@ -51,6 +52,15 @@ find_missing() {
     [ "$for" != build ] || return 0
     ! have dpkg || have dpkg-shlibdeps || missing+=(dpkg-dev)
     [ "$for" != package ] || return 0
+    if [ "$for" = servers ]; then
+        have curl || missing+=(curl)
+        have python3 || missing+=(python3)
+        have node || missing+=(nodejs)
+        have npm || missing+=(npm)
+        have java || missing+=(default-jdk-headless)
+        have mvn || missing+=(maven)
+        return 0
+    fi
     if [ "$for" != test ]; then
         have shellcheck || missing+=(shellcheck)
         have node || missing+=(nodejs)
@@ -223,6 +233,41 @@ install_python_tools() { # NAME REQUIREMENTS DESCRIPTION
     cp "$requirements" "$venv/requirements.txt"
 }
 
+# Installs a server in its own directory. The marker holds the version, and is written last.
+install_server() { # NAME VERSION
+    local prefix=$tools/$1
+    [ "$(cat "$prefix/installed" 2>/dev/null)" != "$2" ] || return 0
+    say "installing $1 $2"
+    rm -rf "$prefix"
+    mkdir -p "$prefix"
+    (
+        cd "$prefix"
+        "unpack_$1" "$2"
+    )
+    echo "$2" >"$prefix/installed"
+}
+
+unpack_azurite() {
+    npm install --prefix . --ignore-scripts --no-audit --no-fund --silent "azurite@$1" || fail "npm could not install Azurite"
+}
+
+unpack_keycloak() {
+    mvn --quiet --batch-mode dependency:copy "-Dartifact=org.keycloak:keycloak-quarkus-dist:$1:tar.gz" "-DoutputDirectory=$PWD" ||
+        fail "Maven could not download Keycloak"
+    tar --extract --strip-components 1 --file "keycloak-quarkus-dist-$1.tar.gz"
+    rm "keycloak-quarkus-dist-$1.tar.gz"
+}
+
+# Unpacks Ceph and the libraries that this machine lacks. Installing the packages would add services, a user and LVM.
+unpack_ceph() {
+    local packages=(radosgw ceph-mon ceph-osd ceph-base ceph-common) libraries package
+    mapfile -t libraries < <(apt-get --simulate --no-install-recommends install "${packages[@]}" | awk '/^Inst lib/ { print $2 }')
+    apt-get -qq -o APT::Sandbox::User="$(id -un)" download "${packages[@]}" "${libraries[@]}" ||
+        fail "apt-get could not download Ceph; run: sudo apt-get update"
+    for package in ./*.deb; do dpkg --extract "$package" .; done
+    rm ./*.deb
+}
+
 # Spark uses the Java in JAVA_HOME if that is set. Debian 12's default is Java 17.
 check_java() {
     local found
@@ -259,8 +304,8 @@ check_rust() {
 }
 
 case ${1:-everything} in
-    build | package | test | check | everything) for=${1:-everything} ;;
-    *) fail "usage: tools/setup.sh [build|package|test|check]" ;;
+    build | package | test | check | servers | everything) for=${1:-everything} ;;
+    *) fail "usage: tools/setup.sh [build|package|test|check|servers]" ;;
 esac
 find_missing
 if [ "${#missing[@]}" -gt 0 ]; then
@@ -272,6 +317,7 @@ fi
 check_rust
 [ "$(uname -s)" != Linux ] || tools/rocksdb.sh || fail "RocksDB could not be built"
 nextest=(nextest cargo-nextest=0.9.132)
+minio=(minio minio-server=2025.01.20.14.49.07)
 if [ "$for" = test ] && have micromamba; then
     install_conda "${nextest[@]}" || say "continuing without cargo-nextest"
 fi
@@ -282,6 +328,7 @@ install_with_conda() {
     install_conda "${nextest[@]}"
     install_conda cluster kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0 etcd=3.4.16 coredns=1.8.4
     install_conda ingress traefik=3.7.1
+    install_conda "${minio[@]}"
 }
 install_with_npm() {
     install_buf
@@ -295,7 +342,23 @@ install_with_pip() {
     install_python_tools validators crates/formats/tests/validators/requirements.txt "the validators of output formats"
     install_python_tools moto dragnet/tests/moto/requirements.txt "moto, a mock of S3 and SQS"
 }
+install_servers() {
+    install_conda "${nextest[@]}"
+    install_conda "${minio[@]}"
+    install_conda seaweedfs seaweedfs=4.18
+    install_conda garage garage=2.2.0
+    install_server azurite 3.37.0
+    install_server ceph "$(LC_ALL=C apt-cache policy radosgw | awk '/Candidate:/ { print $2 }')"
+    install_server keycloak 26.7.3
+}
 installers=()
+if [ "$for" = servers ]; then
+    have apt-get || fail "Ceph comes from Debian's packages, so this needs Debian or a derivative"
+    check_java
+    check_go
+    mkdir -p "$tools"
+    installers+=(install_servers install_go_programs)
+fi
 if [ "$for" = check ] || [ "$for" = everything ]; then
     mkdir -p "$tools"
     installers+=(install_with_conda install_with_npm install_with_pip)

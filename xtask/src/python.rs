@@ -11,7 +11,7 @@ const SPARK: &str = "examples/spark";
 const SCHEMATHESIS: &str = "web/tests/schemathesis";
 const VALIDATORS: &str = "crates/formats/tests/validators";
 const MOTO: &str = "dragnet/tests/moto";
-const E2E: &str = "e2e/tests";
+const E2E: &str = "e2e";
 
 /// Runs ruff on all Python code, and mypy on the Spark module and the schemathesis runner.
 pub(crate) fn check() -> Result<()> {

@@ -1,12 +1,16 @@
 //! Lists and removes objects.
 
-use std::io;
+use std::{fmt, io};
 
 use futures::{
     StreamExt as _, TryStreamExt as _,
     stream::{self, BoxStream},
 };
-use object_store::{ObjectMeta, ObjectStore as _, ObjectStoreExt as _, path::Path};
+use object_store::{
+    ObjectMeta, ObjectStore as _, ObjectStoreExt as _,
+    list::{PaginatedListOptions, PaginatedListStore},
+    path::Path,
+};
 
 use crate::{
     Error, Store, key_escaping,
@@ -36,7 +40,36 @@ impl ObjectInfo {
     }
 }
 
+/// A client for single pages of a bucket's listing.
+pub(crate) struct Pager {
+    pub(crate) bucket: Box<dyn PaginatedListStore>,
+    pub(crate) prefix: Path,
+}
+
+impl fmt::Debug for Pager {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Pager").field("prefix", &self.prefix).finish_non_exhaustive()
+    }
+}
+
 impl Store {
+    /// Requests one page of at most `max_keys` objects, to test a server's pagination. Returns their keys in the bucket,
+    /// and the token of the next page. Fails for a directory.
+    pub async fn list_page(
+        &self,
+        token: Option<String>,
+        max_keys: usize,
+    ) -> Result<(Vec<String>, Option<String>), Error> {
+        let to_error = |source| Error::List { prefix: String::new(), source: Box::new(source) };
+        let unsupported = || to_error(object_store::Error::NotSupported { source: "only buckets have pages".into() });
+        let Pager { bucket, prefix } = self.inner.pager.as_ref().ok_or_else(unsupported)?;
+        let prefix = (!prefix.as_ref().is_empty()).then(|| format!("{prefix}/"));
+        let options = PaginatedListOptions { max_keys: Some(max_keys), page_token: token, ..Default::default() };
+        let page = bucket.list_paginated(prefix.as_deref(), options).await.map_err(to_error)?;
+        let keys = page.result.objects.iter().map(|object| key_escaping::unescape(object.location.as_ref()));
+        Ok((keys.collect(), page.page_token))
+    }
+
     /// Streams all objects under `dir`.
     pub fn list_with_times(&self, dir: &str) -> BoxStream<'static, Result<ObjectInfo, Error>> {
         let prefix = dir.to_owned();

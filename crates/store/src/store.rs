@@ -6,6 +6,7 @@ use bytes::Bytes;
 use object_store::{
     ObjectStore, ObjectStoreExt as _, ObjectStoreScheme, PutPayload,
     aws::{AmazonS3ConfigKey, AwsCredentialProvider},
+    list::PaginatedListStore,
     local::LocalFileSystem,
     path::{self, Path},
     prefix::PrefixStore,
@@ -18,6 +19,7 @@ use crate::{
     conditional_write_probe::EtagForm,
     durable::{self, DurableDirs},
     key_escaping,
+    list::Pager,
     marker::{CachedCheck, Marker},
     resume, s3_config,
 };
@@ -41,6 +43,8 @@ pub(crate) struct Inner {
     pub(crate) dirs: Option<Arc<DurableDirs>>,
     /// The server's endpoint, if one is configured.
     pub(crate) server: Option<String>,
+    /// Lists single pages. Set for buckets only.
+    pub(crate) pager: Option<Pager>,
     /// Set once the conditional write probe has passed.
     pub(crate) probe_passed: OnceCell<EtagForm>,
     /// Caches a successful credential check. While the cache is valid, an access-denied error on a read is assumed to
@@ -254,7 +258,7 @@ fn open_local(url: &str, parsed: &Url, create: bool) -> Result<Inner, Error> {
     };
     let dirs = Some(Arc::new(DurableDirs::new(root)));
     let (probe_passed, has_access) = Default::default();
-    Ok(Inner { url: url.to_owned(), objects, dirs, server: None, probe_passed, has_access })
+    Ok(Inner { url: url.to_owned(), objects, dirs, server: None, pager: None, probe_passed, has_access })
 }
 
 pub(crate) fn env_pairs() -> Vec<(String, String)> {
@@ -304,7 +308,7 @@ pub(crate) fn open_remote(
     let unsupported = || invalid(format!("this build has no {} support", parsed.scheme()));
     let (scheme, prefix) = ObjectStoreScheme::parse(parsed).map_err(|_| unsupported())?;
     let mut server = None;
-    let objects: Box<dyn ObjectStore> = match scheme {
+    let (objects, pager) = match scheme {
         ObjectStoreScheme::AmazonS3 => {
             let mut builder = s3_config::builder(parsed, options).map_err(to_error)?;
             if let Some(credentials) = credentials {
@@ -312,20 +316,25 @@ pub(crate) fn open_remote(
             }
             let config_value = |key| builder.get_config_value(&key);
             server = config_value(AmazonS3ConfigKey::S3Endpoint).or_else(|| config_value(AmazonS3ConfigKey::Endpoint));
-            Box::new(PrefixStore::new(key_escaping::connect(builder).map_err(to_error)?, prefix))
+            with_prefix(key_escaping::connect(builder).map_err(to_error)?, prefix)
         }
         ObjectStoreScheme::GoogleCloudStorage => {
-            Box::new(PrefixStore::new(clouds::google(parsed, &options).map_err(to_error)?, prefix))
+            with_prefix(clouds::google(parsed, &options).map_err(to_error)?, prefix)
         }
         ObjectStoreScheme::MicrosoftAzure => {
             if let Some(hint) = clouds::missing_account_hint(parsed, &options) {
                 return Err(invalid(hint));
             }
-            Box::new(PrefixStore::new(clouds::azure(parsed, &options).map_err(to_error)?, prefix))
+            with_prefix(clouds::azure(parsed, &options).map_err(to_error)?, prefix)
         }
         // `memory:` would lose all data when the process exits, and plain HTTP has no atomic writes.
         _ => return Err(unsupported()),
     };
     let (probe_passed, has_access) = Default::default();
-    Ok(Inner { url: url.to_owned(), objects, dirs: None, server, probe_passed, has_access })
+    Ok(Inner { url: url.to_owned(), objects, dirs: None, server, pager: Some(pager), probe_passed, has_access })
+}
+
+fn with_prefix(bucket: impl ObjectStore + PaginatedListStore + Clone, prefix: Path) -> (Box<dyn ObjectStore>, Pager) {
+    let pager = Pager { bucket: Box::new(bucket.clone()), prefix: prefix.clone() };
+    (Box::new(PrefixStore::new(bucket, prefix)), pager)
 }

@@ -1,6 +1,7 @@
 //! Tests the S3 client against a scripted, misbehaving server.
 
 mod conditional_writes;
+mod reads;
 
 use std::sync::{Arc, Mutex};
 
@@ -93,8 +94,15 @@ impl Server {
         let builder = builder(&Url::parse("s3://bucket").unwrap(), options).unwrap().with_retry(no_retries);
         let objects = Box::new(key_escaping::connect(builder).unwrap());
         let (url, probe_passed) = ("s3://bucket".to_owned(), OnceCell::new());
-        let inner =
-            Inner { url, objects, dirs: None, server: Some(endpoint), probe_passed, has_access: Default::default() };
+        let inner = Inner {
+            url,
+            objects,
+            dirs: None,
+            server: Some(endpoint),
+            pager: None,
+            probe_passed,
+            has_access: Default::default(),
+        };
         Self {
             store: Store { inner: Arc::new(inner), probes_before_write: false, marker: None },
             requests,

@@ -169,6 +169,16 @@ impl Profile {
         Ok(Store::from_inner(store::open_remote(url, &target, self.variables.clone(), credentials)?))
     }
 
+    /// Returns the URL prefix that the profile covers.
+    pub fn prefix(&self) -> &str {
+        self.prefix.as_str()
+    }
+
+    /// Returns the role that the profile assumes.
+    pub fn role_arn(&self) -> Option<&str> {
+        self.role.as_ref().map(|role| role.arn.as_str())
+    }
+
     /// Returns the profile's settings and credentials as environment variables. They do not include its role.
     pub fn variables(&self) -> &[(String, String)] {
         &self.variables

@@ -10,7 +10,8 @@ use types::Tenant;
 use crate::{
     commands::{
         alerts, approval, audit, cluster, completions, corpus, dataset, feeds, file, findings, hunt, identity, lint,
-        login, lookup, man, receipt, rules, scan, search, sql, suppression, tenant, token, triage, ui, user, yara,
+        login, lookup, man, receipt, rules, scan, search, sql, storage, suppression, tenant, token, triage, ui, user,
+        yara,
     },
     parse,
 };
@@ -88,6 +89,9 @@ pub enum Command {
     /// Manage corpora, the directories and buckets to scan
     #[command(subcommand)]
     Corpus(corpus::Command),
+    /// Check a bucket or directory before you use it
+    #[command(subcommand)]
+    Storage(storage::Command),
     /// Approve the locations in which analysts may add corpora
     #[command(subcommand)]
     Approval(approval::Command),
@@ -198,6 +202,7 @@ impl Command {
             | Self::Lint(_)
             | Self::Login(_)
             | Self::Man(_)
+            | Self::Storage(_)
             | Self::Ui(_)
             | Self::Yara(_)
             | Self::Yarac(_) => false,

@@ -22,6 +22,7 @@ pub mod scan;
 pub mod search;
 pub mod sql;
 mod status;
+pub mod storage;
 pub mod suppression;
 pub mod tenant;
 pub mod token;
@@ -84,6 +85,7 @@ pub async fn run(args: Args, tunnel: Option<Arc<dyn Tunnel>>, bundle: &Bundle) -
         Command::Yarac(args) => args.run(),
         Command::Scan(args) => Box::pin(scan::run(args, &mut ctx)).await,
         Command::Corpus(command) => Box::pin(corpus::run(command, &mut ctx)).await,
+        Command::Storage(command) => Box::pin(storage::run(command, ctx.cluster.tenant(), &mut ctx.out)).await,
         Command::Approval(command) => Box::pin(approval::run(command, &mut ctx)).await,
         Command::Rules(command) => Box::pin(rules::run(command, &mut ctx)).await,
         Command::Feeds(command) => Box::pin(feeds::run(command, &mut ctx)).await,

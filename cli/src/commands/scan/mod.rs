@@ -8,6 +8,8 @@ mod receipt;
 mod reporter;
 mod selection;
 
+pub(super) use self::buckets::bucket_advice;
+
 use std::{
     fs, io,
     num::NonZeroUsize,

@@ -3,6 +3,7 @@
 mod fake;
 mod faults;
 mod real;
+mod storage_check;
 
 use std::{
     env, fs,

@@ -43,6 +43,12 @@ const EVENT_CHANNEL_CAPACITY: usize = 256;
 /// Interval at which a wait for the next object checks whether the scan has stopped.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+/// Returns the remedy for a failed request to `url`, or `None` if that is not in a bucket. `summary` is from
+/// [`store::Error::summary`].
+pub(in crate::commands) fn bucket_advice(url: &str, summary: &str) -> Option<String> {
+    cloud::CLOUDS.iter().find(|cloud| url.starts_with(cloud.scheme)).map(|cloud| cloud.advice(summary))
+}
+
 /// The result of handling one entry of a listing.
 enum Event {
     /// An object with its content, or with the reason why it has none.

@@ -15,8 +15,19 @@ use tempfile::TempDir;
 use crate::context::TestContext;
 
 /// Commands that need no cluster, with all their subcommands.
-const LOCAL: &[&str] =
-    &["completions", "dataset", "identity", "lint", "man", "rules check", "rules examples", "up", "yara", "yarac"];
+const LOCAL: &[&str] = &[
+    "completions",
+    "dataset",
+    "identity",
+    "lint",
+    "man",
+    "rules check",
+    "rules examples",
+    "storage",
+    "up",
+    "yara",
+    "yarac",
+];
 /// Commands that need a router. The test of a Site runs them.
 pub(crate) const OF_SITES: &[&str] = &["tenant list", "tenant move", "tenant pin", "tenant reset", "tenant unpin"];
 

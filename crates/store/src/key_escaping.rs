@@ -150,8 +150,10 @@ impl HttpService for KeyEscapingClient {
                 self.rewrite_path(&path, &mut request).await?;
             }
             let Some(key_tags) = request.uri().query().and_then(listing_key_tags) else {
-                // Requests without an authorization header fetch tokens, not objects.
-                if self.accept_gzip && request.method() == "GET" && request.headers().contains_key("authorization") {
+                // Requests for tokens have neither. An anonymous read of a listed object has only the size.
+                let is_for_object = request.headers().contains_key("authorization")
+                    || request.extensions().get::<http_client::KnownSize>().is_some();
+                if self.accept_gzip && request.method() == "GET" && is_for_object {
                     request.headers_mut().insert("accept-encoding", HeaderValue::from_static("gzip"));
                 }
                 return self.client.execute(request).await;

@@ -6,6 +6,7 @@ use protocol::v1::{self, FileException};
 use crate::{
     buckets::{MARKER_RULE, listed},
     fixture::{Fixture, Results, Segment, delta, target},
+    identities::run_index,
     s3::{MODIFIED, Quirk, S3},
 };
 
@@ -62,6 +63,20 @@ async fn content_that_may_be_another_version_can_match_but_is_never_clean() {
         let (_, results) = fixture.scan(&segment, vec![target(1, &rules)]).await;
         assert_unreadable(&results, &[0], reason);
         assert_eq!(results.done(1).matched, 1, "{quirk:?}");
+    }
+}
+
+#[tokio::test]
+async fn backfill_hashes_only_objects_that_are_the_listed_version() {
+    for (quirk, level) in [(Quirk::Transcoded, 1), (Quirk::ListedAs(""), 1), (Quirk::Short, 0), (Quirk::Long, 0)] {
+        let (fixture, _s3, segment, _) = fixture(Some(quirk)).await;
+        let job = v1::IndexJob {
+            corpus: Some(v1::CorpusRef { identity_level: 1, ..fixture.corpus() }),
+            segment: Some(segment.wire),
+            skip_content_index: true,
+            ..Default::default()
+        };
+        assert_eq!(run_index(&fixture, job).await.identity_level, Some(level), "{quirk:?}");
     }
 }
 

@@ -25,7 +25,7 @@ export LIBYARA
 BUILD := tools/libyara.sh $(CARGO) build --locked $(if $(LIBYARA),--no-default-features --features dragnet/system-libyara)
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test check e2e faults after-test cluster bench setup build dist image install env
+.PHONY: help demo test check e2e faults servers after-test cluster bench setup build dist image install env
 
 # Where `make install` puts it; ~/.local/bin is on most people's PATH, and needs no root.
 PREFIX ?= $(HOME)/.local
@@ -56,6 +56,10 @@ e2e: setup ## test with Kubernetes, a browser, third-party clients and earlier r
 
 faults: setup ## test crashes, partitions and restarts, simulated and on Kubernetes; needs root
 	@$(CARGO) --locked xtask verify --suite faults
+
+servers: ## test with real storage servers (Azurite, Ceph, Garage, MinIO, SeaweedFS, versitygw) and Keycloak
+	@tools/setup.sh servers
+	@$(CARGO) --locked xtask test dragnet real_servers:: --ignored
 
 # The second half of .ci/run. DEADLINE is in seconds since the Unix epoch. Optional steps install their own tools.
 after-test:

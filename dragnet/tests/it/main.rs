@@ -41,6 +41,7 @@ mod portability;
 mod proxy;
 mod ranges;
 mod read_budget;
+mod real_servers;
 mod remote;
 mod rewrites;
 mod rocksdb_import;

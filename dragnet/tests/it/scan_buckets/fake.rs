@@ -44,14 +44,6 @@ impl Response {
         let next = if has_next_page { "<NextContinuationToken>next</NextContinuationToken>" } else { "" };
         Self::ok(&format!("<ListBucketResult>{}{next}</ListBucketResult>", objects.collect::<String>()))
     }
-
-    pub(super) fn azure_listing(key: &str, size: usize) -> Self {
-        Self::ok(&format!(
-            "<EnumerationResults><Blobs><Blob><Name>{key}</Name><Properties><Last-Modified>{DATE}</Last-Modified>\
-             <Etag>{LISTED_ETAG}</Etag><Content-Length>{size}</Content-Length><Content-Type>text/plain</Content-Type>\
-             </Properties></Blob></Blobs></EnumerationResults>"
-        ))
-    }
 }
 
 /// Starts a server, and returns a fixture in which it is the storage and the metadata service of every cloud.

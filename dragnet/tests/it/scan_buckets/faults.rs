@@ -1,4 +1,4 @@
-//! Scans of a scripted bucket: other clouds, failures, limits and interruption.
+//! Scans of a scripted bucket: Google, failures, limits and interruption.
 
 use std::{
     io::{BufRead as _, BufReader},
@@ -17,16 +17,14 @@ use super::{
 use crate::cluster::{PROGRAM, stderr, stdout};
 
 #[test]
-fn scans_google_and_azure() {
+fn scans_google() {
     let fixture = serve(|target| match target {
         "/samples/in/a%20b" => Response::ok(MARKER),
-        _ if target.contains("comp=list") => Response::azure_listing("in/a b", MARKER.len()),
         _ if target.contains("list-type=2") => Response::listing(&[("in/a b", MARKER.len())], false),
         _ => Response::error(404, "NoSuchKey"),
     });
-    let output = fixture.scan(&["--json", "gs://samples/in/", "az://samples@acme.blob.core.windows.net/in"]);
-    let expected = ["az://samples@acme.blob.core.windows.net/in/a b", "gs://samples/in/a b"];
-    assert_eq!(parse(&output).0, expected, "{output:?}");
+    let output = fixture.scan(&["--json", "gs://samples/in/"]);
+    assert_eq!(parse(&output).0, ["gs://samples/in/a b"], "{output:?}");
 }
 
 #[test]

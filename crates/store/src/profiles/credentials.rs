@@ -36,9 +36,20 @@ pub(super) fn of_worker(cloud: Cloud, environment: &[(String, String)]) -> Varia
             "AZURE_CLIENT_SECRET",
             "AZURE_FEDERATED_TOKEN_FILE",
             "AZURE_TENANT_ID",
+            "IDENTITY_ENDPOINT",
         ],
     };
     environment.iter().filter(|(name, _)| names.contains(&name.as_str())).cloned().collect()
+}
+
+/// Returns the variable that makes a client send its requests without credentials.
+pub(super) fn anonymous(cloud: Cloud) -> (String, String) {
+    let name = match cloud {
+        Cloud::Amazon => "AWS_SKIP_SIGNATURE",
+        Cloud::Google => "GOOGLE_SKIP_SIGNATURE",
+        Cloud::Azure => "AZURE_SKIP_SIGNATURE",
+    };
+    (name.to_owned(), "true".to_owned())
 }
 
 /// Reads a directory with one file per variable, such as a mounted Kubernetes Secret.

@@ -31,6 +31,12 @@ struct Entry {
     credentials_dir: Option<PathBuf>,
     #[serde(default)]
     worker_identity: bool,
+    #[serde(default)]
+    anonymous: bool,
+    #[serde(default)]
+    request_payer: bool,
+    #[serde(default)]
+    virtual_hosted: bool,
     role_arn: Option<String>,
     external_id: Option<String>,
     sts_endpoint: Option<String>,
@@ -64,13 +70,15 @@ impl Entry {
         self.check_fields_apply(cloud)?;
         self.check_identity()?;
         self.check_addresses(cloud)?;
+        let endpoint = self.bucket_endpoint(&prefix)?;
         let credentials_dir = self.credentials_dir.as_ref().map(|path| dir.join(path));
         let identity = match &credentials_dir {
             Some(dir) => credentials::read(cloud, dir, self.azure_client_id.is_some()),
+            None if self.anonymous => Ok(vec![credentials::anonymous(cloud)]),
             None => Ok(credentials::of_worker(cloud, environment)),
         };
         let profile = identity.map(|mut variables| {
-            variables.extend(self.variables(cloud, dir)); // a later variable overrides an earlier one
+            variables.extend(self.variables(cloud, endpoint, dir)); // a later variable overrides an earlier one
             Profile { prefix: prefix.clone(), cloud, variables, role: self.role() }
         });
         Ok(Rule { prefix, location, tenants: self.tenants.clone(), credentials_dir, profile })
@@ -91,12 +99,22 @@ impl Entry {
                 Some(_) | None => {}
             }
         }
+        for (field, is_set) in [("request_payer", self.request_payer), ("virtual_hosted", self.virtual_hosted)] {
+            if is_set && cloud != Cloud::Amazon {
+                return Err(format!("{field} applies only to s3://; remove it"));
+            }
+        }
         Ok(())
     }
 
     fn check_identity(&self) -> Result<(), &'static str> {
-        if self.credentials_dir.is_some() == self.worker_identity {
-            return Err("set either credentials_dir or `worker_identity: true`");
+        let identities = [self.credentials_dir.is_some(), self.worker_identity, self.anonymous];
+        if identities.into_iter().filter(|is_set| *is_set).count() != 1 {
+            return Err("set either credentials_dir or `worker_identity: true`, or else `anonymous: true`");
+        }
+        let signed = [&self.role_arn, &self.sqs_endpoint, &self.azure_client_id];
+        if self.anonymous && (self.request_payer || signed.iter().any(|field| field.is_some())) {
+            return Err("an anonymous profile cannot have request_payer, role_arn, sqs_endpoint or azure_client_id");
         }
         if self.azure_client_id.is_some() != self.azure_tenant_id.is_some() {
             return Err("set both azure_client_id and azure_tenant_id");
@@ -133,18 +151,33 @@ impl Entry {
         Ok(())
     }
 
+    /// Returns the client's endpoint. For virtual-hosted requests, the client expects the bucket in its host name.
+    fn bucket_endpoint(&self, prefix: &Url) -> Result<Option<String>, &'static str> {
+        let Some(endpoint) = self.endpoint.as_ref().filter(|_| self.virtual_hosted) else {
+            return Ok(self.endpoint.clone());
+        };
+        let with_bucket = Url::parse(endpoint).ok().and_then(|mut url| {
+            let host = format!("{}.{}", prefix.host_str()?, url.domain()?);
+            url.set_host(Some(&host)).ok()?;
+            Some(String::from(url))
+        });
+        with_bucket.map(Some).ok_or("virtual_hosted needs an endpoint with a host name, not an IP address")
+    }
+
     /// Returns the settings as the environment variables that configure a client.
-    fn variables(&self, cloud: Cloud, dir: &Path) -> impl Iterator<Item = (String, String)> {
-        let (endpoint, allow_http) = match cloud {
+    fn variables(&self, cloud: Cloud, endpoint: Option<String>, dir: &Path) -> impl Iterator<Item = (String, String)> {
+        let (endpoint_variable, allow_http) = match cloud {
             Cloud::Amazon => ("AWS_ENDPOINT", "AWS_ALLOW_HTTP"),
             Cloud::Google => ("GOOGLE_BASE_URL", "GOOGLE_ALLOW_HTTP"),
             Cloud::Azure => ("AZURE_STORAGE_ENDPOINT", "AZURE_ALLOW_HTTP"),
         };
         let variables = [
-            (endpoint, self.endpoint.as_ref().map(|url| url.trim_end_matches('/').to_owned())),
+            (endpoint_variable, endpoint.map(|url| url.trim_end_matches('/').to_owned())),
             (allow_http, self.allow_http.then(|| "true".to_owned())),
             ("AWS_CA_BUNDLE", self.ca_file.as_ref().map(|path| dir.join(path).to_string_lossy().into_owned())),
             ("AWS_REGION", self.region.clone()),
+            ("AWS_REQUEST_PAYER", self.request_payer.then(|| "true".to_owned())),
+            ("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", self.virtual_hosted.then(|| "true".to_owned())),
             ("AWS_ENDPOINT_URL_SQS", self.sqs_endpoint.clone()),
             ("AZURE_CLIENT_ID", self.azure_client_id.clone()),
             ("AZURE_TENANT_ID", self.azure_tenant_id.clone()),

@@ -186,7 +186,8 @@ impl Profile {
 
     /// Returns a client for other AWS services that has the profile's identity. Sends no request.
     pub fn aws_client(&self, allow_http: bool) -> Result<AwsClient, object_store::Error> {
-        if self.cloud != Cloud::Amazon {
+        // A client without credentials would use the machine's identity.
+        if self.cloud != Cloud::Amazon || self.variables.contains(&credentials::anonymous(self.cloud)) {
             let message = format!("the storage profile for {} has no AWS identity", self.prefix);
             return Err(object_store::Error::Generic { store: "AWS", source: message.into() });
         }

@@ -103,6 +103,35 @@ fn profile_has_only_its_own_settings() {
     );
 }
 
+fn profile(url: &str, settings: &str) -> Profile {
+    let profiles = parse(&[&format!("prefix: '{url}', tenants: [red], {settings}")], Path::new("/")).unwrap();
+    profiles.select(&tenant("red"), url).unwrap().unwrap().clone()
+}
+
+#[test]
+fn anonymous_profile_has_no_identity() {
+    for (url, variable) in [
+        ("s3://b", "AWS_SKIP_SIGNATURE"),
+        ("gs://b", "GOOGLE_SKIP_SIGNATURE"),
+        ("az://c@acme.blob.core.windows.net", "AZURE_SKIP_SIGNATURE"),
+    ] {
+        let profile = profile(url, "anonymous: true, endpoint: 'https://127.0.0.1:1'");
+        let [identity, _endpoint] = profile.variables() else { panic!("{:?}", profile.variables()) };
+        assert_eq!(*identity, (variable.to_owned(), "true".to_owned()));
+        let error = profile.aws_client(false).unwrap_err().to_string();
+        assert!(error.contains("has no AWS identity"), "{error}");
+    }
+}
+
+#[test]
+fn virtual_hosted_profile_puts_the_bucket_in_the_host_name() {
+    use object_store::aws::AmazonS3ConfigKey as Key;
+    let profile = profile("s3://b/in", "worker_identity: true, virtual_hosted: true, endpoint: 'https://localhost:1/'");
+    let builder = crate::s3_config::builder(&profile.prefix, profile.variables.clone()).unwrap();
+    assert_eq!(builder.get_config_value(&Key::Endpoint).unwrap(), "https://b.localhost:1");
+    assert_eq!(builder.get_config_value(&Key::VirtualHostedStyleRequest).unwrap(), "true");
+}
+
 #[test]
 fn missing_credentials_disable_only_their_profile() {
     let dir = TempDir::new().unwrap();
@@ -127,6 +156,10 @@ fn invalid_files_are_explained() {
     for (settings, hint) in [
         ("region: r", "set either credentials_dir or"),
         ("region: r, worker_identity: true, credentials_dir: a", "set either credentials_dir or"),
+        ("region: r, worker_identity: true, anonymous: true", "set either credentials_dir or"),
+        ("region: r, anonymous: true, role_arn: 'arn:a'", "an anonymous profile cannot have"),
+        ("region: r, anonymous: true, request_payer: true", "an anonymous profile cannot have"),
+        ("worker_identity: true, virtual_hosted: true, endpoint: 'https://127.0.0.1'", "not an IP address"),
         ("worker_identity: true", "set region"),
         ("worker_identity: true, endpoint: 'http://s3.invalid'", "set `allow_http: true`"),
         ("worker_identity: true, endpoint: 's3.invalid:9000'", "endpoint must be a URL"),
@@ -138,6 +171,8 @@ fn invalid_files_are_explained() {
         let error = error(&[&format!("prefix: 's3://b', tenants: [red], {settings}")]);
         assert!(error.contains(hint), "{error}");
     }
+    let payer = "prefix: 'gs://b', tenants: [], worker_identity: true, request_payer: true";
+    assert!(error(&[payer]).contains("request_payer applies only to s3://"));
     let twice = ["prefix: 'gs://b/a', tenants: [], worker_identity: true"; 2];
     assert!(error(&twice).contains("is the same location"));
     assert!(Profiles::read(Path::new("/")).unwrap_err().to_string().contains("not a regular file"));

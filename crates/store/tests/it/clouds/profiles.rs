@@ -76,6 +76,26 @@ async fn each_profile_uses_its_own_endpoint_region_and_keys() {
 }
 
 #[tokio::test]
+async fn profile_can_pay_for_requests_or_be_anonymous() {
+    let address = serve(|request| {
+        let seen =
+            format!("signed={} payer={}", is_signed(request, "own", "/s3/"), request.header("x-amz-request-payer"));
+        Reply::new(200, seen).with("ETag", "\"one\"")
+    });
+    for (settings, expected) in [
+        ("credentials_dir: .", "signed=true payer="),
+        ("credentials_dir: ., request_payer: true", "signed=true payer=requester"),
+        ("anonymous: true", "signed=false payer="),
+    ] {
+        let profile = profile(&format!("endpoint: 'http://{address}', {settings}"));
+        // Without one of these, the client would contact the machine's metadata service.
+        let identities = ["AWS_ACCESS_KEY_ID", "AWS_SKIP_SIGNATURE"];
+        assert!(profile.variables().iter().any(|(name, _)| identities.contains(&name.as_str())));
+        assert_eq!(profile.open("s3://bucket").unwrap().get("file").await.unwrap(), expected);
+    }
+}
+
+#[tokio::test]
 async fn role_is_assumed_once_per_client() {
     let (requests, endpoint) = (Arc::default(), server("assumed", "eu-west-1"));
     let settings = format!(

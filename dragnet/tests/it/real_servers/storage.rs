@@ -116,12 +116,12 @@ impl Suite {
         let (url, port) = (self.server.url("cluster"), self.cluster.port.to_string());
         let mut up = self.command(&["up", "--dir", "refused", "--port", &port, "--no-web", "--storage", &url]);
         let mut up = Process::spawn(&mut up);
-        assert!(!up.wait().success() && up.log().contains("conditional writes"), "{}", up.log());
+        assert!(!up.wait().success() && up.log().contains("ignores conditional writes"), "{}", up.log());
 
         let check = self.run(&["storage", "check", &url, "--cluster-storage"]);
         for output in [check, self.build_dataset(1)] {
             assert_eq!(output.status.code(), Some(1), "{output:?}");
-            assert!((stdout(&output) + &stderr(&output)).contains("conditional writes"), "{output:?}");
+            assert!((stdout(&output) + &stderr(&output)).contains("ignores conditional writes"), "{output:?}");
         }
     }
 

@@ -88,8 +88,7 @@ fn google(variables: Variables<'_>) -> String {
 fn azure(variables: Variables<'_>) -> String {
     let client = variables.get(&["AZURE_CLIENT_ID", "AZURE_STORAGE_CLIENT_ID"]);
     let proofs = ["AZURE_FEDERATED_TOKEN_FILE", "AZURE_CLIENT_SECRET", "AZURE_STORAGE_CLIENT_SECRET"];
-    let keys =
-        ["AZURE_STORAGE_ACCOUNT_KEY", "AZURE_STORAGE_ACCESS_KEY", "AZURE_STORAGE_MASTER_KEY", "AZURE_STORAGE_KEY"];
+    let keys = ["AZURE_STORAGE_ACCOUNT_KEY", "AZURE_STORAGE_ACCESS_KEY", "AZURE_STORAGE_MASTER_KEY"];
     if variables.has(&["AZURE_STORAGE_TOKEN"]) {
         "the token in AZURE_STORAGE_TOKEN".to_owned()
     } else if variables.has(&keys) {
@@ -100,6 +99,8 @@ fn azure(variables: Variables<'_>) -> String {
         "a SAS token".to_owned()
     } else if variables.is_true("AZURE_USE_AZURE_CLI") {
         "the login of the Azure CLI".to_owned()
+    } else if client.is_none() && variables.has(&["AZURE_STORAGE_KEY"]) {
+        "the storage account's key".to_owned()
     } else {
         client.map_or_else(|| "the managed identity of this machine".to_owned(), |id| format!("managed identity {id}"))
     }

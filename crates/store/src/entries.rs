@@ -114,7 +114,8 @@ impl Store {
             }
             // A missing bucket is a 404 too.
             Err(source) if is_storage_failure(&source) => Err(to_error(source)),
-            Err(Failure::NotFound { .. }) if is_lossy(key) && !self.is_local() => unreadable(ALTERED_KEY),
+            // The clouds' own endpoints list every key exactly.
+            Err(Failure::NotFound { .. }) if is_lossy(key) && self.inner.server.is_some() => unreadable(ALTERED_KEY),
             Ok(_) | Err(Failure::NotFound { .. } | Failure::Precondition { .. }) => {
                 Ok((Version::default(), Read::Gone))
             }

@@ -26,6 +26,7 @@ mod error;
 mod files;
 mod http_client;
 mod key_escaping;
+mod key_probing;
 pub mod keys;
 mod list;
 mod listing_page;

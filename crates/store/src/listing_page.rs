@@ -16,6 +16,9 @@ use crate::key_escaping;
 /// The XML tags before and after each key.
 pub(crate) type KeyTags = (&'static str, &'static str);
 
+/// Maps each lossy key to the keys that it stands for, in listing order.
+pub(crate) type ExactKeys = BTreeMap<String, VecDeque<String>>;
+
 const S3_TOKEN: &str = "NextContinuationToken";
 
 /// One page of a listing, in the format of S3 or Azure.
@@ -72,12 +75,12 @@ impl Page {
         (self.token, self.has_lossy_token) = (Some(token), false);
     }
 
-    /// Restores lossy keys from `encoded`, the same page as requested with `encoding-type=url`. Other keys never change.
-    pub(crate) fn restore_keys(&mut self, encoded: &Self) {
-        if encoded.text("EncodingType") != Some("url") {
-            return;
-        }
-        let mut exact = self.exact_keys(encoded);
+    pub(crate) fn is_url_encoded(&self) -> bool {
+        self.text("EncodingType") == Some("url")
+    }
+
+    /// Replaces the lossy keys that are in `exact`. Other keys never change.
+    pub(crate) fn restore_keys(&mut self, mut exact: ExactKeys) {
         let (mut keys, mut last) = (Vec::new(), None);
         let restored = key_escaping::rename_keys(&self.xml, self.tags.0, self.tags.1, |listed| {
             last = exact.get_mut(listed).and_then(VecDeque::pop_front);
@@ -97,8 +100,8 @@ impl Page {
         }
     }
 
-    /// Maps each lossy key to the keys of `encoded` that it can stand for, in listing order.
-    fn exact_keys(&self, encoded: &Self) -> BTreeMap<String, VecDeque<String>> {
+    /// Finds the lossy keys in `encoded`, the same page as requested with `encoding-type=url`.
+    pub(crate) fn exact_keys(&self, encoded: &Self) -> ExactKeys {
         let lossy = self.keys.iter().filter(|key| is_lossy(key));
         let mut exact: BTreeMap<_, _> = lossy.map(|key| (key.clone(), VecDeque::new())).collect();
         // Amazon encodes a space as `+`. Servers that use `%20` may leave a real `+` as it is.
@@ -138,9 +141,12 @@ pub(crate) fn is_lossy(key: &str) -> bool {
 
 /// Replaces the characters that XML 1.0 cannot hold with U+FFFD.
 fn to_lossy(key: &str) -> String {
-    let is_invalid =
-        |c: char| matches!(c, '\0'..='\u{8}' | '\u{B}' | '\u{C}' | '\u{E}'..='\u{1F}' | '\u{FFFE}' | '\u{FFFF}');
-    key.replace(is_invalid, "\u{FFFD}")
+    key.replace(is_not_xml, "\u{FFFD}")
+}
+
+/// Returns whether XML 1.0 cannot hold the character.
+pub(crate) fn is_not_xml(character: char) -> bool {
+    matches!(character, '\0'..='\u{8}' | '\u{B}' | '\u{C}' | '\u{E}'..='\u{1F}' | '\u{FFFE}' | '\u{FFFF}')
 }
 
 fn unescape(text: &str) -> String {

@@ -24,7 +24,7 @@ use crate::{
 /// The start of a token that the middleware issues in the server's place. It is followed by the percent-encoded key to
 /// continue after, or by nothing if the listing must fail once the caller has read the page.
 const RESUME_TOKEN: &str = "dragnet-resume-after:";
-const TOKEN_PARAM: &str = "continuation-token";
+pub(crate) const TOKEN_PARAM: &str = "continuation-token";
 const AZURE_TOKEN_PARAM: &str = "marker";
 const QUERY_ENCODE_SET: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 /// The number of recent pages that a client remembers, at 24 bytes each.
@@ -48,7 +48,7 @@ impl From<Incomplete> for HttpError {
 }
 
 /// A response and its page. If there is no page, the response is a failure and still has its body.
-type Fetched = (HttpResponse, Option<Page>);
+pub(crate) type Fetched = (HttpResponse, Option<Page>);
 
 impl KeyEscapingClient {
     /// Answers a request for one page of a listing.
@@ -90,22 +90,22 @@ impl KeyEscapingClient {
         self.fetch_with_exact_keys(&shorter, tags).await
     }
 
-    /// Fetches a page, and restores its lossy keys if the server supports `encoding-type=url`.
+    /// Fetches a page, and restores its lossy keys.
     async fn fetch_with_exact_keys(&self, request: &HttpRequest, tags: KeyTags) -> Result<Fetched, HttpError> {
         let (response, mut page) = self.fetch(request.clone(), tags).await?;
         if let Some(page) = page.as_mut().filter(|page| page.has_lossy_keys()) {
-            let request = self.with_params(request, &[("encoding-type", Some("url"))]).await?;
-            match self.fetch(request, tags).await? {
-                (_, Some(encoded)) => page.restore_keys(&encoded),
-                // The server rejects the parameter.
-                (failure, None) if matches!(failure.status().as_u16(), 400 | 403 | 501) => {}
-                failure => return Ok(failure),
-            }
+            let encoding = self.with_params(request, &[("encoding-type", Some("url"))]).await?;
+            let exact = match self.fetch(encoding, tags).await? {
+                (_, Some(encoded)) if encoded.is_url_encoded() => page.exact_keys(&encoded),
+                (failure, None) if !is_rejection(&failure) => return Ok((failure, None)),
+                _ => Box::pin(self.probe_keys(request, tags, page)).await?,
+            };
+            page.restore_keys(exact);
         }
         Ok((response, page))
     }
 
-    async fn fetch(&self, request: HttpRequest, tags: KeyTags) -> Result<Fetched, HttpError> {
+    pub(crate) async fn fetch(&self, request: HttpRequest, tags: KeyTags) -> Result<Fetched, HttpError> {
         let response = self.client.execute(request).await?;
         if !response.status().is_success() {
             return Ok((response, None));
@@ -116,7 +116,7 @@ impl KeyEscapingClient {
     }
 
     /// Returns a signed copy of `request` in which the given query parameters are set, or removed if `None`.
-    async fn with_params(
+    pub(crate) async fn with_params(
         &self,
         request: &HttpRequest,
         params: &[(&str, Option<&str>)],
@@ -134,6 +134,11 @@ impl KeyEscapingClient {
         self.sign(&mut request).await?;
         Ok(request)
     }
+}
+
+/// Returns whether the server rejects a parameter of the request.
+pub(crate) fn is_rejection(failure: &HttpResponse) -> bool {
+    matches!(failure.status().as_u16(), 400 | 403 | 501)
 }
 
 /// Returns a hash of the parameters that all requests of a listing share, and this request's token.

@@ -135,6 +135,20 @@ async fn keys_are_decoded_only_if_the_server_confirms_the_encoding() {
 }
 
 #[tokio::test]
+async fn keys_are_probed_by_prefix_if_the_server_ignores_the_encoding() {
+    const KEYS: [&str; 5] = ["a\u{1}b", "a\u{2}b", "a\u{2}bc", "d\u{2}/\u{1}", "e\u{fffd}"];
+    for listed in [5, 1] {
+        let server = serve(move |query| match query.get("prefix").filter(|_| query.contains_key("max-keys")) {
+            Some(prefix) => contents(KEYS.into_iter().find(|key| key.starts_with(prefix)).map(lossy)),
+            None => contents(KEYS.into_iter().take(listed).map(lossy)),
+        });
+        // A page with only one of two equal keys cannot tell which it has.
+        let expected: &[&str] = if listed == 1 { &["a\u{fffd}b"] } else { &KEYS };
+        assert_eq!(keys(&server.await).await, expected);
+    }
+}
+
+#[tokio::test]
 async fn ordinary_page_takes_one_request() {
     let server = serve(|_| format!("<StartAfter>\u{fffd}</StartAfter>{}", contents(["a+%41"]))).await;
     assert_eq!(keys(&server).await, ["a+%41"]);
@@ -183,4 +197,11 @@ async fn object_encrypted_by_the_client_is_unreadable() {
         assert!(reason.unwrap().contains("the client encrypted it"), "{name}");
     }
     assert_eq!(unreadable("a", "200 OK", "x-amz-server-side-encryption").await, None);
+}
+
+#[tokio::test]
+async fn deleted_object_with_a_replacement_character_is_gone_in_a_cloud() {
+    let store = crate::Store::with_backend("s3://bucket", Box::new(object_store::memory::InMemory::new()));
+    let entry = Entry { key: "a\u{fffd}".to_owned(), bytes: 1, etag: ETAG.to_owned() };
+    assert!(matches!(store.read_if_unchanged(&entry).await.unwrap(), Read::Gone));
 }

@@ -130,12 +130,16 @@ impl TimeoutClient {
                 }
                 Ok(HttpResponse::from_parts(head, body.into()))
             }
-            Ok(response) => {
-                if response.status().is_server_error() {
+            Ok(response) if response.status().is_server_error() => {
+                let (head, body) = response.into_parts();
+                let body = body.bytes().await?;
+                // A throttled request was not processed.
+                if !String::from_utf8_lossy(&body).contains("<Code>SlowDown</Code>") {
                     state.set_in_doubt();
                 }
-                Ok(response)
+                Ok(HttpResponse::from_parts(head, body.into()))
             }
+            Ok(response) => Ok(response),
             Err(error) if error.kind() == HttpErrorKind::Connect => Err(error),
             Err(error) => {
                 state.set_in_doubt();

@@ -287,6 +287,13 @@ async fn swap_with_an_unknown_outcome_is_an_error() {
 }
 
 #[tokio::test]
+async fn throttled_swap_that_loses_is_a_conflict() {
+    let bucket = Bucket::with_fault(Fault::Refuse(503, "SlowDown")).await;
+    bucket.state().faults.push_back(Fault::Replace("other"));
+    assert_eq!(bucket.update().await.unwrap(), CasResult::Conflict);
+}
+
+#[tokio::test]
 async fn lost_request_does_not_claim_an_existing_object() {
     let bucket = Bucket::with_fault(Fault::Reset).await;
     assert!(!bucket.store.put_new("file", "second".into()).await.unwrap());

@@ -306,7 +306,12 @@ pub(crate) fn open_remote(
     let to_error = |source| Error::Open { url: url.to_owned(), source: Box::new(source) };
     let invalid = |reason| Error::Url { url: url.to_owned(), reason };
     let unsupported = || invalid(format!("this build has no {} support", parsed.scheme()));
-    let (scheme, prefix) = ObjectStoreScheme::parse(parsed).map_err(|_| unsupported())?;
+    let (scheme, prefix) = ObjectStoreScheme::parse(parsed).map_err(|_| match parsed.scheme() {
+        name @ ("s3" | "gs" | "az") => {
+            invalid(format!("expected {name}://BUCKET/PREFIX, with no double slash or control character in the prefix"))
+        }
+        _ => unsupported(),
+    })?;
     let mut server = None;
     let (objects, pager) = match scheme {
         ObjectStoreScheme::AmazonS3 => {

@@ -13,7 +13,7 @@ use store::profiles::Profiles;
 use types::Tenant;
 
 use self::{location::Location, report::Report};
-use crate::render::Out;
+use crate::{commands::corpus::bucket_url, render::Out};
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
@@ -50,6 +50,10 @@ pub async fn run(Command::Check(args): Command, tenant: &Tenant, out: &mut Out) 
     // The report repeats the URL.
     let has_secret = |url: url::Url| url.password().is_some() || url.query().is_some();
     ensure!(!url.parse().is_ok_and(has_secret), "a URL cannot have a password or a query; write '?' in a key as %3F");
+    // URL parsers drop both, so the test objects would be written outside of the folder that is removed.
+    let has_fragment = url.parse().is_ok_and(|url: url::Url| url.fragment().is_some());
+    let ends_with_space = bucket_url(&args.location).is_some_and(|url| url.ends_with(|last: char| last <= ' '));
+    ensure!(!has_fragment && !ends_with_space, "a URL cannot have '#' or end with a space; write them as %23 and %20");
     let profiles = args.storage_profiles.as_deref().map(Profiles::read).transpose();
     let profiles = profiles.context("--storage-profiles: failed to load the file")?.unwrap_or_default();
 

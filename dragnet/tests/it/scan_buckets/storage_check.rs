@@ -116,3 +116,20 @@ fn secret_in_a_url_is_not_printed() {
         assert!(output.status.code() == Some(1) && !format!("{output:?}").contains("hush"), "{output:?}");
     }
 }
+
+#[test]
+fn url_that_would_misplace_the_test_objects_is_refused() {
+    let fixture = serve(|_| Response::error(403, "AccessDenied"));
+    for url in ["s3://samples/c#", "s3://samples/in#1", "s3://samples/in ", "s3://samples/in /"] {
+        let output = run(&fixture, &[url, "--cluster-storage"]);
+        assert!(output.status.code() == Some(1) && format!("{output:?}").contains("%23 and %20"), "{output:?}");
+    }
+}
+
+#[test]
+fn malformed_bucket_url_names_the_expected_form() {
+    let fixture = serve(|_| Response::error(403, "AccessDenied"));
+    let (report, statuses) = check(&fixture, &["s3://samples//in"]);
+    assert_eq!(statuses, "open failed");
+    assert!(report["checks"][0]["detail"].as_str().is_some_and(|it| it.contains("s3://BUCKET/PREFIX")), "{report}");
+}

@@ -10,6 +10,7 @@ use std::{
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use cli::report::UsageError;
+use futures::TryStreamExt as _;
 use store::{Store, keys};
 use tokio::time::timeout;
 use url::Url;
@@ -84,6 +85,10 @@ pub(super) async fn check_new(url: &str) -> Result<()> {
     if store.local_root().is_some_and(|dir| has_other_files(&dir)) {
         bail!(UsageError(format!("{url} is not empty; choose an empty or new directory")));
     }
+    // A corpus cannot be in the cluster's storage, and garbage collection must not meet other objects.
+    if local_dir(url).is_none() && diagnose(url, has_other_objects(&store)).await? {
+        bail!(UsageError(format!("{url} is not empty; choose a new prefix")));
+    }
     let store = Store::open(url)?.requiring_conditional_writes();
     diagnose(url, store.put_new(keys::CONDITIONAL_WRITE_PROBE, Vec::new().into())).await.map(drop)
 }
@@ -97,6 +102,12 @@ pub(super) async fn check_access(url: &str) -> Result<()> {
 async fn has_cluster(store: &Store) -> Result<bool, store::Error> {
     let markers = keys::marker("");
     Ok(!store.list(markers.trim_end_matches('/')).await?.is_empty() || !store.list(keys::HEARTBEATS).await?.is_empty())
+}
+
+/// Returns whether a bucket's prefix has objects other than folder markers and the probe of a failed start.
+async fn has_other_objects(store: &Store) -> Result<bool, store::Error> {
+    let is_other = |key: &str| !key.is_empty() && !key.ends_with('/') && key != keys::CONDITIONAL_WRITE_PROBE;
+    store.entries().try_any(|entry| std::future::ready(is_other(&entry.key))).await
 }
 
 fn has_other_files(dir: &Path) -> bool {

@@ -32,6 +32,7 @@ pub(super) fn run_suite(server: &str, conditional_writes: ConditionalWrites) {
     let mut suite = Suite::new(server);
     suite.corpus_passes_the_check();
     suite.scan_finds_every_key();
+    suite.up_refuses(&suite.server.url("in"), "is not empty");
     let storage = match conditional_writes {
         ConditionalWrites::Enforced => {
             suite.ok(&["storage", "check", &suite.server.url("cluster"), "--cluster-storage"]);
@@ -112,12 +113,16 @@ impl Suite {
         assert_eq!(self.ok(&["dataset", "get", &url, "build"]), format!("{}\n", DATASET_BUILDS - 1));
     }
 
-    fn writers_refuse_the_storage(&self) {
-        let (url, port) = (self.server.url("cluster"), self.cluster.port.to_string());
-        let mut up = self.command(&["up", "--dir", "refused", "--port", &port, "--no-web", "--storage", &url]);
+    fn up_refuses(&self, url: &str, reason: &str) {
+        let port = self.cluster.port.to_string();
+        let mut up = self.command(&["up", "--dir", "refused", "--port", &port, "--no-web", "--storage", url]);
         let mut up = Process::spawn(&mut up);
-        assert!(!up.wait().success() && up.log().contains("ignores conditional writes"), "{}", up.log());
+        assert!(!up.wait().success() && up.log().contains(reason), "{}", up.log());
+    }
 
+    fn writers_refuse_the_storage(&self) {
+        let url = self.server.url("cluster");
+        self.up_refuses(&url, "ignores conditional writes");
         let check = self.run(&["storage", "check", &url, "--cluster-storage"]);
         for output in [check, self.build_dataset(1)] {
             assert_eq!(output.status.code(), Some(1), "{output:?}");

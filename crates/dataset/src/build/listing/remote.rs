@@ -137,7 +137,7 @@ pub(crate) async fn download(
 impl RemoteObject {
     fn into_file(self, path: PathBuf) -> FoundFile {
         let Entry { key, bytes, etag } = &self.entry;
-        let revision = self.entry.has_server_etag().then(|| format!("{bytes} {etag}"));
+        let revision = (!etag.is_empty()).then(|| format!("{bytes} {etag}"));
         FoundFile { path, name: key.into(), revision, object: Some(self) }
     }
 

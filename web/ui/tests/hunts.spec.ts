@@ -39,6 +39,7 @@ test("approves rules that exceed the read budget", async ({ page, cluster, signI
     .getByRole("link", { name: /read budget/ })
     .click();
   await expect(page.getByText("The whole version runs only on new files")).toBeVisible();
+  await expect(page.getByText(/exceeds? (its|the) read budget/)).toHaveCount(1);
   await checkAccessibility();
   await page.getByRole("button", { name: "Approve" }).click();
   await expect(page.getByText("Estimated reads of version 2")).toContainText("in 3 requests from samples");

@@ -84,11 +84,14 @@ function Details({ hunt }: { hunt: Hunt }) {
   const select = (outcome: string) => update({ outcome }, { replace: true });
   return (
     <>
-      {hunt.warnings.map((warning) => (
-        <Notice key={warning} tone="warning">
-          <Text value={warning} />
-        </Notice>
-      ))}
+      {/* `Reads` shows the held rules, with their estimate. */}
+      {hunt.warnings
+        .filter((warning) => !warning.includes("exceeds its read budget"))
+        .map((warning) => (
+          <Notice key={warning} tone="warning">
+            <Text value={warning} />
+          </Notice>
+        ))}
       <Reads key={hunt.held_rules} ruleset={hunt.ruleset} version={hunt.version} corpus={hunt.corpus} />
       <Progress hunt={hunt} />
       <Card title="Receipt" actions={<span className="hunts-total muted num">{plural(hunt.files, "file")}</span>}>

@@ -152,3 +152,32 @@ pub(crate) fn is_not_xml(character: char) -> bool {
 fn unescape(text: &str) -> String {
     xml::unescape(text).map_or_else(|_| text.to_owned(), String::from)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn page_with_any_part_missing_is_parsed_and_repaired_without_a_panic() {
+        const TAGS: KeyTags = ("<Key>", "</Key>");
+        let whole = "<R><IsTruncated>true</IsTruncated><NextContinuationToken>é\u{FFFD}</NextContinuationToken>\
+                     <Key>a&amp;</Key><CommonPrefixes/><Key>é\u{FFFD}</Key></R>";
+        let encoded = Page::parse(b"<EncodingType>url</EncodingType><Key>%C3%A9%01</Key>", TAGS);
+        let repair = |bytes: &[u8]| {
+            let mut page = Page::parse(bytes, TAGS);
+            page.restore_keys(page.exact_keys(&encoded));
+            if page.lacks_token() {
+                page.set_token(page.resume_key().unwrap_or_default().to_owned());
+            }
+            (page.keys.clone(), page.token.clone(), page.into_escaped())
+        };
+        let (keys, token, _) = repair(whole.as_bytes());
+        assert_eq!((keys, token.as_deref()), (vec!["a&".to_owned(), "é\u{1}".to_owned()], Some("é\u{1}")));
+        for end in 0..=whole.len() {
+            for start in 0..end {
+                let (keys, ..) = repair(&[&whole.as_bytes()[..start], &whole.as_bytes()[end..]].concat());
+                assert!(keys.len() <= 2, "{start}..{end}: {keys:?}");
+            }
+        }
+    }
+}

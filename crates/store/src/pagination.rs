@@ -1,7 +1,7 @@
 //! Makes every listing of a bucket either complete or an error.
 //!
-//! `object_store` ends a listing at the first page without a token, and follows tokens for ever. This part of the HTTP
-//! middleware continues a truncated listing that has no token, detects loops, and restores keys that XML cannot hold.
+//! `object_store` stops at the first page without a continuation token, and does not detect repeated pages. This part of
+//! the HTTP middleware continues a truncated listing, detects loops, and restores keys that XML cannot hold.
 //!
 //! A page is requested with `encoding-type=url` only after it has shown a key with U+FFFD. Servers disagree on that
 //! encoding, and a key that is decoded wrongly would be scanned again under another name, or not at all.

@@ -1,0 +1,223 @@
+//! Collects what the parsers find, with each indicator once.
+
+use std::{collections::BTreeMap, iter, ops::Range};
+
+use foldhash::fast::RandomState;
+use indexmap::{IndexMap, map::Entry};
+
+use crate::{
+    Indicator, IndicatorKind, IndicatorRole, Limits, ReadError, Reading, SkippedExample, SkippedReason, SkippedValues,
+    reading::MAX_EXAMPLES,
+};
+
+const MAX_LABEL_BYTES: usize = 200;
+const MAX_WARNINGS: usize = 100;
+
+/// Something that a parser found.
+pub(crate) enum Item {
+    Value { kind: IndicatorKind, value: String, role: IndicatorRole, defanged: bool },
+    Rule { name: String, source: String },
+    Skipped { reason: SkippedReason, text: String },
+}
+
+/// An item and its position in a text.
+pub(crate) struct Found {
+    pub(crate) range: Range<usize>,
+    pub(crate) item: Item,
+}
+
+/// The items of one line, row or JSON value.
+pub(crate) struct Record {
+    pub(crate) items: Vec<Item>,
+    pub(crate) label: String,
+    /// The role of the whole record.
+    pub(crate) role: IndicatorRole,
+}
+
+impl Item {
+    pub(crate) fn skipped(reason: SkippedReason, text: &str) -> Self {
+        Self::Skipped { reason, text: one_line(text) }
+    }
+
+    /// Returns the kind of a hash that has the role `Listed`.
+    pub(crate) fn listed_hash(&self) -> Option<IndicatorKind> {
+        match self {
+            Self::Value { kind, role: IndicatorRole::Listed, .. } if kind.is_hash() => Some(*kind),
+            Self::Value { .. } | Self::Rule { .. } | Self::Skipped { .. } => None,
+        }
+    }
+
+    /// Gives a listed hash another role.
+    pub(crate) fn demote_hash(&mut self, new: IndicatorRole) {
+        if let Self::Value { kind, role, .. } = self
+            && kind.is_hash()
+        {
+            *role = role.within(new);
+        }
+    }
+
+    /// Makes a listed value other than a hash a mention. A defanged one stays, because references are not defanged.
+    pub(crate) fn demote_text(&mut self) {
+        if let Self::Value { kind, role, defanged: false, .. } = self
+            && !kind.is_hash()
+        {
+            *role = role.within(IndicatorRole::Mentioned);
+        }
+    }
+
+    /// Skips a hexadecimal word that is known not to be the hash of a file.
+    pub(crate) fn skip_as_other_digest(&mut self) {
+        match self {
+            Self::Value { kind, value, .. } if kind.is_hash() => {
+                *self = Self::skipped(SkippedReason::OtherDigest, value)
+            }
+            Self::Skipped { reason, .. } if *reason == SkippedReason::WrongLength => {
+                *reason = SkippedReason::OtherDigest
+            }
+            Self::Value { .. } | Self::Rule { .. } | Self::Skipped { .. } => {}
+        }
+    }
+
+    pub(crate) fn is_wrong_length(&self) -> bool {
+        matches!(self, Self::Skipped { reason: SkippedReason::WrongLength, .. })
+    }
+}
+
+/// The fields of an [`Indicator`] other than its kind and value.
+struct Details {
+    label: String,
+    line: u64,
+    role: IndicatorRole,
+    defanged: bool,
+}
+
+pub(crate) struct Collector {
+    limits: Limits,
+    indicators: IndexMap<(IndicatorKind, String), Details, RandomState>,
+    listed_hashes: usize,
+    skipped: BTreeMap<SkippedReason, SkippedValues>,
+    /// The other fields of the result.
+    reading: Reading,
+}
+
+impl Collector {
+    pub(crate) fn new(limits: Limits) -> Self {
+        let (indicators, skipped) = (IndexMap::default(), BTreeMap::new());
+        Self { limits, indicators, listed_hashes: 0, skipped, reading: Reading::default() }
+    }
+
+    /// Adds a record, and counts it.
+    pub(crate) fn add(&mut self, line: u64, record: Record) -> Result<(), ReadError> {
+        self.reading.records += 1;
+        self.add_uncounted(line, record)
+    }
+
+    /// Adds the items of a comment.
+    pub(crate) fn add_uncounted(&mut self, line: u64, record: Record) -> Result<(), ReadError> {
+        let label = one_line(&record.label);
+        for item in record.items {
+            match item {
+                Item::Value { kind, value, role, defanged } => {
+                    let role = role.within(record.role);
+                    self.insert(kind, value, Details { label: label.clone(), line, role, defanged })?;
+                }
+                Item::Rule { name, source } => {
+                    let details = Details { label: one_line(&name), line, role: record.role, defanged: false };
+                    self.insert(IndicatorKind::YaraRule, source, details)?;
+                }
+                Item::Skipped { reason, text } => self.skip(reason, 1, [SkippedExample { line, text }]),
+            }
+        }
+        Ok(())
+    }
+
+    /// Counts a line or row that has no items.
+    pub(crate) fn add_empty(&mut self, line: u64, text: &str) {
+        self.reading.records += 1;
+        self.skip(SkippedReason::NoIndicator, 1, iter::once_with(|| SkippedExample { line, text: one_line(text) }));
+    }
+
+    pub(crate) fn warn(&mut self, warning: String) {
+        if self.reading.warnings.len() < MAX_WARNINGS && !self.reading.warnings.contains(&warning) {
+            self.reading.warnings.push(warning);
+        }
+    }
+
+    /// Records the format of a part, if it is the first.
+    pub(crate) fn end_part(&mut self, format: &str, is_prose: bool) {
+        if self.reading.format.is_empty() {
+            (self.reading.format, self.reading.is_prose) = (format.to_owned(), is_prose);
+        }
+    }
+
+    pub(crate) fn merge(&mut self, other: Reading) -> Result<(), ReadError> {
+        self.end_part(&other.format, other.is_prose);
+        self.reading.records = self.reading.records.saturating_add(other.records);
+        other.warnings.into_iter().for_each(|warning| self.warn(warning));
+        other.skipped.into_iter().for_each(|it| self.skip(it.reason, it.count, it.examples));
+        other.indicators.into_iter().try_for_each(|Indicator { kind, value, label, line, role, defanged }| {
+            self.insert(kind, value, Details { label, line, role, defanged })
+        })
+    }
+
+    pub(crate) fn finish(self) -> Reading {
+        let indicators = self.indicators.into_iter().map(|((kind, value), Details { label, line, role, defanged })| {
+            Indicator { kind, value, label, line, role, defanged }
+        });
+        Reading { indicators: indicators.collect(), skipped: self.skipped.into_values().collect(), ..self.reading }
+    }
+
+    /// Adds an indicator. A repeated one keeps its strongest role, and the first label that it had in that role.
+    fn insert(&mut self, kind: IndicatorKind, value: String, new: Details) -> Result<(), ReadError> {
+        let mut is_newly_listed = new.role.is_listed();
+        match self.indicators.entry((kind, value)) {
+            Entry::Vacant(entry) => _ = entry.insert(new),
+            Entry::Occupied(entry) => {
+                let known = entry.into_mut();
+                let defanged = known.defanged || new.defanged;
+                is_newly_listed &= !known.role.is_listed();
+                if known.role == new.role || (known.role.is_listed() && new.role.is_listed()) {
+                    known.role = known.role.min(new.role);
+                    if known.label.is_empty() {
+                        known.label = new.label;
+                    }
+                } else if new.role < known.role {
+                    *known = new;
+                }
+                known.defanged = defanged;
+            }
+        }
+        self.listed_hashes += usize::from(is_newly_listed && kind.is_hash());
+        if self.listed_hashes > self.limits.hashes {
+            return Err(ReadError::TooManyHashes { limit: self.limits.hashes });
+        }
+        if self.indicators.len() > self.limits.indicators {
+            return Err(ReadError::TooManyIndicators { limit: self.limits.indicators });
+        }
+        Ok(())
+    }
+
+    fn skip(&mut self, reason: SkippedReason, count: u64, examples: impl IntoIterator<Item = SkippedExample>) {
+        let skipped = self.skipped.entry(reason).or_insert(SkippedValues { reason, count: 0, examples: Vec::new() });
+        skipped.count = skipped.count.saturating_add(count);
+        let room = MAX_EXAMPLES - skipped.examples.len();
+        skipped.examples.extend(examples.into_iter().take(room));
+    }
+}
+
+/// Returns the first 200 bytes of `text`, with one space for each run of white space and control characters.
+pub(crate) fn one_line(text: &str) -> String {
+    let mut line = String::new();
+    for word in text.split(|it: char| it.is_whitespace() || it.is_control()).filter(|word| !word.is_empty()) {
+        if !line.is_empty() {
+            line.push(' ');
+        }
+        let end = word.floor_char_boundary(MAX_LABEL_BYTES - line.len());
+        line.push_str(&word[..end]);
+        if end < word.len() || line.len() == MAX_LABEL_BYTES {
+            break;
+        }
+    }
+    line.truncate(line.trim_end().len());
+    line
+}

@@ -11,18 +11,23 @@ use std::{
     collections::{BTreeSet, VecDeque},
     ffi::OsStr,
     fs,
+    io::Read as _,
     path::{Path, PathBuf},
 };
 
-use crate::{HashList, LoadError, Problem, Severity, encoding, lexer::rule_names};
+use crate::{HashList, HashListError, LoadError, Problem, Severity, encoding, lexer::rule_names};
 
 /// Extensions that other tools use for rules.
 const OTHER_EXTENSIONS: [&str; 3] = ["yr", "rule", "rules"];
+/// Extensions under which hash lists are published.
+const LIST_EXTENSIONS: [&str; 9] = ["csv", "hdb", "hsb", "json", "md5", "sha1", "sha256", "tsv", "txt"];
 /// The reason why a file with another extension is skipped.
 pub(crate) const WRONG_EXTENSION: &str = "only files that end in .yar or .yara are loaded";
 /// Maximum number of files to inspect when a directory has no `.yar` or `.yara` files. The inspection looks for rule
 /// files with the wrong extension.
 const MAX_INSPECTED_FILES: usize = 100;
+/// Maximum number of files to inspect for hash lists beside rule files.
+const MAX_INSPECTED_LISTS: usize = 1_000;
 /// Number of bytes to read from a file to check whether the user may have meant to load it.
 const INSPECTED_BYTES: u64 = 64 << 10;
 
@@ -78,6 +83,8 @@ pub(crate) fn walk(dir: &Path, root: PathBuf, links: SymlinkPolicy) -> Result<Li
     if found.files.is_empty() {
         found.skipped.extend(other_files.iter().take(MAX_INSPECTED_FILES).filter_map(|path| inspect(path)));
     } else {
+        let lists = other_files.iter().filter(|path| has_extension(path, &LIST_EXTENSIONS)).take(MAX_INSPECTED_LISTS);
+        found.skipped.extend(lists.filter_map(|path| skipped_list(path, &read_start(path)?)));
         found
             .skipped
             .extend(other_files.into_iter().filter(|path| has_extension(path, &OTHER_EXTENSIONS)).map(wrong_extension));
@@ -201,18 +208,29 @@ fn wrong_extension(path: PathBuf) -> SkippedFile {
 ///
 /// Called only for directories without rule files.
 fn inspect(path: &Path) -> Option<SkippedFile> {
-    use std::io::Read as _;
-    let mut start = Vec::new();
-    fs::File::open(path).ok()?.take(INSPECTED_BYTES).read_to_end(&mut start).ok()?;
-    let start = types::text::to_utf8(&start);
+    let start = read_start(path)?;
     if let Some(format) = encoding::detect_non_text(&start) {
         return Some(SkippedFile { path: path.to_owned(), reason: format.description.to_owned(), hint: format.hint });
     }
-    if matches!(HashList::parse(&start), Ok(Some(_))) {
-        let hint = "to load this hash list, pass its own path, or rename it";
-        return Some(SkippedFile { hint, ..wrong_extension(path.to_owned()) });
-    }
-    (!rule_names(&String::from_utf8_lossy(&start)).is_empty()).then(|| wrong_extension(path.to_owned()))
+    let has_rules = || !rule_names(&String::from_utf8_lossy(&start)).is_empty();
+    skipped_list(path, &start).or_else(|| has_rules().then(|| wrong_extension(path.to_owned())))
+}
+
+/// Explains how to load a file if `start`, its beginning, is that of a hash list.
+fn skipped_list(path: &Path, start: &[u8]) -> Option<SkippedFile> {
+    let is_list = match HashList::parse(start) {
+        Ok(list) => list.is_some(),
+        // The beginning of a long JSON file is not valid by itself.
+        Err(error) => error == HashListError::Markup && has_extension(path, &["json"]),
+    };
+    let hint = "to load this hash list, pass its own path, or rename it";
+    is_list.then(|| SkippedFile { hint, ..wrong_extension(path.to_owned()) })
+}
+
+fn read_start(path: &Path) -> Option<Vec<u8>> {
+    let mut start = Vec::new();
+    fs::File::open(path).ok()?.take(INSPECTED_BYTES).read_to_end(&mut start).ok()?;
+    Some(types::text::to_utf8(&start))
 }
 
 pub(crate) fn display_path(path: &Path) -> String {

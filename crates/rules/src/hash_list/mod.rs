@@ -1,33 +1,31 @@
-//! Reads lists of file hashes as they are published and saved, and converts them to YARA rules.
+//! Converts the hashes that [`indicators`] finds in a list to YARA rules.
 //!
-//! A list is recognised by its content. The `table` module reads lists whose header names the columns, and the `line`
-//! module all others. Both take linear time.
+//! A list is recognised by its content. A rule's name is part of its findings' IDs, so the same list must keep giving
+//! the same names.
 
-mod line;
-mod table;
+mod skipped;
 
-use std::{borrow::Cow, collections::BTreeMap, fmt::Write as _};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, HashSet},
+    fmt::Write as _,
+};
 
+use indicators::{Indicator, IndicatorRole, Limits, ReadError, Reading};
 use types::FileHash;
 
 use crate::{
     Problem, Severity,
     lexer::{Kind, Lexer},
 };
-use table::Table;
+use skipped::Tally;
+pub use skipped::{SkipReason, SkippedLines};
 
 /// Maximum number of distinct hashes in a list. Their rules take at most 58 MB and 400,000 ranges, so they stay within
 /// the limits for a ruleset's size and for splitting it.
 pub const MAX_LIST_HASHES: usize = 200_000;
 /// Maximum length of a description, with its escapes.
 const MAX_DESCRIPTION_BYTES: usize = 80;
-/// Number of lines with hashes that make a file a list, even if most lines hold other indicators.
-const ENOUGH_LINES: usize = 10;
-/// Maximum number of line numbers that are reported for each [`SkipReason`].
-const MAX_REPORTED_LINES: usize = 5;
-/// Byte order marks, and the invisible characters with which reports break or defang long words.
-const INVISIBLE: [char; 8] =
-    ['\u{feff}', '\u{ad}', '\u{200b}', '\u{200c}', '\u{200d}', '\u{200e}', '\u{200f}', '\u{2060}'];
 
 /// A list of MD5, SHA-1 and SHA-256 hashes of files.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -35,31 +33,9 @@ pub struct HashList {
     /// Each hash with its description, which is escaped for a YARA string and may be empty.
     pub hashes: BTreeMap<FileHash, String>,
     pub skipped: BTreeMap<SkipReason, SkippedLines>,
-}
-
-/// The reason why a line of a list, or a part of it, is skipped.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, thiserror::Error)]
-pub enum SkipReason {
-    #[error("a hash that does not have 32, 40 or 64 hex digits")]
-    WrongLength,
-    #[error("the hash of an empty file")]
-    EmptyFile,
-    #[error("an indicator other than the hash of a whole file")]
-    OtherIndicator,
-    #[error("a hash in the description of another; put it on its own line")]
-    InDescription,
-    #[error("a hash in a row that starts with # or //")]
-    CommentedRow,
-    #[error("no hash")]
-    NoHash,
-}
-
-/// The lines that are skipped for one reason.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct SkippedLines {
-    pub count: usize,
-    /// The numbers of the first few, starting at 1.
-    pub first: Vec<usize>,
+    /// Other problems.
+    pub warnings: Vec<String>,
+    pub is_json: bool,
 }
 
 /// The reason why a file with hashes cannot be used.
@@ -72,113 +48,117 @@ pub enum HashListError {
     #[error("it has only comments; add hashes or rules, or check that the export is complete")]
     OnlyComments,
     #[error("line {line} has {reason}, and no line has a usable MD5, SHA-1 or SHA-256; export one of those hashes")]
-    NoHashes { line: usize, reason: SkipReason },
+    NoHashes { line: u64, reason: SkipReason },
+    #[error("it has {0}, and no usable MD5, SHA-1 or SHA-256; export one of those hashes")]
+    NoHashValues(SkipReason),
+    #[error("it has no MD5, SHA-1 or SHA-256; check that the export is complete")]
+    Empty,
     #[error("most lines are neither hashes nor YARA rules; keep only the lines with hashes")]
     MostlyText,
-    #[error("it is JSON, XML or HTML; export the list as CSV or plain text, or use the address of the raw file")]
+    #[error(
+        "it is XML, HTML or invalid JSON; export the list as CSV or plain text, or use the address of the raw file"
+    )]
     Markup,
-}
-
-/// The hashes in one line or row, and their description.
-struct Entry {
-    hashes: Vec<FileHash>,
-    description: String,
-    /// The reason why another hash in the line is left out.
-    skipped: Option<SkipReason>,
+    #[error("{0}")]
+    Unreadable(ReadError),
 }
 
 impl HashList {
+    /// The limits for reading a list. Rows of 1 KiB reach the limit on hashes first.
+    pub const LIMITS: Limits = Limits { bytes: 256 << 20, hashes: MAX_LIST_HASHES, ..Limits::DEFAULT };
+
     /// Parses a list in UTF-8, UTF-16 or a legacy encoding.
     ///
     /// Returns `None` for YARA rules, even invalid ones, and for other files that have nothing like a hash.
     pub fn parse(bytes: &[u8]) -> Result<Option<Self>, HashListError> {
         let text = types::text::from_utf16(bytes).map_or_else(|| String::from_utf8_lossy(bytes), Cow::Owned);
         // This test only saves time, because most files are rules.
-        if starts_like_rules(&text) || is_binary(&text) {
+        if starts_like_rules(&text) {
             return Ok(None);
         }
-        let text = text.replace("\r\n", "\n").replace('\r', "\n").replace(INVISIBLE, "");
-        if Lexer::new(&text).next().is_none() || starts_like_rules(&text) || has_rule_section(&text) {
+        let text = indicators::normalize(&text);
+        if Lexer::new(&text).next().is_none() || starts_like_rules(&text) {
             return Ok(None);
         }
-        if is_markup(&text) {
-            return if line::hashes(&text).next().is_some() { Err(HashListError::Markup) } else { Ok(None) };
+        let reading = match indicators::read(text.as_bytes(), Self::LIMITS) {
+            Ok(reading) => reading,
+            Err(ReadError::NotText { .. }) => return Ok(None),
+            Err(ReadError::TooManyHashes { .. }) => return Err(HashListError::TooManyHashes),
+            Err(error) => return Err(HashListError::Unreadable(error)),
+        };
+        let list = Self::from_reading(&reading);
+        let is_json = ![Reading::TEXT, Reading::TABLE].contains(&reading.format.as_str());
+        // A cell of a table or a JSON string may hold a rule.
+        if (list.is_err() || reading.format == Reading::TEXT) && !is_json && has_rule_section(&text) {
+            return Ok(None);
         }
-        let table = Table::detect(&text);
-        let (list, records) = Self::read(&text, table.as_ref())?;
-        if records == 0 && table.is_none() && text.trim_start().starts_with('#') {
-            return Err(HashListError::OnlyComments);
+        if is_markup(&text) && !is_json {
+            let has_hash = reading.indicators.iter().any(|indicator| indicator.kind.is_hash());
+            return if has_hash { Err(HashListError::Markup) } else { Ok(None) };
         }
-        list.validate(records, table.is_some())
-    }
-
-    /// Reads all records, and also returns their number. A record is a line or row that is not a comment or a heading.
-    fn read(text: &str, table: Option<&Table>) -> Result<(Self, usize), HashListError> {
-        let (mut list, mut records) = (Self::default(), 0);
-        let (mut rest, mut number) = (text, 1);
-        while !rest.is_empty() {
-            let (first_line, mut after) = rest.split_once('\n').unwrap_or((rest, ""));
-            let is_row = table.is_some_and(|table| number > table.header_line);
-            if line::is_record(first_line) && (is_row || table.is_none()) {
-                let entry;
-                (entry, after) = match table {
-                    Some(table) => table.read_row(rest),
-                    None => (line::read(first_line), after),
-                };
-                records += 1;
-                if let Err(reason) | Ok(Some(reason)) = entry.and_then(|entry| list.insert(entry)) {
-                    list.skip(number, reason);
-                }
-                if list.hashes.len() > MAX_LIST_HASHES {
-                    return Err(HashListError::TooManyHashes);
-                }
-            } else if is_row && line::hashes(first_line).next().is_some() {
-                // The first cell may be a name such as `#1.exe` or `//server/share`.
-                list.skip(number, SkipReason::CommentedRow);
+        match list {
+            _ if reading.format == Reading::TEXT && reading.records == 0 && text.trim_start().starts_with('#') => {
+                Err(HashListError::OnlyComments)
             }
-            number += rest[..rest.len() - after.len()].matches('\n').count();
-            rest = after;
-        }
-        Ok((list, records))
-    }
-
-    /// Adds an entry's hashes, and returns why any are left out. A repeated hash keeps its first description.
-    fn insert(&mut self, Entry { mut hashes, description, skipped }: Entry) -> Result<Option<SkipReason>, SkipReason> {
-        // These hashes come from failed downloads, and would match every empty file.
-        hashes.retain(|hash| !hash.is_of_empty_file());
-        if hashes.is_empty() {
-            return Err(SkipReason::EmptyFile);
-        }
-        let description = escape(&description);
-        for hash in hashes {
-            let stored = self.hashes.entry(hash).or_default();
-            if stored.is_empty() {
-                stored.clone_from(&description);
-            }
-        }
-        Ok(skipped)
-    }
-
-    fn skip(&mut self, line: usize, reason: SkipReason) {
-        let skipped = self.skipped.entry(reason).or_default();
-        skipped.count += 1;
-        if skipped.first.len() < MAX_REPORTED_LINES {
-            skipped.first.push(line);
+            // A web page or an error message with a stray hash must not become a list.
+            Ok(_) if reading.is_prose => Err(HashListError::MostlyText),
+            Ok(list) => Ok(Some(Self { is_json, ..list })),
+            Err(HashListError::Empty) if reading.format == Reading::TABLE => Err(HashListError::NoRows),
+            Err(HashListError::Empty) => Ok(None),
+            Err(HashListError::NoHashes { reason, .. }) if reading.is_prose && reason >= SkipReason::InUrl => Ok(None),
+            Err(error) => Err(error),
         }
     }
 
-    /// Decides whether the file is a usable list. A web page or an error message with a stray hash must not become one.
-    fn validate(self, records: usize, has_header: bool) -> Result<Option<Self>, HashListError> {
-        if self.hashes.is_empty() {
-            return match self.skipped.first_key_value() {
-                None | Some((SkipReason::NoHash, _)) if !has_header => Ok(None),
-                None => Err(HashListError::NoRows),
-                Some((reason, lines)) => Err(HashListError::NoHashes { line: lines.first[0], reason: *reason }),
+    /// Takes the hashes that a reading lists in their own right. Fails if it has none, or too many.
+    ///
+    /// In a list of links to samples, it takes the hashes in the links instead.
+    pub fn from_reading(reading: &Reading) -> Result<Self, HashListError> {
+        let hashes = || reading.indicators.iter().filter(|indicator| indicator.kind.is_hash());
+        let embedded = hashes().filter(|hash| hash.role == IndicatorRole::Embedded).count() as u64;
+        let is_of_links = !hashes().any(|hash| hash.role.is_listed()) && 2 * embedded > reading.records;
+        let is_used = |hash: &Indicator| hash.role.is_listed() || (is_of_links && hash.role == IndicatorRole::Embedded);
+        let hash_lines: HashSet<_> = hashes().filter(|hash| hash.line != 0).map(|hash| hash.line).collect();
+        let (mut list, mut tallies) = (Self::default(), skipped::tallies(&reading.skipped));
+        let mut informational = Tally::default();
+        for indicator in &reading.indicators {
+            let reason = match (indicator.hash(), indicator.role) {
+                // These hashes come from failed downloads, and would match every empty file.
+                (Some(hash), _) if is_used(indicator) && hash.is_of_empty_file() => SkipReason::EmptyFile,
+                (Some(hash), role) if is_used(indicator) => {
+                    list.hashes.insert(hash, escape(&indicator.label));
+                    if role == IndicatorRole::Informational {
+                        informational.add(indicator.line);
+                    }
+                    continue;
+                }
+                (Some(_), IndicatorRole::Allowed | IndicatorRole::Revoked) => SkipReason::Allowed,
+                (Some(_), IndicatorRole::Embedded) => SkipReason::InUrl,
+                (Some(_), IndicatorRole::Mentioned) => SkipReason::InDescription,
+                // A value beside a hash, such as a file's name, describes it.
+                (None, role) if role.is_listed() && !hash_lines.contains(&indicator.line) => SkipReason::OtherIndicator,
+                (Some(_) | None, _) => continue,
             };
+            tallies.entry(reason).or_default().add(indicator.line);
         }
-        let without_hash = self.skipped.get(&SkipReason::NoHash).map_or(0, |lines| lines.count);
-        let is_list = has_header || records - without_hash >= without_hash.min(ENOUGH_LINES);
-        if is_list { Ok(Some(self)) } else { Err(HashListError::MostlyText) }
+        list.skipped = tallies.into_iter().map(|(reason, tally)| (reason, tally.finish())).collect();
+        list.warnings.clone_from(&reading.warnings);
+        list.warnings.extend(Some(informational.finish()).filter(|lines| lines.count > 0).map(|lines| {
+            format!("hashes whose to_ids is false are hunted too ({lines}); to avoid that, filter when you export")
+        }));
+        list.validate()
+    }
+
+    fn validate(self) -> Result<Self, HashListError> {
+        match (self.hashes.len(), self.skipped.first_key_value()) {
+            (1..=MAX_LIST_HASHES, _) => Ok(self),
+            (0, None) => Err(HashListError::Empty),
+            (0, Some((&reason, lines))) => Err(match lines.first.first() {
+                Some(&line) => HashListError::NoHashes { line, reason },
+                None => HashListError::NoHashValues(reason),
+            }),
+            _ => Err(HashListError::TooManyHashes),
+        }
     }
 
     /// Returns a YARA source with one rule per hash, named like `md5_HEX`.
@@ -199,17 +179,16 @@ impl HashList {
         text
     }
 
-    /// Returns a warning about the skipped lines of the list in `file`, if there are any.
+    /// Returns a warning about the skipped lines and the other problems of the list in `file`, if there are any.
     pub fn warning(&self, file: &str) -> Option<Problem> {
-        let describe = |(reason, SkippedLines { count, first }): (&SkipReason, &SkippedLines)| {
-            let numbers: Vec<_> = first.iter().map(ToString::to_string).collect();
-            let noun = if *count == 1 { "line" } else { "lines" };
-            let more = if *count > first.len() { format!(" and {} more", count - first.len()) } else { String::new() };
-            format!("{noun} {}{more} ({reason})", numbers.join(", "))
+        let start = if self.skipped.is_empty() {
+            format!("in the hash list {file},")
+        } else {
+            format!("parts of the hash list {file} are skipped:")
         };
-        let parts: Vec<_> = self.skipped.iter().map(describe).collect();
-        let message = format!("parts of the hash list {file} are skipped: {}", parts.join("; "));
-        (!parts.is_empty()).then(|| Problem::for_file(file, Severity::Warning, message))
+        let skipped = self.skipped.iter().map(|(reason, lines)| format!("{lines} ({reason})"));
+        let parts: Vec<_> = skipped.chain(self.warnings.iter().cloned()).collect();
+        (!parts.is_empty()).then(|| Problem::for_file(file, Severity::Warning, format!("{start} {}", parts.join("; "))))
     }
 }
 
@@ -233,18 +212,13 @@ fn has_rule_section(text: &str) -> bool {
     text.split(['{', '\n']).any(is_section) || body.split("condition").skip(1).any(has_colon)
 }
 
-/// Returns whether `text` has a NUL, unless it is a table, whose cells may hold text that was copied from a sample.
-fn is_binary(text: &str) -> bool {
-    text.split_once('\0').is_some_and(|(before, _)| !before.contains('\n') || Table::detect(before).is_none())
-}
-
 fn is_markup(text: &str) -> bool {
     let text = text.trim_start();
     let is_array_of_objects = text.strip_prefix('[').is_some_and(|items| items.trim_start().starts_with('{'));
     text.starts_with(['{', '<']) || is_array_of_objects
 }
 
-/// Converts text to the content of a YARA string on one line, of at most [`MAX_DESCRIPTION_BYTES`].
+/// Converts a label to the content of a YARA string, of at most [`MAX_DESCRIPTION_BYTES`].
 fn escape(text: &str) -> String {
     let mut escaped = String::new();
     for character in text.chars() {
@@ -253,9 +227,8 @@ fn escape(text: &str) -> String {
             '"' | '\\' => escaped.extend(['\\', character]),
             // `unsafe_syntax` rejects an unclosed comment after the word `import`, even in a string.
             '*' if escaped.ends_with('/') => escaped.push_str("\\x2a"),
-            _ if !character.is_whitespace() && !character.is_control() => escaped.push(character),
-            _ if !escaped.is_empty() && !escaped.ends_with(' ') => escaped.push(' '),
-            _ => {}
+            _ if character.is_control() => escaped.push(' '),
+            _ => escaped.push(character),
         }
         if escaped.len() > MAX_DESCRIPTION_BYTES {
             escaped.truncate(before);

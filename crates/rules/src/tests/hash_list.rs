@@ -91,12 +91,45 @@ fn reads_tables() {
 }
 
 #[test]
+fn reads_vendor_files_by_their_values() {
+    let with_rule = "type,value,comment\nmd5,{md5},a\nyara,\"rule a\n{\n condition:\n true\n}\",\nsha1,{sha1},b";
+    let stix = r#"{"type": "indicator", "id": "indicator--1", "name": "a", "pattern": "[file:hashes.MD5 = '{md5}']"}"#;
+    assert_entries(&[
+        ("SHA1,Payload SHA256,Notes\n{sha1},{sha256},a", "sha1=a, sha256=a"),
+        ("Type,Indicator\nDomain,a.example\nSHA256 File Hash,{sha256}\nMalware hash,{md5}", "md5=, sha256="),
+        ("Indicator_type,Data,Note\ndomain,a[.]example,x\ndomain,b[.]example,x\nsha1,{sha1},a", "sha1=a"),
+        (with_rule, "md5=a, sha1=b"),
+        ("https://example.com/file/{sha256}/detection\nhttps://example.com/file/{md5}", "md5=, sha256="),
+        (stix, "md5=a"),
+        (r#"[{"md5_hash": "{md5}", "sha256_hash": "{sha256}", "signature": "a"}]"#, "sha256=a"),
+    ]);
+}
+
+/// Release 0.4 made a rule for each of these hashes, so each may have findings.
+#[test]
+fn lists_keep_their_rules_if_their_header_is_now_understood() {
+    assert_entries(&[
+        ("Sample MD5,Sample SHA256,Family\n{md5},{sha256},a", "md5=a, sha256=a"),
+        ("Kind,Data,Note\nfile,{md5},{sha1}", &format!("md5={0}, sha1={0}", fill("{sha1}"))),
+        ("{other}\nmd5,sha256\n{md5},{sha256}", "md5=, other=, sha256="),
+    ]);
+    let list = parse("type,value,to_ids\nmd5,{md5},0").unwrap().unwrap();
+    let warning = "in the hash list a, hashes whose to_ids is false are hunted too (line 2); to avoid that, filter \
+        when you export";
+    assert_eq!((entries(&list).as_str(), list.warning("a").unwrap().message.as_str()), ("md5=", warning));
+}
+
+#[test]
 fn hash_that_is_left_out_is_reported() {
     for (text, expected, skipped) in [
         ("{md5}, {other}0, {sha1}", "md5=, sha1=", vec![(SkipReason::WrongLength, vec![1])]),
         ("{md5};a\n{md5} and {sha1}", "md5=a", vec![(SkipReason::InDescription, vec![2])]),
         ("{md5};a\n{md5} copy of {md5}", "md5=a", vec![]),
-        ("name,md5\na,{md5}\n#1.exe,{other}", "md5=a", vec![(SkipReason::CommentedRow, vec![3])]),
+        ("name,md5\na,{md5}\n#1.exe,{other}", "md5=a", vec![(SkipReason::InDescription, vec![3])]),
+        ("{md5}\nhttps://example.com/{sha1}", "md5=", vec![(SkipReason::InUrl, vec![2])]),
+        ("md5,name,imphash\n{md5},a.exe,{other}", "md5=a.exe", vec![(SkipReason::OtherDigest, vec![2])]),
+        ("hash,action\n{md5},Block\n{sha1},Allowed", "md5=", vec![(SkipReason::Allowed, vec![3])]),
+        ("a.example\n192.0.2.1 b.example\n{md5}", "md5=", vec![(SkipReason::OtherIndicator, vec![1, 2])]),
     ] {
         let list = parse(text).unwrap().unwrap();
         assert_eq!(entries(&list), expected, "{text}");
@@ -150,7 +183,7 @@ fn rules_and_plain_text_are_not_lists() {
         "$a = \"{md5}\"",
         "# note\nrule a { meta: hash = \"{md5}\" }",
         "meta:\n  hash = \"{md5}\"\n  sha1 = \"{sha1}\"\ncondition: true }",
-        "{md5}\0",
+        "\0{md5}",
         "404: Not Found",
         "<html>Sign in</html>",
     ] {
@@ -162,12 +195,13 @@ fn rules_and_plain_text_are_not_lists() {
 fn unusable_lists_are_rejected() {
     let no_hashes = |line, reason| HashListError::NoHashes { line, reason };
     for (text, error) in [
-        ("{\"sha256_hash\": \"{sha256}\"}", HashListError::Markup),
+        ("{\"sha256_hash\": \"{sha256}\"", HashListError::Markup),
+        ("{\"error\": \"denied\", \"token\": \"{md5}\"}", HashListError::NoHashValues(SkipReason::InDescription)),
         ("<html>\n{sha1}", HashListError::Markup),
         ("Access denied.\nTry again later.\nRequest {md5}", HashListError::MostlyText),
         ("# \"time\",\"sha256_hash\",\"name\"\n", HashListError::NoRows),
         ("# SHA-512\n{sha256}{sha256}", no_hashes(2, SkipReason::WrongLength)),
-        ("4096:{md5}:Section.Name", no_hashes(1, SkipReason::OtherIndicator)),
+        ("4096:{md5}:Section.Name", no_hashes(1, SkipReason::OtherDigest)),
         ("type,value\ndomain,example.com", no_hashes(2, SkipReason::OtherIndicator)),
         ("{empty}", no_hashes(1, SkipReason::EmptyFile)),
     ] {
@@ -176,15 +210,15 @@ fn unusable_lists_are_rejected() {
 }
 
 #[test]
-fn list_among_other_indicators_needs_10_lines_with_hashes() {
-    let text = |hashes: usize| "example.com\n".repeat(50) + &"{md5}\n".repeat(hashes);
+fn list_among_sentences_needs_10_lines_with_hashes() {
+    let text = |hashes: usize| "It connects to example.com\n".repeat(50) + &"{md5}\n".repeat(hashes);
     assert_eq!(parse(&text(9)), Err(HashListError::MostlyText));
     assert_entries(&[(text(10).as_str(), "md5=")]);
 }
 
 #[test]
 fn loader_converts_a_list_and_warns_about_skipped_lines() {
-    let text = "{sha1};a \"b\" c\n{md5}\n{md5}0\n".to_owned() + &"{empty}\n".repeat(6);
+    let text = "{sha1};a \"b\" c\n{md5}\n{empty}\n".to_owned() + &"{md5}0\n".repeat(6);
     let mut loader = loader(&[("iocs.txt", text.as_str())]);
     let sources = loader.sources().unwrap();
     let expected = r#"// Generated from a list of 2 hashes.
@@ -193,8 +227,8 @@ rule md5_{md5} { meta: severity = "high" condition: hash.md5(0, filesize) == "{m
 rule sha1_{sha1} { meta: severity = "high" description = "a \"b\" c" condition: hash.sha1(0, filesize) == "{sha1}" }
 "#;
     assert_eq!((sources[0].namespace.as_str(), &sources[0].text), ("iocs", &fill(expected)));
-    let warning = "parts of the hash list iocs.txt are skipped: line 3 (a hash that does not have 32, 40 or 64 hex \
-        digits); lines 4, 5, 6, 7, 8 and 1 more (the hash of an empty file)";
+    let warning = "parts of the hash list iocs.txt are skipped: lines 4, 5, 6, 7, 8 and 1 more (a hash that does not \
+        have 32, 40 or 64 hex digits); line 3 (the hash of an empty file)";
     assert_eq!(loader.skipped_files().map(|problem| problem.message).collect::<Vec<_>>(), [warning]);
 }
 
@@ -242,6 +276,17 @@ fn directory_with_only_a_list_says_how_to_load_it() {
     fs::write(dir.path().join("iocs.csv"), fill("{md5}")).unwrap();
     assert!(load_with_warnings(dir.path(), SymlinkPolicy::Report, &mut warnings).is_err());
     assert_eq!(warnings[0].hint.as_deref(), Some("to load this hash list, pass its own path, or rename it"));
+}
+
+#[test]
+fn list_beside_rules_is_reported() {
+    let (dir, mut warnings) = (tempfile::tempdir().unwrap(), Vec::new());
+    for (name, text) in [("a.yar", "rule a { condition: true }"), ("iocs.txt", "{md5};a"), ("notes.txt", "none")] {
+        fs::write(dir.path().join(name), fill(text)).unwrap();
+    }
+    assert_eq!(load_with_warnings(dir.path(), SymlinkPolicy::Report, &mut warnings).unwrap().len(), 1);
+    let [warning] = warnings.try_into().unwrap();
+    assert!(warning.message.contains("iocs.txt is skipped"), "{warning:?}");
 }
 
 #[test]

@@ -296,7 +296,7 @@ mod tests {
             "spec.sources[0] (iocs): parts of the hash list iocs are skipped: line 2 (the hash of an empty file)";
         assert_eq!(gather_inline(&[partial], false).unwrap().warnings, [warning]);
 
-        let json = [inline("iocs", &format!("{{\"md5\": \"{MD5}\"}}"))];
+        let json = [inline("iocs", &format!("{{\"md5\": \"{MD5}\", "))];
         let message = format!("spec.sources[0] (iocs) cannot be used as a hash list: {}", rules::HashListError::Markup);
         assert_eq!(rejection(&json, &BTreeMap::new()), (reason::RULES_BROKEN, message.clone()));
         assert_eq!(gather_inline(&json, true).unwrap().warnings, [message]);

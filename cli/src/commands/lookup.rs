@@ -1,23 +1,20 @@
 //! `dragnet lookup`: finds stored files by hash or by path.
 
-use std::{
-    collections::HashSet,
-    fs::File,
-    io::{self, Read},
-    path::{Path, PathBuf},
-};
+mod input;
 
-use anyhow::{Context as _, Result};
+use std::{collections::BTreeSet, path::PathBuf};
+
+use anyhow::Result;
 use clap::ArgGroup;
 use client::{
-    coverage::Verdict,
-    look_up::{
-        ExtractedHashes, FilePlace, HashReport, HashResult, LookUpOptions, MAX_TEXT_BYTES, PathReport, extract_hashes,
-    },
+    coverage::{Coverage, Verdict},
+    look_up::{FilePlace, HashCoverage, HashReport, HashResult, LookUpOptions, PathReport},
 };
+use protocol::look_up::MAX_HASHES;
 use serde_json::json;
-use types::{FileHash, MEMBER_SEPARATOR, Name};
+use types::{MEMBER_SEPARATOR, Name};
 
+use self::input::Input;
 use super::Context;
 use crate::{
     render::{
@@ -25,7 +22,7 @@ use crate::{
         coverage::{EXIT_UNKNOWN, check_list, warn},
         one_line, plural, utc,
     },
-    report::{CheckFailed, UsageError, notify},
+    report::{CheckFailed, notify},
 };
 
 #[derive(Debug, clap::Args)]
@@ -39,8 +36,10 @@ Each answer is seen, not seen or unknown. It is unknown if the content may be in
 a listing failed or files are not hashed yet; a warning then says what to do. Permanent gaps, such as damaged or \
 encrypted archives, are counted beside \"not seen\".
 
-Takes up to 10,000 hashes from any text of up to 4 MiB, such as a report or a CSV file. Exits with 4 if any answer is \
-unknown, or if --path could not search some stored files, and otherwise with 0.
+Takes up to 1,500,000 hashes from text, CSV or JSON of up to 128 MiB, or from a PDF, XLSX, HTML, e-mail or compressed \
+file of up to 64 MiB. A warning names what is left out; `dragnet report` also searches for domains and other indicators.
+
+Exits with 4 if any answer is unknown, or if --path could not search some stored files, and otherwise with 0.
 
 Examples:
   dragnet lookup 44d88612fea8a8f36de82e1278abb02f
@@ -55,9 +54,12 @@ pub struct Args {
     /// Look up the hashes in this file, or in standard input with -
     #[arg(long, value_name = "FILE", group = "query")]
     file: Option<PathBuf>,
-    /// Find the stored files whose path contains this text, ignoring ASCII case. Archive members are not searched
+    /// Find the stored files and archive members whose path contains this text, ignoring ASCII case
     #[arg(long, value_name = "TEXT", group = "query", conflicts_with_all = ["hashes", "file"])]
     path: Option<String>,
+    /// With --path, do not search the names of archive members, which is faster
+    #[arg(long, requires = "path", conflicts_with_all = ["hashes", "file"])]
+    no_members: bool,
     /// Search only this corpus. May be repeated [default: all corpora]
     #[arg(long = "corpus", value_name = "NAME")]
     corpora: Vec<Name>,
@@ -68,17 +70,24 @@ pub struct Args {
 }
 
 pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
-    let Args { hashes, file, path, corpora, max_places } = args;
+    let Args { hashes, file, path, no_members, corpora, max_places } = args;
     let options = LookUpOptions { corpora, max_places: max_places.unwrap_or(usize::MAX), ..LookUpOptions::default() };
     if let Some(path) = path {
-        let report = ctx.cluster.look_up_path(&path, &options).await?;
+        let report = ctx.cluster.look_up_path(&path, !no_members, &options).await?;
         if report.places.is_empty() && looks_like_pattern(&path) {
             notify("note: --path takes literal text without wildcards, and directories are separated by /");
         }
-        return print_paths(&report, &mut ctx.out);
+        return print_paths(&report, no_members, &mut ctx.out);
     }
-    let hashes = tokio::task::spawn_blocking(move || collect_hashes(&hashes, file.as_deref())).await??;
-    print_hashes(&ctx.cluster.look_up_hashes(&hashes, &options).await?, &mut ctx.out)
+    let input = tokio::task::spawn_blocking(move || Input::read(&hashes, file.as_deref())).await??;
+    let mut totals = Totals::default();
+    // Printing each batch at once keeps only its results in memory.
+    for batch in input.hashes.chunks(MAX_HASHES) {
+        let report = ctx.cluster.look_up_hashes(batch, &options).await?;
+        print_results(&report, &mut ctx.out)?;
+        totals.add(report);
+    }
+    print_summary(&totals, &input, &mut ctx.out)
 }
 
 /// Returns whether `text` has a wildcard or a backslash, which a search by path takes literally.
@@ -86,63 +95,63 @@ fn looks_like_pattern(text: &str) -> bool {
     text.contains(['*', '?', '\\'])
 }
 
-/// Returns the distinct hashes in the arguments and in the file. Fails if one of them has none.
-fn collect_hashes(arguments: &[String], file: Option<&Path>) -> Result<Vec<FileHash>> {
-    let from_argument = |text: &String| match text.as_str() {
-        "-" => read_hashes(Path::new("-")),
-        text => extract_hashes(text.as_bytes()).map_err(|error| {
-            let start: String = text.chars().take(70).collect();
-            let advice = "to read a file, use --file; to search for a name, use --path";
-            anyhow::Error::new(UsageError(format!("{start:?}: {error}\n{advice}")))
-        }),
-    };
-    let all: Vec<_> = arguments.iter().map(from_argument).chain(file.map(read_hashes)).collect::<Result<_>>()?;
-    let ignored: u64 = all.iter().map(|extracted| extracted.ignored).sum();
-    if ignored > 0 {
-        notify(format!("warning: ignored {} without 32, 40 or 64 digits", plural(ignored, "hexadecimal word")));
-    }
-    let mut seen = HashSet::new();
-    Ok(all.into_iter().flat_map(|extracted| extracted.hashes).filter(|hash| seen.insert(*hash)).collect())
+/// The totals of the batches of a look-up, each of which covers all files.
+#[derive(Default)]
+struct Totals {
+    seen: u64,
+    not_seen: u64,
+    unknown: u64,
+    /// That of the batch that could read the fewest files.
+    coverage: HashCoverage,
+    gaps: Coverage,
+    errors: BTreeSet<String>,
 }
 
-fn read_hashes(path: &Path) -> Result<ExtractedHashes> {
-    let read = |input: &mut dyn Read| -> Result<ExtractedHashes> {
-        let mut text = Vec::new();
-        input.take(MAX_TEXT_BYTES as u64 + 1).read_to_end(&mut text)?;
-        Ok(extract_hashes(&text)?)
-    };
-    if path == Path::new("-") {
-        return read(&mut io::stdin()).context("failed to read hashes from standard input");
+impl Totals {
+    fn add(&mut self, report: HashReport) {
+        for result in &report.results {
+            *match result.verdict {
+                Verdict::Seen => &mut self.seen,
+                Verdict::NotSeen => &mut self.not_seen,
+                Verdict::Unknown => &mut self.unknown,
+            } += 1;
+        }
+        if report.coverage.unreadable_files >= self.coverage.unreadable_files {
+            self.coverage = report.coverage;
+        }
+        self.gaps.merge(report.gaps);
+        self.errors.extend(report.errors);
     }
-    let hashes = File::open(path).map_err(anyhow::Error::new).and_then(|mut file| read(&mut file));
-    hashes.with_context(|| format!("failed to read hashes from {}", path.display()))
 }
 
-fn print_hashes(report: &HashReport, out: &mut Out) -> Result<()> {
-    let HashReport { results, coverage, gaps, errors, .. } = report;
-    let [seen, not_seen, unknown] = [Verdict::Seen, Verdict::NotSeen, Verdict::Unknown]
-        .map(|verdict| results.iter().filter(|result| result.verdict == verdict).count() as u64);
-    let total = count(results.len() as u64);
+fn print_results(report: &HashReport, out: &mut Out) -> Result<()> {
     if out.is_json() {
-        results.iter().try_for_each(|result| out.value(&json!({ "result": result })))?;
+        return report.results.iter().try_for_each(|result| out.value(&json!({ "result": result })));
+    }
+    report.results.iter().flat_map(|result| describe_result(result, report)).try_for_each(|line| out.line(line))
+}
+
+fn print_summary(totals: &Totals, input: &Input, out: &mut Out) -> Result<()> {
+    let Totals { seen, not_seen, unknown, coverage, gaps, errors } = totals;
+    if out.is_json() {
         let summary = json!({
-            "hashes": results.len(), "seen": seen, "not_seen": not_seen, "unknown": unknown, "coverage": coverage,
-            "gaps": gaps, "errors": errors
+            "hashes": input.hashes.len(), "seen": seen, "not_seen": not_seen, "unknown": unknown, "coverage": coverage,
+            "gaps": gaps, "errors": errors, "left_out": input.left_out, "warnings": input.warnings
         });
         out.value(&json!({ "summary": summary }))?;
     } else {
-        results.iter().flat_map(|result| describe_result(result, report)).try_for_each(|line| out.line(line))?;
         out.flush()?;
         let (files, members) = (plural(coverage.files, "file"), plural(coverage.members, "archive member"));
-        let [seen, not_seen, unknown] = [seen, not_seen, unknown].map(count);
+        let [total, seen, not_seen, unknown] = [input.hashes.len() as u64, *seen, *not_seen, *unknown].map(count);
         notify(format!("{seen} of {total} seen in {files} and {members}; {not_seen} not seen, {unknown} unknown"));
     }
+    input.warn();
     warn(gaps);
-    if unknown == 0 {
+    if *unknown == 0 {
         return Ok(());
     }
-    let hashes = if unknown == 1 { "hash" } else { "hashes" };
-    let message = format!("the answer is unknown for {} {hashes}", count(unknown));
+    let hashes = if *unknown == 1 { "hash" } else { "hashes" };
+    let message = format!("the answer is unknown for {} {hashes}", count(*unknown));
     Err(CheckFailed { exit_code: EXIT_UNKNOWN, message }.into())
 }
 
@@ -190,12 +199,15 @@ pub(super) fn describe_places(result: &HashResult) -> Vec<String> {
 
 fn describe_place(place: &FilePlace) -> String {
     let path = [std::slice::from_ref(&place.path), place.member.as_slice()].concat().join(MEMBER_SEPARATOR);
-    let time = place.first_seen.map_or(String::new(), |time| format!("  {}", utc(time.0)));
-    let gone = if place.gone { "  (deleted or changed)" } else { "" };
-    one_line(&format!("{}  {path}  {}{time}{gone}", place.corpus, bytes(place.size)))
+    let host = place.host.as_ref().map_or(String::new(), |host| format!("  host {host}"));
+    let times = [("first seen", place.first_seen), ("modified", place.modified_at)];
+    let times = times.map(|(label, time)| time.map_or(String::new(), |time| format!("  {label} {}", utc(time.0))));
+    let deleted = place.deleted_at.map_or(String::new(), |time| format!(" by {}", utc(time.0)));
+    let gone = if place.gone { format!("  (deleted or changed{deleted})") } else { String::new() };
+    one_line(&format!("{}  {path}  {}{host}{}{gone}", place.corpus, bytes(place.size), times.concat()))
 }
 
-fn print_paths(report: &PathReport, out: &mut Out) -> Result<()> {
+fn print_paths(report: &PathReport, no_members: bool, out: &mut Out) -> Result<()> {
     let PathReport { verdict, gaps, places, truncated, remaining_files, errors, .. } = report;
     if out.is_json() {
         places.iter().try_for_each(|place| out.value(&json!({ "place": place })))?;
@@ -214,7 +226,8 @@ fn print_paths(report: &PathReport, out: &mut Out) -> Result<()> {
         let headline = match verdict {
             Verdict::Seen => format!("{} found{limit}", plural(places.len() as u64, "file")),
             Verdict::NotSeen | Verdict::Unknown => {
-                format!("{}; 0 files found; archive members are not searched", verdict.text())
+                let members = if no_members { "; archive members are not searched" } else { "" };
+                format!("{}; 0 files found{members}", verdict.text())
             }
         };
         notify(gaps.summarize(headline, None));
@@ -225,7 +238,6 @@ fn print_paths(report: &PathReport, out: &mut Out) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use client::{coverage::Coverage, look_up::HashCoverage};
     use types::{HashKind, Timestamp};
 
     use super::*;
@@ -235,6 +247,7 @@ mod tests {
         let first_seen = Some(Timestamp(1_000));
         let place = FilePlace {
             corpus: "mail".to_owned(),
+            host: Some("ws".to_owned()),
             path: "/in/a.zip".to_owned(),
             member: vec!["b.tar".to_owned(), "c".to_owned()],
             size: 5,
@@ -243,6 +256,8 @@ mod tests {
             md5: None,
             file_sha256: None,
             first_seen,
+            modified_at: Some(Timestamp(0)),
+            deleted_at: Some(Timestamp(2_000)),
             gone: true,
             segment: 0,
         };
@@ -263,7 +278,8 @@ mod tests {
         let report = HashReport { results: Vec::new(), coverage, gaps, errors: Vec::new(), cursor: None };
         let expected = [
             "ab  3 places, 2 copies, first seen 1970-01-01 00:00:01Z or earlier",
-            "    mail  /in/a.zip!/b.tar!/c  5 B  1970-01-01 00:00:01Z  (deleted or changed)",
+            "    mail  /in/a.zip!/b.tar!/c  5 B  host ws  first seen 1970-01-01 00:00:01Z  \
+             modified 1970-01-01 00:00:00Z  (deleted or changed by 1970-01-01 00:00:02Z)",
             "    and 2 more",
         ];
         assert_eq!(describe_result(&result, &report), expected);
@@ -276,14 +292,5 @@ mod tests {
     #[test]
     fn wildcards_and_backslashes_get_a_hint() {
         assert_eq!(["*.php", r"vendor\lib", "vendor/a.php"].map(looks_like_pattern), [true, true, false]);
-    }
-
-    #[test]
-    fn every_argument_must_have_a_hash() {
-        let (md5, sha1) = ("AB".repeat(16), "cd".repeat(20));
-        let hashes = collect_hashes(&[format!("md5:{md5},{sha1}"), md5.to_lowercase()], None).unwrap();
-        assert_eq!(hashes, [FileHash::Md5([0xab; 16]), FileHash::Sha1([0xcd; 20])]);
-        let error = collect_hashes(&[md5, "iocs.txt".to_owned()], None).unwrap_err();
-        assert!(error.is::<UsageError>() && error.to_string().contains("use --file"), "{error}");
     }
 }

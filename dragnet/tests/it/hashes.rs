@@ -162,8 +162,23 @@ fn every_place_is_found_by_every_hash(cluster: &Cluster) {
     let expected = [&["clean"; 3][..], &["deleted gone"; 3], &["a.zip!/member"; 3], &[""]].concat();
     assert_eq!(places(cluster, &["--file", path.to_str().unwrap()]), expected);
 
+    // The first and the last hash are in different requests.
+    let absent: Vec<_> = (0..10_000).map(|number| format!("{number:064x}")).collect();
+    fs::write(&path, [CLEAN.hashes[2], &absent.join("\n"), MEMBER.hashes[0], "cdn[.]example"].join("\n")).unwrap();
+    let output = cluster.run(&["lookup", "--json", "--file", path.to_str().unwrap()]);
+    let last: Value = serde_json::from_str(stdout(&output).lines().last().unwrap()).unwrap();
+    let summary = &last["summary"];
+    let totals = json!([summary["hashes"], summary["seen"], summary["left_out"][0]["examples"]]);
+    assert_eq!(totals, json!([10_002, 2, ["cdn.example"]]));
+    assert!(stderr(&output).contains("warning: not looked up: 1 domain (cdn.example)"), "{}", stderr(&output));
+
     let [place, summary] = cluster.objects(&["lookup", "--path", "FILES/CLEAN"]).try_into().unwrap();
     assert_eq!(json!([place["place"]["sha256"], summary["summary"]["limited"]]), json!([CLEAN.hashes[2], false]));
+
+    let [place, _] = cluster.objects(&["lookup", "--path", "A.ZIP!/mem"]).try_into().unwrap();
+    assert_eq!(json!([place["place"]["member"], place["place"]["sha256"]]), json!([["member"], MEMBER.hashes[2]]));
+    let without = stderr(&cluster.run(&["lookup", "--path", "A.ZIP!/mem", "--no-members"]));
+    assert!(without.starts_with("not seen; 0 files found; archive members are not searched"), "{without}");
 }
 
 fn files_are_shown(cluster: &Cluster) {

@@ -90,6 +90,20 @@ impl Coverage {
         self.0.iter()
     }
 
+    /// Adds the gaps of another query over the same files. A gap that both have is counted once.
+    pub fn merge(&mut self, other: Self) {
+        for gap in other.0 {
+            let is_equal =
+                |it: &&mut Gap| (it.kind, &it.corpus, it.hash_kind) == (gap.kind, &gap.corpus, gap.hash_kind);
+            match self.0.iter_mut().find(is_equal) {
+                Some(known) if known.count < gap.count => *known = gap,
+                Some(_) => {}
+                None => self.0.push(gap),
+            }
+        }
+        self.0.sort_by_key(|gap| (gap.permanent, gap.kind));
+    }
+
     /// Returns the gaps that are not permanent.
     pub fn open_gaps(&self) -> impl Iterator<Item = &Gap> {
         self.iter().filter(|gap| !gap.permanent)
@@ -164,6 +178,16 @@ mod tests {
             "unknown; no MD5 for 1,200 files or members in corpus a; 2 archives not fully opened in 2 corpora"
         );
         assert_eq!(coverage.first_action(Some(HashKind::Sha1)), None);
+    }
+
+    #[test]
+    fn merged_gaps_are_counted_once() {
+        let damaged = |count| v1::CoverageGap::new(GapKind::IncompleteArchives, "a", count);
+        let failed = v1::CoverageGap::new(GapKind::ListingFailed, "a", 0);
+        let mut merged = coverage(&[damaged(2)]);
+        merged.merge(coverage(&[damaged(3), failed.clone()]));
+        merged.merge(coverage(&[damaged(1)]));
+        assert_eq!(merged, coverage(&[failed, damaged(3)]));
     }
 
     #[test]

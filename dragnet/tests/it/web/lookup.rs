@@ -179,7 +179,7 @@ fn search_is_exported(setup: &Setup) {
     let export = |client: &Client, query: &str| client.get(&format!("{T}/search/export?{query}"));
     let csv = export(&setup.analyst, "format=csv&pattern=%3DFIRST&nocase=true&corpus=files&corpus=files");
     let expected = format!(
-        "corpus,path,member,sha256,member_sha256,bytes,offset,text,error\nfiles,{},,{},,24,0,'=first,\n",
+        "corpus,path,member,sha256,member_sha256,bytes,offset,text,error,host\nfiles,{},,{},,24,0,'=first,,\n",
         setup.path("clean.txt"),
         sha256(CLEAN)
     );
@@ -227,8 +227,15 @@ fn hashes_are_looked_up(setup: &Setup) {
     });
     assert_eq!(report["results"][0]["places"], json!([place]));
     assert_eq!(setup.find_paths(" /MATCH.t "), [place]);
+    assert_eq!(setup.find_paths("INNER.txt")[0]["member"], json!(["inner.txt"]));
+    let without = setup.analyst.post(&format!("{T}/lookup/paths"), &json!({"path": "inner.txt", "members": false}));
+    assert_eq!(without.ok()["places"], json!([]));
     let cut = setup.analyst.post(&format!("{T}/lookup/paths"), &json!({"path": ".txt", "limit": 2})).ok();
     assert_eq!((cut["places"].as_array().unwrap().len(), &cut["truncated"]), (2, &json!(true)));
+
+    let mixed = setup.find_hashes(&format!("{MATCHING_MD5}\ncdn[.]example"));
+    let domain = json!({"kind": "domain", "count": 1, "description": "1 domain", "examples": ["cdn.example"]});
+    assert_eq!(pick(&mixed, &["/left_out", "/warnings"]), json!([[domain], []]));
 
     // The text is larger than the default limit for a request.
     let long = format!("{}{MATCHING_MD5}", " ".repeat(1 << 20));

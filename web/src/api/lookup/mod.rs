@@ -5,7 +5,8 @@
 mod types;
 
 use ::types::Name;
-use client::look_up::{ExtractedHashes, FilePlace, LookUpOptions, MAX_TEXT_BYTES, PathReport, extract_hashes};
+use client::look_up::{FilePlace, LookUpOptions, MAX_TEXT_BYTES, PathReport, extract_hashes};
+use indicators::SkippedReason;
 use tokio::task::spawn_blocking;
 use utoipa_axum::{
     router::{OpenApiRouter, UtoipaMethodRouterExt as _},
@@ -42,17 +43,18 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
     ))]
 async fn look_up_hashes(scope: Scope, Json(request): Json<LookUpHashes>) -> Result<Json<HashLookup>, ApiError> {
     let LookUpHashes { text, corpora, max_places, cursor } = request;
-    let ExtractedHashes { hashes, ignored } = spawn_blocking(move || extract_hashes(text.as_bytes())).await??;
+    let (hashes, reading) = spawn_blocking(move || extract_hashes(&text)).await??;
     let max_places = max_places.unwrap_or(DEFAULT_MAX_PLACES) as usize;
     let options = LookUpOptions { corpora, max_places, is_bounded: true, cursor };
     let report = scope.cluster().look_up_hashes(&hashes, &options).await?;
-    Ok(Json(HashLookup { report, ignored }))
+    let ignored = reading.skipped.iter().find(|it| it.reason == SkippedReason::WrongLength).map_or(0, |it| it.count);
+    Ok(Json(HashLookup { report, ignored, left_out: reading.left_out(), warnings: reading.warnings }))
 }
 
 /// Look up paths
 ///
-/// Finds the stored files whose path contains a text, including deleted files. Archive members are not searched. A
-/// request stops after about 20 s; repeat it with `cursor` until that is null. The audit log records the text's
+/// Finds the stored files whose path contains a text, and the archive members whose name does, including deleted files.
+/// A request stops after about 20 s; repeat it with `cursor` until that is null. The audit log records the text's
 /// SHA-256.
 #[utoipa::path(post, path = "/tenants/{tenant}/lookup/paths", operation_id = "look_up_paths", tag = "files",
     request_body = LookUpPaths,
@@ -62,9 +64,9 @@ async fn look_up_hashes(scope: Scope, Json(request): Json<LookUpHashes>) -> Resu
         (status = 409, description = "There is no corpus, a named corpus is suspended, or no worker can look up files"),
     ))]
 async fn look_up_paths(scope: Scope, Json(request): Json<LookUpPaths>) -> Result<Json<PathReport>, ApiError> {
-    let LookUpPaths { path, corpora, limit, cursor } = request;
+    let LookUpPaths { path, members, corpora, limit, cursor } = request;
     let options = LookUpOptions { corpora, max_places: page_size(limit)?, is_bounded: true, cursor };
-    Ok(Json(scope.cluster().look_up_path(&path, &options).await?))
+    Ok(Json(scope.cluster().look_up_path(&path, members.unwrap_or(true), &options).await?))
 }
 
 /// Look up one file

@@ -1,6 +1,7 @@
 //! Requests and responses of look-ups.
 
 use client::look_up::HashReport;
+use indicators::LeftOut;
 use serde::{Deserialize, Serialize};
 use types::Name;
 use utoipa::{IntoParams, ToSchema};
@@ -9,7 +10,7 @@ use utoipa::{IntoParams, ToSchema};
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct LookUpHashes {
-    /// A hash, a list or a report, of at most 4 MiB. It must contain 1 to 10,000 MD5, SHA-1 or SHA-256 hashes.
+    /// Text, CSV or JSON of at most 4 MiB, such as a report. It must contain 1 to 10,000 MD5, SHA-1 or SHA-256 hashes.
     #[schema(example = "44d88612fea8a8f36de82e1278abb02f")]
     pub(super) text: String,
     /// The corpora to search. Empty means all of the tenant's corpora.
@@ -30,6 +31,11 @@ pub(super) struct HashLookup {
     pub(super) report: HashReport,
     /// Number of long hexadecimal words that were not looked up, such as a SHA-512 or a truncated hash.
     pub(super) ignored: u64,
+    /// Everything in the text that was not looked up, including those words. A report searches for domains, IP
+    /// addresses, URLs, file names and YARA rules.
+    pub(super) left_out: Vec<LeftOut>,
+    /// Problems with the text that may have hidden or changed hashes.
+    pub(super) warnings: Vec<String>,
 }
 
 /// A look-up by path.
@@ -39,6 +45,8 @@ pub(super) struct LookUpPaths {
     /// The text to find, from 3 to 4,096 bytes. ASCII case and surrounding white space are ignored.
     #[schema(example = "shell.php")]
     pub(super) path: String,
+    /// Whether to also search the names of archive members. Default: true.
+    pub(super) members: Option<bool>,
     /// The corpora to search. Empty means all of the tenant's corpora.
     #[serde(default)]
     #[schema(value_type = Vec<String>, max_items = 64)]

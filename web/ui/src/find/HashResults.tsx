@@ -16,6 +16,8 @@ import { FirstSeen, formatCopies, PlaceTable } from "./Places";
 import { isOneHash } from "./text";
 import { Absence } from "./Verdict";
 
+const MAX_EXAMPLE_CHARS = 40;
+
 export function HashResults({ text, run }: { text: string; run: number }) {
   const isOne = isOneHash(text);
   const lookup = useHashLookup(text, isOne ? ALL_PLACES : PLACES_PER_ROW, run);
@@ -26,12 +28,14 @@ export function HashResults({ text, run }: { text: string; run: number }) {
   return (
     <>
       <LookupStatus {...lookup} />
-      {totals.ignored > 0 && (
-        <Notice tone="warning">
-          Not looked up: {plural(totals.ignored, "hexadecimal word")} without the 32, 40 or 64 digits of an MD5, SHA-1
-          or SHA-256.
-        </Notice>
+      {totals.leftOut.length > 0 && (
+        <Notice tone="warning">Not looked up: {totals.leftOut.map(describeLeftOut).join("; ")}.</Notice>
       )}
+      {totals.warnings.map((warning) => (
+        <Notice key={warning} tone="warning">
+          Check the text: {warning}.
+        </Notice>
+      ))}
       {isOne && first ? (
         <Card title={`${HASH_NAMES[first.kind as HashKind]} look-up`} actions={hunt} flush>
           <OneHash result={first} totals={totals} />
@@ -41,6 +45,12 @@ export function HashResults({ text, run }: { text: string; run: number }) {
       )}
     </>
   );
+}
+
+/** Formats a count with one short example, as in "3 domains (such as a.example)". */
+function describeLeftOut({ description, count, examples: [example = ""] }: Schemas["LeftOut"]): string {
+  const short = example.length > MAX_EXAMPLE_CHARS ? `${example.slice(0, MAX_EXAMPLE_CHARS)}…` : example;
+  return `${description} (${count > 1 ? "such as " : ""}${short})`;
 }
 
 function OneHash({ result, totals }: { result: Schemas["HashResult"]; totals: HashTotals }) {
@@ -53,7 +63,7 @@ function OneHash({ result, totals }: { result: Schemas["HashResult"]; totals: Ha
         <Facts
           items={[
             [HASH_NAMES[kind], <Hash value={result.hash} name={HASH_NAMES[kind]} full />],
-            ["First seen", <FirstSeen result={result} />],
+            ["File first seen", <FirstSeen result={result} />],
             ["Seen in", `${result.copies_capped ? "At least " : ""}${plural(result.place_count, "place")}`],
             ["Copies", formatCopies(result)],
             ["Coverage", compared],

@@ -33,7 +33,8 @@ export function combineHashes(pages: readonly Schemas["HashLookup"][]) {
     results: [...results.values()],
     searched,
     gaps: pages.at(-1)?.gaps ?? [],
-    ignored: pages[0]?.ignored ?? 0,
+    leftOut: pages[0]?.left_out ?? [],
+    warnings: pages[0]?.warnings ?? [],
     complete: pages.at(-1)?.cursor === null,
   };
 }

@@ -1,5 +1,6 @@
 //! Benchmarks look-ups by hash in a synthetic corpus, against SQLite and `grep`.
 
+mod long_lists;
 pub(crate) mod peers;
 
 use std::fs;
@@ -91,7 +92,7 @@ fn measure(total: u32) -> Result<Vec<Row>> {
     let list = synthetic::wanted(&files, total, LIST_HASHES / 2, LIST_HASHES / 2);
     let workload = Workload { files, total, single, list };
 
-    let local = measure_cluster(&workload, &LOCAL)?;
+    let (local, long_lists) = measure_cluster(&workload, &LOCAL)?;
     println!("{total} files: SQLite and grep");
     let peers = Peers::create(&workload.files, total)?;
     let sqlite = workload.time(|wanted| peers.sqlite(wanted))?;
@@ -101,8 +102,9 @@ fn measure(total: u32) -> Result<Vec<Row>> {
     let [one, list] = compare(&LOCAL, local, "SQLite", sqlite);
     let mut rows = vec![one.with_ours_below(TARGET_ONE_MS), list.with_ours_below(TARGET_LIST_MS)];
     rows.extend(compare(&LOCAL, local, "grep", grep));
+    rows.extend(long_lists);
     for setting in &REMOTE {
-        rows.extend(compare(setting, measure_cluster(&workload, setting)?, "SQLite", sqlite));
+        rows.extend(compare(setting, measure_cluster(&workload, setting)?.0, "SQLite", sqlite));
     }
     Ok(rows)
 }
@@ -113,7 +115,8 @@ fn compare(setting: &Setting, ours: Times, peer_name: &str, peer: Times) -> [Row
     })
 }
 
-fn measure_cluster(workload: &Workload, setting: &Setting) -> Result<Times> {
+/// Returns the times of the client library, and for a directory also the rows for long lists.
+fn measure_cluster(workload: &Workload, setting: &Setting) -> Result<(Times, Vec<Row>)> {
     let Workload { files, total, .. } = workload;
     println!("{total} files: {}", setting.label);
     let server = S3Server::start_with_keep_alive_or_skip(BUCKET).context("failed to start the S3 server")?;
@@ -131,10 +134,11 @@ fn measure_cluster(workload: &Workload, setting: &Setting) -> Result<Times> {
         Ok(cluster.dragnet(&["status"])?.iter().all(|status| status["background"].is_null()).then_some(()))
     })?;
     proxy.set_delays(Delays::cloud(LATENCY));
-    workload.time(|wanted| {
+    let times = workload.time(|wanted| {
         let hashes: Vec<_> = wanted.iter().map(|it| it.hash).collect();
         places(client.look_up(&hashes)?, *total)
-    })
+    })?;
+    Ok((times, if setting.is_remote { Vec::new() } else { long_lists::measure(cluster.address(), files, *total)? }))
 }
 
 /// Returns the places of each hash in `report`, and checks that it covers every file and member.

@@ -7,7 +7,7 @@ pub(crate) fn check(text: &str) {
     let in_rule =
         [format!("rule a {{ condition: {text} }}"), format!("rule a {{ strings: $a = {text} condition: $a }}")];
     for text in in_rule.into_iter().chain([text.to_owned()]) {
-        rules::ambiguous_patterns(&text);
+        rules::lints(&text);
         for engine in Engine::ALL {
             let source = RulesetSource { namespace: "n".to_owned(), text: text.clone() };
             let artifact = rules::split_for(engine, vec![source]);

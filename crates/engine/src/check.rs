@@ -82,7 +82,7 @@ pub fn check_each(engine: Engine, sources: &[LoadedSource], definitions: &[Defin
 }
 
 /// Converts libyara's warnings about a source to the problems that [`check_each`] would return for it. `lints`
-/// are the source's [`rules::ambiguous_patterns`].
+/// are the source's [`rules::lints`].
 pub fn describe_warnings(source: &LoadedSource, warnings: &[Warning], lints: Vec<SyntaxProblem>) -> Vec<Problem> {
     let describe = |Warning { line, rule: _, text }: &Warning| {
         let warning = yara::CompileError {
@@ -98,7 +98,7 @@ pub fn describe_warnings(source: &LoadedSource, warnings: &[Warning], lints: Vec
 
 /// Adds Dragnet's own warnings to the problems of a valid source, and sorts the problems by line.
 pub(crate) fn with_lints(source: &LoadedSource, problems: Vec<Problem>) -> Vec<Problem> {
-    let lints = if problems.iter().any(is_error) { Vec::new() } else { rules::ambiguous_patterns(&source.text) };
+    let lints = if problems.iter().any(is_error) { Vec::new() } else { rules::lints(&source.text) };
     merge_lints(source, problems, lints)
 }
 
@@ -106,7 +106,13 @@ fn merge_lints(source: &LoadedSource, mut problems: Vec<Problem>, lints: Vec<Syn
     let warn = |SyntaxProblem { message, span, hint }: SyntaxProblem| {
         Problem::at(source, Severity::Warning, message, span).with_hint(hint)
     };
-    problems.extend(lints.into_iter().take(MAX_PROBLEMS).map(warn));
+    let lints: Vec<_> = lints.into_iter().take(MAX_PROBLEMS).map(warn).collect();
+    // YARA-X has a vaguer warning for some comparisons of hashes.
+    problems.retain(|problem| {
+        !problem.message.starts_with("unsatisfiable expression")
+            || !lints.iter().any(|lint| (&lint.file, lint.line) == (&problem.file, problem.line))
+    });
+    problems.extend(lints);
     problems.sort_by_key(|problem| (problem.line, problem.column));
     problems
 }

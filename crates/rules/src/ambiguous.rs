@@ -48,7 +48,7 @@ const REPEATED_CHARACTER: Difference = Difference {
 
 /// Returns the first construct in each regular expression of `text` that means something else in the other engine.
 /// Runs in linear time.
-pub fn ambiguous_patterns(text: &str) -> Vec<SyntaxProblem> {
+pub(crate) fn ambiguous_patterns(text: &str) -> Vec<SyntaxProblem> {
     let problem = |Lexeme { range, .. }: Lexeme| {
         let token = &text[range.clone()];
         if !token.starts_with('/') || end_of_quoted(token.as_bytes(), 0).is_err() {

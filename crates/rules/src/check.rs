@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use types::Digest;
 
 use crate::{
-    Analyzer, MAX_PROBLEMS, MAX_SET_MEMBERS, SyntaxProblem, ambiguous_patterns,
+    Analyzer, MAX_PROBLEMS, MAX_SET_MEMBERS, SyntaxProblem,
     analyzer::Text,
     index::{IndexedRule, SourceIndex},
     parallel,
@@ -60,7 +60,7 @@ impl Analyzer<'_> {
         self.check_texts(&Text::all(texts.iter().copied()), settings, compile)
     }
 
-    /// Like [`Self::check`], but also returns the [`ambiguous_patterns`] of each text. Both results are cached, and
+    /// Like [`Self::check`], but also returns the [`lints`](crate::lints()) of each text. Both results are cached, and
     /// each text is hashed only once.
     pub fn check_and_lint(
         &self,
@@ -73,7 +73,7 @@ impl Analyzer<'_> {
         let cached = self.memo.get::<Vec<Vec<SyntaxProblem>>>(ALL_LINTS, &key);
         let lints = cached.filter(|all| all.len() == texts.len()).unwrap_or_else(|| {
             let lints: Vec<Vec<SyntaxProblem>> =
-                parallel::map(&texts, |text| ambiguous_patterns(text.text).into_iter().take(MAX_PROBLEMS).collect());
+                parallel::map(&texts, |text| crate::lints(text.text).into_iter().take(MAX_PROBLEMS).collect());
             self.memo.insert(ALL_LINTS, &key, &lints);
             lints
         });

@@ -42,12 +42,16 @@ mod directory;
 mod dropped;
 mod encoding;
 mod file_type;
+mod hash_comparisons;
 mod hash_list;
+mod header;
 mod index;
 mod lexer;
+mod lints;
 mod load;
 mod load_yara_cli;
 mod match_lengths;
+mod opener;
 mod outline;
 mod parallel;
 mod preconditions;
@@ -62,7 +66,6 @@ mod units;
 mod variables;
 mod yara_x;
 
-pub use ambiguous::ambiguous_patterns;
 pub use analyzer::{Analyzer, Cache};
 pub use check::{Checked, CompilerSettings, Warning};
 pub use dedup_includes::{recompute_units, split_loaded};
@@ -73,18 +76,21 @@ pub use directory::{SymlinkPolicy, is_other_rule_path, is_rule_path, is_visible_
 pub use dropped::{Dropped, PLACEHOLDER, Skipped};
 pub use encoding::{NotRuleText, sanitize_metadata};
 pub use hash_list::{HashList, HashListError, MAX_LIST_HASHES, SkipReason, SkippedLines};
+pub use header::{RuleHeader, headers};
 pub use lexer::{MAX_NESTING, MAX_TEXT_BYTES, mentions, rule_names, unclosed, unsafe_syntax, xor_patterns};
+pub use lints::lints;
 pub use load::{
     LoadError, LoadedSource, MAX_INCLUDE_DEPTH, Origin, RuleLoader, include_names, load, load_with_warnings,
 };
 pub use load_yara_cli::{IncludeProblem, RuleFile, YaraCliSource, YaraCliSources, load_yara_cli};
 pub use match_lengths::{SearchMethod, depends_on_search_method};
+pub use opener::{Opened, Opener};
 pub use outline::{PatternOutline, RuleOutline, outline, public_rule_names, rename_patterns};
 pub use preconditions::{
     Comparison, Literal, Operator, Piece, Precondition, PreconditionDisplay, Requirement, Test, TextVariable, Value,
 };
 pub use sets::{MAX_SET_MEMBERS, oversized_sets};
-pub use skipped_links::{skipped_extensions_file, skipped_links_file};
+pub use skipped_links::{skipped_documents_file, skipped_extensions_file, skipped_links_file};
 pub use split::{split, split_for};
 pub use statement::{Statement, StatementKind, statements};
 pub use stream::is_stream;

@@ -71,8 +71,20 @@ fn yara_x_suggests_libyara_only_for_rules_that_it_accepts() {
 
 #[test]
 fn ambiguous_patterns_get_a_warning_on_every_path() {
-    let text = "rule r { strings: $a = /abcd[[:digit:]]efg/ condition: $a }";
-    let expected = rules::ambiguous_patterns(text).remove(0).message;
+    assert_lint_on_every_path("rule r { strings: $a = /abcd[[:digit:]]efg/ condition: $a }");
+}
+
+#[test]
+fn impossible_hash_comparison_gets_one_warning_on_every_path() {
+    for literal in ["AB".repeat(32), "ab".repeat(31), "xy".repeat(32)] {
+        let text = format!("import \"hash\" rule r {{ condition: hash.sha256(0, filesize) == \"{literal}\" }}");
+        assert_lint_on_every_path(&text);
+        assert_eq!(Engine::ALL.map(|engine| problems(engine, &text).len()), [1, 1], "{literal}");
+    }
+}
+
+fn assert_lint_on_every_path(text: &str) {
+    let expected = rules::lints(text).remove(0).message;
     let has_warning =
         |found: &[Problem]| found.iter().any(|it| it.severity == Severity::Warning && it.message == expected);
     let loaded = [text.to_owned(), format!("{text}\nrule bad {{ condition: nope }}")]
@@ -81,7 +93,7 @@ fn ambiguous_patterns_get_a_warning_on_every_path() {
         assert!(has_warning(&problems(engine, text)), "{engine}");
         assert!(skip_invalid(engine, &loaded, &[]).iter().all(|skipped| has_warning(&skipped.warnings)), "{engine}");
     }
-    assert!(has_warning(&describe_warnings(&loaded[0], &[], rules::ambiguous_patterns(text))));
+    assert!(has_warning(&describe_warnings(&loaded[0], &[], rules::lints(text))));
     // `dragnet yara` prints only libyara's own messages.
     assert!(messages(text, &[], false).unwrap().iter().all(|message| message.text != expected));
 }

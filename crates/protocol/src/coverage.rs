@@ -5,13 +5,16 @@
 use prost::Message as _;
 use types::HashKind;
 
-use crate::v1::{self, CoverageGapKind as Kind};
+use crate::{
+    look_up::Query,
+    v1::{self, CoverageGapKind as Kind},
+};
 
 /// The part of the stored files that a query examines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Subject {
     Paths,
-    /// The bytes or hashes of files and archive members.
+    /// The bytes, hashes or names of files and archive members.
     Contents,
 }
 
@@ -32,13 +35,20 @@ impl Kind {
             | Self::NotHashed
             | Self::HashNotStored
             | Self::NotUnpacked
-            | Self::Unfinished => false,
+            | Self::Unfinished
+            | Self::Pending
+            | Self::LaterFiles
+            | Self::Held
+            | Self::Unscanned
+            | Self::RuleFailed
+            | Self::RuleDisabled => false,
             Self::IncompleteArchives
             | Self::UnopenedArchives
             | Self::ArchivesOff
             | Self::TooLarge
             | Self::ScanFailed
             | Self::DeletedFiles
+            | Self::DeletedContents
             | Self::LostRecords
             | Self::Excluded
             | Self::Symlinks
@@ -163,6 +173,14 @@ impl v1::AnswerCoverage {
         self.add_counted(gap(Kind::UnopenedArchives, counts.unknown_contents));
     }
 
+    /// Adds the files of a page from release 0.4, which reports no gaps, if `query` asks for their members.
+    pub fn add_ignored_members(&mut self, corpus: &str, page: &v1::LookUpFilesResponse, query: &Query) {
+        if page.gaps.is_none() && matches!(query, Query::PathOrMember(_)) {
+            let gap = v1::CoverageGap::new(Kind::NotUnpacked, corpus, page.coverage.unwrap_or_default().files);
+            self.add_counted(gap.with_detail("an older release does not search the names of members; upgrade it"));
+        }
+    }
+
     fn add_unread(&mut self, corpus: &str, files: u64, error: Option<&String>) {
         match error {
             Some(error) => self.add(v1::CoverageGap::new(Kind::NotSearched, corpus, files).with_detail(error)),
@@ -226,6 +244,20 @@ mod tests {
             (Kind::Vanished, 6, true),
         ];
         assert_eq!(of_listing(&corpus, Subject::Paths), expected);
+    }
+
+    #[test]
+    fn members_that_an_earlier_release_ignores_are_an_open_gap() {
+        let coverage = Some(v1::HashCoverage { files: 3, ..Default::default() });
+        let gaps_of = |gaps, query| {
+            let (page, mut all) =
+                (v1::LookUpFilesResponse { coverage, gaps, ..Default::default() }, v1::AnswerCoverage::default());
+            all.add_ignored_members("files", &page, &query);
+            summary(&all)
+        };
+        assert_eq!(gaps_of(None, Query::PathOrMember(b"abc".to_vec())), [(Kind::NotUnpacked, 3, false)]);
+        assert_eq!(gaps_of(None, Query::Path(b"abc".to_vec())), []);
+        assert_eq!(gaps_of(Some(v1::AnswerCoverage::default()), Query::PathOrMember(b"abc".to_vec())), []);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Limits, validation and conversions for the messages that look up stored files by hash or path.
+//! Limits, validation and conversions for the messages that look up stored files by hash, path or name.
 
 use std::ops::AddAssign;
 
@@ -12,6 +12,10 @@ pub const MAX_HASHES: usize = 10_000;
 pub const MIN_PATH_BYTES: usize = 3;
 /// Maximum length of the text to find in paths.
 pub const MAX_PATH_BYTES: usize = 4_096;
+/// Maximum number of file names in one look-up.
+pub const MAX_NAMES: usize = 10_000;
+/// Maximum length of a file name, without its directories.
+pub const MAX_NAME_BYTES: usize = 1_024;
 
 /// Selects stored files.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -20,6 +24,26 @@ pub enum Query {
     Hashes(Vec<FileHash>),
     /// The files whose path contains these bytes, ignoring ASCII case.
     Path(Vec<u8>),
+    /// The same files, and the archive members whose name contains these bytes.
+    PathOrMember(Vec<u8>),
+    /// The files and archive members that have the [`name_key`] of any of these names.
+    Names(Vec<String>),
+}
+
+/// Returns the part of `path` after the last slash or backslash.
+pub fn file_name(path: &[u8]) -> &[u8] {
+    path.rsplit(|byte| matches!(byte, b'/' | b'\\')).next().unwrap_or(path)
+}
+
+/// Returns the form in which file names are compared: the [`file_name`] in lower case.
+pub fn name_key(path: &[u8]) -> Vec<u8> {
+    let name = file_name(path);
+    str::from_utf8(name).map_or_else(|_| name.to_ascii_lowercase(), |text| text.to_lowercase().into_bytes())
+}
+
+/// Returns whether `name` can be a part of [`Query::Names`].
+pub fn is_valid_name(name: &str) -> bool {
+    (1..=MAX_NAME_BYTES).contains(&file_name(name.as_bytes()).len())
 }
 
 impl Query {
@@ -30,7 +54,8 @@ impl Query {
                 [FileHash::Sha256(digest)] => digest,
                 _ => Digest::of_parts(hashes.iter().map(FileHash::as_bytes)),
             },
-            Self::Path(path) => Digest::of(path),
+            Self::Path(path) | Self::PathOrMember(path) => Digest::of(path),
+            Self::Names(names) => Digest::of_parts(names.iter().map(String::as_bytes)),
         }
     }
 
@@ -42,7 +67,7 @@ impl Query {
 
     pub fn subject(&self) -> Subject {
         match self {
-            Self::Hashes(_) => Subject::Contents,
+            Self::Hashes(_) | Self::PathOrMember(_) | Self::Names(_) => Subject::Contents,
             Self::Path(_) => Subject::Paths,
         }
     }
@@ -52,9 +77,11 @@ impl From<&Query> for v1::FileQuery {
     fn from(query: &Query) -> Self {
         match query {
             Query::Hashes(hashes) => {
-                Self { hashes: hashes.iter().map(|hash| hash.as_bytes().to_vec()).collect(), path: Vec::new() }
+                Self { hashes: hashes.iter().map(|hash| hash.as_bytes().to_vec()).collect(), ..Self::default() }
             }
-            Query::Path(path) => Self { hashes: Vec::new(), path: path.clone() },
+            Query::Path(path) => Self { path: path.clone(), ..Self::default() },
+            Query::PathOrMember(path) => Self { path: path.clone(), with_members: true, ..Self::default() },
+            Query::Names(names) => Self { names: names.clone(), ..Self::default() },
         }
     }
 }
@@ -62,15 +89,23 @@ impl From<&Query> for v1::FileQuery {
 impl v1::FileQuery {
     /// Validates the query and returns it.
     pub fn parse(&self) -> Result<Query, ConvertError> {
-        let problem = match (self.hashes.len(), self.path.len()) {
-            (1..=MAX_HASHES, 0) => match self.hashes.iter().map(|hash| FileHash::from_slice(hash)).collect() {
+        let problem = match (self.hashes.len(), self.path.len(), self.names.len()) {
+            (1..=MAX_HASHES, 0, 0) => match self.hashes.iter().map(|hash| FileHash::from_slice(hash)).collect() {
                 Some(hashes) => return Ok(Query::Hashes(hashes)),
                 None => "a hash must have 16, 20 or 32 bytes, for MD5, SHA-1 or SHA-256".to_owned(),
             },
-            (0, MIN_PATH_BYTES..=MAX_PATH_BYTES) => return Ok(Query::Path(self.path.clone())),
-            (0, 1..) => format!("the text to find in paths must have {MIN_PATH_BYTES} to {MAX_PATH_BYTES} bytes"),
-            (1.., 0) => format!("a look-up can have at most {MAX_HASHES} hashes; split the list"),
-            _ => "a look-up needs either hashes or a path".to_owned(),
+            (0, MIN_PATH_BYTES..=MAX_PATH_BYTES, 0) => {
+                let path = self.path.clone();
+                return Ok(if self.with_members { Query::PathOrMember(path) } else { Query::Path(path) });
+            }
+            (0, 0, 1..=MAX_NAMES) if self.names.iter().all(|name| is_valid_name(name)) => {
+                return Ok(Query::Names(self.names.clone()));
+            }
+            (0, 0, 1..=MAX_NAMES) => format!("a file name must have 1 to {MAX_NAME_BYTES} bytes"),
+            (0, 0, 1..) => format!("a look-up can have at most {MAX_NAMES} file names; split the list"),
+            (0, 1.., 0) => format!("the text to find in paths must have {MIN_PATH_BYTES} to {MAX_PATH_BYTES} bytes"),
+            (1.., 0, 0) => format!("a look-up can have at most {MAX_HASHES} hashes; split the list"),
+            _ => "a look-up needs either hashes or a path or file names".to_owned(),
         };
         Err(ConvertError::Invalid(problem))
     }
@@ -141,9 +176,13 @@ mod tests {
     fn valid_queries_round_trip() {
         let mixed = vec![FileHash::Md5([1; 16]), FileHash::Sha1([2; 20]), FileHash::Sha256(Digest::of(b"a"))];
         let most = vec![FileHash::Md5([1; 16]); MAX_HASHES];
-        for query in
-            [Query::Hashes(mixed), Query::Hashes(most), Query::Path(vec![0xff; 3]), Query::Path(vec![1; 4_096])]
-        {
+        for query in [
+            Query::Hashes(mixed),
+            Query::Hashes(most),
+            Query::Path(vec![0xff; 3]),
+            Query::PathOrMember(vec![1; 4_096]),
+            Query::Names(vec!["a".to_owned(); MAX_NAMES]),
+        ] {
             assert_eq!(v1::FileQuery::from(&query).parse().unwrap(), query);
         }
     }
@@ -158,9 +197,27 @@ mod tests {
             (0, 0, 2, "3 to 4096 bytes"),
             (0, 0, 4_097, "3 to 4096 bytes"),
         ] {
-            let query = v1::FileQuery { hashes: vec![vec![0; hash_bytes]; hashes], path: vec![b'a'; path_bytes] };
+            let query = v1::FileQuery {
+                hashes: vec![vec![0; hash_bytes]; hashes],
+                path: vec![b'a'; path_bytes],
+                ..Default::default()
+            };
             let error = query.parse().unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn names_are_bounded_and_compared_without_case_and_directories() {
+        for path in [r"C:\Temp\Ärger.EXE", "/srv/ärger.exe", "ÄRGER.exe"] {
+            assert_eq!(name_key(path.as_bytes()), "ärger.exe".as_bytes());
+        }
+        assert_eq!(name_key(b"a/B\xff"), b"b\xff");
+        for (name, count, expected) in
+            [("dir/", 1, "1 to 1024 bytes"), (&"a".repeat(1_025), 1, "1 to 1024 bytes"), ("a", 10_001, "at most 10000")]
+        {
+            let error = v1::FileQuery::from(&Query::Names(vec![name.to_owned(); count])).parse().unwrap_err();
+            assert!(error.to_string().contains(expected), "{error}");
         }
     }
 

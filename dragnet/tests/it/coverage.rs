@@ -50,7 +50,9 @@ fn permanent_gaps_are_counted_and_a_failed_listing_makes_every_answer_unknown() 
     fs::rename(&mail, &away).unwrap();
     eventually("the listing fails", || cluster.run(&["lookup", &absent]).status.code() == Some(4));
     hashes_are_unknown_unless_they_are_seen(&web);
-    let (code, lines) = run(cluster, &["lookup", "--path", ABSENT]);
+    let (_, lines) = run(cluster, &["lookup", "--path", ABSENT]);
+    assert_eq!(kinds(&lines[0]["summary"]), ["listing_failed", "incomplete_archives", "too_large", "symlinks"]);
+    let (code, lines) = run(cluster, &["lookup", "--path", ABSENT, "--no-members"]);
     assert_eq!((code, &lines[0]["summary"]["verdict"]), (4, &json!("unknown")));
     assert_eq!(kinds(&lines[0]["summary"]), ["listing_failed", "symlinks"]);
     let (code, lines) = run(cluster, &["search", ABSENT, "--corpus", "mail"]);

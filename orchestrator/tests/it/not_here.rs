@@ -10,9 +10,9 @@ use protocol::{
         self, MoveStep, alerts_client::AlertsClient, approvals_client::ApprovalsClient, batch_client::BatchClient,
         discovery_client::DiscoveryClient, feeds_client::FeedsClient, files_client::FilesClient,
         on_demand_client::OnDemandClient, policy_client::PolicyClient, receipts_client::ReceiptsClient,
-        rules_client::RulesClient, scan_client::ScanClient, scan_file_request::Part, search_client::SearchClient,
-        state_part, storage_client::StorageClient, tables_client::TablesClient, tenancies_client::TenanciesClient,
-        tokens_client::TokensClient, triage_client::TriageClient,
+        reports_client::ReportsClient, rules_client::RulesClient, scan_client::ScanClient, scan_file_request::Part,
+        search_client::SearchClient, state_part, storage_client::StorageClient, tables_client::TablesClient,
+        tenancies_client::TenanciesClient, tokens_client::TokensClient, triage_client::TriageClient,
     },
 };
 use tokio_stream::StreamExt as _;
@@ -121,7 +121,7 @@ async fn reads(cell: &Cluster) -> Replies {
     }
     let (mut scan, mut storage) = (ScanClient::new(channel(cell)), StorageClient::new(channel(cell)));
     let mut files = FilesClient::new(channel(cell));
-    let query = Some(v1::FileQuery { hashes: vec![vec![7; 32]], path: Vec::new() });
+    let query = Some(v1::FileQuery { hashes: vec![vec![7; 32]], ..Default::default() });
     let look_up = v1::LookUpFilesRequest { query, ..of_tenant!(LookUpFilesRequest) };
     let range = Some(v1::ContentRange { length: 1, ..Default::default() });
     let read = v1::ReadContentRequest { range, ..of_tenant!(ReadContentRequest) };
@@ -140,8 +140,12 @@ async fn reads(cell: &Cluster) -> Replies {
         "Rules/Test" => RulesClient::new(channel(cell)).test(of_tenant!(TestRulesRequest)),
         "Rules/EstimateReads" =>
             RulesClient::new(channel(cell)).estimate_reads(v1::EstimateReadsRequest { key: Some(key("one")), wait_ms: 0 }),
+        "Reports/ListReports" => ReportsClient::new(channel(cell)).list_reports(of_tenant!(ListReportsRequest)),
+        "Reports/GetReport" =>
+            ReportsClient::new(channel(cell)).get_report(v1::GetReportRequest { key: Some(key("one")) }),
         "Search/Find" => SearchClient::new(channel(cell)).find(of_tenant!(SearchRequest)),
         "Search/LookUp" => SearchClient::new(channel(cell)).look_up(look_up),
+        "Search/ListHosts" => SearchClient::new(channel(cell)).list_hosts(of_tenant!(ListHostsRequest)),
         "Storage/ListDamage" => storage.list_damage(of_tenant!(ListDamageRequest)),
         "Storage/VerifySegment" => storage.verify_segment(of_tenant!(VerifySegmentRequest)),
         "Receipts/ReadExceptions" =>
@@ -198,6 +202,10 @@ async fn writes(cell: &Cluster) -> Replies {
             .save(v1::SaveRulesetRequest { key: key(), artifact: artifact.clone(), ..Default::default() }),
         "Rules/ApproveReads" =>
             RulesClient::new(channel(cell)).approve_reads(v1::ApproveReadsRequest { key: key(), ..Default::default() }),
+        "Reports/PutReport" =>
+            ReportsClient::new(channel(cell)).put_report(v1::PutReportRequest { key: key(), ..Default::default() }),
+        "Reports/ChangeReport" =>
+            ReportsClient::new(channel(cell)).change_report(v1::ChangeReportRequest { key: key(), ..Default::default() }),
         "Scan/PutRuleset" => scan.put_ruleset(v1::PutRulesetRequest { key: key(), artifact, ..Default::default() }),
         "Scan/SetRulesetState" => scan.set_ruleset_state(v1::SetRulesetStateRequest { key: key(), state: 2 }),
         "Scan/HuntAgain" => scan.hunt_again(v1::HuntAgainRequest { ruleset: key(), ..Default::default() }),

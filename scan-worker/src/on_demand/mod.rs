@@ -53,10 +53,12 @@ const ORDER_KINDS: &[v1::OrderKind] = &[
     v1::OrderKind::TestRules,
     v1::OrderKind::CompileFeed,
     v1::OrderKind::Search,
+    v1::OrderKind::SearchRelated,
     v1::OrderKind::YaraX,
     v1::OrderKind::LookUpFiles,
     v1::OrderKind::ReadContent,
     v1::OrderKind::HashIndex,
+    v1::OrderKind::LookUpNames,
     v1::OrderKind::EstimateReads,
 ];
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

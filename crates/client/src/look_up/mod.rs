@@ -1,6 +1,7 @@
-//! Looks up stored files by hash or by path, including clean files, gone files and archive members.
+//! Looks up stored files by hash, path or name, including clean files, gone files and archive members.
 
 mod extract;
+mod names;
 mod places;
 mod report;
 #[cfg(test)]
@@ -17,7 +18,8 @@ use protocol::{
 use tokio::time::Instant;
 use types::{FileHash, HashKind, Name};
 
-pub use extract::{ExtractedHashes, MAX_TEXT_BYTES, extract_hashes};
+pub use extract::{MAX_TEXT_BYTES, extract_hashes, hashes_of};
+pub use names::{NameReport, NameResult};
 pub use places::FilePlace;
 use places::Found;
 pub use report::{HashCounts, HashCoverage, HashReport, HashResult, PathReport};
@@ -70,14 +72,32 @@ impl Cluster {
     }
 
     /// Finds the stored files whose path contains `text`, ignoring ASCII case. `text` may have the escapes with which
-    /// paths are displayed, and surrounding white space. Archive members are not searched.
-    pub fn look_up_path<'a>(&'a self, text: &'a str, options: &'a LookUpOptions) -> BoxFuture<'a, Result<PathReport>> {
+    /// paths are displayed, and surrounding white space. `with_members` also finds the text in the names of members.
+    pub fn look_up_path<'a>(
+        &'a self,
+        text: &'a str,
+        with_members: bool,
+        options: &'a LookUpOptions,
+    ) -> BoxFuture<'a, Result<PathReport>> {
         Box::pin(async move {
-            let query = Query::Path(corpus::parse_key(text.trim()));
+            let text = corpus::parse_key(text.trim());
+            let query = if with_members { Query::PathOrMember(text) } else { Query::Path(text) };
             Ok(PathReport::new(
                 self.look_up(query, PathMatch::Unspecified, options, options.place_limit()).await?,
                 options,
             ))
+        })
+    }
+
+    /// Finds the files and archive members that have any of 1 to 10,000 names, ignoring case and directories.
+    pub fn look_up_names<'a>(
+        &'a self,
+        names: &'a [String],
+        options: &'a LookUpOptions,
+    ) -> BoxFuture<'a, Result<NameReport>> {
+        Box::pin(async move {
+            let found = self.look_up(Query::Names(names.to_vec()), PathMatch::Unspecified, options, usize::MAX).await?;
+            Ok(NameReport::new(names, found, options))
         })
     }
 
@@ -132,6 +152,7 @@ impl Cluster {
             if page.gaps.is_none() && request.cursor.is_empty() {
                 found.progress.gaps = self.listing_gaps(&request.corpora, query.subject()).await?;
             }
+            found.progress.gaps.add_ignored_members("", &page, &query);
             found.add(page, &kinds)?;
             let places = found.places.len();
             let is_at_bound =

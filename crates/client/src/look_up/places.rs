@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet, hash_map::Entry};
 
 use corpus::display_key;
-use protocol::{ConvertError, v1};
+use protocol::{ConvertError, look_up::name_key, v1};
 use serde::Serialize;
 use types::{ContentHashes, Digest, FileHash, HashKind, Timestamp};
 use utoipa::ToSchema;
@@ -14,6 +14,9 @@ use crate::{coverage::Progress, locate, text::serialize_time};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct FilePlace {
     pub corpus: String,
+    /// The host that the stored file's path names. Null if there is none.
+    #[schema(required)]
+    pub host: Option<String>,
     /// Path of the stored file.
     pub path: String,
     /// The member's name in each nested archive, outermost first. Empty for the stored file itself.
@@ -36,6 +39,14 @@ pub struct FilePlace {
     #[serde(serialize_with = "serialize_time")]
     #[schema(value_type = Option<String>, format = DateTime, required)]
     pub first_seen: Option<Timestamp>,
+    /// The file's own modification time. Null for objects in buckets and for archive members.
+    #[serde(serialize_with = "serialize_time")]
+    #[schema(value_type = Option<String>, format = DateTime, required)]
+    pub modified_at: Option<Timestamp>,
+    /// The time at which the stored file was found to be deleted or changed. Null if it exists, or if that is unknown.
+    #[serde(serialize_with = "serialize_time")]
+    #[schema(value_type = Option<String>, format = DateTime, required)]
+    pub deleted_at: Option<Timestamp>,
     /// Whether the stored file has since been deleted or changed.
     pub gone: bool,
     #[serde(skip)]
@@ -67,7 +78,7 @@ pub(super) struct Found {
 /// All records of one place. There are several if the file was touched or restored, or moved by compaction between two
 /// pages.
 pub(super) struct FoundPlace {
-    /// The first record that is not gone, or else the first.
+    /// The first record that is not gone, or else the first of those that were deleted last.
     record: v1::FilePlace,
     /// The hashes of all records.
     pub(super) hashes: Option<ContentHashes>,
@@ -131,9 +142,14 @@ impl FoundPlace {
         }
         self.first_seen = self.first_seen.into_iter().chain(other.first_seen).min();
         self.is_dated &= other.is_dated;
-        if self.record.gone && !other.record.gone {
+        if self.record.gone && (!other.record.gone || other.record.deleted_at_ms > self.record.deleted_at_ms) {
             self.record = other.record;
         }
+    }
+
+    /// Returns the [`name_key`] of the file or member.
+    pub(super) fn name_key(&self) -> Vec<u8> {
+        name_key(self.record.member.last().map_or(self.record.path.as_slice(), String::as_bytes))
     }
 
     pub(super) fn is_gone(&self) -> bool {
@@ -149,6 +165,7 @@ impl FoundPlace {
         let Self { record, hashes, first_seen, .. } = self;
         FilePlace {
             corpus: record.corpus.clone(),
+            host: protocol::non_empty(record.host.clone()),
             path: display_key(&record.path),
             member: record.member.iter().map(|name| display_key(name.as_bytes())).collect(),
             size: record.size,
@@ -157,6 +174,8 @@ impl FoundPlace {
             md5: hashes.and_then(|it| it.md5).map(hex::encode),
             file_sha256: Digest::try_from(record.file_sha256.as_slice()).ok(),
             first_seen: *first_seen,
+            modified_at: record.modified_at_ms.map(Timestamp),
+            deleted_at: record.deleted_at_ms.map(Timestamp),
             gone: record.gone,
             segment: record.segment,
         }

@@ -1,4 +1,4 @@
-//! Runs one page of a look-up by hash or path. One worker does all of it, because it reads no corpus files.
+//! Runs one page of a look-up by hash, path or name. One worker does all of it, because it reads no corpus files.
 
 use std::collections::HashSet;
 
@@ -37,19 +37,21 @@ pub(super) async fn run(
         segments: page.segments.clone(),
         time_limit_ms: u64::try_from(PAGE_TIME.as_millis()).unwrap_or(u64::MAX),
     });
-    let (worker, report) = orders::run(&node.on_demand, tenant, OrderKind::LookUpFiles, order, WORKER_TIMEOUT).await?;
+    let kind = if matches!(query, Query::Names(_)) { OrderKind::LookUpNames } else { OrderKind::LookUpFiles };
+    let (worker, report) = orders::run(&node.on_demand, tenant, kind, order, WORKER_TIMEOUT).await?;
     let Report::LookedUp(report) = report else { return Err(orders::unexpected_result(&worker)) };
     let next = (report.next_segment, report.next_file);
     let covered = files_before(&page.segments, next).ok_or_else(|| orders::unexpected_result(&worker))?;
     let (cursor, remaining_files) = page.continue_at(next, covered);
     let response = v1::LookUpFilesResponse { cursor, remaining_files, ..report.page.unwrap_or_default() };
     gaps.add_look_up(page.name.as_str(), &response, &query.kinds());
+    gaps.add_ignored_members(page.name.as_str(), &response, query);
     Ok(response)
 }
 
 /// Returns whether `places` answer every part of `query`, so that no gap can make an answer unknown.
 pub(super) fn finds_everything(query: &Query, places: &[v1::FilePlace]) -> bool {
-    let Query::Hashes(wanted) = query else { return !places.is_empty() };
+    let Query::Hashes(wanted) = query else { return !places.is_empty() && !matches!(query, Query::Names(_)) };
     let hashes = places.iter().filter_map(|place| place.hashes().ok().flatten());
     let found: HashSet<_> = hashes.flat_map(ContentHashes::known).collect();
     wanted.iter().all(|hash| found.contains(hash))
@@ -60,7 +62,9 @@ pub(super) fn describe(query: &Query) -> String {
     match query {
         Query::Hashes(hashes) if hashes.len() == 1 => "1 hash".to_owned(),
         Query::Hashes(hashes) => format!("{} hashes", hashes.len()),
-        Query::Path(_) => "path".to_owned(),
+        Query::Path(_) | Query::PathOrMember(_) => "path".to_owned(),
+        Query::Names(names) if names.len() == 1 => "1 file name".to_owned(),
+        Query::Names(names) => format!("{} file names", names.len()),
     }
 }
 

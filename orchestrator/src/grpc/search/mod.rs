@@ -12,6 +12,7 @@ mod workers;
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use futures::{StreamExt as _, stream::BoxStream};
 use protocol::{
     ConvertError,
     coverage::Subject,
@@ -32,7 +33,10 @@ use self::{
     reports::Reports,
     snapshots::{Corpora, Snapshots},
 };
-use super::{candidates, coverage, gate};
+use super::{
+    candidates, coverage, gate,
+    hosts::{self, PathHosts, Survey},
+};
 use crate::{auth::admit, leader::orders, node::Node};
 
 const MAX_CORPORA: usize = 64;
@@ -41,6 +45,7 @@ pub(crate) struct Service {
     node: Arc<Node>,
     snapshots: Snapshots,
     read_ahead: ReadAhead,
+    hosts: Arc<hosts::Cache>,
 }
 
 /// The files that one call covers.
@@ -55,7 +60,7 @@ struct Scope {
 
 impl Service {
     pub(crate) fn new(node: Arc<Node>) -> Self {
-        Self { node, snapshots: Snapshots::default(), read_ahead: ReadAhead::default() }
+        Self { node, snapshots: Snapshots::default(), read_ahead: ReadAhead::default(), hosts: Arc::default() }
     }
 
     /// Selects the corpora, and parses `cursor`.
@@ -101,9 +106,10 @@ impl search_server::Search for Service {
         let Scope { snapshot, position, corpora, mut gaps } =
             self.scope((index, &state), &tenant, &corpora, &cursor, Subject::Contents)?;
         let page = Page::at(&state, &snapshot, &position, GoneFiles::Skipped);
+        let hosts = PathHosts::new(&state, &tenant);
         drop(state); // a page takes seconds
         let action = caller.audit_action("Search/Find").about_cluster(format!("{} in {corpora}", describe(&pattern)));
-        self.audit(action, &tenant, Digest::of(pattern.query.as_bytes())).await?;
+        self.audit(action, &tenant, pattern.digest()).await?;
 
         let mut reports = self.read_ahead.take(&Key::new(&snapshot, &pattern, &cursor));
         let mut response = match &page {
@@ -111,6 +117,7 @@ impl search_server::Search for Service {
             None => v1::SearchResponse::default(),
         };
         self.read_ahead.put(Key::new(&snapshot, &pattern, &response.cursor), reports);
+        hosts.add_to_matches(&mut response.matches);
         if !reads_gaps {
             response.errors.extend(coverage::as_errors(&gaps));
         }
@@ -137,13 +144,14 @@ impl search_server::Search for Service {
                 position.restrict(*id, pending);
             }
         }
-        let may_use_index = query.subject() == Subject::Contents && can_read_index(&self.node, &tenant);
+        let may_use_index = matches!(query, Query::Hashes(_)) && can_read_index(&self.node, &tenant);
         let indexed = if may_use_index { Page::of_hash_index(&state, &snapshot, &position) } else { None };
         let mut page =
             if indexed.is_some() { None } else { Page::at(&state, &snapshot, &position, GoneFiles::Included) };
         if let Some(page) = page.as_mut().filter(|_| query.subject() == Subject::Contents) {
             page.explain_missing_hashes(&state);
         }
+        let hosts = PathHosts::new(&state, &tenant);
         drop(state); // a page takes seconds
         let about = format!("{} in {corpora}", look_up::describe(&query));
         self.audit(caller.audit_action("Search/LookUp").about_cluster(about), &tenant, query.digest()).await?;
@@ -162,10 +170,31 @@ impl search_server::Search for Service {
             (None, Some(page)) => Box::pin(look_up::run(&self.node, &tenant, &query, page, &mut gaps)).await?,
             (None, None) => v1::LookUpFilesResponse::default(),
         };
+        if let Some(page) = indexed.as_ref().or(page.as_ref()) {
+            hosts.add_to_places(&snapshot[&page.id], &mut response.places);
+        }
         if !reads_gaps && !look_up::finds_everything(&query, &response.places) {
             response.errors.extend(coverage::as_errors(&gaps));
         }
         Ok(Response::new(v1::LookUpFilesResponse { gaps: Some(gaps), ..response }))
+    }
+
+    type ListHostsStream = BoxStream<'static, Result<v1::ListHostsResponse, Status>>;
+
+    async fn list_hosts(
+        &self,
+        request: Request<v1::ListHostsRequest>,
+    ) -> Result<Response<Self::ListHostsStream>, Status> {
+        let (caller, v1::ListHostsRequest { tenant, host }) = admit(request)?;
+        let (_, state) = gate::read_snapshot(&self.node, &tenant).await?;
+        let tenant = tenant.parse::<Tenant>().map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let about = if host.is_empty() { "every host" } else { "one host" };
+        let action = caller.audit_action("Search/ListHosts").about_cluster(about.to_owned());
+        self.audit(action, &tenant, Digest::of(&host)).await?;
+        let survey = Survey::new(self.node.storage.store.clone(), Arc::clone(&self.hosts), state, &tenant, host);
+        let (state, corpora) = survey.scope();
+        let gaps = coverage::of_listings(&self.node, state, corpora, Subject::Contents);
+        Ok(Response::new(survey.into_stream(gaps).take_until(self.node.stop.clone().cancelled_owned()).boxed()))
     }
 }
 
@@ -248,7 +277,13 @@ fn select(state: &State, tenant: &Tenant, names: &[String]) -> Result<BTreeMap<C
 }
 
 fn describe(pattern: &v1::SearchPattern) -> String {
-    let kind = if pattern.hex { "hex" } else { "text" };
+    let kind = match pattern.related.as_ref().and_then(|related| related.value.as_ref()) {
+        Some(v1::file_trait::Value::Imphash(_)) => "imphash",
+        Some(v1::file_trait::Value::Signer(_)) => "signer",
+        Some(v1::file_trait::Value::PdbPath(_)) => "PDB path",
+        None if pattern.hex => "hex",
+        None => "text",
+    };
     let modifiers = [(pattern.wide, "wide "), (pattern.nocase, "nocase ")];
     let modifiers: String = modifiers.into_iter().filter_map(|(is_set, word)| is_set.then_some(word)).collect();
     format!("{modifiers}{kind}")

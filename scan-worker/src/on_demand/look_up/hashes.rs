@@ -127,11 +127,12 @@ pub(super) async fn search(
     for file in &mut found.matches {
         let entry = manifest.as_ref().map(|manifest| &manifest.files[file.ordinal as usize]);
         (file.key, file.size) = entry.map_or_else(|| (LOST_KEY.to_vec(), 0), |entry| (entry.key.clone(), entry.size));
+        file.modified_at = entry.and_then(corpus::FileEntry::modified_at);
     }
     found
 }
 
-fn coverage(summary: &Summary) -> v1::HashCoverage {
+pub(super) fn coverage(summary: &Summary) -> v1::HashCoverage {
     let by_kind = |counts: [u32; 3]| Some(v1::HashCounts::from_fn(|kind| counts[kind.index()].into()));
     v1::HashCoverage {
         members: summary.members.into(),

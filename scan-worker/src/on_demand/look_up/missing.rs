@@ -15,7 +15,7 @@ pub(super) struct Requirements {
     /// The wanted kinds of hashes, except SHA-256.
     weak_kinds: Vec<HashKind>,
     stores_all_hashes: bool,
-    opens_archives: bool,
+    pub(super) opens_archives: bool,
     max_file_bytes: u64,
 }
 

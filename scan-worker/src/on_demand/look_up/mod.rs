@@ -1,10 +1,11 @@
-//! Looks up stored files by hash or path, one page of results at a time.
+//! Looks up stored files by hash, path or name, one page of results at a time.
 //!
 //! A look-up visits each segment that no hash [`index`] covers. It reads their manifests, hashes and identities, and
 //! never the corpus itself. A segment that cannot be read is reported, and does not fail the page.
 
 mod hashes;
 pub(super) mod index;
+mod members;
 mod missing;
 mod objects;
 mod page;
@@ -39,6 +40,7 @@ const CONCURRENT_PATH_SEARCHES: usize = 16;
 enum Filter {
     Hashes(Arc<HashFilter>, Arc<Requirements>),
     Path(Arc<PathFilter>),
+    PathOrMember(Arc<PathFilter>, Arc<Requirements>),
 }
 
 /// The result of searching one segment.
@@ -46,7 +48,7 @@ enum Filter {
 struct Found {
     /// Sorted by ordinal.
     matches: Vec<Match>,
-    /// The counts of members and missing hashes in the whole segment. They are 0 for a path.
+    /// The counts of members and missing hashes in the whole segment. They are 0 if members are not searched.
     coverage: v1::HashCoverage,
     /// The files in the whole segment that lack a wanted hash.
     gaps: v1::AnswerCoverage,
@@ -64,6 +66,7 @@ struct Match {
     size: u64,
     hashes: Option<ContentHashes>,
     first_seen: Option<Timestamp>,
+    modified_at: Option<Timestamp>,
     /// Whether the query selects the stored file itself.
     is_selected: bool,
     /// The selected members.
@@ -82,7 +85,13 @@ pub(super) async fn execute(store: Store, order: v1::LookUpFilesOrder) -> Result
         Query::Hashes(hashes) => {
             (Filter::Hashes(Arc::new(HashFilter::new(hashes)), requirements), CONCURRENT_HASH_SEARCHES)
         }
-        Query::Path(text) => (Filter::Path(Arc::new(PathFilter::new(&root, &text))), CONCURRENT_PATH_SEARCHES),
+        Query::Path(text) => (Filter::Path(Arc::new(PathFilter::text(&root, &text))), CONCURRENT_PATH_SEARCHES),
+        Query::PathOrMember(text) => {
+            (Filter::PathOrMember(Arc::new(PathFilter::text(&root, &text)), requirements), CONCURRENT_PATH_SEARCHES)
+        }
+        Query::Names(names) => {
+            (Filter::PathOrMember(Arc::new(PathFilter::names(&names)), requirements), CONCURRENT_PATH_SEARCHES)
+        }
     };
     let mut page = Page::new(corpus.key.name.to_string(), root);
     let reader = Reader::new(store, corpus.key.tenant);
@@ -106,6 +115,9 @@ async fn search(reader: &Reader, filter: &Filter, segment: &v1::SearchSegment) -
     let found = match filter {
         Filter::Hashes(filter, required) => Box::pin(hashes::search(&mut objects, filter, required, segment)).await,
         Filter::Path(filter) => Box::pin(paths::search(&mut objects, filter, segment.first_file)).await,
+        Filter::PathOrMember(filter, required) => {
+            Box::pin(members::search(&mut objects, filter, required, segment)).await
+        }
     };
     let is_lost = objects.is_lost_for_good(segment);
     Found { is_lost, error: objects.into_error().filter(|_| !is_lost), ..found }

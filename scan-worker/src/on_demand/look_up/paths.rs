@@ -1,34 +1,59 @@
-//! Finds the files of one segment whose path contains some text. Only a segment with a match has its hashes read.
+//! Finds the files of one segment by their path or name. Only a segment with a match has its hashes read.
 
-use std::{os::unix::ffi::OsStringExt as _, sync::Arc};
+use std::{collections::HashSet, os::unix::ffi::OsStringExt as _, sync::Arc};
 
 use corpus::{FileEntry, Identities, Manifest};
 use memchr::memmem::Finder;
-use types::FileOrdinal;
+use protocol::look_up::name_key;
+use types::{FileOrdinal, MEMBER_SEPARATOR};
 use url::Url;
 
 use super::{Found, Match, objects::SegmentObjects};
 
-/// The text to find in the paths of one corpus. Both fields are in lower case.
-pub(super) struct PathFilter {
-    root: Vec<u8>,
-    text: Finder<'static>,
+/// Selects the files and archive members of one corpus.
+pub(super) enum PathFilter {
+    /// A text that the path must contain. Both fields are in lower case.
+    Text { root: Vec<u8>, text: Box<Finder<'static>> },
+    /// The [`name_key`] of each wanted name.
+    Names(HashSet<Vec<u8>>),
 }
 
 impl PathFilter {
-    pub(super) fn new(root: &[u8], text: &[u8]) -> Self {
-        let text = text.to_ascii_lowercase();
-        Self { root: root.to_ascii_lowercase(), text: Finder::new(&text).into_owned() }
+    pub(super) fn text(root: &[u8], text: &[u8]) -> Self {
+        let text = Box::new(Finder::new(&text.to_ascii_lowercase()).into_owned());
+        Self::Text { root: root.to_ascii_lowercase(), text }
     }
 
-    /// Returns the matches from `first_file` on, without their hashes.
+    pub(super) fn names(names: &[String]) -> Self {
+        Self::Names(names.iter().map(|name| name_key(name.as_bytes())).collect())
+    }
+
+    /// Returns whether the stored file at `key` is selected, or its `member` unless that is empty. `path` is a buffer.
+    ///
+    /// A text must end in the member's own name. Otherwise every member of a matching archive would match too.
+    pub(super) fn selects(&self, key: &[u8], member: &[String], path: &mut Vec<u8>) -> bool {
+        let (root, text) = match self {
+            Self::Names(names) => return names.contains(&name_key(member.last().map_or(key, String::as_bytes))),
+            Self::Text { root, text } => (root, text),
+        };
+        path.clone_from(root);
+        path.extend(key.iter().map(u8::to_ascii_lowercase));
+        let mut start = 0;
+        for name in member {
+            path.extend_from_slice(MEMBER_SEPARATOR.as_bytes());
+            start = (path.len() + 1).saturating_sub(text.needle().len());
+            path.extend(name.bytes().map(|byte| byte.to_ascii_lowercase()));
+        }
+        text.find(&path[start..]).is_some()
+    }
+
+    /// Returns the matching stored files from `first_file` on, without their hashes.
     fn select(&self, manifest: Manifest, first_file: u32) -> Vec<Match> {
-        let (mut matches, mut path) = (Vec::new(), self.root.clone());
-        for (ordinal, FileEntry { key, size, .. }) in (0..).zip(manifest.files).skip(first_file as usize) {
-            path.truncate(self.root.len());
-            path.extend(key.iter().map(u8::to_ascii_lowercase));
-            if self.text.find(&path).is_some() {
-                matches.push(Match { ordinal, key, size, is_selected: true, ..Match::default() });
+        let (mut matches, mut path) = (Vec::new(), Vec::new());
+        for (ordinal, entry) in (0..).zip(manifest.files).skip(first_file as usize) {
+            if self.selects(&entry.key, &[], &mut path) {
+                let (modified_at, FileEntry { key, size, .. }) = (entry.modified_at(), entry);
+                matches.push(Match { ordinal, key, size, modified_at, is_selected: true, ..Match::default() });
             }
         }
         matches

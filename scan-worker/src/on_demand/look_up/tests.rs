@@ -106,6 +106,7 @@ async fn every_kind_of_hash_finds_files_members_and_gone_files() {
         size: 9,
         file_sha256: Digest::of(b"a").as_bytes().to_vec(),
         first_seen_ms: Some(7),
+        file: Some(0),
         ..Default::default()
     };
     file.set_hashes(&hashes_of("a"));
@@ -115,6 +116,7 @@ async fn every_kind_of_hash_finds_files_members_and_gone_files() {
         size: 3,
         file_sha256: Digest::of(b"z").as_bytes().to_vec(),
         gone: true,
+        file: Some(2),
         ..file.clone()
     };
     let expected = [file, member];
@@ -341,6 +343,51 @@ async fn text_matches_the_whole_path_in_any_case() {
     let known: Vec<_> = page.places.iter().map(|place| (place.hashes().unwrap(), place.first_seen_ms)).collect();
     assert_eq!(known, [(Some(hashes_of("Bin/x")), Some(7)), (None, None)]);
     assert_eq!(fixture.cost(&Query::Path(b"absent".to_vec())).await, (0, 2));
+}
+
+/// Returns a fixture with an archive, a segment without archives, and one that is not scanned.
+async fn fixture_with_members() -> Fixture {
+    let mut fixture = Fixture::new();
+    fixture.corpus.archives = Some(ArchiveLimits::DEFAULT.into());
+    let members = ["readme.txt", "out\\Invoice.PDF.exe", "old-invoice.pdf.exe"].map(str::to_owned);
+    fixture.scan(&["mail.zip"], vec![Some(archive("mail.zip", &members))]).await;
+    fixture.scan(&["a/invoice.pdf.exe"], vec![Some(identity("a/invoice.pdf.exe"))]).await;
+    fixture.list(&["invoice.pdf.exe/other", "INVOICE.pdf.exe"]).await;
+    fixture
+}
+
+fn full_paths(page: &v1::LookUpFilesResponse) -> Vec<String> {
+    let members = page.places.iter().map(|place| place.member.iter().map(|name| ["!/", name].concat()));
+    paths(page).into_iter().zip(members).map(|(path, names)| path + &names.collect::<String>()).collect()
+}
+
+#[tokio::test]
+async fn text_finds_a_member_only_if_it_ends_in_its_name() {
+    let fixture = fixture_with_members().await;
+    for (text, expected) in [
+        ("README", &["/Data/mail.zip!/readme.txt"][..]),
+        ("mail.zip!/r", &["/Data/mail.zip!/readme.txt"]),
+        ("mail.zip", &["/Data/mail.zip"]),
+        ("mail.zip!/", &[]),
+    ] {
+        let page = fixture.page(&Query::PathOrMember(text.into())).await;
+        assert_eq!(full_paths(&page), expected, "{text}");
+        assert_eq!(gaps(&page), ["incomplete_archives 1", "not_hashed 2"]);
+    }
+    assert_eq!(fixture.page(&Query::Path(b"readme".to_vec())).await.places, []);
+}
+
+#[tokio::test]
+async fn whole_names_find_files_and_members_in_any_case() {
+    let mut fixture = fixture_with_members().await;
+    let query = Query::Names(vec![r"C:\Temp\invoice.pdf.EXE".to_owned(), "readme".to_owned()]);
+    let page = fixture.page(&query).await;
+    let expected = ["/Data/mail.zip!/out\\Invoice.PDF.exe", "/Data/a/invoice.pdf.exe", "/Data/INVOICE.pdf.exe"];
+    assert_eq!(full_paths(&page), expected);
+    assert_eq!(page.places.iter().map(|place| place.first_seen_ms).collect::<Vec<_>>(), [Some(7), Some(7), None]);
+    assert_eq!(gaps(&page), ["incomplete_archives 1", "not_hashed 2"]);
+    fixture.corpus.archives = None;
+    assert_eq!(gaps(&fixture.page(&query).await), ["incomplete_archives 1"]);
 }
 
 #[tokio::test]

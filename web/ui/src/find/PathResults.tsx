@@ -23,9 +23,7 @@ export function PathResults({ text, run }: { text: string; run: number }) {
             )}
             {totals.places.length > 0 && <PlaceTable label="Paths" places={totals.places} />}
             {totals.places.length === 0 && totals.complete && (
-              <Absence verdict={totals.verdict}>
-                No stored path contains this text. The names of archive members are not searched.
-              </Absence>
+              <Absence verdict={totals.verdict}>No path of a stored file or archive member contains this text.</Absence>
             )}
           </>
         ) : error ? (

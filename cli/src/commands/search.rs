@@ -7,7 +7,10 @@ use authoring::{
     search::{SearchCounts, SearchMatch, SearchPage},
     search_export::{SearchExportFormat, SeenMatches},
 };
-use client::{coverage::Verdict, text::error_chain};
+use client::{
+    coverage::Verdict,
+    text::{error_chain, quote_wide},
+};
 use protocol::v1;
 use serde_json::json;
 use types::{MEMBER_SEPARATOR, Name};
@@ -48,6 +51,9 @@ pub struct Args {
     /// Ignore the case of ASCII letters
     #[arg(long, short = 'i')]
     nocase: bool,
+    /// Do not also find the plain form of a defanged text, such as a.example for a[.]example
+    #[arg(long)]
+    exact: bool,
     /// Search only this corpus. May be repeated [default: all corpora]
     #[arg(long = "corpus", value_name = "NAME")]
     corpora: Vec<Name>,
@@ -92,11 +98,11 @@ struct Printer {
 }
 
 pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
-    let Args { pattern: query, hex, wide, nocase, corpora, limit, format } = args;
+    let Args { pattern: query, hex, wide, nocase, exact, corpora, limit, format } = args;
     if format.is_some() && ctx.out.is_json() {
         return Err(UsageError("--json conflicts with --format; use only one".to_owned()).into());
     }
-    let pattern = v1::SearchPattern { query, hex, wide, nocase };
+    let pattern = client::search::pattern(query, [hex, wide, nocase, exact]);
     pattern.to_rule().map_err(|error| UsageError(error.to_string()))?;
     let mut request = v1::SearchRequest {
         tenant: ctx.cluster.tenant().to_string(),
@@ -115,6 +121,9 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
                 return Err(error.into());
             }
         };
+        if let Some(plain) = page.refanged.as_ref().filter(|_| request.cursor.is_empty()) {
+            notify(format!("note: the text looks defanged, so this also finds {}; --exact does not", one_line(plain)));
+        }
         printer.print_page(&mut page, &mut ctx.out)?;
         match page.next_cursor.take() {
             Some(cursor) if printer.remaining > 0 => request.cursor = cursor,
@@ -172,7 +181,7 @@ impl Printer {
         if out.is_json() {
             let summary = json!({
                 "counts": counts, "remaining_files": remaining_files, "limited": is_limited, "verdict": verdict,
-                "gaps": gaps
+                "gaps": gaps, "refanged": last.refanged
             });
             out.value(&json!({ "summary": summary }))?;
         } else {
@@ -203,6 +212,10 @@ impl Printer {
 fn describe(found: &SearchMatch) -> String {
     let member = found.member.as_ref().map_or(String::new(), |member| format!("{MEMBER_SEPARATOR}{member}"));
     let first = found.occurrences.iter().min_by_key(|occurrence| occurrence.offset);
-    let first = first.map_or(String::new(), |first| format!("  {:#x}  {}", first.offset, first.text));
-    one_line(&format!("{}{member}{first}", found.path))
+    let first = first.map_or(String::new(), |first| {
+        let wide = first.wide_text.as_deref().map(|text| quote_wide(text, usize::MAX));
+        format!("  {:#x}  {}", first.offset, wide.as_ref().unwrap_or(&first.text))
+    });
+    let host = found.host.as_ref().map_or(String::new(), |host| format!("  host {host}"));
+    one_line(&format!("{}{member}{host}{first}", found.path))
 }

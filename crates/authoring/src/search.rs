@@ -8,7 +8,10 @@ use protocol::v1;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::test_report::{self, RuleTestMatch, RuleTestPattern, RuleTestUnscanned, non_empty};
+use crate::{
+    related::MatchFindings,
+    test_report::{self, RuleTestMatch, RuleTestPattern, RuleTestUnscanned, non_empty},
+};
 
 /// One page of search results, which covers a part of the corpora. Even if a page has no matches, later pages may have
 /// some.
@@ -18,6 +21,9 @@ pub struct SearchPage {
     /// The files that may contain the pattern but were not searched. Like `verdict`, it also covers earlier pages.
     #[schema(value_type = Vec<Gap>)]
     pub gaps: Coverage,
+    /// The plain form of a defanged pattern, which was searched for too.
+    #[schema(required)]
+    pub refanged: Option<String>,
     /// Every file of this page that contains the pattern, with at most 100 members of each archive.
     pub items: Vec<SearchMatch>,
     /// Up to 200 of the unreadable files. `counts.unreadable_files` has their total number.
@@ -40,6 +46,9 @@ pub struct SearchPage {
 #[derive(Debug, Serialize, ToSchema)]
 pub struct SearchMatch {
     pub corpus: String,
+    /// The host that the stored file's path names. Null if there is none.
+    #[schema(required)]
+    pub host: Option<String>,
     pub path: String,
     /// The path within the archive, if a member matched.
     #[schema(required)]
@@ -57,8 +66,12 @@ pub struct SearchMatch {
     /// Number of further members of the stored file that contain the pattern but are not listed. Set on the file's last
     /// listed match, and 0 on the others.
     pub omitted_members: u64,
-    /// Up to 5 occurrences. `pattern` is `$text`, `$wide` or `$hex`.
+    /// Up to 5 occurrences. `pattern` is `$text`, `$wide`, `$refanged`, `$refanged_wide` or `$hex`, or `$value` in a
+    /// search for related files.
     pub occurrences: Vec<RuleTestPattern>,
+    /// The file's findings. Present only in a search for related files.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub findings: Option<MatchFindings>,
 }
 
 /// File counts by outcome. Every file is excluded, read or unreadable.
@@ -94,7 +107,7 @@ impl SearchCounts {
 }
 
 impl From<Searched> for SearchPage {
-    fn from(Searched { page: response, verdict, gaps }: Searched) -> Self {
+    fn from(Searched { page: response, verdict, gaps, refanged }: Searched) -> Self {
         let v1::SearchCounts {
             excluded_files,
             read_files,
@@ -106,6 +119,7 @@ impl From<Searched> for SearchPage {
         Self {
             verdict,
             gaps,
+            refanged,
             items: response.matches.into_iter().map(found).collect(),
             unreadable: response.exceptions.into_iter().map(test_report::unscanned).collect(),
             counts: SearchCounts {
@@ -126,10 +140,11 @@ impl From<Searched> for SearchPage {
 
 fn found(found: v1::SampleMatch) -> SearchMatch {
     let omitted_members = found.omitted_members;
-    let RuleTestMatch { corpus, path, member, sha256, bytes, member_sha256, member_bytes, patterns, .. } =
+    let RuleTestMatch { corpus, host, path, member, sha256, bytes, member_sha256, member_bytes, patterns, .. } =
         test_report::found(found);
     SearchMatch {
         corpus,
+        host,
         path,
         member,
         sha256,
@@ -138,5 +153,6 @@ fn found(found: v1::SampleMatch) -> SearchMatch {
         member_bytes,
         omitted_members,
         occurrences: patterns,
+        findings: None,
     }
 }

@@ -16,7 +16,8 @@ use crate::{
 };
 
 /// The columns of a CSV export, which are also the fields of [`Row`].
-const COLUMNS: [&str; 9] = ["corpus", "path", "member", "sha256", "member_sha256", "bytes", "offset", "text", "error"];
+const COLUMNS: [&str; 10] =
+    ["corpus", "path", "member", "sha256", "member_sha256", "bytes", "offset", "text", "error", "host"];
 
 /// The file format of an exported search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ToSchema)]
@@ -42,6 +43,7 @@ struct Row<'a> {
     offset: Option<u64>,
     text: Option<&'a str>,
     error: Option<String>,
+    host: Option<&'a str>,
 }
 
 impl SeenMatches {
@@ -85,8 +87,18 @@ impl SearchExportFormat {
             Self::Csv => {
                 let [bytes, offset] = [row.bytes, row.offset].map(|number| number.map(|it| it.to_string()));
                 let (bytes, offset, error) = (bytes.as_deref(), offset.as_deref(), row.error.as_deref());
-                let cells =
-                    [row.corpus, row.path, row.member, row.sha256, row.member_sha256, bytes, offset, row.text, error];
+                let cells = [
+                    row.corpus,
+                    row.path,
+                    row.member,
+                    row.sha256,
+                    row.member_sha256,
+                    bytes,
+                    offset,
+                    row.text,
+                    error,
+                    row.host,
+                ];
                 formats::csv_record(cells.map(Option::unwrap_or_default))
             }
             Self::Ndjson => serde_json::to_string(row).expect("strings and numbers always serialize to JSON") + "\n",
@@ -108,6 +120,7 @@ impl<'a> Row<'a> {
             offset: first.map(|first| first.offset),
             text: first.map(|first| first.text.as_str()),
             error: (found.omitted_members > 0).then(omitted),
+            host: found.host.as_deref(),
         }
     }
 
@@ -144,19 +157,21 @@ mod tests {
 
     fn with_gaps(page: v1::SearchResponse, kinds: &[GapKind]) -> SearchPage {
         let gaps = kinds.iter().map(|kind| v1::CoverageGap::new(*kind, "mail", 1)).collect();
-        Searched { page, verdict: Verdict::Seen, gaps: v1::AnswerCoverage { gaps }.into() }.into()
+        Searched { page, verdict: Verdict::Seen, gaps: v1::AnswerCoverage { gaps }.into(), refanged: None }.into()
     }
 
     #[test]
     fn repeated_match_is_exported_once() {
         let (mut seen, mut text) = (SeenMatches::default(), SearchExportFormat::Csv.header());
-        for mut page in [page(vec![found("/a")]), page(vec![found("/a"), found("/b")])] {
+        for mut page in
+            [page(vec![found("/a")]), page(vec![found("/a"), v1::SampleMatch { host: "ws".to_owned(), ..found("/b") }])]
+        {
             seen.remove_repeats(&mut page);
             text += &SearchExportFormat::Csv.page(&page);
         }
-        let expected = "corpus,path,member,sha256,member_sha256,bytes,offset,text,error\n\
-                        files,/a,,ab,,20,3,'=evil,\n\
-                        files,/b,,ab,,20,3,'=evil,\n";
+        let expected = "corpus,path,member,sha256,member_sha256,bytes,offset,text,error,host\n\
+                        files,/a,,ab,,20,3,'=evil,,\n\
+                        files,/b,,ab,,20,3,'=evil,,ws\n";
         assert_eq!(text.replace('"', ""), expected);
     }
 

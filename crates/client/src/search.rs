@@ -1,4 +1,4 @@
-//! Searches stored files for a string or a byte sequence.
+//! Searches stored files for a string, a byte sequence or a header value.
 
 use std::time::Duration;
 
@@ -6,13 +6,14 @@ use futures::future::BoxFuture;
 use protocol::{
     MAX_MESSAGE_BYTES,
     coverage::Subject,
+    search::{MIN_PATTERN_BYTES, PatternError},
     v1::{self, search_client::SearchClient},
 };
-use types::Digest;
 
 use crate::{
-    Cluster, Result,
-    coverage::{Coverage, Progress, Verdict},
+    Cluster, Error, Result,
+    coverage::{Coverage, GapKind, Progress, Verdict},
+    text::error_chain,
 };
 
 /// Timeout for one page of results. The leader must find a worker and then wait for its result. This value exceeds the
@@ -25,6 +26,16 @@ pub struct Searched {
     pub page: v1::SearchResponse,
     pub verdict: Verdict,
     pub gaps: Coverage,
+    /// The plain form of a defanged pattern, which was searched for too.
+    pub refanged: Option<String>,
+}
+
+/// Returns the pattern for a query. Unless `exact` is set, a defanged text such as `a[.]example` also finds its plain
+/// form.
+pub fn pattern(query: String, [hex, wide, nocase, exact]: [bool; 4]) -> v1::SearchPattern {
+    let plain = (!hex && !exact).then(|| indicators::refang(&query).into_owned());
+    let refanged = plain.filter(|plain| *plain != query && plain.len() >= MIN_PATTERN_BYTES).unwrap_or_default();
+    v1::SearchPattern { query, hex, wide, nocase, refanged, related: None }
 }
 
 impl Cluster {
@@ -32,14 +43,16 @@ impl Cluster {
     /// page has an empty cursor.
     pub fn search(&self, request: v1::SearchRequest) -> BoxFuture<'_, Result<Searched>> {
         Box::pin(async move {
-            let query = request.pattern.as_ref().map_or("", |pattern| pattern.query.as_str());
-            let mut progress = Progress::resume(&request.cursor, Digest::of(query.as_bytes()))?;
+            let pattern = request.pattern.clone().unwrap_or_default();
+            let mut progress = Progress::resume(&request.cursor, pattern.digest())?;
             let request = v1::SearchRequest { cursor: progress.next.clone(), reads_gaps: true, ..request };
             let find = |channel, request: v1::SearchRequest| async move {
                 SearchClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).find(request).await
             };
-            let mut page: v1::SearchResponse =
-                self.call_new_service_with_timeout(PAGE_TIMEOUT, "search the files", request.clone(), find).await?;
+            let page = self.call_new_service_with_timeout(PAGE_TIMEOUT, "search the files", request.clone(), find);
+            let mut page: v1::SearchResponse = page.await.map_err(|error| explain_older_release(error, &pattern))?;
+            // Release 0.4 reports no gaps, and ignores the plain form.
+            let refanged = protocol::non_empty(pattern.refanged.clone()).filter(|_| page.gaps.is_some());
             if let Some(gaps) = page.gaps.take() {
                 progress.gaps.include(gaps);
             } else {
@@ -47,12 +60,38 @@ impl Cluster {
                     progress.gaps = self.listing_gaps(&request.corpora, Subject::Contents).await?;
                 }
                 progress.gaps.add_search("", &page);
+                if !pattern.refanged.is_empty() {
+                    let detail = "the cluster's release ignores the plain form of a defanged text; search for that";
+                    progress.gaps.add(v1::CoverageGap::new(GapKind::NotSearched, "", 0).with_detail(detail));
+                }
             }
             progress.found.extend((!page.matches.is_empty()).then_some(0));
             (progress.next, progress.remaining_files) = (page.cursor, page.remaining_files);
             page.cursor = progress.cursor().unwrap_or_default();
             let gaps = progress.coverage();
-            Ok(Searched { page, verdict: gaps.verdict(!progress.found.is_empty(), None), gaps })
+            Ok(Searched { page, verdict: gaps.verdict(!progress.found.is_empty(), None), gaps, refanged })
         })
+    }
+}
+
+/// Replaces the error of a leader of release 0.4, which reads a search for related files as an empty text.
+fn explain_older_release(error: Error, pattern: &v1::SearchPattern) -> Error {
+    if pattern.related.is_some() && error_chain(&error).contains(&PatternError::TooShort.to_string()) {
+        return Error::Unsupported { operation: "search for related files".to_owned() };
+    }
+    error
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn defanged_text_also_finds_its_plain_form_unless_it_is_exact() {
+        let refanged = |query: &str, exact| pattern(query.to_owned(), [false, false, false, exact]).refanged;
+        assert_eq!(refanged("hxxps://cdn[.]example/a", false), "https://cdn.example/a");
+        assert_eq!([refanged("cdn[.]example", true), refanged("cdn.example", false), refanged("[.]", false)], [""; 3]);
+        let rule = pattern("a[.]bc".to_owned(), [false, true, false, false]).to_rule().unwrap();
+        assert!(["$text ", "$wide ", "$refanged ", "$refanged_wide "].iter().all(|name| rule.contains(name)), "{rule}");
     }
 }

@@ -27,6 +27,23 @@ fn damaged_archive_is_counted_and_does_not_make_a_search_unknown() {
 }
 
 #[test]
+fn defanged_text_finds_both_forms_unless_it_is_exact() {
+    let web = Web::start();
+    let cluster = &web.cluster;
+    let files = cluster.write_dir("files", &[("log", "CONNECT cdn.example:443"), ("report", "block cdn[.]example")]);
+    cluster.ok(&["corpus", "add", "files", files.to_str().unwrap()]);
+    let run = |flags: &[&str]| cluster.run(&[&["search", "cdn[.]example"], flags].concat());
+    eventually("both forms are found", || stdout(&run(&[])).lines().count() == 2);
+    assert!(stderr(&run(&[])).contains("looks defanged, so this also finds cdn.example;"));
+    let exact = stdout(&run(&["--exact"]));
+    assert!(exact.contains("/report ") && !exact.contains("/log "), "{exact}");
+    for (exact, expected) in [(false, json!([2, "cdn.example"])), (true, json!([1, null]))] {
+        let page = web.admin().post(SEARCH, &json!({"pattern": "cdn[.]example", "exact": exact})).ok();
+        assert_eq!(json!([page["counts"]["matched_files"], page["refanged"]]), expected);
+    }
+}
+
+#[test]
 fn content_index_serves_searches_estimates_and_pushes() {
     let web = Web::start();
     let cluster = &web.cluster;

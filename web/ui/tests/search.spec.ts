@@ -34,6 +34,11 @@ test("turns on the content index and searches with it", async ({ page, cluster, 
   ).toBeVisible();
   await checkAccessibility();
 
+  await pattern.fill("pool.example[.]com");
+  await pattern.press("Enter");
+  await expect(page.getByText("The text looks defanged")).toContainText("pool.example.com");
+  await expect(matches.getByRole("rowheader")).toHaveText([HOSTILE_NAMES.markup]);
+
   await page.getByRole("button", { name: "Hex" }).click();
   await page.getByRole("button", { name: "Search" }).click();
   await expect(page.getByRole("alert")).toContainText("pairs of hexadecimal digits");

@@ -20,7 +20,7 @@ use utoipa::IntoParams;
 use crate::{ApiError, Query, Scope};
 
 /// The names of all query parameters. Others are rejected, because a misspelled one would change the result.
-const PARAMETERS: [&str; 6] = ["format", "pattern", "hex", "wide", "nocase", "corpus"];
+const PARAMETERS: [&str; 7] = ["format", "pattern", "hex", "wide", "nocase", "exact", "corpus"];
 
 /// The query parameters that cannot be repeated.
 #[derive(Deserialize, IntoParams)]
@@ -38,6 +38,8 @@ pub(super) struct ExportQuery {
     wide: Option<bool>,
     /// Ignore the case of ASCII letters.
     nocase: Option<bool>,
+    /// Do not also find the plain form of a defanged text.
+    exact: Option<bool>,
 }
 
 /// Export a search
@@ -65,11 +67,11 @@ pub(super) async fn export_search(
     Query(query): Query<ExportQuery>,
     Query(parameters): Query<Vec<(String, String)>>,
 ) -> Result<Response, ApiError> {
-    let ExportQuery { format, pattern, hex, wide, nocase } = query;
-    let [hex, wide, nocase] = [hex, wide, nocase].map(Option::unwrap_or_default);
+    let ExportQuery { format, pattern, hex, wide, nocase, exact } = query;
+    let flags = [hex, wide, nocase, exact].map(Option::unwrap_or_default);
     let request = v1::SearchRequest {
         tenant: scope.tenant().to_string(),
-        pattern: Some(v1::SearchPattern { query: pattern, hex, wide, nocase }),
+        pattern: Some(client::search::pattern(pattern, flags)),
         corpora: corpora_of(parameters)?,
         ..v1::SearchRequest::default()
     };

@@ -1,6 +1,7 @@
-//! Searches stored files for a string or a byte sequence.
+//! Searches stored files for a string, a byte sequence or a header value.
 
 mod export;
+mod related;
 
 use authoring::search::SearchPage;
 use protocol::v1;
@@ -12,7 +13,10 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 use crate::{ApiError, AppState, Json, Scope};
 
 pub(super) fn routes() -> OpenApiRouter<AppState> {
-    OpenApiRouter::new().routes(routes!(search)).routes(routes!(export::export_search))
+    OpenApiRouter::new()
+        .routes(routes!(search))
+        .routes(routes!(export::export_search))
+        .routes(routes!(related::search_related))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -30,6 +34,9 @@ struct SearchFiles {
     /// Ignore the case of ASCII letters.
     #[serde(default)]
     nocase: bool,
+    /// Do not also find the plain form of a defanged text, such as `a.example` for `a[.]example`.
+    #[serde(default)]
+    exact: bool,
     /// The corpora to search. Empty means all of the tenant's corpora.
     #[serde(default)]
     #[schema(value_type = Vec<String>, max_items = 64)]
@@ -51,10 +58,10 @@ struct SearchFiles {
         (status = 409, description = "There is no corpus, a named corpus is suspended, or no worker can search"),
     ))]
 async fn search(scope: Scope, Json(request): Json<SearchFiles>) -> Result<Json<SearchPage>, ApiError> {
-    let SearchFiles { pattern: query, hex, wide, nocase, corpora, cursor } = request;
+    let SearchFiles { pattern: query, hex, wide, nocase, exact, corpora, cursor } = request;
     let request = v1::SearchRequest {
         tenant: scope.tenant().to_string(),
-        pattern: Some(v1::SearchPattern { query, hex, wide, nocase }),
+        pattern: Some(client::search::pattern(query, [hex, wide, nocase, exact])),
         corpora: corpora.iter().map(ToString::to_string).collect(),
         cursor: cursor.unwrap_or_default(),
         ..v1::SearchRequest::default()

@@ -24,6 +24,7 @@ interface Values {
   kind: string;
   wide: boolean;
   nocase: boolean;
+  exact: boolean;
 }
 
 export function SearchPage() {
@@ -36,13 +37,19 @@ export function SearchPage() {
     kind: hex ? "hex" : "text",
     wide: !hex && params.has("wide"),
     nocase: !hex && params.has("nocase"),
+    exact: !hex && params.has("exact"),
   };
-  const { pattern, corpus, wide, nocase } = values;
+  const { pattern, corpus, wide, nocase, exact } = values;
 
   function submit(next: Values) {
     const flag = (on: boolean) => (on ? "1" : null);
     const text = next.kind === "text";
-    const flags = { hex: flag(!text), wide: flag(text && next.wide), nocase: flag(text && next.nocase) };
+    const flags = {
+      hex: flag(!text),
+      wide: flag(text && next.wide),
+      nocase: flag(text && next.nocase),
+      exact: flag(text && next.exact),
+    };
     if (JSON.stringify(next) === JSON.stringify(values)) setRun(run + 1);
     else update({ q: next.pattern, corpus: next.corpus, ...flags });
   }
@@ -53,7 +60,7 @@ export function SearchPage() {
       {pattern ? (
         <SearchResults
           key={`${params.toString()} ${run}`}
-          request={{ pattern, hex, wide, nocase, corpora: corpus ? [corpus] : [] }}
+          request={{ pattern, hex, wide, nocase, exact, corpora: corpus ? [corpus] : [] }}
           run={run}
         />
       ) : (
@@ -81,7 +88,7 @@ function SearchForm({ applied, onSubmit }: { applied: Values; onSubmit: (values:
       role="search"
       onSubmit={(event) => {
         event.preventDefault();
-        onSubmit(hex ? { ...values, wide: false, nocase: false } : values);
+        onSubmit(hex ? { ...values, wide: false, nocase: false, exact: false } : values);
       }}
     >
       <Field label="Pattern">
@@ -109,6 +116,7 @@ function SearchForm({ applied, onSubmit }: { applied: Values; onSubmit: (values:
         <Segmented label="Kind of pattern" value={values.kind} options={KINDS} onChange={(kind) => set({ kind })} />
         {!hex && <Checkbox label="Ignore case" {...flag("nocase")} />}
         {!hex && <Checkbox label="Also UTF-16" {...flag("wide")} />}
+        {!hex && <Checkbox label="Do not refang" {...flag("exact")} />}
       </div>
     </form>
   );

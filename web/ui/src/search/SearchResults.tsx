@@ -1,22 +1,41 @@
 // The progress, the counts and the files of a search.
 
 import { Download, LoaderCircle, Pause, Play } from "lucide-react";
+import type { ReactNode } from "react";
 
 import { type Schemas, tenantUrl } from "../api/client";
 import { filePage } from "../files/links";
+import { WideText } from "../files/WideText";
 import { useWorkerDownload } from "../files/workerDownload";
 import { Absence, Gaps } from "../find/Verdict";
 import { FilePath } from "../findings/FilePath";
+import { HostLink } from "../hosts/HostLink";
 import { outcomeLabel } from "../hunts/outcomes";
 import { formatBytes, formatCount, plural } from "../lib/format";
 import { useTenant } from "../session/tenant";
 import { Badge, Button, Card, CopyButton, ErrorNotice, Link, Loading, Menu, Notice, Progress, Stat, Text } from "../ui";
-import { type SearchRequest, type SearchTotals, useSearch } from "./search";
+import { type Search, type SearchRequest, type SearchTotals, useSearch } from "./search";
 
 const MAX_UNREADABLE_ROWS = 200;
 
 export function SearchResults({ request, run }: { request: SearchRequest; run: number }) {
-  const { totals, error, running, complete, pause, resume } = useSearch(request, run);
+  return (
+    <SearchFrame search={useSearch(request, run)} absence="No searched file contains this pattern.">
+      {(matches) => <Matches matches={matches} request={request} />}
+    </SearchFrame>
+  );
+}
+
+interface SearchFrameProps {
+  search: Search;
+  /** Explains a result without matches. */
+  absence: string;
+  children: (matches: Schemas["SearchMatch"][]) => ReactNode;
+}
+
+/** Shows the progress and the coverage of a search around its matches. */
+export function SearchFrame({ search, absence, children }: SearchFrameProps) {
+  const { totals, error, running, complete, pause, resume } = search;
   if (!totals) return error ? <ErrorNotice error={error} /> : <Loading label="Searching" />;
   const { matches, unreadable, verdict, gaps, unindexed, searched, remaining, sum } = totals;
   const unread = sum("unreadable_files");
@@ -35,12 +54,17 @@ export function SearchResults({ request, run }: { request: SearchRequest; run: n
         </div>
       )}
       <ErrorNotice error={error} />
+      {totals.refanged && (
+        <Notice>
+          The text looks defanged, so this also finds <Text value={totals.refanged} mono />.
+        </Notice>
+      )}
       <Gaps gaps={gaps} />
       {unindexed.length > 0 && (
         <Notice>Every file is read in corpora without a content index: {unindexed.join(", ")}.</Notice>
       )}
-      {matches.length > 0 && <Matches matches={matches} request={request} />}
-      {matches.length === 0 && complete && <Absence verdict={verdict}>No searched file contains this pattern.</Absence>}
+      {matches.length > 0 && children(matches)}
+      {matches.length === 0 && complete && <Absence verdict={verdict}>{absence}</Absence>}
       {unreadable.length > 0 && <Unreadable files={unreadable.slice(0, MAX_UNREADABLE_ROWS)} total={unread} />}
     </>
   );
@@ -65,18 +89,25 @@ function Counts({ totals: { sum, searched } }: { totals: SearchTotals }) {
         label="Unreadable"
         value={formatCount(unread)}
         tone={unread > 0 ? "warning" : undefined}
-        hint={unread > 0 && "May contain the pattern"}
+        hint={unread > 0 && "May match"}
       />
     </div>
   );
 }
 
 /** Exports every match, including those that the page has not reached. The server repeats the search. */
-function ExportMenu({ request: { pattern, corpora, hex, wide, nocase } }: { request: SearchRequest }) {
+function ExportMenu({ request: { pattern, corpora, hex, wide, nocase, exact } }: { request: SearchRequest }) {
   const { tenant } = useTenant();
   const download = useWorkerDownload();
   const flag = (on: boolean | undefined) => (on ? "true" : null);
-  const params = { pattern, corpus: corpora, hex: flag(hex), wide: flag(wide), nocase: flag(nocase) };
+  const params = {
+    pattern,
+    corpus: corpora,
+    hex: flag(hex),
+    wide: flag(wide),
+    nocase: flag(nocase),
+    exact: flag(exact),
+  };
   const items = ["csv", "ndjson"].map((format) => ({
     label: `Export as ${format.toUpperCase()}`,
     onSelect: () => download.mutate(tenantUrl(tenant, "/search/export", { ...params, format })),
@@ -92,12 +123,14 @@ function ExportMenu({ request: { pattern, corpora, hex, wide, nocase } }: { requ
 }
 
 function Matches({ matches, request }: { matches: Schemas["SearchMatch"][]; request: SearchRequest }) {
+  const showsHost = matches.some(({ host }) => host);
   return (
     <Card title="Matches" actions={<ExportMenu request={request} />} flush>
       <table className="table" aria-label="Matches">
         <thead>
           <tr>
             <th className="fill">File</th>
+            {showsHost && <th>Host</th>}
             <th>Corpus</th>
             <th className="num">Offset</th>
             <th>Matched bytes</th>
@@ -107,7 +140,7 @@ function Matches({ matches, request }: { matches: Schemas["SearchMatch"][]; requ
         </thead>
         <tbody>
           {matches.map((match, index) => (
-            <MatchRow key={index} match={match} />
+            <MatchRow key={index} match={match} showsHost={showsHost} />
           ))}
         </tbody>
       </table>
@@ -115,25 +148,53 @@ function Matches({ matches, request }: { matches: Schemas["SearchMatch"][]; requ
   );
 }
 
-function MatchRow({ match }: { match: Schemas["SearchMatch"] }) {
-  const { corpus, path, member, omitted_members, occurrences } = match;
-  const [first] = occurrences;
-  const [sha256, bytes] = member ? [match.member_sha256, match.member_bytes] : [match.sha256, match.bytes];
+function MatchRow({ match, showsHost }: { match: Schemas["SearchMatch"]; showsHost: boolean }) {
+  const [first] = match.occurrences;
   return (
     <tr>
-      <th scope="row" className="fill">
-        <Link className="file-link" to={filePage(sha256 ?? match.sha256, { corpus, path, file_sha256: match.sha256 })}>
-          <FilePath finding={{ corpus, path, member: member ? { path: member.split("!/") } : null }} />
-        </Link>
-        {omitted_members > 0 && (
-          <div className="muted small">
-            Not listed: {plural(omitted_members, "more matching member")} of this archive
-          </div>
-        )}
-      </th>
-      <td className="muted">{corpus}</td>
+      <MatchFile match={match} />
+      {showsHost && (
+        <td>
+          <HostLink host={match.host} />
+        </td>
+      )}
+      <td className="muted">{match.corpus}</td>
       <td className="num mono muted">{first && `0x${first.offset.toString(16)}`}</td>
-      <td className="search-occurrence">{first && <Text value={first.text} mono truncate />}</td>
+      <td className="search-occurrence">
+        {first?.wide_text ? (
+          <WideText value={first.wide_text} truncate />
+        ) : (
+          first && <Text value={first.text} mono truncate />
+        )}
+      </td>
+      <MatchIdentity match={match} />
+    </tr>
+  );
+}
+
+/** The header cell of a match's row, which links to the file or member. */
+export function MatchFile({ match }: { match: Schemas["SearchMatch"] }) {
+  const { corpus, path, member, omitted_members } = match;
+  return (
+    <th scope="row" className="fill">
+      <Link
+        className="file-link"
+        to={filePage(match.member_sha256 ?? match.sha256, { corpus, path, file_sha256: match.sha256 })}
+      >
+        <FilePath finding={{ corpus, path, member: member ? { path: member.split("!/") } : null }} />
+      </Link>
+      {omitted_members > 0 && (
+        <div className="muted small">Not listed: {plural(omitted_members, "more matching member")} of this archive</div>
+      )}
+    </th>
+  );
+}
+
+/** The cells with the size and the hash of the file or member that matched. */
+export function MatchIdentity({ match }: { match: Schemas["SearchMatch"] }) {
+  const [sha256, bytes] = match.member ? [match.member_sha256, match.member_bytes] : [match.sha256, match.bytes];
+  return (
+    <>
       <td className="num muted">{bytes !== null && formatBytes(bytes)}</td>
       <td>
         {sha256 && (
@@ -143,7 +204,7 @@ function MatchRow({ match }: { match: Schemas["SearchMatch"] }) {
           </div>
         )}
       </td>
-    </tr>
+    </>
   );
 }
 

@@ -8,19 +8,30 @@ import { useTenant } from "../session/tenant";
 
 export type SearchRequest = Omit<Schemas["SearchFiles"], "cursor">;
 export type SearchTotals = ReturnType<typeof combine>;
+export type Search = ReturnType<typeof useSearch>;
 
 /** The number of further matches after which a search pauses. */
 const MATCHES_PER_STEP = 500;
 
 export function useSearch(request: SearchRequest, run: number) {
   const { tenant } = useTenant();
+  return useSearchPages([request, run], (cursor, signal) =>
+    unwrap(
+      api.POST("/tenants/{tenant}/search", { params: { path: { tenant } }, body: { ...request, cursor }, signal }),
+    ),
+  );
+}
+
+/** Runs the search that `key` identifies, and requests its pages with `fetchPage`. */
+export function useSearchPages<Page extends Schemas["SearchPage"]>(
+  key: unknown[],
+  fetchPage: (cursor: string | null, signal: AbortSignal) => Promise<Page>,
+) {
+  const { tenant } = useTenant();
   const [limit, setLimit] = useState(MATCHES_PER_STEP);
   const query = useInfiniteQuery({
-    queryKey: [tenant, "search", request, run],
-    queryFn: ({ pageParam: cursor, signal }) =>
-      unwrap(
-        api.POST("/tenants/{tenant}/search", { params: { path: { tenant } }, body: { ...request, cursor }, signal }),
-      ),
+    queryKey: [tenant, "search", ...key],
+    queryFn: ({ pageParam: cursor, signal }) => fetchPage(cursor, signal),
     initialPageParam: null as string | null,
     getNextPageParam: (page) => page.next_cursor,
     // A search reads files, so it is never repeated in the background.
@@ -40,7 +51,7 @@ export function useSearch(request: SearchRequest, run: number) {
     setLimit(found + MATCHES_PER_STEP);
     if (error) void (data ? fetchNextPage() : query.refetch());
   }
-  return { totals, error, running, complete: !hasNextPage, pause: () => setLimit(0), resume };
+  return { pages: data?.pages, totals, error, running, complete: !hasNextPage, pause: () => setLimit(0), resume };
 }
 
 function combine(pages: Schemas["SearchPage"][]) {
@@ -55,6 +66,7 @@ function combine(pages: Schemas["SearchPage"][]) {
     unreadable: pages.flatMap((page) => page.unreadable),
     verdict: pages.at(-1)?.verdict ?? "unknown",
     gaps: pages.at(-1)?.gaps ?? [],
+    refanged: pages.at(-1)?.refanged,
     unindexed: [...new Set(pages.flatMap((page) => page.unindexed_corpus ?? []))],
     searched: sum("excluded_files") + sum("read_files") + sum("unreadable_files"),
     remaining: pages.at(-1)?.remaining_files ?? 0,

@@ -9,9 +9,9 @@ use types::Tenant;
 
 use crate::{
     commands::{
-        alerts, approval, audit, cluster, completions, corpus, dataset, feeds, file, findings, hunt, identity, lint,
-        login, lookup, man, receipt, rules, scan, search, sql, storage, suppression, tenant, token, triage, ui, user,
-        yara,
+        alerts, approval, audit, cluster, completions, corpus, dataset, feeds, file, findings, host, hunt, identity,
+        lint, login, lookup, man, receipt, rules, scan, search, sql, storage, suppression, tenant, token, triage, ui,
+        user, yara,
     },
     parse,
 };
@@ -30,6 +30,7 @@ Getting started:
   dragnet yara my-rules.yar /usr/bin     scan once, as the yara command does
 
   dragnet up                             start a local cluster; then, in another terminal:
+  dragnet web login                      get a new link to the web UI
   dragnet corpus add programs /usr/bin   add files
   dragnet rules examples my-rules        write the example rules
   dragnet rules push my-rules            start hunting
@@ -38,6 +39,8 @@ Getting started:
   dragnet receipt                        account for every file
 
   dragnet up --demo                      run a guided tour
+
+Singular and plural both work, as in `dragnet rule` and `dragnet hunts`.
 
 For scripts: --json prints one JSON object per line. Exit codes: 0 done, 1 failed, 2 and 64 usage error, \
 3 and 4 from `scan --fail-on`, 130 interrupted.";
@@ -87,42 +90,51 @@ pub enum Command {
     /// Scan files once, locally or at top priority on a cluster
     Scan(scan::Args),
     /// Manage corpora, the directories and buckets to scan
-    #[command(subcommand)]
+    #[command(subcommand, alias = "corpora")]
     Corpus(corpus::Command),
     /// Check a bucket or directory before you use it
     #[command(subcommand)]
     Storage(storage::Command),
     /// Approve the locations in which analysts may add corpora
-    #[command(subcommand)]
+    #[command(subcommand, alias = "approvals")]
     Approval(approval::Command),
     /// Check, push and manage rulesets
-    #[command(subcommand)]
+    #[command(subcommand, alias = "rule")]
     Rules(rules::Command),
     /// Keep rulesets up to date with git repositories and URLs
-    #[command(subcommand)]
+    #[command(subcommand, alias = "feed")]
     Feeds(feeds::Command),
     /// List, watch and rescan hunts
-    #[command(subcommand)]
+    #[command(subcommand, alias = "hunts")]
     Hunt(hunt::Command),
     /// Show findings with their rule, file, offset and matched bytes
+    #[command(alias = "finding")]
     Findings(findings::Args),
     /// Find the stored files that contain a string or a byte sequence
     Search(search::Args),
+    /// Find the hosts that have the indicators of a threat report
+    #[command(subcommand, alias = "reports")]
+    Report(crate::commands::report::Command),
     /// Find stored files by SHA-256, SHA-1, MD5 or path, including clean and deleted ones
+    #[command(alias = "lookups")]
     Lookup(lookup::Args),
+    /// List hosts, and show a host's findings and coverage
+    #[command(subcommand, alias = "hosts")]
+    Host(host::Command),
     /// Show a stored file's type, headers, strings and bytes
-    #[command(subcommand)]
+    #[command(subcommand, alias = "files")]
     File(file::Command),
     /// Set and list the states, notes and assignees of findings
     #[command(subcommand)]
     Triage(triage::Command),
     /// Stop alerts for known findings, by hash or by rule and path
-    #[command(subcommand)]
+    #[command(subcommand, alias = "suppressions")]
     Suppression(suppression::Command),
     /// Send findings to webhooks, Splunk and Slack
-    #[command(subcommand)]
+    #[command(subcommand, alias = "alert")]
     Alerts(alerts::Command),
     /// Show a coverage report that accounts for every file
+    #[command(alias = "receipts")]
     Receipt(receipt::Args),
     /// Query the cluster's current state with SQL
     Sql(sql::Args),
@@ -138,13 +150,13 @@ Examples:
   dragnet status --json | jq -r '.member.address // empty'")]
     Status,
     /// Administer the cluster: members, leadership, backups and garbage collection
-    #[command(subcommand)]
+    #[command(subcommand, alias = "clusters")]
     Cluster(cluster::Command),
     /// List, move and pin the tenants of a site of several cells
-    #[command(subcommand)]
+    #[command(subcommand, alias = "tenants")]
     Tenant(tenant::Command),
     /// Build and manage versioned key-value datasets
-    #[command(subcommand)]
+    #[command(subcommand, alias = "datasets")]
     Dataset(dataset::Command),
     /// Show the audit log, which records who made changes and who read findings
     Audit(audit::Args),
@@ -153,17 +165,18 @@ Examples:
     /// Open the web UI of a cluster in Kubernetes
     Ui(ui::Args),
     /// List users, and remove or restore their access
-    #[command(subcommand)]
+    #[command(subcommand, alias = "users")]
     User(user::Command),
     /// Create, list and revoke tokens for the HTTP API
-    #[command(subcommand)]
+    #[command(subcommand, alias = "tokens")]
     Token(token::Command),
     /// Create a certificate authority (CA) and issue mTLS certificates
-    #[command(subcommand)]
+    #[command(subcommand, alias = "identities")]
     Identity(identity::Command),
     /// Validate Dragnet's Kubernetes manifests without a cluster
     Lint(lint::Args),
     /// Print a shell completion script
+    #[command(alias = "completion")]
     Completions(completions::Args),
     /// Generate man pages
     #[command(alias = "manual")]
@@ -177,6 +190,7 @@ impl Command {
             Self::Rules(rules::Command::Explain(explain)) => !explain.is_local(),
             Self::Rules(command) => !matches!(command, rules::Command::Check { .. } | rules::Command::Examples { .. }),
             Self::Scan(scan) => scan.on_cluster,
+            Self::Report(command) => command.needs_cluster(),
             Self::Alerts(_)
             | Self::Approval(_)
             | Self::Audit(_)
@@ -185,6 +199,7 @@ impl Command {
             | Self::Feeds(_)
             | Self::File(_)
             | Self::Findings(_)
+            | Self::Host(_)
             | Self::Hunt(_)
             | Self::Lookup(_)
             | Self::Receipt(_)
@@ -236,6 +251,22 @@ mod tests {
             }
         }
         visit(&Args::command(), "dragnet");
+    }
+
+    #[test]
+    fn every_noun_works_in_singular_and_plural() {
+        let verbs_and_mass_nouns = "audit lint login man scan search sql status storage triage ui yara yarac";
+        let cli = Args::command();
+        for name in cli.get_subcommands().map(clap::Command::get_name) {
+            let other = match name {
+                "corpus" => "corpora".to_owned(),
+                "identity" => "identities".to_owned(),
+                _ if verbs_and_mass_nouns.split(' ').any(|it| it == name) => continue,
+                _ => name.strip_suffix('s').map_or_else(|| format!("{name}s"), str::to_owned),
+            };
+            assert_eq!(cli.find_subcommand(&other).map(clap::Command::get_name), Some(name), "add the alias {other}");
+        }
+        assert!(Args::parse_from(["dragnet", "corpora", "list"]).command.needs_cluster());
     }
 
     #[test]

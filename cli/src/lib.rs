@@ -16,6 +16,7 @@ pub mod commands;
 pub mod dirs;
 pub mod examples;
 pub mod first_steps;
+pub mod help;
 pub mod kubectl;
 pub mod parse;
 pub mod program;

@@ -11,10 +11,10 @@ pub(crate) const BUNDLE: Bundle = Bundle { command_line, programs, run_subcomman
 
 pub(crate) fn command_line() -> clap::Command {
     let cli = cli::args::Args::command();
-    // The help lists `up` right after `scan`, because clap sorts commands with equal positions by name.
+    // The reference lists `up` right after `scan`, because clap sorts commands with equal positions by name.
     let position = cli.find_subcommand("scan").map_or(0, clap::Command::get_display_order);
     let up = clap::Command::new("up").about("Run a local cluster in the foreground").display_order(position);
-    cli.subcommand(up::Args::augment_args(up))
+    cli::help::with_groups(cli.subcommand(up::Args::augment_args(up)))
 }
 
 fn programs() -> Vec<clap::Command> {
@@ -47,10 +47,13 @@ mod tests {
     }
 
     #[test]
-    fn help_lists_up_after_scan() {
-        let help = command_line().render_help().to_string();
-        let position = |name: &str| help.find(&format!("\n  {name} ")).unwrap();
-        assert!(position("scan") < position("up") && position("up") < position("corpus"), "{help}");
+    fn help_lists_every_command_in_one_group_and_leads_to_web_login() {
+        let (cli, help) = (command_line(), command_line().render_long_help().to_string());
+        for name in cli.get_subcommands().map(clap::Command::get_name).chain(["web login"]) {
+            let count = help.matches(&format!("\n  {name} ")).count();
+            assert_eq!(count, 1, "add {name} to one of the groups in cli/src/help.rs:\n{help}");
+        }
+        assert!(help.contains("\nInvestigate:\n  report ") && help.contains("--cluster"), "{help}");
     }
 
     #[test]

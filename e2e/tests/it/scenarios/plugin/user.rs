@@ -158,10 +158,12 @@ impl<'s> User<'s> {
             let mut help = Command::new(self.ctx.installation().program("dragnet"));
             help.args(name.split_whitespace()).arg("-h");
             let help = testcluster::run(help, None)?;
-            let section = help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|it| !it.is_empty());
+            // The main help has several groups of commands.
+            let (start, end) = if name.is_empty() { ("Usage:", "Options:") } else { ("Commands:", "") };
+            let section = help.lines().skip_while(|line| !line.starts_with(start)).skip(1).take_while(|it| *it != end);
             // Continuation lines are indented further, so their first word is empty.
             let names = section.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
-            let names: Vec<_> = names.filter(|word| !word.is_empty() && *word != "help").collect();
+            let names: Vec<_> = names.filter(|word| !["", "help", "web"].contains(word)).collect();
             if names.is_empty() && !self.has_run(&name) {
                 missing.push(name.clone());
             }

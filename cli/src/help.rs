@@ -1,0 +1,35 @@
+//! Lists the commands in `dragnet --help` by purpose, which clap cannot do itself.
+
+use clap::Command;
+
+/// The headings, and the commands below each.
+const GROUPS: [(&str, &[&str]); 8] = [
+    ("Scan without a cluster", &["scan", "yara", "yarac"]),
+    ("Start and log in", &["up", WEB_LOGIN.0, "ui", "login"]),
+    ("Add files and rules", &["corpus", "rules", "feeds", "hunt", "receipt"]),
+    ("Investigate", &["report", "findings", "host", "lookup", "search", "file", "sql"]),
+    ("Respond", &["triage", "suppression", "alerts"]),
+    ("Control access", &["user", "token", "identity", "approval", "audit"]),
+    ("Operate", &["status", "cluster", "storage", "tenant", "dataset", "lint"]),
+    ("Set up the shell", &["completions", "man"]),
+];
+/// The one command of a server that users need. It is not a part of the CLI's command tree.
+const WEB_LOGIN: (&str, &str) = ("web login", "Print a new login link for the web UI of `dragnet up` or `dragnet web`");
+
+/// Makes the help of the whole CLI list its commands in groups. A command that is in no group is not listed.
+pub fn with_groups(cli: Command) -> Command {
+    let (header, literal) = (*cli.get_styles().get_header(), *cli.get_styles().get_literal());
+    let width = GROUPS.iter().flat_map(|(_, names)| *names).map(|name| name.len()).max().unwrap_or_default();
+    let about = |name: &str| match cli.find_subcommand(name) {
+        Some(command) => command.get_about().map(ToString::to_string),
+        None => (name == WEB_LOGIN.0).then(|| WEB_LOGIN.1.to_owned()),
+    };
+    let line = |name: &&str| Some(format!("  {literal}{name:<width$}{literal:#}  {}\n", about(name)?));
+    let group = |(heading, names): (&str, &[&str])| {
+        format!("{header}{heading}:{header:#}\n{}\n", names.iter().filter_map(&line).collect::<String>())
+    };
+    let groups = GROUPS.map(group).concat();
+    cli.help_template(format!(
+        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{groups}{header}Options:{header:#}\n{{options}}{{after-help}}"
+    ))
+}

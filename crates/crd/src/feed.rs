@@ -9,20 +9,28 @@ use crate::{LocalRef, Span, schemas};
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = ("has(self.git) != has(self.url)", "set exactly one of feed.git and feed.url"))]
+#[x_kube(validation = ("!has(self.url) || !self.url.contains('?') || self.url.contains('{token}') || has(self.tokenHeader)", "feed.url can have a query only with {token} or feed.tokenHeader; put credentials in feed.credentialsSecret"))]
+#[x_kube(validation = ("!has(self.tokenHeader) || has(self.credentialsSecret)", "feed.tokenHeader needs feed.credentialsSecret"))]
 pub struct Feed {
     /// Git repository that holds the rules.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub git: Option<GitSource>,
-    /// URL of a rule file, or of a ZIP archive of rule files.
+    /// URL of a rule file, a hash list or an archive of them. `{token}` in its path or query stands for the `password`
+    /// in `credentialsSecret`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
-    #[x_kube(validation = (schemas::IS_PLAIN_URL, "feed.url must be https://host/path, without credentials or a query; put credentials in feed.credentialsSecret"))]
+    #[x_kube(validation = ("self.matches('^https?://[^/?#@ ]+([/?][^# ]*)?$')", "feed.url must be https://host/path, without credentials; put credentials in feed.credentialsSecret"))]
     pub url: Option<String>,
     /// Secret with the feed's credentials. Its keys are `url`, `password` (which may hold a token) and optionally
     /// `username`. The credentials are used only if the feed's URL is at or below the Secret's `url`. The operator
     /// needs permission to read the Secret; see the Helm chart's value `rbac.userSecrets`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub credentials_secret: Option<LocalRef>,
+    /// Header whose whole value is the `password` in `credentialsSecret`, such as `Auth-Key`. Default: the password is
+    /// sent in place of `{token}` in the URL, or else with basic or bearer authentication.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 64))]
+    pub token_header: Option<String>,
     /// CA certificates of the server in PEM format. Not needed for a publicly trusted CA.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 65536))]
@@ -94,6 +102,15 @@ pub struct FeedStatus {
     /// gives the reason.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub blocked_revision: Option<String>,
+    /// Number of hashes that were read from the lists of the last applied revision.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hashes: Option<i64>,
+    /// Number of rules that were read from its rule files.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rules: Option<i64>,
+    /// Up to 20 messages about its skipped rows, rules and files.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub skipped: Vec<String>,
 }
 
 fn default_interval() -> Span {

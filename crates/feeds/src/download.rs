@@ -1,4 +1,4 @@
-//! Downloads a rule file or a ZIP archive.
+//! Downloads a rule file, a hash list or a ZIP archive. A worker opens compressed files and documents.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use reqwest::{
 };
 use types::Digest;
 
-use crate::{CachedDownload, Content, FetchError, Fetched, Request, fetch::blocking};
+use crate::{CachedDownload, Content, FetchError, Fetched, Request, fetch::blocking, token::PlacedToken};
 
 const MAX_REDIRECTS: usize = 5;
 const MAX_ETAG_BYTES: usize = 256;
@@ -17,9 +17,11 @@ const MAX_ETAG_BYTES: usize = 256;
 const ZIP_MAGIC: [&[u8]; 2] = [b"PK\x03\x04", b"PK\x05\x06"];
 
 pub(crate) async fn fetch(url: &str, request: &Request<'_>) -> Result<Fetched, FetchError> {
+    let token = PlacedToken::of(request);
+    let secret_url = token.as_ref().map_or_else(|| Ok(parse_url(url)?), |token| token.insert_into(url))?;
     let url = parse_url(url)?;
     let cached = request.cached.filter(|cached| request.known.contains(&cached.revision));
-    let response = follow_redirects(url.clone(), request, cached).await?;
+    let response = follow_redirects(secret_url, request, cached).await?;
     match (response.status(), cached) {
         (StatusCode::OK, _) => {}
         (StatusCode::NOT_MODIFIED, Some(cached)) => {
@@ -32,14 +34,16 @@ pub(crate) async fn fetch(url: &str, request: &Request<'_>) -> Result<Fetched, F
     let etag = response.headers().get(ETAG).and_then(|etag| etag.to_str().ok());
     let etag = etag.filter(|etag| etag.len() <= MAX_ETAG_BYTES).map(str::to_owned);
     let body = read_body(response, request.limits.download_bytes).await?;
+    let body = match token {
+        Some(token) => token.mask_in(body),
+        None => body,
+    };
     let (revision, body) = blocking(move || (Digest::of(&body).to_string(), body)).await?;
     let content = if request.known.contains(&revision) {
         Content::Known
     } else if ZIP_MAGIC.iter().any(|magic| body.starts_with(magic)) {
         Content::Zip(body)
-    } else if body.starts_with(b"\x1f\x8b") {
-        Content::Unusable("the download is compressed with gzip; use a rule file or a ZIP archive".to_owned())
-    } else if body.trim_ascii_start().starts_with(b"<") {
+    } else if body.trim_ascii_start().starts_with(b"<") && !names_web_page(&url) {
         Content::Unusable(
             "the download is a web page; use the URL of the raw file, and check the credentials".to_owned(),
         )
@@ -47,6 +51,12 @@ pub(crate) async fn fetch(url: &str, request: &Request<'_>) -> Result<Fetched, F
         Content::Files { rules: BTreeMap::from([(file_name(&url), body)]), includes: BTreeMap::new() }
     };
     Ok(Fetched { cached: etag.map(|etag| CachedDownload { etag, revision: revision.clone() }), revision, content })
+}
+
+/// Returns whether a URL asks for a web page. Any other page is an error or a login form, and a request ID in it must
+/// not replace the feed's hashes.
+fn names_web_page(url: &Url) -> bool {
+    url.path().ends_with(".html") || url.path().ends_with(".htm")
 }
 
 /// One request in a chain of redirects.
@@ -59,14 +69,18 @@ struct Hop {
 }
 
 impl Hop {
-    fn next(&self, location: &str) -> Result<Self, FetchError> {
+    fn next(&self, location: &str, token: Option<&PlacedToken<'_>>) -> Result<Self, FetchError> {
         let refused = |reason: String| FetchError::Redirect(reason);
         let url = self.url.join(location).map_err(|error| refused(error.to_string()))?;
         let url = parse_url(url.as_str()).map_err(|error| refused(error.to_string()))?;
         if self.url.scheme() == "https" && url.scheme() != "https" {
             return Err(refused("it leads from HTTPS to HTTP".to_owned()));
         }
-        Ok(Self { is_approved: self.is_approved && url.origin() == self.url.origin(), url })
+        let is_approved = self.is_approved && url.origin() == self.url.origin();
+        if !is_approved && token.is_some_and(|token| token.occurs_in(&url)) {
+            return Err(refused("it would send the token to another server; use the feed's current URL".to_owned()));
+        }
+        Ok(Self { url, is_approved })
     }
 
     async fn send(&self, request: &Request<'_>, cached: Option<&CachedDownload>) -> Result<Response, FetchError> {
@@ -77,9 +91,11 @@ impl Hop {
         let client = client.map_err(request_error)?;
         let mut get = client.get();
         if let Some(FeedCredentials { username, secret }) = request.credentials.filter(|_| self.is_approved) {
-            get = match username {
-                Some(username) => get.basic_auth(username.expose(), Some(secret.expose())),
-                None => get.bearer_auth(secret.expose()),
+            get = match (request.token_header, username) {
+                (Some(name), _) => get.header(name, secret.expose()),
+                (None, _) if request.source.has_placeholder() => get,
+                (None, Some(username)) => get.basic_auth(username.expose(), Some(secret.expose())),
+                (None, None) => get.bearer_auth(secret.expose()),
             };
         }
         if let Some(cached) = cached {
@@ -106,7 +122,7 @@ async fn follow_redirects(
         let response = hop.send(request, cached).await?;
         let location = response.headers().get(LOCATION).and_then(|location| location.to_str().ok());
         match (response.status().as_u16(), location) {
-            (301..=303 | 307 | 308, Some(location)) => hop = hop.next(location)?,
+            (301..=303 | 307 | 308, Some(location)) => hop = hop.next(location, PlacedToken::of(request).as_ref())?,
             _ => return Ok(response),
         }
     }
@@ -146,12 +162,12 @@ mod tests {
     #[test]
     fn approval_ends_when_a_redirect_leaves_the_origin() {
         let first = hop("https://rules.example/latest/all.zip", true);
-        assert_eq!(first.next("../v2/all.zip").unwrap(), hop("https://rules.example/v2/all.zip", true));
-        assert!(!first.next("https://rules.example:8443/").unwrap().is_approved);
-        let outside = first.next("//cdn.example/a?signature=1").unwrap();
+        assert_eq!(first.next("../v2/all.zip", None).unwrap(), hop("https://rules.example/v2/all.zip", true));
+        assert!(!first.next("https://rules.example:8443/", None).unwrap().is_approved);
+        let outside = first.next("//cdn.example/a?signature=1", None).unwrap();
         assert_eq!(outside, hop("https://cdn.example/a?signature=1", false));
-        assert!(!outside.next("/b").unwrap().is_approved);
-        assert!(!outside.next("https://rules.example/admin").unwrap().is_approved);
+        assert!(!outside.next("/b", None).unwrap().is_approved);
+        assert!(!outside.next("https://rules.example/admin", None).unwrap().is_approved);
     }
 
     #[test]
@@ -159,7 +175,7 @@ mod tests {
         let first = hop("https://rules.example/", true);
         for location in ["http://rules.example/secret", "file:///secret", "https://169.254.169.254/secret", "https://"]
         {
-            let error = first.next(location).unwrap_err().to_string();
+            let error = first.next(location, None).unwrap_err().to_string();
             assert!(error.starts_with("refused to follow a redirect: ") && !error.contains("secret"), "{error}");
         }
     }

@@ -29,6 +29,8 @@ impl Limits {
 pub struct Request<'a> {
     pub source: &'a FeedSource,
     pub credentials: Option<&'a FeedCredentials>,
+    /// The header whose value is the token of `credentials`.
+    pub token_header: Option<&'a str>,
     /// The CAs to trust instead of the system's.
     pub ca_pem: Option<&'a str>,
     pub proxy: &'a Proxy,
@@ -104,8 +106,16 @@ mod tests {
             FeedSource::Git { url: format!("https://{host}/a.git"), reference: String::new(), path: String::new() };
         for source in [&git, &FeedSource::Url { url: format!("http://{host}/a.yar") }] {
             let limits = Limits::DEFAULT;
-            let request =
-                Request { source, credentials: None, ca_pem: None, proxy: &proxy, known: &[], cached: None, limits };
+            let request = Request {
+                source,
+                credentials: None,
+                token_header: None,
+                ca_pem: None,
+                proxy: &proxy,
+                known: &[],
+                cached: None,
+                limits,
+            };
             assert_eq!(
                 fetch(request).await.unwrap_err().to_string(),
                 format!("the proxy {} requires valid credentials; check --proxy-credentials", tinyproxy.url())

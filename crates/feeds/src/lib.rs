@@ -14,7 +14,9 @@ mod fetch;
 mod git;
 pub mod policy;
 mod status;
+mod token;
 
 pub use error::FetchError;
 pub use fetch::{CachedDownload, Content, Fetched, Limits, Request, fetch};
 pub use status::{PollOutcome, PollStatus};
+pub use token::{check_placement, mask_token};

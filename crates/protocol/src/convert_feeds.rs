@@ -1,6 +1,6 @@
 //! Converts feed settings between Protobuf messages and `types`.
 
-use types::{CorpusSelection, FeedRevision, FeedSource, FeedSpec, Name};
+use types::{CorpusSelection, FeedReport, FeedRevision, FeedSource, FeedSpec, Name};
 
 use crate::{
     ConvertError,
@@ -30,6 +30,18 @@ impl From<Source> for FeedSource {
 impl From<FeedRevision> for v1::FeedRevision {
     fn from(FeedRevision { source, revision }: FeedRevision) -> Self {
         Self { source, revision }
+    }
+}
+
+impl From<FeedReport> for v1::FeedReport {
+    fn from(FeedReport { files, hashes, rules, skipped, skipped_omitted }: FeedReport) -> Self {
+        Self { files, hashes, rules, skipped, skipped_omitted }
+    }
+}
+
+impl From<v1::FeedReport> for FeedReport {
+    fn from(v1::FeedReport { files, hashes, rules, skipped, skipped_omitted }: v1::FeedReport) -> Self {
+        Self { files, hashes, rules, skipped, skipped_omitted }.bounded()
     }
 }
 
@@ -68,6 +80,7 @@ impl v1::FeedSettings {
             known_good: self.known_good_corpus()?,
             source: self.source.ok_or_else(ConvertError::missing("source"))?.into(),
             sealed: None,
+            token_header: None,
             ca_pem: non_empty(self.ca_pem),
             interval_ms: if self.interval_ms == 0 { FeedSpec::DEFAULT_INTERVAL_MS } else { self.interval_ms },
             corpora: match names("corpora", self.corpora)? {

@@ -30,7 +30,8 @@ mod tests {
     fn requests_do_not_print_their_secrets() {
         let secret = || Some(Secret::new("hunter2"));
         let destination = v1::PutDestinationRequest { url: secret(), secret: secret(), ..Default::default() };
-        let credentials = Some(v1::FeedCredentials { username: "ada".into(), password: secret() });
+        let credentials =
+            Some(v1::FeedCredentials { username: "ada".into(), password: secret(), header: String::new() });
         let printed = format!("{destination:?} {:?}", v1::PutFeedRequest { credentials, ..Default::default() });
         assert_eq!((printed.contains("hunter2"), printed.matches("Secret(..)").count()), (false, 3));
 

@@ -27,6 +27,7 @@ use types::Engine;
 use crate::{
     analysis,
     bundle::Bundle,
+    document,
     process::MALLOC_TUNABLES,
     sandbox::{self, Mode, Sandbox},
 };
@@ -106,8 +107,11 @@ pub fn check_each(
 
 /// Unpacks, loads and compiles a bundle in a sandboxed process, with 2 GiB of memory.
 ///
-/// Returns the ruleset artifact as JSON, or the reason why the rules cannot be used.
-pub fn compile_bundle(bundle: &Bundle, time_limit: Duration) -> Result<Result<String, String>, Error> {
+/// Returns the ruleset artifact as JSON and a report of its sources, or the reason why the rules cannot be used.
+pub fn compile_bundle(
+    bundle: &Bundle,
+    time_limit: Duration,
+) -> Result<Result<(String, types::FeedReport), String>, Error> {
     call_limited(BUNDLE, bundle, Limits { time: time_limit, memory_bytes: MEMORY_LIMIT_BYTES })
 }
 
@@ -300,6 +304,8 @@ pub(crate) fn serve(operation: &str) -> ExitCode {
         STATISTICS => respond(|input: Input| input.compile(engine::statistics)),
         analysis::SPLIT => respond(analysis::serve_split),
         analysis::PROGRAM => respond(analysis::serve_program),
+        document::READ => respond(document::serve_read),
+        document::OPEN_LIST => respond(document::serve_open_list),
         _ => ExitCode::FAILURE,
     }
 }

@@ -267,6 +267,8 @@ pub enum Command {
     },
     /// Decides or releases the rules that a read budget holds. Added in log format 13.
     Budget(BudgetCommand),
+    /// Creates, changes or deletes a report. Added in log format 13.
+    Report(Box<crate::ReportCommand>),
 }
 
 /// The scope of a rescan.
@@ -306,13 +308,22 @@ impl Command {
         match self {
             Self::EnableFormat13 => 13,
             Self::Budget(_) => READ_BUDGET_FORMAT,
+            Self::Report(_) => crate::REPORTS_FORMAT,
+            Self::PutCorpus { spec, .. } | Self::Approvals(ApprovalCommand::PutCorpus { spec, .. })
+                if spec.host_pattern.is_some() =>
+            {
+                crate::HOSTS_FORMAT
+            }
             Self::PutCorpus { spec, .. } | Self::Approvals(ApprovalCommand::PutCorpus { spec, .. })
                 if spec.read_budget.is_some() =>
             {
                 READ_BUDGET_FORMAT
             }
             Self::Feeds(FeedCommand::Put { spec, .. }) if spec.plans_reads() => READ_BUDGET_FORMAT,
+            Self::Feeds(FeedCommand::Put { spec, .. }) if spec.has_header_or_query() => crate::FEED_DETAILS_FORMAT,
+            Self::Feeds(FeedCommand::Update(update)) if update.report.is_some() => crate::FEED_DETAILS_FORMAT,
             Self::SettleIndex { result: IndexResult::MergePrepared, .. } => crate::LARGE_MERGES_FORMAT,
+            Self::Alerts(AlertCommand::Put { spec, .. }) if spec.triage => crate::TRIAGE_EVENTS_FORMAT,
             Self::Alerts(AlertCommand::Progress(progress)) if progress.lane == crate::Lane::Live => {
                 crate::LIVE_LANE_FORMAT
             }
@@ -470,6 +481,7 @@ impl Command {
             | Self::PushChanges(_)
             | Self::Policy(_)
             | Self::Budget(_)
+            | Self::Report(_)
             | Self::Tokens(_)
             | Self::Access(_)
             | Self::EnableTriage
@@ -524,6 +536,7 @@ impl Command {
             Self::PinFindings(command) => BASE_BYTES + command.estimated_size(),
             Self::Policy(command) => BASE_BYTES + command.estimated_size(),
             Self::Budget(command) => BASE_BYTES + command.estimated_size(),
+            Self::Report(command) => BASE_BYTES + command.estimated_size(),
             Self::Tokens(command) => BASE_BYTES + command.estimated_size(),
             Self::Access(command) => BASE_BYTES + command.estimated_size(),
             Self::Alerts(command) => BASE_BYTES + command.estimated_size(),

@@ -5,10 +5,15 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use types::{CorpusSelection, Digest, FeedRevision, FeedSource, FeedSpec, Name, RulesetKey, RulesetVersion, Timestamp};
+use types::{
+    CorpusSelection, Digest, FeedReport, FeedRevision, FeedSource, FeedSpec, Name, RulesetKey, RulesetVersion,
+    Timestamp,
+};
 
 use crate::{Approval, HeldReview, triage::check_user};
 
+/// The log format that introduced the token headers, queries and reports of feeds.
+pub const FEED_DETAILS_FORMAT: u32 = 13;
 /// Maximum number of feeds per tenant. This crate's tests use a small value, so that random command sequences reach the
 /// limit.
 pub const MAX_FEEDS: usize = if cfg!(test) { 2 } else { 100 };
@@ -46,6 +51,9 @@ pub struct AppliedRevision {
     /// The number of rules.
     pub rules: u32,
     pub at: Timestamp,
+    /// Added in log format 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub report: Option<Box<FeedReport>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -129,6 +137,9 @@ pub struct FeedUpdate {
     pub source_bytes: u64,
     /// The number of rules.
     pub rules: u32,
+    /// Added in log format 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub report: Option<Box<FeedReport>>,
 }
 
 impl Feed {
@@ -139,6 +150,11 @@ impl Feed {
     /// Returns the review of the blocked revision, if there is one.
     pub fn review(&self) -> Option<&HeldReview> {
         self.blocked.as_ref()?.review.as_deref()
+    }
+
+    /// Returns the report of the applied revision, if there is one.
+    pub fn report(&self) -> Option<&FeedReport> {
+        self.applied.as_ref()?.report.as_deref()
     }
 
     /// Returns whether `revision` was applied under the current `spec`, so that it need not be evaluated again.
@@ -163,7 +179,10 @@ impl FeedCommand {
         match self {
             Self::Put { spec, by, .. } => spec.validate().and_then(|()| check_user(by)),
             Self::Approve { by, .. } => check_user(by),
-            Self::Update(FeedUpdate { revision, .. }) => FeedRevision::validate_revision(revision),
+            Self::Update(FeedUpdate { revision, report, .. }) => {
+                FeedRevision::validate_revision(revision)?;
+                report.as_deref().map_or(Ok(()), FeedReport::validate)
+            }
             Self::Block { revision, review, .. } => {
                 FeedRevision::validate_revision(revision)?;
                 review.iter().try_for_each(|review| review.check())
@@ -179,7 +198,11 @@ impl FeedCommand {
         let variable = match self {
             Self::Put { spec, by, .. } => estimated_spec_size(spec) + by.len(),
             Self::Approve { source, by, .. } => source.len() + by.len(),
-            Self::Update(update) => update.revision.len() + update.units.len() * 34,
+            Self::Update(update) => {
+                let skipped = update.report.iter().flat_map(|report| &report.skipped).map(|text| 3 + text.len());
+                let report = update.report.as_ref().map_or(0, |_| FIXED_BYTES) + skipped.sum::<usize>();
+                update.revision.len() + update.units.len() * 34 + report
+            }
             Self::Block { revision, reason, review, .. } => {
                 revision.len() + reason.len() + review.as_deref().map_or(0, HeldReview::estimated_size)
             }
@@ -200,5 +223,6 @@ fn estimated_spec_size(spec: &FeedSpec) -> usize {
     };
     let sealed = spec.sealed.as_ref().map_or(0, |sealed| sealed.as_bytes().len());
     let definitions: usize = spec.definitions.iter().map(|text| 3 + text.len()).sum();
-    source + corpora + sealed + definitions + spec.ca_pem.as_ref().map_or(0, String::len)
+    let header = spec.token_header.as_ref().map_or(0, |name| 16 + name.len());
+    source + corpora + sealed + definitions + header + spec.ca_pem.as_ref().map_or(0, String::len)
 }

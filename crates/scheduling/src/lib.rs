@@ -39,6 +39,7 @@ mod event;
 mod feed;
 mod findings_journal;
 mod findings_list;
+mod gone_times;
 mod hash_index;
 mod identities;
 mod index;
@@ -54,6 +55,8 @@ mod policy;
 mod predecessors;
 mod reasons;
 mod recheck;
+mod report;
+mod report_search;
 mod retries;
 mod review;
 mod ruleset;
@@ -74,7 +77,8 @@ pub use access::{
 };
 pub use alerts::{
     ALERTS_FORMAT, AlertCommand, Alerts, CapWindow, Cursor, DELIVERY_FORMAT, Destination, HuntKey, HuntTally,
-    LIVE_LANE_FORMAT, Lane, MAX_DESTINATIONS, Outbox, OutboxEntry, Progress, RuleKey, Tallies,
+    LIVE_LANE_FORMAT, Lane, MAX_DESTINATIONS, Outbox, OutboxEntry, Progress, Queued, RuleKey, TRIAGE_EVENTS_FORMAT,
+    Tallies, TriageEntry,
 };
 pub use approval::{APPROVALS_FORMAT, Approval, ApprovalCommand, ApprovalKey, Author, Clearance};
 pub use archive_rescans::ArchiveRescans;
@@ -105,9 +109,11 @@ pub use discovery::{
 };
 pub use event::{Event, Rejection};
 pub use feed::{
-    AppliedRevision, BlockKind, BlockedRevision, Feed, FeedCommand, FeedUpdate, MAX_FEED_REASON_CHARS, MAX_FEEDS,
+    AppliedRevision, BlockKind, BlockedRevision, FEED_DETAILS_FORMAT, Feed, FeedCommand, FeedUpdate,
+    MAX_FEED_REASON_CHARS, MAX_FEEDS,
 };
 pub use findings_journal::FindingsJournal;
+pub use gone_times::HOSTS_FORMAT;
 pub use hash_index::{HASH_INDEX_FORMAT, HashIndex, HashIndexCommand, HashRun, IndexedSegment, Lacking, RunMerge};
 pub use identities::{IDENTITIES_FORMAT, IdentityLevels};
 pub use index::{IndexReport, IndexResult, IndexState};
@@ -118,6 +124,8 @@ pub use policy::{MAX_OVERRIDES, MAX_SUPPRESSIONS, POLICY_FORMAT, PolicyChange, P
 pub use predecessors::{PREDECESSORS_FORMAT, Predecessors};
 pub use reasons::Reasons;
 pub use recheck::{DueRechecks, Rechecks};
+pub use report::{MAX_REPORTS, REPORTS_FORMAT, Report, ReportChange, ReportCommand, ReportRules};
+pub use report_search::{ReportSearches, SearchGaps};
 pub use retries::RetryTimers;
 pub use review::{HELD_REVIEW_FORMAT, HeldFile, HeldReview, HeldRule};
 pub use ruleset::{AUTHORS_FORMAT, Priority, Ruleset, RulesetState, Version};
@@ -130,7 +138,7 @@ pub use transfer::{
 };
 pub use triage::{
     ASSIGNEES_FORMAT, Decision, MAX_PINS_PER_COMMAND, PINS_FORMAT, Pin, PinFindings, SetTriage, TRIAGE_FORMAT, Triage,
-    TriageState, UpdateTriage,
+    TriageChange, TriageState, UpdateTriage,
 };
 pub use unit_changes::{UNIT_CHANGES_FORMAT, UnitChanges};
 pub use view::{Backlog, HuntState, HuntView, Retries, WorkClass, WorkerShare};

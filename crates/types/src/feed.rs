@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    CorpusSelection, Engine, Name, ReadBudget, Sealed,
+    CorpusSelection, Engine, Name, ReadBudget, Sealed, TOKEN_PLACEHOLDER, check_header_name,
     endpoint::{check_ca_pem, check_url},
 };
 
@@ -29,7 +29,7 @@ pub enum FeedSource {
         /// The path of a directory or file in the repository. An empty path selects the whole repository.
         path: String,
     },
-    /// A rule file or a ZIP archive of rule files.
+    /// A rule file, a list or an archive of them. The URL may have a [`TOKEN_PLACEHOLDER`].
     Url { url: String },
 }
 
@@ -62,6 +62,9 @@ pub struct FeedSpec {
     /// Whether new rules that read little run before the others. Added in log format 13.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub selective_first: bool,
+    /// The header in which the token is sent, in lower case. Added in log format 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token_header: Option<String>,
 }
 
 /// The origin of a ruleset version that came from a feed.
@@ -79,10 +82,25 @@ impl FeedSource {
         url
     }
 
+    /// Returns whether the URL has a [`TOKEN_PLACEHOLDER`].
+    pub fn has_placeholder(&self) -> bool {
+        self.url().contains(TOKEN_PLACEHOLDER)
+    }
+
     /// Checks that the source is safe to display and to pass to git. Error messages never quote the URL, which may hold
     /// a secret.
-    pub fn validate(&self) -> Result<(), String> {
-        check_url("the feed's URL", self.url())?;
+    ///
+    /// A download may have a query only if its key is known to be elsewhere: in `token_header`, or in a placeholder.
+    pub fn validate(&self, token_header: Option<&str>) -> Result<(), String> {
+        token_header.map_or(Ok(()), check_header_name)?;
+        let allows_query = matches!(self, Self::Url { .. }) && (token_header.is_some() || self.has_placeholder());
+        let url = if allows_query { self.url().replace('?', "/") } else { self.url().to_owned() };
+        check_url("the feed's URL", &url).map_err(|error| match self {
+            Self::Url { .. } if url.contains('?') => {
+                format!("{error}; write {TOKEN_PLACEHOLDER} in place of a key, or pass the key with a token header")
+            }
+            Self::Url { .. } | Self::Git { .. } => error,
+        })?;
         match self {
             Self::Git { reference, .. } if !reference.is_empty() && !is_reference(reference) => Err(format!(
                 "the branch or tag must be a valid git reference name of at most {MAX_REFERENCE_BYTES} bytes"
@@ -147,6 +165,7 @@ impl FeedSpec {
             engine: Engine::default(),
             read_budget: None,
             selective_first: false,
+            token_header: None,
         }
     }
 
@@ -155,9 +174,14 @@ impl FeedSpec {
         self.read_budget.is_some() || self.selective_first
     }
 
+    /// Returns whether the feed has a token header or a query, which need log format 13.
+    pub fn has_header_or_query(&self) -> bool {
+        self.token_header.is_some() || self.source.url().contains('?')
+    }
+
     /// Checks the form and size of every field. Error messages never quote the URL, which may hold a secret.
     pub fn validate(&self) -> Result<(), String> {
-        self.source.validate()?;
+        self.source.validate(self.token_header.as_deref())?;
         if !(Self::MIN_INTERVAL_MS..=Self::MAX_INTERVAL_MS).contains(&self.interval_ms) {
             return Err("the poll interval must be between 1 second and 30 days".to_owned());
         }
@@ -181,7 +205,7 @@ impl FeedSpec {
 
     /// Returns whether an approval remains valid when the configuration changes from `approved` to `self`.
     pub fn keeps_approval_of(&self, approved: &Self) -> bool {
-        (&self.source, &self.ca_pem) == (&approved.source, &approved.ca_pem)
+        (&self.source, &self.ca_pem, &self.token_header) == (&approved.source, &approved.ca_pem, &approved.token_header)
     }
 }
 
@@ -213,14 +237,31 @@ mod tests {
     #[test]
     fn references_and_paths_cannot_be_options_or_leave_the_repository() {
         for (reference, path) in [("", ""), ("main", "yara/"), ("refs/tags/v1.0+x", "a b/c.yar")] {
-            assert_eq!(git(reference, path).validate(), Ok(()));
+            assert_eq!(git(reference, path).validate(None), Ok(()));
         }
         for reference in ["--upload-pack=x", "+main", "a:b", "a..b", "a b", "*", "a/", "a.lock", "a@{1}", ".a", "a\n"] {
-            assert!(git(reference, "").validate().unwrap_err().contains("branch or tag"), "{reference}");
+            assert!(git(reference, "").validate(None).unwrap_err().contains("branch or tag"), "{reference}");
         }
         for path in ["/", "/etc", "..", "a/../b", "a//b", "./a", "a\0"] {
-            assert!(git("", path).validate().unwrap_err().contains("the path"), "{path}");
+            assert!(git("", path).validate(None).unwrap_err().contains("the path"), "{path}");
         }
+    }
+
+    #[test]
+    fn only_a_download_whose_key_is_elsewhere_may_have_a_query() {
+        let url = |rest: &str| format!("https://example.org{rest}");
+        for (rest, header, is_valid) in [
+            ("/a?key={token}", None, true),
+            ("?limit=5", Some("x-api-key"), true),
+            ("/a?key=hunter2", None, false),
+            ("/a?key={token}#b", None, false),
+            ("/a?key={token} b", None, false),
+            ("/a", Some("host"), false),
+        ] {
+            assert_eq!(FeedSource::Url { url: url(rest) }.validate(header).is_ok(), is_valid, "{rest}");
+        }
+        let git = FeedSource::Git { url: url("/a?b"), reference: String::new(), path: String::new() };
+        assert!(git.validate(Some("x-api-key")).unwrap_err().contains("query"));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The steps of one poll: fetch, compile, check and commit.
 
 use ::feeds::{
-    CachedDownload, Content, Fetched, Limits, PollOutcome, Request,
+    CachedDownload, Content, Fetched, Limits, PollOutcome, Request, mask_token,
     policy::{self, ChangedRules},
 };
 use bytes::Bytes;
@@ -10,12 +10,12 @@ use futures::FutureExt as _;
 use outbound::{FeedCredentials, Keyring};
 use protocol::v1::{self, compiled_feed};
 use scheduling::{
-    AuditAction, BlockKind, BlockedRevision, Command, Event, Feed, FeedCommand, FeedUpdate, HELD_REVIEW_FORMAT,
-    HeldReview, MAX_FEED_REASON_CHARS, RulesetState,
+    AuditAction, BlockKind, BlockedRevision, Command, Event, FEED_DETAILS_FORMAT, Feed, FeedCommand, FeedUpdate,
+    HELD_REVIEW_FORMAT, HeldReview, MAX_FEED_REASON_CHARS, RulesetState,
 };
 use tonic::Status;
 use tracing::{info, warn};
-use types::{Digest, RulesetArtifact, RulesetKey, Timestamp};
+use types::{Digest, FeedReport, RulesetArtifact, RulesetKey, Timestamp};
 
 use super::{Feeds, review::Hold, worker};
 
@@ -83,7 +83,12 @@ impl<'a> Poll<'a> {
         keyring: &Keyring,
         cached: &mut Option<CachedDownload>,
     ) -> Result<PollOutcome, Status> {
-        let Fetched { revision, content, cached: validator } = self.fetch(keyring, cached.as_ref()).boxed().await?;
+        let open = |sealed| keyring.open::<FeedCredentials>(&self.key.tenant, sealed);
+        let credentials = self.feed.spec.sealed.as_ref().map(open).transpose();
+        let credentials = credentials.map_err(|error| Status::failed_precondition(error.to_string()))?;
+        let mask = |message| mask_token(message, credentials.as_ref());
+        let Fetched { revision, content, cached: validator } =
+            self.fetch(credentials.as_ref(), cached.as_ref()).boxed().await?;
         *cached = validator;
         let order = match content {
             Content::Known => return self.keep(revision).await,
@@ -91,10 +96,10 @@ impl<'a> Poll<'a> {
             Content::Files { rules, includes } => worker::files_order(rules, includes),
             Content::Zip(zip) => v1::CompileFeedOrder { zip, ..v1::CompileFeedOrder::default() },
         };
-        let json =
+        let (json, report) =
             match worker::compile(&self.feeds.dispatcher, &self.key.tenant, &self.feed.spec, order).boxed().await? {
-                compiled_feed::Result::Artifact(json) => Bytes::from(json),
-                compiled_feed::Result::Error(reason) => return self.reject(revision, &reason).await,
+                (compiled_feed::Result::Artifact(json), report) => (Bytes::from(json), report),
+                (compiled_feed::Result::Error(reason), _) => return self.reject(revision, &mask(reason)).await,
             };
         let artifact = self.feeds.artifacts.parse_and_recompute(&self.key.tenant, json.clone()).await?;
         if artifact.engine != self.feed.spec.engine {
@@ -106,19 +111,22 @@ impl<'a> Poll<'a> {
         {
             return self.hold(revision, hold, artifact).boxed().await;
         }
-        self.apply(revision, artifact).boxed().await
+        let report = report.map(|it| FeedReport { skipped: it.skipped.into_iter().map(mask).collect(), ..it });
+        self.apply(revision, artifact, report).boxed().await
     }
 
-    async fn fetch(&self, keyring: &Keyring, cached: Option<&CachedDownload>) -> Result<Fetched, Status> {
+    async fn fetch(
+        &self,
+        credentials: Option<&FeedCredentials>,
+        cached: Option<&CachedDownload>,
+    ) -> Result<Fetched, Status> {
         let spec = &self.feed.spec;
-        let open = |sealed| keyring.open::<FeedCredentials>(&self.key.tenant, sealed);
-        let credentials = spec.sealed.as_ref().map(open).transpose();
-        let credentials = credentials.map_err(|error| Status::failed_precondition(error.to_string()))?;
         let known = self.applied.into_iter().chain(self.blocked.map(|blocked| blocked.revision.as_str()));
         let known: Vec<_> = known.map(str::to_owned).collect();
         let request = Request {
             source: &spec.source,
-            credentials: credentials.as_ref(),
+            credentials,
+            token_header: spec.token_header.as_deref(),
             ca_pem: spec.ca_pem.as_deref(),
             known: &known,
             cached,
@@ -220,7 +228,13 @@ impl<'a> Poll<'a> {
         Ok(blocked_outcome(revision, kind, reason))
     }
 
-    async fn apply(&self, revision: String, artifact: RulesetArtifact) -> Result<PollOutcome, Status> {
+    async fn apply(
+        &self,
+        revision: String,
+        artifact: RulesetArtifact,
+        report: Option<FeedReport>,
+    ) -> Result<PollOutcome, Status> {
+        let can_report = report.is_some() && self.feeds.proposer.can_propose(FEED_DETAILS_FORMAT).await;
         // Store the sources before the log references them.
         let artifact = self.feeds.artifacts.store(&self.key.tenant, artifact).await?;
         let update = FeedUpdate {
@@ -231,6 +245,7 @@ impl<'a> Poll<'a> {
             units: artifact.unit_digests(),
             source_bytes: artifact.source_bytes() as u64,
             rules: rule_count(&artifact).try_into().unwrap_or(u32::MAX),
+            report: report.filter(|_| can_report).map(Box::new),
         };
         let action = self.action.clone().with_digest(update.digest);
         let _push = self.feeds.artifacts.ruleset_saves.read().await;

@@ -8,7 +8,7 @@ use protocol::{
     v1::{self, compiled_feed, scan_done_report, scan_order},
 };
 use tonic::Status;
-use types::{CorpusId, FeedSpec, Name, Tenant};
+use types::{CorpusId, FeedReport, FeedSpec, Name, Tenant};
 
 use super::{Feeds, review::Matches};
 use crate::{
@@ -33,13 +33,14 @@ pub(super) fn files_order(
     v1::CompileFeedOrder { files: list(rules), includes: list(includes), ..v1::CompileFeedOrder::default() }
 }
 
-/// Asks a worker to compile the rule files in `order` with the feed's options.
+/// Asks a worker to compile the rule files in `order` with the feed's options. Workers of release 0.4 return no
+/// report.
 pub(super) async fn compile(
     dispatcher: &Dispatcher,
     tenant: &Tenant,
     spec: &FeedSpec,
     order: v1::CompileFeedOrder,
-) -> Result<compiled_feed::Result, Status> {
+) -> Result<(compiled_feed::Result, Option<FeedReport>), Status> {
     let order = scan_order::Part::CompileFeed(v1::CompileFeedOrder {
         definitions: spec.definitions.clone(),
         skip_invalid: spec.skip_invalid,
@@ -53,7 +54,9 @@ pub(super) async fn compile(
         .await
         .map_err(|status| rewrap(status, failed))?
     {
-        (_, scan_done_report::Result::Compiled(v1::CompiledFeed { result: Some(result) })) => Ok(result),
+        (_, scan_done_report::Result::Compiled(v1::CompiledFeed { result: Some(result), report })) => {
+            Ok((result, report.map(FeedReport::from)))
+        }
         (worker, _) => Err(orders::unexpected_result(&worker)),
     }
 }

@@ -124,11 +124,18 @@ impl scan_server::Scan for Service {
     ) -> Result<Response<v1::ListRulesetsResponse>, Status> {
         let (caller, v1::ListRulesetsRequest { tenant, with_left_out }) = admit(request)?;
         // Compile errors reveal rule contents, which viewers may not read.
-        let with_left_out = if caller.role() == Some(Role::Viewer) { String::new() } else { with_left_out };
+        let is_viewer = caller.role() == Some(Role::Viewer);
+        let with_left_out = if is_viewer { String::new() } else { with_left_out };
         let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
         let rulesets = state.rulesets().filter(|(_, ruleset)| gate::is_listed(&state, &tenant, &ruleset.key.tenant));
+        let rulesets = rulesets.filter(|(_, ruleset)| !ruleset.is_hidden());
         let mut rulesets: Vec<_> = rulesets.map(|(id, ruleset)| views::ruleset(id, ruleset)).collect();
         for ruleset in &mut rulesets {
+            // The URL of a feed may hold a key, and a version keeps it after the feed has changed.
+            for feed in ruleset.versions.iter_mut().filter_map(|version| version.feed.as_mut()) {
+                feed.source =
+                    if is_viewer { types::mask_for_viewer(&feed.source) } else { types::mask_keys(&feed.source) };
+            }
             if ruleset.key.as_ref().is_some_and(|key| key.name == with_left_out) {
                 ruleset.left_out = artifacts::skipped_sources(&self.0.storage.store, ruleset).await?;
             }
@@ -433,7 +440,7 @@ fn is_bucket(url: &str) -> bool {
     is_valid && !rest.contains(['?', '#'])
 }
 
-fn selection(corpora: Vec<String>) -> Result<CorpusSelection, Status> {
+pub(super) fn selection(corpora: Vec<String>) -> Result<CorpusSelection, Status> {
     if corpora.is_empty() {
         return Ok(CorpusSelection::All);
     }

@@ -22,7 +22,7 @@ fn put_url(url: &str) -> PutFeed {
 }
 
 fn with_token(put: PutFeed) -> PutFeed {
-    PutFeed { credentials: Credentials::Set { username: None, password: Secret::new(SECRET) }, ..put }
+    PutFeed { credentials: Credentials::Set { username: None, password: Secret::new(SECRET), header: None }, ..put }
 }
 
 #[tokio::test]
@@ -56,6 +56,44 @@ async fn feed_is_polled_only_with_approval_and_keeps_its_credentials() {
     ];
     assert_eq!(team.changes("Feeds/").await, expected);
     assert_eq!([url.as_str(), SECRET].map(|text| team.is_on_disk(text)), [true, false]);
+}
+
+#[tokio::test]
+async fn token_is_sent_in_its_header_or_in_the_url_and_is_stored_only_encrypted() {
+    let (team, server) = tokio::join!(Team::start(), Receiver::start(StatusCode::NOT_FOUND));
+    let in_header = |header: &str| {
+        let header = Some(header.to_owned());
+        let credentials = Credentials::Set { username: None, password: Secret::new(SECRET), header };
+        PutFeed { credentials, ..put_url(&format!("{}/export?limit=5", server.origin)) }
+    };
+    team.admin.put_feed(&name(), in_header("Auth-Key")).await.unwrap();
+    let kept = team.analyst.put_feed(&name(), PutFeed { credentials: Credentials::Keep, ..in_header("") }).await;
+    assert_eq!(kept.map(|it| (it.changed, it.feed.token_header)).unwrap(), (false, Some("auth-key".to_owned())));
+    assert_eq!(refusal(team.analyst.poll_feed(&name(), None).await), Conflict);
+    let headers = server.requests().remove(0).1;
+    assert_eq!((headers["auth-key"].to_str().unwrap(), headers.get("authorization")), (SECRET, None));
+    assert_eq!(team.analyst.put_feed(&name(), in_header("Authorization")).await.unwrap().feed.approval, None);
+
+    let in_url = put_url(&format!("{}/{{token}}/recent.csv", server.origin));
+    assert_eq!(refusal(team.admin.put_feed(&name(), in_url.clone()).await), InvalidInput);
+    team.admin.put_feed(&name(), with_token(in_url)).await.unwrap();
+    let error = team.analyst.poll_feed(&name(), None).await.unwrap_err();
+    let shown = format!("{error:?} {:?} {:?}", team.admin.feed(&name()).await.unwrap(), team.changes("Feeds/").await);
+    assert!(shown.contains("404") && !shown.contains(SECRET) && !team.is_on_disk(SECRET), "{shown}");
+}
+
+#[tokio::test]
+async fn key_that_is_written_into_the_url_is_hidden_from_viewers_and_the_audit_log() {
+    const KEY: &str = "0123456789abcdef0123";
+    let team = Team::start().await;
+    // An analyst's feed is not approved, and so is never polled.
+    let url = format!("https://feeds.example/exports/{KEY}/recent.csv");
+    assert_eq!(team.analyst.put_feed(&name(), put_url(&url)).await.unwrap().feed.source, url);
+    let seen = team.viewer.feed(&name()).await.unwrap();
+    assert_eq!([seen.source.as_str(), seen.settings.source.url()], ["https://feeds.example/***"; 2]);
+    let mismatch = team.admin.approve_feed(&name(), "https://feeds.example").await.unwrap_err();
+    let recorded = format!("{mismatch:?} {:?}", team.changes("Feeds/").await);
+    assert!(recorded.contains("/exports/***/recent.csv") && !recorded.contains(KEY), "{recorded}");
 }
 
 #[tokio::test]

@@ -41,13 +41,13 @@ pub(super) async fn compile(order: v1::CompileFeedOrder) -> Result<Outcome, Stri
         let _ = sender.send(compiler::compile_bundle(&bundle, Duration::from_millis(time_limit_ms)));
     });
     thread.map_err(|error| format!("failed to start a thread for the rule compiler: {error}"))?;
-    let result = match compiled.await.map_err(|error| chain(&error))? {
-        Ok(Ok(artifact)) => compiled_feed::Result::Artifact(artifact.into_bytes()),
-        Ok(Err(reason)) => compiled_feed::Result::Error(reason),
+    let (result, report) = match compiled.await.map_err(|error| chain(&error))? {
+        Ok(Ok((artifact, report))) => (compiled_feed::Result::Artifact(artifact.into_bytes()), Some(report.into())),
+        Ok(Err(reason)) => (compiled_feed::Result::Error(reason), None),
         // A timeout is retried, because the worker may have been overloaded.
-        Err(error) if error.is_crash() => compiled_feed::Result::Error(chain(&error)),
+        Err(error) if error.is_crash() => (compiled_feed::Result::Error(chain(&error)), None),
         Err(error) => return Err(chain(&error)),
     };
     info!(elapsed = ?started.elapsed(), "feed compilation finished");
-    Ok(Outcome::Compiled(v1::CompiledFeed { result: Some(result) }))
+    Ok(Outcome::Compiled(v1::CompiledFeed { result: Some(result), report }))
 }

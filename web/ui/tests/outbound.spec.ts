@@ -176,6 +176,29 @@ test("a feed deploys updates, and says why it does not", async ({ page, server, 
   await expect(page.getByText("No feeds yet")).toBeVisible();
 });
 
+test("a feed sends its key in a header, and reports skipped rows", async ({
+  page,
+  server,
+  signIn,
+  checkAccessibility,
+}) => {
+  server.response.body = `${"ab".repeat(32)}\n${"cd".repeat(31)}\n`;
+  await signIn({ tenant: newTenant(), path: "/feeds" });
+  await button(page, "New feed").click();
+  await page.getByLabel("Ruleset").fill("iocs");
+  await page.getByLabel("Source").selectOption("url");
+  await page.getByLabel("URL").fill(`${server.origin}/list.txt?limit=5`);
+  await page.getByText("Credentials and certificates").click();
+  await page.getByLabel("Password or token").fill("hunter2");
+  await page.getByLabel("Header name").fill("Auth-Key");
+  await button(page, "Add feed").click();
+  await expect(page.getByRole("region", { name: "Updates" })).toContainText("1 hash from 1 file");
+  await expect(page.getByText("Parts of the source are skipped")).toBeVisible();
+  await expect(page.getByRole("region", { name: "Settings" })).toContainText("auth-key");
+  expect(server.requests[0]?.headers["auth-key"]).toBe("hunter2");
+  await checkAccessibility();
+});
+
 test("a held update is accepted without its noisy rule", async ({
   page,
   cluster,

@@ -10,7 +10,7 @@ use client::{
     names,
 };
 use rules::Definition;
-use types::{Engine, FeedSource, Name};
+use types::{Engine, FeedSource, Name, mask_keys};
 
 use super::{approve_command, poll, show};
 use crate::{
@@ -34,10 +34,15 @@ rules, leaves the last good version running. Nothing is fetched until an admin a
 Running the command again replaces all settings. It keeps the credentials unless the URL changes, and the engine and \
 read budget unless you pass --engine or --read-budget.
 
+Keep a key out of the URL: pass it with --token-file or --token-env. It is sent in place of {token} in the URL, in the \
+header that --token-header names, or else as a bearer token.
+
 Examples:
   dragnet feeds add public --git https://github.com/Neo23x0/signature-base.git --path yara --skip-invalid
   dragnet feeds add team --git https://git.example.com/rules.git --ref stable --token-file token.txt
   dragnet feeds add iocs --url https://example.com/hashes.csv --interval 1d
+  dragnet feeds add recent --url 'https://example.com/exports/{token}/recent.csv' --token-env KEY
+  dragnet feeds add misp --url https://misp.example.com/events/csv/download --token-header Authorization --token-env KEY
   dragnet feeds add vendor --url https://example.com/rules.zip --interval 6h --known-good clean"
 )]
 pub struct Args {
@@ -96,6 +101,9 @@ pub struct Args {
     /// User name to send with the password. Not needed for a token
     #[arg(long, value_name = "NAME", requires = "token")]
     username: Option<String>,
+    /// Send the token as the whole value of this header, such as Auth-Key
+    #[arg(long, value_name = "NAME", requires = "token", conflicts_with = "username")]
+    token_header: Option<String>,
     /// Delete the feed's stored credentials
     #[arg(long, conflicts_with = "token")]
     no_credentials: bool,
@@ -120,7 +128,7 @@ impl Args {
             Some(url) => FeedSource::Git { url, reference: text(&self.reference), path },
             None => FeedSource::Url { url: text(&self.url) },
         };
-        source.validate().map_err(UsageError)?;
+        source.validate(self.token_header.as_deref()).map_err(UsageError)?;
         Ok(source)
     }
 
@@ -144,7 +152,9 @@ impl Args {
 
     fn credentials(&self) -> Result<Credentials> {
         Ok(match read_source("--token", self.token_file.as_deref(), self.token_env.as_deref())? {
-            Some(password) => Credentials::Set { username: self.username.clone(), password },
+            Some(password) => {
+                Credentials::Set { username: self.username.clone(), password, header: self.token_header.clone() }
+            }
             None if self.no_credentials => Credentials::Clear,
             None => Credentials::Keep,
         })
@@ -167,6 +177,12 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     if feed.settings.source.url().starts_with("http://") {
         notify("warning: over HTTP, anyone on the network path can change the rules and read credentials; use HTTPS");
     }
+    if !feed.has_credentials && args.url.as_ref().is_some_and(|url| mask_keys(url) != *url) {
+        notify(
+            "warning: if the URL holds a key, that is stored unencrypted and analysts can see it; write {token} in its \
+             place, and pass it with --token-file or --token-env",
+        );
+    }
     for corpus in missing_corpora(&ctx.cluster, &args.corpora).await? {
         notify(format!("warning: there is no corpus {corpus} yet; the hunt starts when it is added"));
     }
@@ -183,7 +199,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         notify(format!("note: with the feed's next update, {change}"));
     }
     if !ctx.out.is_json() {
-        let source = one_line(&feed.source);
+        let source = one_line(&mask_keys(&feed.source));
         ctx.out.line(match (created, changed) {
             (true, _) => format!("{name} now follows {source}"),
             (false, true) => format!("changed the feed of {name}, which follows {source}"),

@@ -23,7 +23,7 @@ pub enum Command {
     /// List feeds and their states
     #[command(after_help = "Examples:\n  dragnet feeds list\n  dragnet feeds list --json | jq -r .state")]
     List,
-    /// Show a feed's settings, its revision, and why an update was not applied
+    /// Show a feed's settings, what it read and skipped, and why an update was not applied
     #[command(after_help = "Example:\n  dragnet feeds show public")]
     Show {
         /// Name of the ruleset

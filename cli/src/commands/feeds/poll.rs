@@ -43,7 +43,11 @@ pub(super) async fn report(outcome: PollOutcome, feed: Feed, disabled: &[RuleRef
     if let Some(reason) = describe_blocked(&feed) {
         bail!(reason);
     }
-    if feed.settings.skip_invalid {
+    let report = show::report(&feed);
+    let read = report.filter(|_| outcome == PollOutcome::Updated).map(show::describe_read);
+    if let Some(skipped) = report.and_then(show::describe_skipped) {
+        notify(format!("warning: {skipped}"));
+    } else if report.is_none() && feed.settings.skip_invalid {
         let skipped = ctx.cluster.ruleset(name).await?.map_or(0, |ruleset| ruleset.left_out.len());
         if skipped > 0 {
             let skipped = plural(skipped as u64, "invalid part");
@@ -63,6 +67,7 @@ pub(super) async fn report(outcome: PollOutcome, feed: Feed, disabled: &[RuleRef
             format!("{name} is up to date: version {version}, from revision {revision}")
         }
     })?;
+    read.iter().try_for_each(|read| ctx.out.line(format!("read {read}")))?;
     estimates.iter().flat_map(|it| reads::lines(name, it)).try_for_each(|line| ctx.out.line(line))
 }
 

@@ -3,12 +3,12 @@
 use anyhow::Result;
 use client::feeds::{Feed, FeedSettings, FeedState};
 use serde_json::{Value, json};
-use types::{FeedSource, Name, Timestamp};
+use types::{FeedReport, FeedSource, Name, Timestamp};
 
 use super::{approve_command, held::describe_review, poll::describe_blocked, short_revision};
 use crate::{
     commands::{Context, rules::reads},
-    render::{Align, Table, elapsed, one_line, utc},
+    render::{Align, Table, count, elapsed, one_line, plural, utc},
 };
 
 pub(super) async fn list(ctx: &mut Context) -> Result<()> {
@@ -55,13 +55,34 @@ pub(super) async fn one(name: &Name, ctx: &mut Context) -> Result<()> {
     let review = review.map(|it| format!("rules that match known-good files:\n{}", describe_review(it).join("\n")));
     let estimates = if feed.applied.is_some() { reads::brief(&ctx.cluster, name).await } else { None };
     let estimates = estimates.map(|it| reads::lines(name, &it).join("\n")).filter(|text| !text.is_empty());
-    [approval, failure, review, describe_blocked(&feed), estimates]
+    let skipped = report(&feed).and_then(describe_skipped);
+    [approval, failure, skipped, review, describe_blocked(&feed), estimates]
         .into_iter()
         .flatten()
         .try_for_each(|note| ctx.out.line(format!("\n{note}")))
 }
 
-fn status_rows(feed: &Feed) -> [(&'static str, Option<String>); 7] {
+pub(super) fn report(feed: &Feed) -> Option<&FeedReport> {
+    feed.applied.as_ref()?.report.as_ref()
+}
+
+/// Describes what a revision had, as in `1,200 hashes from 1 file`.
+pub(super) fn describe_read(&FeedReport { files, hashes, rules, .. }: &FeedReport) -> String {
+    let hashes =
+        (hashes > 0).then(|| format!("{} {}", count(hashes.into()), if hashes == 1 { "hash" } else { "hashes" }));
+    let rules = (rules > 0).then(|| plural(rules.into(), "rule"));
+    let parts: Vec<_> = hashes.into_iter().chain(rules).collect();
+    format!("{} from {}", parts.join(" and "), plural(files.into(), "file"))
+}
+
+/// Lists what was skipped in a revision, one message per line. Returns `None` if nothing was.
+pub(super) fn describe_skipped(FeedReport { skipped, skipped_omitted, .. }: &FeedReport) -> Option<String> {
+    let more = (*skipped_omitted > 0).then(|| format!("and {} more", count((*skipped_omitted).into())));
+    let lines: Vec<_> = skipped.iter().map(|message| one_line(message)).chain(more).collect();
+    (!lines.is_empty()).then(|| format!("parts of the source are skipped:\n  {}", lines.join("\n  ")))
+}
+
+fn status_rows(feed: &Feed) -> [(&'static str, Option<String>); 8] {
     let Feed { tenant, ruleset, source, approval, applied, status, .. } = feed;
     let time = |at: Option<Timestamp>| at.map(|at| utc(at.0));
     let applied = applied.as_ref().map(|it| format!("{}, as version {}, at {}", it.revision, it.version, utc(it.at.0)));
@@ -71,12 +92,13 @@ fn status_rows(feed: &Feed) -> [(&'static str, Option<String>); 7] {
         ("state", Some(status.state.to_string())),
         ("approved", approval.as_ref().map(|approval| format!("by {} at {}", approval.user, utc(approval.at.0)))),
         ("applied", applied),
+        ("read", report(feed).map(describe_read)),
         ("last poll", time(status.last_polled_at)),
         ("next poll", if status.is_polling { Some("running".to_owned()) } else { time(status.next_poll_at) }),
     ]
 }
 
-fn settings_rows(feed: &Feed) -> [(&'static str, Option<String>); 11] {
+fn settings_rows(feed: &Feed) -> [(&'static str, Option<String>); 12] {
     let FeedSettings {
         source: _,
         ca_pem,
@@ -102,19 +124,22 @@ fn settings_rows(feed: &Feed) -> [(&'static str, Option<String>); 11] {
         ("skips", skip_invalid.then(|| "rules that do not compile".to_owned())),
         ("variables", (!definitions.is_empty()).then(|| definitions.join(", "))),
         ("credentials", feed.has_credentials.then(|| "stored".to_owned())),
+        ("token header", feed.token_header.clone()),
         ("CA", ca_pem.as_ref().map(|_| "custom".to_owned())),
     ]
 }
 
 pub(super) fn to_json(feed: &Feed) -> Value {
-    let Feed { tenant, ruleset, settings, source, has_credentials, approval, applied, blocked, status } = feed;
+    let Feed { tenant, ruleset, settings, source, has_credentials, token_header, approval, applied, blocked, status } =
+        feed;
     let ms = |at: Option<Timestamp>| at.map(|at| at.0);
     let git = match &settings.source {
         FeedSource::Git { reference, path, .. } => json!({ "ref": reference, "path": path }),
         FeedSource::Url { .. } => Value::Null,
     };
-    let applied =
-        applied.as_ref().map(|it| json!({ "revision": it.revision, "version": it.version, "at_ms": it.at.0 }));
+    let applied = applied
+        .as_ref()
+        .map(|it| json!({ "revision": it.revision, "version": it.version, "at_ms": it.at.0, "report": it.report }));
     let blocked = blocked.as_ref().map(|it| {
         json!({
             "revision": it.revision, "held": it.is_held, "reason": it.reason, "at_ms": it.at.0, "review": it.review
@@ -141,6 +166,7 @@ pub(super) fn to_json(feed: &Feed) -> Value {
         "skip_invalid": settings.skip_invalid,
         "definitions": settings.definitions,
         "has_credentials": has_credentials,
+        "token_header": token_header,
         "has_ca": settings.ca_pem.is_some(),
         "engine": settings.engine,
         "read_budget": settings.read_budget.clone().and_then(protocol::non_empty),

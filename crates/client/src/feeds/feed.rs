@@ -4,7 +4,7 @@ use std::{fmt, time::Duration};
 
 use protocol::{ConvertError, v1};
 use serde::Serialize;
-use types::{Engine, FeedSource, Name, RulesetKey, Tenant, Timestamp};
+use types::{Engine, FeedReport, FeedSource, Name, RulesetKey, Tenant, Timestamp};
 
 use super::HeldReview;
 use crate::outbound::Approval;
@@ -47,6 +47,8 @@ pub struct Feed {
     /// The source as one line of text.
     pub source: String,
     pub has_credentials: bool,
+    /// The header in which the token is sent, in lower case.
+    pub token_header: Option<String>,
     pub approval: Option<Approval>,
     pub applied: Option<AppliedRevision>,
     pub blocked: Option<BlockedRevision>,
@@ -61,6 +63,8 @@ pub struct AppliedRevision {
     /// The ruleset version that has the revision's rules.
     pub version: u32,
     pub at: Timestamp,
+    /// The contents of the revision. `None` if an older release applied it.
+    pub report: Option<FeedReport>,
 }
 
 /// A newer revision that a feed did not apply.
@@ -187,11 +191,13 @@ impl TryFrom<v1::Feed> for Feed {
             settings: wire.settings.ok_or_else(ConvertError::missing("settings"))?.try_into()?,
             source: wire.source,
             has_credentials: wire.has_credentials,
+            token_header: wire.token_header.and_then(protocol::non_empty),
             approval: wire.approval.map(Approval::from),
-            applied: wire.applied.map(|v1::AppliedRevision { revision, version, at_ms }| AppliedRevision {
+            applied: wire.applied.map(|v1::AppliedRevision { revision, version, at_ms, report }| AppliedRevision {
                 revision,
                 version,
                 at: Timestamp(at_ms),
+                report: report.map(FeedReport::from),
             }),
             blocked: wire.blocked.map(BlockedRevision::try_from).transpose()?,
             status: wire.status.ok_or_else(ConvertError::missing("status"))?.try_into()?,

@@ -46,6 +46,8 @@ pub enum Credentials {
     Set {
         username: Option<String>,
         password: Secret,
+        /// The header whose value is the token. `None` means the URL's placeholder, or else the usual authentication.
+        header: Option<String>,
     },
 }
 
@@ -84,7 +86,7 @@ impl Cluster {
     /// Creates a ruleset's feed, or replaces the feed's settings. The ruleset need not exist yet.
     ///
     /// Fails with [`Error::Unsupported`] if the leader's release would ignore the feed's engine, or has ignored its
-    /// read budget.
+    /// read budget or the place of its token.
     pub fn put_feed<'a>(&'a self, ruleset: &'a Name, put: PutFeed) -> BoxFuture<'a, Result<SavedFeed>> {
         Box::pin(async move {
             let engine = put.settings.engine;
@@ -95,15 +97,19 @@ impl Cluster {
             let has_budget =
                 put.settings.read_budget.as_deref().map(ReadBudget::parse_setting).is_some_and(|it| it != Ok(None));
             let plans_reads = has_budget || put.settings.selective_first == Some(true);
+            let places_token = put.settings.source.has_placeholder()
+                || matches!(put.credentials, Credentials::Set { header: Some(_), .. });
             let request = v1::PutFeedRequest {
                 key: Some(self.key(ruleset)),
                 settings: Some(put.settings.into()),
                 clear_credentials: put.credentials == Credentials::Clear,
                 credentials: match put.credentials {
                     Credentials::Keep | Credentials::Clear => None,
-                    Credentials::Set { username, password } => {
-                        Some(v1::FeedCredentials { username: username.unwrap_or_default(), password: Some(password) })
-                    }
+                    Credentials::Set { username, password, header } => Some(v1::FeedCredentials {
+                        username: username.unwrap_or_default(),
+                        password: Some(password),
+                        header: header.unwrap_or_default(),
+                    }),
                 },
                 request_approval: put.request_approval,
                 mode: v1::PutMode::from(put.mode).into(),
@@ -111,6 +117,10 @@ impl Cluster {
             let call = async |channel: Channel, request| FeedsClient::new(channel).put_feed(request).await;
             let v1::PutFeedResponse { feed, created, changed } =
                 self.call_new_service(&format!("save the feed of {ruleset}"), request, call).await?;
+            if places_token && feed.as_ref().is_some_and(|feed| feed.token_header.is_none()) {
+                let operation = format!("send the token of the saved feed of {ruleset} in a header or in its URL");
+                return Err(Error::Unsupported { operation });
+            }
             let feed = required(feed)?;
             // The leader may have changed since the check.
             if feed.settings.engine != engine {

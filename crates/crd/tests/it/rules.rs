@@ -373,6 +373,8 @@ fn invalid_datasets_corpora_and_rulesets_are_rejected() {
     assert_rejects::<Corpus>(&corpus, &json!({ "maxFileSize": "0" }), "maxFileSize must be");
     let budgeted = merged(&corpus, &json!({ "readBudget": "500Gi" }));
     assert_rejects::<Corpus>(&budgeted, &json!({ "readBudget": "101%" }), "readBudget must be a size");
+    let with_hosts = merged(&corpus, &json!({ "hostPattern": "{host}/" }));
+    assert_rejects::<Corpus>(&with_hosts, &json!({ "hostPattern": "HOST/" }), "hostPattern must contain");
     let highest = json!({ "archives": { "maxDepth": 64, "maxMembers": 10_000_000, "maxTotalSize": "1Ti" } });
     for (field, invalid) in [
         ("maxDepth", [json!(0), json!(65)]),
@@ -588,6 +590,8 @@ fn invalid_feed_is_rejected() {
         (merged(&git, &json!({ "url": "https://rules.example/all.zip" })), "one of feed.git and feed.url"),
         (json!({ "git": { "url": "git@git.example:acme/rules.git" } }), "feed.git.url must be https://host/path"),
         (json!({ "url": "https://rules.example/all.zip?key=x" }), "put credentials in feed.credentialsSecret"),
+        (json!({ "url": "https://ada:x@rules.example/{token}" }), "feed.url must be https://host/path"),
+        (merged(&git, &json!({ "tokenHeader": "Auth-Key" })), "feed.tokenHeader needs feed.credentialsSecret"),
         (merged(&git, &json!({ "interval": "1s" })), "feed.interval must be between"),
         (merged(&git, &json!({ "interval": "often" })), "must be a duration"),
         (merged(&git, &json!({ "maxLossPercent": 101 })), "feed.maxLossPercent must be between"),

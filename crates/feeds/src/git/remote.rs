@@ -40,7 +40,11 @@ pub(super) async fn configure(
     git.configure("http.lowSpeedLimit", "100");
     git.configure("http.lowSpeedTime", "90");
     if let Some(credentials) = request.credentials {
-        git.configure("http.extraHeader", format!("Authorization: Basic {}", basic_auth(credentials)));
+        let header = match request.token_header {
+            Some(name) => format!("{name}: {}", credentials.secret.expose()),
+            None => format!("Authorization: Basic {}", basic_auth(credentials)),
+        };
+        git.configure("http.extraHeader", header);
     }
     Ok(())
 }

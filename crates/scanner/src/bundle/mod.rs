@@ -2,15 +2,16 @@
 //!
 //! This code runs in the sandbox; see [`compile_bundle`](crate::compiler::compile_bundle).
 
+mod report;
 #[cfg(test)]
 mod tests;
 mod zip;
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use rules::{Definition, LoadError, LoadedSource, Problem, RuleLoader, Severity};
+use rules::{Definition, LoadError, LoadedSource, Opened, Problem, RuleLoader, Severity};
 use serde::{Deserialize, Serialize};
-use types::Engine;
+use types::{Engine, FeedReport};
 
 /// Maximum number of compile errors listed in a failure message.
 const LISTED_ERRORS: usize = 3;
@@ -40,8 +41,8 @@ pub enum Files {
 }
 
 impl Bundle {
-    /// Returns the artifact as JSON, or the reason why the rules cannot be used.
-    pub(crate) fn compile(self) -> Result<String, String> {
+    /// Returns the artifact as JSON and a report of its sources, or the reason why the rules cannot be used.
+    pub(crate) fn compile(self) -> Result<(String, FeedReport), String> {
         let definitions = parse_definitions(&self.definitions)?;
         let (rules, includes) = match self.files {
             Files::Plain { rules, includes } => (rules, includes),
@@ -50,13 +51,20 @@ impl Bundle {
         if let Some((path, _)) = rules.iter().find(|(_, content)| content.starts_with(b"version https://git-lfs.")) {
             return Err(format!("{} is a Git LFS pointer, which feeds do not follow", path.display()));
         }
-        let mut loader = RuleLoader::from_memory(rules).with_includes(includes);
+        let unloaded = report::unloaded_lists(&includes);
+        let mut loader = RuleLoader::from_memory(rules).with_includes(includes).with_opener(open_list);
         let check = if self.skip_invalid { check_skipping_invalid } else { check_all };
         let sources = check(self.engine, &mut loader, &definitions)?;
         let (artifact, _unused) = rules::split_loaded(self.engine, &sources, &definitions);
         artifact.validate().map_err(|error| error.to_string())?;
-        serde_json::to_string(&artifact).map_err(|error| error.to_string())
+        let json = serde_json::to_string(&artifact).map_err(|error| error.to_string())?;
+        Ok((json, report::of(&loader, &artifact, unloaded)))
     }
+}
+
+/// Opens a compressed file or a document in this process, which is sandboxed.
+fn open_list(name: &str, bytes: &[u8]) -> Result<Option<Opened>, String> {
+    documents::open_list(name, bytes).map_err(|error| error.to_string())
 }
 
 fn parse_definitions(texts: &[String]) -> Result<Vec<Definition>, String> {

@@ -29,7 +29,7 @@ fn zip(files: &[(&str, &str)], options: &[&str]) -> Vec<u8> {
 fn compile(files: Files, definitions: &[&str], skip_invalid: bool) -> Result<RulesetArtifact, String> {
     let definitions = definitions.iter().map(ToString::to_string).collect();
     let bundle = Bundle { files, definitions, skip_invalid, engine: Engine::Libyara };
-    bundle.compile().map(|json| serde_json::from_str(&json).unwrap())
+    bundle.compile().map(|(json, _)| serde_json::from_str(&json).unwrap())
 }
 
 fn rule_names(artifact: &RulesetArtifact) -> Vec<String> {
@@ -45,6 +45,20 @@ fn replace(bytes: &mut [u8], from: &str, to: &str) {
     while let Some(at) = bytes.windows(from.len()).position(|window| window == from.as_bytes()) {
         bytes[at..at + to.len()].copy_from_slice(to.as_bytes());
     }
+}
+
+#[test]
+fn report_counts_what_was_read_and_names_what_was_skipped() {
+    let list = format!("{}\n{}\n{}\n", "ab".repeat(32), "cd".repeat(32), "ef".repeat(31));
+    let rules = format!("{RULE}\nrule broken {{ condition: unknown }}");
+    let files = plain(&[("iocs.yar", &list), ("main.yar", &rules)], &[("more.txt", &list), ("README", "text")]);
+    let (_, report) =
+        Bundle { files, definitions: Vec::new(), skip_invalid: true, engine: Engine::Libyara }.compile().unwrap();
+    assert_eq!((report.files, report.hashes, report.rules), (2, 2, 1));
+    let [of_list, unloaded, of_rule] = report.skipped.try_into().unwrap();
+    assert!(of_list.contains("iocs.yar") && of_list.contains("line 3"), "{of_list}");
+    assert!(unloaded.starts_with("more.txt: a hash list beside rule files is not loaded"), "{unloaded}");
+    assert!(of_rule.starts_with("main.yar:2:") && of_rule.ends_with("(rule broken)"), "{of_rule}");
 }
 
 #[test]
@@ -92,8 +106,24 @@ fn hash_lists_in_a_zip_are_loaded_unless_it_has_rules() {
 
     let json = format!("{{\"md5\": \"{md5}\"}}");
     assert_eq!(names(&[files[0], ("v1/a.json", json.as_str())]), [format!("a.csv:md5_{md5}")]);
-    let error = compile(Files::Zip(zip(&[("a.json", json.as_str())], &[])), &[], false).unwrap_err();
+    assert_eq!(names(&[("a.json", json.as_str())]), [format!("a.json:md5_{md5}")]);
+    let error = compile(Files::Zip(zip(&[("a.json", json.trim_end_matches('}'))], &[])), &[], false).unwrap_err();
     assert!(error.contains("export the list as CSV or plain text"), "{error}");
+}
+
+#[test]
+fn documents_in_a_zip_are_loaded_or_listed_as_skipped() {
+    let md5 = "0123456789abcdef".repeat(2);
+    let page = format!("<html><ul><li>{md5}</ul>");
+    let artifact = compile(Files::Zip(zip(&[("a.html", &page), ("b.pdf", "%PDF-1.4")], &[])), &[], false).unwrap();
+    assert_eq!(rule_names(&artifact), [format!("a.html:md5_{md5}")]);
+    let skipped = SkippedSource::from_sources(&artifact.sources);
+    assert_eq!(skipped.iter().map(|it| it.file.as_str()).collect::<Vec<_>>(), ["b.pdf"]);
+    let error = compile(Files::Zip(zip(&[("b.pdf", "%PDF-1.4")], &[])), &[], false).unwrap_err();
+    assert!(error.starts_with("failed to load b.pdf.yar: it is damaged"), "{error}");
+
+    let workbook = fs::read(testkit::package_path("../documents/testdata/iocs.xlsx")).unwrap();
+    assert_eq!(rule_names(&compile(Files::Zip(workbook), &[], false).unwrap()).len(), 3);
 }
 
 #[test]

@@ -71,7 +71,9 @@ impl Model {
         }
         row.generation = generation.max(old.generation.saturating_add(1));
         if row.spec.source == old.spec.source {
-            row.approval = old.approval.filter(|_| row.spec.ca_pem == old.spec.ca_pem);
+            row.approval = old
+                .approval
+                .filter(|_| row.spec.ca_pem == old.spec.ca_pem && row.spec.token_header == old.spec.token_header);
             row.applied = old.applied;
         }
         let changed = self.rulesets.iter_mut().find(|(_, it)| it.key == *key && it.corpora != row.spec.corpora);
@@ -83,7 +85,7 @@ impl Model {
     }
 
     fn update_feed(&mut self, row: Feed, update: FeedUpdate, events: &mut Vec<Event>) -> Result<Feed> {
-        let FeedUpdate { key, generation, revision, digest, units, source_bytes, rules } = update;
+        let FeedUpdate { key, generation, revision, digest, units, source_bytes, rules, report } = update;
         let state = match self.rulesets.values().find(|it| it.key == key).map(|it| it.state) {
             Some(RulesetState::Paused) => RulesetState::Paused,
             Some(RulesetState::Retired) if row.applied.is_some() => RulesetState::Retired,
@@ -102,7 +104,7 @@ impl Model {
         };
         *events = self.put_ruleset(key, push)?;
         let [Event::RulesetPut { version, .. }] = events[..] else { unreachable!("a push has one event") };
-        let applied = AppliedRevision { revision, generation, version, rules, at: self.now };
+        let applied = AppliedRevision { revision, generation, version, rules, at: self.now, report };
         Ok(Feed { applied: Some(applied), blocked: None, ..row })
     }
 }

@@ -110,7 +110,7 @@ impl State {
     }
 
     fn update_feed(&mut self, update: FeedUpdate, events: &mut Vec<Event>) -> Result<(), Rejection> {
-        let FeedUpdate { key, generation, revision, digest, units, source_bytes, rules } = update;
+        let FeedUpdate { key, generation, revision, digest, units, source_bytes, rules, report } = update;
         let before = self.ruleset_id(&key).and_then(|id| self.ruleset(id)).map(|ruleset| ruleset.state);
         let feed = self.polled_feed(&key, generation)?;
         let state = before.filter(|state| *state != RulesetState::Retired || feed.applied.is_some());
@@ -127,7 +127,8 @@ impl State {
         let id = self.put_ruleset(&key, push, events)?;
         let (version, at) = (self.ruleset(id).ok_or(Rejection::UnknownRuleset)?.current().number, self.now);
         let feed = self.feed_mut(&key)?;
-        (feed.applied, feed.blocked) = (Some(AppliedRevision { revision, generation, version, rules, at }), None);
+        (feed.applied, feed.blocked) =
+            (Some(AppliedRevision { revision, generation, version, rules, at, report }), None);
         Ok(())
     }
 

@@ -32,7 +32,8 @@ pub(super) fn alert_command(state: &State, rng: &mut Rng) -> AlertCommand {
         0 => AlertCommand::Delete { key },
         1 => AlertCommand::Put { key, spec: destination_spec(rng), by, approve: rng.one_in(4) },
         2 => {
-            let spec = Box::new(DestinationSpec { paused: rng.one_in(2), ..destination.spec.clone() });
+            let triage = state.format() >= crate::TRIAGE_EVENTS_FORMAT && !destination.spec.triage;
+            let spec = Box::new(DestinationSpec { paused: rng.one_in(2), triage, ..destination.spec.clone() });
             AlertCommand::Put { key, spec, by, approve: rng.one_in(4) }
         }
         3..5 => AlertCommand::Approve { key, origin: origin(rng), by },
@@ -82,6 +83,7 @@ fn destination_spec(rng: &mut Rng) -> Box<DestinationSpec> {
         web_url: rng.one_in(2).then(|| origin(rng)),
         paused: rng.one_in(4),
         header_names: Vec::new(),
+        triage: false,
     })
 }
 
@@ -148,7 +150,16 @@ pub(super) fn feed_command(state: &State, rng: &mut Rng) -> FeedCommand {
         _ => {
             let Command::PutRuleset { digest, units, source_bytes, .. } = push(rng) else { unreachable!() };
             let rules = rng.below_u32(9);
-            FeedCommand::Update(FeedUpdate { key, generation, revision, digest, units, source_bytes, rules })
+            FeedCommand::Update(FeedUpdate {
+                key,
+                generation,
+                revision,
+                digest,
+                units,
+                source_bytes,
+                rules,
+                report: None,
+            })
         }
     }
 }
@@ -173,5 +184,6 @@ fn feed_spec(rng: &mut Rng) -> Box<FeedSpec> {
         engine: types::Engine::Libyara,
         read_budget: None,
         selective_first: false,
+        token_header: None,
     })
 }

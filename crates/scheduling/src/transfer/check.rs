@@ -20,7 +20,9 @@ impl Contents {
         if self.feeds.as_ref().is_some_and(|feeds| !(1..=MAX_FEEDS).contains(&feeds.len())) {
             return Err("the number of feeds is out of range".to_owned());
         }
-        self.feeds.iter().flat_map(|feeds| feeds.values()).try_for_each(|feed| feed.spec.validate())?;
+        self.feeds.iter().flat_map(|feeds| feeds.values()).try_for_each(|feed| {
+            feed.spec.validate().and_then(|()| feed.report().map_or(Ok(()), types::FeedReport::validate))
+        })?;
         self.reviews().try_for_each(HeldReview::check)?;
         self.policy.as_deref().map_or(Ok(()), policy::check_imported)?;
         if let Some(prefixes) = &self.allowed_prefixes

@@ -158,14 +158,26 @@ impl Contents {
     pub(crate) fn required_format(&self) -> u32 {
         let mut versions = self.rulesets.iter().flat_map(|ruleset| &ruleset.versions);
         let mut hunts = self.corpora.iter().flat_map(|corpus| corpus.hunts.values());
-        if self.rulesets.iter().any(|ruleset| !ruleset.disabled.is_empty()) {
+        if self.rulesets.iter().any(|ruleset| ruleset.report.is_some()) {
+            crate::REPORTS_FORMAT
+        } else if self.rulesets.iter().any(|ruleset| !ruleset.disabled.is_empty()) {
             crate::DISABLED_RULES_FORMAT
         } else if self.alerts.as_deref().is_some_and(Alerts::uses_live_lane)
             || self.corpora.iter().any(|it| it.corpus.discovery.tracks_first_listing())
         {
             crate::LIVE_LANE_FORMAT
+        } else if self.alerts.as_deref().is_some_and(Alerts::uses_triage_events) {
+            crate::TRIAGE_EVENTS_FORMAT
+        } else if self
+            .corpora
+            .iter()
+            .any(|it| it.corpus.spec.host_pattern.is_some() || !it.corpus.gone_times.is_empty())
+        {
+            crate::HOSTS_FORMAT
         } else if self.uses_read_budgets() {
             crate::READ_BUDGET_FORMAT
+        } else if self.has_feed_details() {
+            crate::FEED_DETAILS_FORMAT
         } else if self.pins().next().is_some() {
             PINS_FORMAT
         } else if hunts.clone().any(|hunt| hunt.coverage.has_partly_scanned()) {
@@ -218,6 +230,11 @@ impl Contents {
         let has_plans = |corpus: &TenantCorpus| corpus.hunts.values().any(|hunt| hunt.coverage.has_read_plans());
         self.corpora.iter().any(|it| it.corpus.spec.read_budget.is_some() || has_plans(it))
             || self.feeds.iter().flat_map(|feeds| feeds.values()).any(|feed| feed.spec.plans_reads())
+    }
+
+    fn has_feed_details(&self) -> bool {
+        let mut feeds = self.feeds.iter().flat_map(|feeds| feeds.values());
+        feeds.any(|feed| feed.spec.has_header_or_query() || feed.report().is_some())
     }
 
     fn uses_yara_x(&self) -> bool {

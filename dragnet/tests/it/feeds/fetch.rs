@@ -23,7 +23,16 @@ fn url(server: &Server, path: &str) -> FeedSource {
 /// Returns a request without credentials.
 fn request<'a>(server: &'a Server, source: &'a FeedSource) -> Request<'a> {
     let ca_pem = Some(server.ca_pem.as_str());
-    Request { source, credentials: None, ca_pem, proxy: &NO_PROXY, known: &[], cached: None, limits: Limits::DEFAULT }
+    Request {
+        source,
+        credentials: None,
+        token_header: None,
+        ca_pem,
+        proxy: &NO_PROXY,
+        known: &[],
+        cached: None,
+        limits: Limits::DEFAULT,
+    }
 }
 
 fn run(request: Request<'_>) -> Result<Fetched, String> {
@@ -101,6 +110,25 @@ fn server_must_be_trusted_and_accept_the_credentials() {
         let error = run_with_token(request(&other, &source)).unwrap_err();
         assert!(error.contains("certificate") && server.take_log().is_empty(), "{source}: {error}");
     }
+}
+
+#[test]
+fn token_goes_only_to_its_header_or_placeholder() {
+    let (server, other) = (Server::start(), Server::start());
+    server.commit(&[("a.yar", RULE)]);
+    server.publish("a.yar", format!("// for {TOKEN}\n{RULE}").as_bytes());
+    let in_header =
+        |source: FeedSource| run_with_token(Request { token_header: Some("auth-key"), ..request(&server, &source) });
+    assert_eq!(in_header(git(&server, "", "")).unwrap().content, files(&[("a.yar", RULE)], &[]));
+    let masked = files(&[("a.yar", &format!("// for ***\n{RULE}"))], &[]);
+    assert_eq!(in_header(url(&server, "files/a.yar")).unwrap().content, masked);
+    assert_eq!(fetch(&server, &url(&server, "files/a.yar?key={token}")).unwrap().1, masked);
+
+    let away = url(&server, &format!("to/{}?key={{token}}", other.url("{token}")));
+    let expected =
+        "refused to follow a redirect: it would send the token to another server; use the feed's current URL";
+    assert_eq!(fetch(&server, &away).unwrap_err(), expected);
+    assert_eq!(other.take_log(), [""; 0]);
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! An HTTPS server for feeds. It requires [`TOKEN`], and serves these paths:
+//! An HTTPS server for feeds. It requires [`TOKEN`] in one place: the usual authentication, the header `Auth-Key` or
+//! the query `?key=`. It serves these paths:
 //!
 //! - `/rules.git`: a repository, through `git http-backend`
 //! - `/files/NAME`: a file, with an ETag
@@ -150,10 +151,13 @@ fn respond(request: &Request, root: &Path) -> (u16, Vec<u8>) {
     let header = |name: &str| request.headers.get(name).map_or("", String::as_str);
     let basic = |user: &str| format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{TOKEN}")));
     let accepted = [format!("Bearer {TOKEN}"), basic("x-access-token"), basic("ann")];
-    if !accepted.iter().any(|accepted| accepted == header("authorization")) {
+    let without_key = request.target.strip_suffix(&format!("?key={TOKEN}"));
+    let places =
+        [accepted.iter().any(|it| it == header("authorization")), header("auth-key") == TOKEN, without_key.is_some()];
+    if places.into_iter().filter(|has_token| *has_token).count() != 1 {
         return (401, b"WWW-Authenticate: Basic realm=\"rules\"\r\n\r\n".to_vec());
     }
-    let (kind, rest) = request.target[1..].split_once('/').unwrap_or_default();
+    let (kind, rest) = without_key.unwrap_or(&request.target)[1..].split_once('/').unwrap_or_default();
     match (kind, fs::read(root.join(rest))) {
         ("rules.git", _) => (200, git_backend(request, root)),
         ("to", _) if rest == "loop" => (302, b"Location: /to/loop\r\n\r\n".to_vec()),

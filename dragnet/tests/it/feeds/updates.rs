@@ -79,6 +79,7 @@ fn ruleset_follows_its_source_through_good_and_bad_updates() {
     known_good_matches_are_held_once(&fixture);
     new_settings_apply_to_the_same_commit(&fixture);
     zip_is_polled_at_its_interval(&fixture);
+    list_reports_its_skipped_rows(&fixture);
 
     let Fixture { cluster, .. } = &fixture;
     let audit = cluster.ok(&["audit", "--json"]);
@@ -240,7 +241,7 @@ fn new_settings_apply_to_the_same_commit(fixture: &Fixture) {
     fixture.commit(&(rules("alpha common epsilon") + "rule sized { condition: filesize == size }"));
     fixture.feeds("poll team", 1);
     let added = fixture.add_team("--skip-invalid", 0);
-    assert!(added.contains("version 6") && added.contains("skipped 1 invalid part"), "{added}");
+    assert!(added.contains("version 6") && added.contains("are skipped:\n  main.yar:4:"), "{added}");
     assert_eq!(fixture.ruleset("team")["left_out"][0]["rule"], "sized");
     assert!(fixture.add_team("--skip-invalid --define size=1", 0).contains("version 7"));
     assert_eq!(fixture.ruleset("team")["left_out"], json!([]));
@@ -251,6 +252,17 @@ fn new_settings_apply_to_the_same_commit(fixture: &Fixture) {
     assert_eq!(fixture.feed("team")["state"], "failing");
     fixture.feeds("remove team", 0);
     assert_eq!(fixture.current_version("team")["version"], 7);
+}
+
+fn list_reports_its_skipped_rows(fixture: &Fixture) {
+    fixture.server.publish("list.txt", format!("{}\n{}\n", "ab".repeat(32), "cd".repeat(31)).as_bytes());
+    let url = fixture.server.url("files/list.txt?key={token}");
+    let added = fixture.feeds(&format!("add iocs --url {url} --ca-file ca.pem --token-file token"), 0);
+    for text in [added, fixture.feeds("show iocs", 0)] {
+        assert!(text.contains("1 hash from 1 file") && text.contains("parts of the source are skipped:"), "{text}");
+        assert!(text.contains("line 2") && !text.contains(TOKEN), "{text}");
+    }
+    assert_eq!(fixture.feed("iocs")["applied"]["report"]["hashes"], 1);
 }
 
 fn zip_is_polled_at_its_interval(fixture: &Fixture) {

@@ -45,7 +45,7 @@ fn with(object: &Value, changes: &Value) -> Value {
 fn add_destination(Users { viewer, analyst, .. }: &Users, origin: &str) {
     let settings = json!({
         "format": "ocsf", "unscanned": true, "include_matches": false, "max_per_rule_per_hour": 5, "batch_size": 7,
-        "web_url": "https://dragnet.example/ui", "paused": false,
+        "web_url": "https://dragnet.example/ui", "paused": false, "triage": true,
         "filter": {"rulesets": ["a"], "corpora": ["b"], "rules": ["c*"], "tags": ["d"], "min_severity": "high"},
     });
     let request = with(&settings, &json!({"url": format!("{origin}/{SECRET}?key={SECRET}"), "create_only": true}));
@@ -122,6 +122,8 @@ fn add_feed(Users { viewer, analyst, .. }: &Users, origin: &str) {
         json!({"path": "../other"}),
         json!({"interval_ms": 0}),
         json!({"username": "ada"}),
+        json!({"token_header": "Auth-Key"}),
+        json!({"token_header": format!("Auth-Key: {SECRET}"), "password": SECRET}),
         json!({"password": SECRET, "clear_credentials": true}),
     ] {
         let message = analyst.put(FEED, &with(&settings, &change)).error(400);
@@ -145,6 +147,9 @@ fn add_feed(Users { viewer, analyst, .. }: &Users, origin: &str) {
 
 fn approve_and_remove_feed(Users { viewer, analyst, admin }: &Users, origin: &str) {
     let url = format!("{origin}/assets/missing.yar");
+    let keyed = json!({"kind": "url", "url": format!("{url}?limit=5"), "token_header": "Auth-Key", "password": SECRET});
+    assert_eq!(analyst.put(FEED, &keyed).ok()["token_header"], "auth-key");
+    assert_eq!(viewer.get(FEED).ok()["url"], format!("{origin}/***"));
     let feed = admin.put(FEED, &json!({"kind": "url", "url": url, "request_approval": true})).ok();
     assert_eq!(feed["status"]["state"], "awaiting_approval");
     assert!(act(analyst, FEED, "poll").error(409).contains("approve"));

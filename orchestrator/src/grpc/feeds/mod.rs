@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use admission::Caller;
 use protocol::v1::{self, feeds_server};
-use scheduling::{AuditAction, Command, Feed, FeedCommand, Rejection};
+use scheduling::{AuditAction, Command, FEED_DETAILS_FORMAT, Feed, FeedCommand, Rejection};
 use tonic::{Request, Response, Status};
-use types::{Engine, RulesetKey};
+use types::{Engine, FeedSource, RulesetKey, mask_keys};
 
 use super::{
     corpora::authorize_budget_change,
@@ -29,6 +29,10 @@ impl feeds_server::Feeds for Service {
         let approve = approves(&caller, request.request_approval);
         if let Some(settings) = &request.settings {
             self.0.log_versions.require_engine(protocol::engine(&settings.engine)?).await?;
+            // A leader of release 0.4 would request the placeholder itself.
+            if settings.source.clone().is_some_and(|source| FeedSource::from(source).has_placeholder()) {
+                self.0.log_versions.require_format(FEED_DETAILS_FORMAT).await?;
+            }
         }
         let (_lock, state) = lock_for_put(&self.0, &key.tenant).await?;
         let stored = state.feed(&key);
@@ -103,7 +107,7 @@ impl feeds_server::Feeds for Service {
         // case the caller included credentials by mistake.
         let current = stored.spec.source.to_string();
         if current != source {
-            return Err(rejection_status(&Rejection::ApprovalMismatch { current }));
+            return Err(rejection_status(&Rejection::ApprovalMismatch { current: mask_keys(&current) }));
         }
         if !stored.is_approved() {
             let command = FeedCommand::Approve { key: key.clone(), source, by: caller.user_name() };

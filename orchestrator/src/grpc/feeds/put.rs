@@ -16,16 +16,24 @@ pub(super) fn plan(
     request: v1::PutFeedRequest,
 ) -> Result<FeedSpec, Status> {
     let spec = request.settings.ok_or_else(ConvertError::missing("settings"))?.into_spec()?;
+    if request.credentials.is_some() && request.clear_credentials {
+        return Err(invalid("credentials cannot be set and cleared in the same request"));
+    }
+    let kept = stored.filter(|stored| stored.source.url() == spec.source.url() && !request.clear_credentials);
+    // The header is a part of the credentials, so a client that knows no headers keeps it too.
+    let token_header = match &request.credentials {
+        Some(given) => protocol::non_empty(given.header.trim().to_ascii_lowercase()),
+        None => kept.and_then(|kept| kept.token_header.clone()),
+    };
+    let (spec, kept) = (FeedSpec { token_header, ..spec }, kept.and_then(|kept| kept.sealed.as_ref()));
     spec.validate().map_err(invalid)?;
+    let given = request.credentials.map(parse_credentials).transpose()?;
+    if given.is_some() || kept.is_none() {
+        feeds::check_placement(&spec.source, spec.token_header.as_deref(), given.as_ref()).map_err(invalid)?;
+    }
     outbound::parse_url(spec.source.url()).map_err(invalid)?;
     check_ca(spec.ca_pem.as_deref())?;
-    let kept = stored.filter(|stored| stored.source.url() == spec.source.url()).and_then(|it| it.sealed.as_ref());
-    let sealed = match (request.credentials, request.clear_credentials) {
-        (Some(_), true) => return Err(invalid("credentials cannot be set and cleared in the same request")),
-        (None, true) => None,
-        (given, false) => seal(keyring, tenant, kept, given.map(parse_credentials).transpose()?)?,
-    };
-    Ok(FeedSpec { sealed, ..spec })
+    Ok(FeedSpec { sealed: seal(keyring, tenant, kept, given)?, ..spec })
 }
 
 fn parse_credentials(credentials: v1::FeedCredentials) -> Result<FeedCredentials, Status> {

@@ -3,7 +3,7 @@
 use feeds::{PollOutcome, PollStatus};
 use protocol::v1;
 use scheduling::{BlockKind, BlockedRevision, Feed, HeldFile, HeldReview, HeldRule};
-use types::RulesetKey;
+use types::{FeedReport, FeedSource, RulesetKey, mask_for_viewer, mask_keys};
 
 use crate::grpc::outbound::approval;
 
@@ -13,16 +13,19 @@ const HIDDEN_REASON: &str = "the analyst role is required to see the reason";
 
 pub(super) fn feed(key: &RulesetKey, feed: &Feed, status: PollStatus, with_details: bool) -> v1::Feed {
     let error = status.error.as_deref().filter(|_| feed.is_approved());
+    let source = if with_details { feed.spec.source.clone() } else { masked(feed.spec.source.clone()) };
     v1::Feed {
         key: Some(key.into()),
-        settings: Some((&feed.spec).into()),
-        source: feed.spec.source.to_string(),
+        source: source.to_string(),
+        settings: Some(v1::FeedSettings { source: Some(source.into()), ..(&feed.spec).into() }),
+        token_header: Some(feed.spec.token_header.clone().unwrap_or_default()),
         has_credentials: feed.spec.sealed.is_some(),
         approval: feed.approval.as_ref().map(approval),
         applied: feed.applied.as_ref().map(|applied| v1::AppliedRevision {
             revision: applied.revision.clone(),
             version: applied.version.0,
             at_ms: applied.at.0,
+            report: applied.report.as_deref().map(|it| report(it.clone(), with_details)),
         }),
         blocked: feed.blocked.as_ref().map(|it| blocked(it, with_details)),
         status: Some(v1::FeedStatus {
@@ -34,6 +37,21 @@ pub(super) fn feed(key: &RulesetKey, feed: &Feed, status: PollStatus, with_detai
             polling: status.is_polling,
         }),
     }
+}
+
+/// Returns a source as viewers see it. Its URL may hold a key.
+fn masked(source: FeedSource) -> FeedSource {
+    match source {
+        FeedSource::Git { url, reference, path } => FeedSource::Git { url: mask_keys(&url), reference, path },
+        FeedSource::Url { url } => FeedSource::Url { url: mask_for_viewer(&url) },
+    }
+}
+
+fn report(report: FeedReport, with_details: bool) -> v1::FeedReport {
+    if with_details || report.skipped.is_empty() {
+        return report.into();
+    }
+    FeedReport { skipped: vec![HIDDEN_REASON.to_owned()], skipped_omitted: 0, ..report }.into()
 }
 
 fn shown(reason: &str, with_details: bool) -> String {
@@ -94,6 +112,15 @@ mod tests {
     use types::{Digest, Timestamp};
 
     use super::*;
+
+    #[test]
+    fn viewer_sees_the_counts_of_a_report_but_not_its_messages() {
+        let stored = FeedReport { hashes: 2, skipped: vec!["line 3: abc".to_owned(); 2], ..FeedReport::default() };
+        assert_eq!(report(stored.clone(), true).skipped, stored.skipped);
+        let v1::FeedReport { hashes, skipped, .. } = report(stored, false);
+        assert_eq!((hashes, skipped), (2, vec![HIDDEN_REASON.to_owned()]));
+        assert_eq!(report(FeedReport::default(), false), v1::FeedReport::default());
+    }
 
     #[test]
     fn viewer_sees_neither_the_reason_nor_the_review() {

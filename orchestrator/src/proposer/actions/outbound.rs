@@ -1,7 +1,7 @@
 //! Describes changes to alert destinations and rule feeds. No description includes a secret or a rule's text.
 
 use scheduling::{AlertCommand, BlockKind, FeedCommand, State};
-use types::{AlertFilter, CorpusSelection, DestinationSpec, Digest, FeedSource, FeedSpec};
+use types::{AlertFilter, CorpusSelection, DestinationSpec, Digest, FeedSource, FeedSpec, mask_keys};
 
 use super::changes::{Setting, created, differences, list};
 
@@ -33,6 +33,8 @@ pub(super) fn describe_feed(state: &State, command: &FeedCommand) -> String {
             let is_approved = *approve || (old.is_approved() && spec.keeps_approval_of(&old.spec));
             let before = with_approval(feed_settings(&old.spec), old.is_approved());
             let change = differences(before, with_approval(feed_settings(spec), is_approved));
+            let is_key_replaced = old.spec.source != spec.source && source(&old.spec.source) == source(&spec.source);
+            let change = with_secrets(change, is_key_replaced, "key in the URL");
             let is_replaced = old.spec.sealed.is_some() && spec.sealed.is_some() && old.spec.sealed != spec.sealed;
             with_secrets(change, is_replaced, "credentials")
         }
@@ -106,6 +108,7 @@ fn feed_settings(spec: &FeedSpec) -> Vec<Setting> {
     vec![
         ("source", source(&spec.source)),
         ("credentials", switch(spec.sealed.is_some())),
+        ("token_header", or_off(spec.token_header.as_ref())),
         ("ca", ca(spec.ca_pem.as_deref())),
         ("interval_ms", spec.interval_ms.to_string()),
         ("known_good", or_off(spec.known_good.as_ref())),
@@ -123,8 +126,10 @@ fn feed_settings(spec: &FeedSpec) -> Vec<Setting> {
 /// everything after a `#` in a URL.
 fn source(source: &FeedSource) -> String {
     match source {
-        FeedSource::Git { url, reference, path } => format!("{url} [git, reference {reference:?}, path {path:?}]"),
-        FeedSource::Url { url } => url.clone(),
+        FeedSource::Git { url, reference, path } => {
+            format!("{} [git, reference {reference:?}, path {path:?}]", mask_keys(url))
+        }
+        FeedSource::Url { url } => mask_keys(url),
     }
 }
 

@@ -6,7 +6,8 @@ use client::feeds::{self, Credentials, PutMode, Secret};
 use types::{FeedSource, Name};
 
 use super::types::{
-    AppliedRevision, BlockedRevision, Feed, FeedKind, FeedState, FeedStatus, HeldUpdate, PollOutcome, PutFeed,
+    AppliedRevision, BlockedRevision, Feed, FeedKind, FeedReport, FeedState, FeedStatus, HeldUpdate, PollOutcome,
+    PutFeed,
 };
 use crate::{
     ApiError, Time,
@@ -32,7 +33,12 @@ impl TryFrom<PutFeed> for feeds::PutFeed {
         };
         Ok(Self {
             settings,
-            credentials: credentials(request.username, request.password, request.clear_credentials)?,
+            credentials: credentials(
+                request.username,
+                request.password,
+                request.token_header,
+                request.clear_credentials,
+            )?,
             request_approval: request.request_approval,
             mode: if request.create_only { PutMode::Create } else { PutMode::CreateOrUpdate },
         })
@@ -53,11 +59,17 @@ fn source(
     }
 }
 
-fn credentials(username: Option<String>, password: Option<String>, clear: bool) -> Result<Credentials, ApiError> {
+fn credentials(
+    username: Option<String>,
+    password: Option<String>,
+    header: Option<String>,
+    clear: bool,
+) -> Result<Credentials, ApiError> {
     match (username, password, clear) {
+        (_, None, _) if header.is_some() => Err(ApiError::invalid("token_header requires a password")),
         (None, None, false) => Ok(Credentials::Keep),
         (None, None, true) => Ok(Credentials::Clear),
-        (username, Some(password), false) => Ok(Credentials::Set { username, password: Secret::new(password) }),
+        (username, Some(password), false) => Ok(Credentials::Set { username, password: Secret::new(password), header }),
         (Some(_), None, false) => Err(ApiError::invalid("username requires a password")),
         (_, _, true) => Err(ApiError::invalid("clear_credentials cannot be combined with a username or password")),
     }
@@ -78,6 +90,7 @@ impl From<feeds::Feed> for Feed {
             reference,
             path,
             has_credentials: feed.has_credentials,
+            token_header: feed.token_header,
             ca_pem: settings.ca_pem,
             interval_ms: u64::try_from(settings.interval.unwrap_or_default().as_millis()).unwrap_or(u64::MAX),
             corpora: settings.corpora.iter().map(Name::to_string).collect(),
@@ -97,8 +110,14 @@ impl From<feeds::Feed> for Feed {
 }
 
 impl From<feeds::AppliedRevision> for AppliedRevision {
-    fn from(feeds::AppliedRevision { revision, version, at }: feeds::AppliedRevision) -> Self {
-        Self { revision, version, at: at.into() }
+    fn from(feeds::AppliedRevision { revision, version, at, report }: feeds::AppliedRevision) -> Self {
+        Self { revision, version, at: at.into(), report: report.map(Into::into) }
+    }
+}
+
+impl From<types::FeedReport> for FeedReport {
+    fn from(types::FeedReport { files, hashes, rules, skipped, skipped_omitted }: types::FeedReport) -> Self {
+        Self { files, hashes, rules, skipped, skipped_omitted }
     }
 }
 

@@ -25,7 +25,7 @@ pub(super) enum FeedKind {
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Feed {
     pub(super) ruleset: String,
-    /// The URL, reference and path as one line of text.
+    /// The URL, reference and path as one line of text. Here and in `url`, viewers get a masked URL.
     pub(super) source: String,
     pub(super) kind: FeedKind,
     pub(super) url: String,
@@ -34,6 +34,9 @@ pub(super) struct Feed {
     #[schema(required)]
     pub(super) path: Option<String>,
     pub(super) has_credentials: bool,
+    /// The header in which the token is sent, in lower case.
+    #[schema(required)]
+    pub(super) token_header: Option<String>,
     #[schema(required)]
     pub(super) ca_pem: Option<String>,
     pub(super) interval_ms: u64,
@@ -66,6 +69,24 @@ pub(super) struct AppliedRevision {
     /// The ruleset version that has the revision's rules.
     pub(super) version: u32,
     pub(super) at: Time,
+    /// Null if an older release applied the revision.
+    #[schema(required)]
+    pub(super) report: Option<FeedReport>,
+}
+
+/// The contents of a revision.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct FeedReport {
+    /// Number of rule files and lists that were loaded.
+    pub(super) files: u32,
+    /// Number of hashes in the lists.
+    pub(super) hashes: u32,
+    /// Number of rules in the rule files.
+    pub(super) rules: u32,
+    /// Up to 20 messages about skipped parts of lists, rules and files. Viewers get only a summary.
+    pub(super) skipped: Vec<String>,
+    /// Number of further messages.
+    pub(super) skipped_omitted: u32,
 }
 
 /// A newer revision that a feed did not apply.
@@ -128,7 +149,8 @@ pub(super) enum FeedState {
 #[serde(deny_unknown_fields)]
 pub(super) struct PutFeed {
     pub(super) kind: FeedKind,
-    /// An HTTP or HTTPS URL. The URL is visible to other users, so it must not contain credentials or a query string.
+    /// An HTTP or HTTPS URL. Analysts can see it, so it must not contain credentials. In a download's URL, `{token}`
+    /// stands for `password`. A query string is allowed only with `{token}` or `token_header`.
     #[schema(max_length = 2048, example = "https://git.example/security/rules.git")]
     pub(super) url: String,
     /// A branch or tag, for git. Default: the repository's default branch.
@@ -140,6 +162,9 @@ pub(super) struct PutFeed {
     /// A password or token, which is stored encrypted. If omitted, the stored credentials are kept, unless `url`
     /// changes.
     pub(super) password: Option<String>,
+    /// The header whose whole value is `password`, such as `Auth-Key`. It is kept and replaced with the credentials.
+    #[schema(max_length = 64)]
+    pub(super) token_header: Option<String>,
     /// Delete the stored credentials.
     #[serde(default)]
     pub(super) clear_credentials: bool,

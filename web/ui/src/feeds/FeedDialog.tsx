@@ -79,11 +79,11 @@ function SourceFields({ form, feed, engine }: FieldsProps & { engine: Engine }) 
         <Field label="Source">
           <select {...form.text("kind")}>
             <option value="git">Git repository</option>
-            <option value="url">Rule file or ZIP archive</option>
+            <option value="url">Rule file, list or archive</option>
           </select>
         </Field>
       </div>
-      <Field label="URL">
+      <Field label="URL" hint={!isGit && "Write {token} in place of a key, and enter the key under Credentials."}>
         <input type="url" required maxLength={2048} spellCheck={false} placeholder={exampleUrl} {...form.text("url")} />
       </Field>
       <div className="fields">
@@ -148,7 +148,8 @@ function UpdateFields({ form }: { form: Form<Values> }) {
 }
 
 function AccessFields({ form, feed }: FieldsProps) {
-  const { clearCredentials, username } = form.values;
+  const { clearCredentials, username, tokenHeader } = form.values;
+  const needsPassword = username !== "" || tokenHeader !== (feed?.token_header ?? "");
   const keepHint = feed?.has_credentials && "Leave empty to keep the stored credentials, unless the URL changes.";
   return (
     <FieldGroup title="Credentials and certificates">
@@ -157,7 +158,16 @@ function AccessFields({ form, feed }: FieldsProps) {
           <input autoComplete="off" spellCheck={false} disabled={clearCredentials} {...form.text("username")} />
         </Field>
         <Field label="Password or token" hint={keepHint}>
-          <input {...SECRET_INPUT} required={username !== ""} disabled={clearCredentials} {...form.text("password")} />
+          <input {...SECRET_INPUT} required={needsPassword} disabled={clearCredentials} {...form.text("password")} />
+        </Field>
+        <Field label="Header name" hint="Only if the server expects the token in a header such as Auth-Key.">
+          <input
+            autoComplete="off"
+            spellCheck={false}
+            maxLength={64}
+            disabled={clearCredentials}
+            {...form.text("tokenHeader")}
+          />
         </Field>
       </div>
       {feed?.has_credentials && <Checkbox label="Delete the stored credentials" {...form.flag("clearCredentials")} />}

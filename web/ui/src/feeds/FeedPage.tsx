@@ -29,7 +29,7 @@ import {
 import { FeedDialog } from "./FeedDialog";
 import { HeldReview } from "./HeldReview";
 import { type Feed, feedsQuery, useFeedAction } from "./queries";
-import { describePoll } from "./revisions";
+import { describePoll, describeRead } from "./revisions";
 import { FeedBadge, FeedNotices } from "./Status";
 import { intervalLabel } from "./values";
 
@@ -123,6 +123,7 @@ function UpdatesCard({ feed: { ruleset, applied, status, interval_ms, approval }
         items={[
           ["Revision", applied ? <Hash value={applied.revision} name="revision" /> : "None yet"],
           applied && ["Deployed as", version],
+          applied?.report && ["Read", describeRead(applied.report)],
           applied && ["Updated", <Time value={applied.at} />],
           ["Poll", intervalLabel(interval_ms)],
           ["Last poll", <Time value={status.last_polled_at} />],
@@ -145,6 +146,7 @@ function SettingsCard({ feed }: { feed: Feed }) {
           isGit && ["Branch or tag", <Text value={feed.reference ?? "The default branch"} />],
           isGit && ["Path", <Text value={feed.path ?? "The whole repository"} />],
           ["Credentials", feed.has_credentials ? "Stored" : "None"],
+          feed.token_header !== null && ["Token header", <Text value={feed.token_header} mono />],
           feed.ca_pem !== null && ["CA certificates", "Custom"],
           ["Engine", ENGINES[feed.engine]],
           ["Corpora", feed.corpora.join(", ") || "All"],

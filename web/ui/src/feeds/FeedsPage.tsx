@@ -5,7 +5,7 @@ import { GitBranch, Plus } from "lucide-react";
 import { useState } from "react";
 
 import { useTenant } from "../session/tenant";
-import { Button, EmptyState, Link, Page, Query, Text, Time } from "../ui";
+import { Badge, Button, EmptyState, Link, Page, Query, Text, Time } from "../ui";
 import { FeedDialog } from "./FeedDialog";
 import { type Feed, feedsQuery } from "./queries";
 import { shortRevision } from "./revisions";
@@ -61,7 +61,8 @@ function FeedTable({ feeds }: { feeds: Feed[] }) {
                 </Link>
               </th>
               <td>
-                <FeedBadge state={status.state} />
+                <FeedBadge state={status.state} />{" "}
+                {Boolean(applied?.report?.skipped.length) && <Badge tone="warning">Parts skipped</Badge>}
               </td>
               <td className="fill muted">
                 <Text value={source} truncate />

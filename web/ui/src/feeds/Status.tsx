@@ -3,6 +3,7 @@
 import { useState } from "react";
 
 import { api, type Schemas, unwrap } from "../api/client";
+import { formatCount } from "../lib/format";
 import { useTenant } from "../session/tenant";
 import { Badge, Button, ConfirmDialog, Notice, Text, toast } from "../ui";
 import { AcceptDialog } from "./AcceptDialog";
@@ -32,6 +33,7 @@ export function FeedNotices({ feed }: { feed: Feed }) {
   const [approving, setApproving] = useState<Feed>();
   const [accepting, setAccepting] = useState<Schemas["BlockedRevision"]>();
   const { ruleset, approval, applied, blocked, status } = feed;
+  const report = applied?.report;
   const approve = can("Feeds/ApproveFeed") && (
     <Button size="small" onClick={() => setApproving(feed)}>
       Approve
@@ -64,6 +66,12 @@ export function FeedNotices({ feed }: { feed: Feed }) {
           {applied && <div>The ruleset keeps its current version.</div>}
         </Notice>
       )}
+      {report && report.skipped.length > 0 && (
+        <Notice tone="warning" title="Parts of the source are skipped">
+          <Lines text={report.skipped.join("\n")} />
+          {report.skipped_omitted > 0 && <div>And {formatCount(report.skipped_omitted)} more.</div>}
+        </Notice>
+      )}
       {approving && <ApproveDialog feed={approving} onClose={() => setApproving(undefined)} />}
       {accepting && <AcceptDialog ruleset={ruleset} blocked={accepting} onClose={() => setAccepting(undefined)} />}
     </>
@@ -79,7 +87,8 @@ function Lines({ text }: { text: string }) {
   ));
 }
 
-function ApproveDialog({ feed: { ruleset, source, ca_pem }, onClose }: { feed: Feed; onClose: () => void }) {
+function ApproveDialog({ feed, onClose }: { feed: Feed; onClose: () => void }) {
+  const { ruleset, source, ca_pem, token_header } = feed;
   const approve = useFeedAction(ruleset, async (params) => {
     await unwrap(api.POST("/tenants/{tenant}/feeds/{ruleset}/approve", { params, body: { source } }));
     toast(`Approved the feed of ${ruleset}`);
@@ -95,6 +104,7 @@ function ApproveDialog({ feed: { ruleset, source, ca_pem }, onClose }: { feed: F
       onClose={onClose}
     >
       The cluster will fetch and run rules from <Text value={source} mono />, even if that is an internal address.
+      {token_header && ` It will send the header ${token_header}.`}
       {ca_pem && " It will trust the CA certificates in the feed's settings."}
     </ConfirmDialog>
   );

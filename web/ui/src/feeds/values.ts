@@ -43,6 +43,7 @@ export function initialValues(feed: Feed | undefined) {
     definitions: feed?.definitions.join("\n") ?? "",
     username: "",
     password: "",
+    tokenHeader: feed?.token_header ?? "",
     clearCredentials: false,
     caPem: feed?.ca_pem ?? "",
   };
@@ -67,7 +68,12 @@ export function putRequest(values: Values, feed: Feed | undefined): Schemas["Put
     ca_pem: values.caPem === unchanged.caPem ? feed?.ca_pem : optional(values.caPem),
     ...(values.clearCredentials
       ? { clear_credentials: true }
-      : { username: optional(values.username), password: values.password || undefined }),
+      : {
+          username: optional(values.username),
+          password: values.password || undefined,
+          // The header is kept and replaced with the token.
+          token_header: values.password ? optional(values.tokenHeader) : undefined,
+        }),
     create_only: !feed,
   };
 }

@@ -69,6 +69,11 @@ fn snapshots_backups_and_moves_keep_all_tenant_state() {
             cell_with_late_corpus(),
             cell_with_disabled_rules(),
             cell_with_held_rules(),
+            cell_with_reports(),
+            cell_with_feed_details(1),
+            cell_with_feed_details(2),
+            cell_with_hosts(),
+            cell_with_triage_events(),
         ])
         .enumerate()
     {
@@ -215,6 +220,21 @@ fn cell_with_live_alerts() -> Scenario {
     scenario
 }
 
+/// Returns a cell whose destination awaits two triage changes and their replay.
+fn cell_with_triage_events() -> Scenario {
+    let mut scenario = Scenario::new();
+    scenario.accept(put_destination("hook", types::DestinationSpec { triage: true, ..spec_with_header() }, true));
+    for finding in [1, 2] {
+        let (tenant, findings, user) = (Tenant::default(), vec![finding], "ada".to_owned());
+        let set = SetTriage { tenant, findings, state: TriageState::Resolved, note: None, user };
+        scenario.accept(Command::UpdateTriage(set.into()));
+        scenario.wait_ms(1);
+    }
+    scenario.accept(Command::Alerts(AlertCommand::Replay { key: destination_key("hook") }));
+    scenario.accept(join("source"));
+    scenario
+}
+
 /// Returns a restored cell with a corpus that was added after the ruleset.
 fn cell_with_late_corpus() -> Scenario {
     let (mut scenario, _) = Scenario::with_late_corpus();
@@ -239,6 +259,37 @@ fn cell_with_held_rules() -> Scenario {
     let change = BudgetChange::Approve { corpus: None, by: "ada".to_owned() };
     let (key, version) = (ruleset_key("rules"), RulesetVersion(2));
     scenario.accept(Command::Budget(BudgetCommand { key, version, change }));
+    scenario.accept(join("source"));
+    scenario
+}
+
+/// Returns a cell with a host pattern, and a file whose time of deletion is known.
+fn cell_with_hosts() -> Scenario {
+    let (mut scenario, corpus, _) = Scenario::with_segments(1);
+    let stored = scenario.state.corpus(corpus).unwrap().clone();
+    let spec = types::CorpusSpec { host_pattern: Some("{host}".parse().unwrap()), ..stored.spec };
+    scenario.accept(Command::PutCorpus { key: stored.key, spec });
+    let (listing, gone) = (scenario.start_listing(corpus), vec![(SegmentOrdinal(0), vec![types::FileOrdinal(3)])]);
+    scenario.accept(Command::AppendSegments { lease: listing.lease, segments: Vec::new(), gone });
+    scenario.finish_listing(&listing);
+    scenario.accept(join("source"));
+    scenario
+}
+
+/// Returns a cell whose feed has a token header and a report.
+fn cell_with_feed_details(number: u32) -> Scenario {
+    let mut scenario = Scenario::with_feed_details(number);
+    scenario.accept(join("source"));
+    scenario
+}
+
+/// Returns a cell with an active report, and a later one that needs no scan.
+fn cell_with_reports() -> Scenario {
+    let (mut scenario, ..) = Scenario::with_segments(1);
+    scenario.add_report("first", true, "ada");
+    scenario.activate_report("first");
+    scenario.wait_ms(1);
+    scenario.add_report("second", false, "bob");
     scenario.accept(join("source"));
     scenario
 }

@@ -35,7 +35,7 @@ fn feed_update_has_the_engine_of_its_feed() {
     assert_eq!(scenario.state.format(), YARA_X_FORMAT);
     let (generation, digest) = (scenario.state.feed(&key).unwrap().generation, Digest::of(b"a"));
     let (revision, units) = ("c1".to_owned(), vec![digest]);
-    let update = FeedUpdate { key, generation, revision, digest, units, source_bytes: 1, rules: 1 };
+    let update = FeedUpdate { key, generation, revision, digest, units, source_bytes: 1, rules: 1, report: None };
     scenario.accept(Command::Feeds(FeedCommand::Update(update)));
     assert_eq!(scenario.state.rulesets().next().unwrap().1.current().engine, Engine::YaraX);
 }

@@ -1,6 +1,6 @@
 //! Feeds: approval, updates and blocked revisions.
 
-use types::{CorpusSelection, Digest, FeedRevision, FeedSource, FeedSpec, RulesetVersion, Sealed, Tenant};
+use types::{CorpusSelection, Digest, FeedReport, FeedRevision, FeedSource, FeedSpec, RulesetVersion, Sealed, Tenant};
 
 use crate::{
     BlockKind, Command, Feed, FeedCommand, FeedUpdate, HeldReview, MAX_FEED_REASON_CHARS, Rejection, Ruleset,
@@ -36,12 +36,55 @@ fn update(scenario: &Scenario, revision: &str, unit: &str) -> Command {
         unreachable!();
     };
     let (generation, revision) = (feed(scenario).generation, revision.to_owned());
-    Command::Feeds(FeedCommand::Update(FeedUpdate { key, generation, revision, digest, units, source_bytes, rules: 1 }))
+    Command::Feeds(FeedCommand::Update(FeedUpdate {
+        key,
+        generation,
+        revision,
+        digest,
+        units,
+        source_bytes,
+        rules: 1,
+        report: None,
+    }))
 }
 
 fn apply(scenario: &mut Scenario, revision: &str, unit: &str) {
     let command = update(scenario, revision, unit);
     scenario.accept(command);
+}
+
+impl Scenario {
+    /// Returns a scenario whose feed has a token header and a report, both derived from `number`.
+    pub(in crate::tests) fn with_feed_details(number: u32) -> Self {
+        let mut scenario = Self::new();
+        scenario
+            .accept(put(FeedSpec { token_header: Some(format!("key-{number}")), ..spec("https://a.test/r") }, true));
+        let Command::Feeds(FeedCommand::Update(mut update)) = update(&scenario, "c1", "a") else { unreachable!() };
+        let skipped = vec![number.to_string()];
+        update.report = Some(Box::new(FeedReport {
+            files: number,
+            hashes: number,
+            rules: number,
+            skipped,
+            skipped_omitted: number,
+        }));
+        let update = Command::Feeds(FeedCommand::Update(update));
+        assert_eq!(update.format(), 13);
+        scenario.accept(update);
+        scenario
+    }
+}
+
+#[test]
+fn report_stays_with_its_revision_and_a_new_token_header_needs_approval() {
+    let mut scenario = Scenario::with_feed_details(3);
+    let change = put(FeedSpec { token_header: Some("other".to_owned()), ..spec("https://a.test/r") }, false);
+    let query = put(FeedSpec::new(FeedSource::Url { url: "https://a.test/?key={token}".to_owned() }), false);
+    assert_eq!([change.format(), query.format()], [13, 13]);
+    scenario.accept(change);
+    assert_eq!((feed(&scenario).is_approved(), feed(&scenario).report().unwrap().hashes), (false, 3));
+    scenario.accept(query);
+    assert_eq!(feed(&scenario).report(), None);
 }
 
 #[test]

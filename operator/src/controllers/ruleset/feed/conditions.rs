@@ -63,8 +63,8 @@ fn feed_problem(feed: &v1::Feed, name: &str) -> Option<Problem> {
             reason::NOT_APPROVED,
             format!(
                 "spec.feed is not approved; ask an administrator to add its URL to spec.allowedFeeds of the \
-                 Orchestrator or Site, or to run `dragnet feeds approve {name} '{}'`",
-                feed.source.replace('\'', r"'\''")
+                 Orchestrator or Site, or to run {}",
+                approve_command(name, &feed.source)
             ),
         ),
         FeedState::Held => (
@@ -77,6 +77,15 @@ fn feed_problem(feed: &v1::Feed, name: &str) -> Option<Problem> {
         }
     };
     Some(Problem::new(reason, message))
+}
+
+/// Returns the command that approves a feed. It does not quote a source that seems to hold a key.
+fn approve_command(name: &str, source: &str) -> String {
+    if types::mask_keys(source) == source {
+        format!("`dragnet feeds approve {name} '{}'`", source.replace('\'', r"'\''"))
+    } else {
+        format!("the command that `dragnet feeds show {name}` prints")
+    }
 }
 
 fn rules_condition(feed: &v1::Feed) -> Option<ConditionUpdate> {

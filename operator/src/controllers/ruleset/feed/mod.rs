@@ -11,6 +11,7 @@ mod tests;
 
 use crd::{FeedStatus, YaraRuleset};
 use protocol::v1;
+use types::{TOKEN_PLACEHOLDER, mask_keys};
 
 use self::plan::{Step, is_approved_as, plan};
 use super::plan::Intent;
@@ -23,8 +24,8 @@ use crate::{
 pub(super) use conditions::amend;
 pub(crate) use request::is_below;
 
-/// A feed as reported by the cluster: `(settings, has credentials, is approved)`.
-type ReportedSettings = (Option<v1::FeedSettings>, bool, bool);
+/// A feed as reported by the cluster: `(settings, token header, has credentials, is approved)`.
+type ReportedSettings = (Option<v1::FeedSettings>, Option<String>, bool, bool);
 pub(crate) type SentFeeds = SentRequests<v1::PutFeedRequest, ReportedSettings>;
 
 /// The result of applying `spec.feed`.
@@ -68,6 +69,12 @@ pub(super) async fn sync(
         let wanted = request::request(&ruleset.spec, feed, secret.as_ref(), is_allowed)?;
         if let Some(source) = synced.put(key, step, wanted, resolved, sent).await? {
             ctx.event(ruleset, "FeedChanged", format!("rules are now fetched from {source}")).await;
+        }
+        if (feed.token_header.is_some() || feed.source_url().contains(TOKEN_PLACEHOLDER))
+            && synced.feed.as_ref().is_some_and(|it| it.token_header.is_none())
+        {
+            let message = "spec.feed.tokenHeader and {token} need a newer release of the Orchestrator; upgrade it";
+            return Err(Problem::new(crd::reason::INVALID_SPEC, message.to_owned()));
         }
         let reported = synced.feed.as_ref().and_then(|feed| feed.settings.as_ref());
         if (feed.read_budget.is_some() || feed.selective_first == Some(true))
@@ -133,7 +140,7 @@ impl Synced {
         let response = response.map_err(|error| Problem::of_call(&error, &resolved.target, "feeds"))?;
         let stored = response.feed.unwrap_or_default();
         sent.record(key, wanted, reported_settings(&stored));
-        let source = response.changed.then(|| stored.source.clone());
+        let source = response.changed.then(|| mask_keys(&stored.source));
         self.observe(Some(stored), is_allowed);
         Ok(source)
     }
@@ -146,16 +153,20 @@ impl Synced {
     }
 
     fn observe(&mut self, feed: Option<v1::Feed>, allowed: bool) {
+        let report = feed.as_ref().and_then(|feed| feed.applied.as_ref()?.report.as_ref());
         self.status = feed.as_ref().map(|feed| FeedStatus {
             approved: feed.approval.is_some(),
             allowed,
             revision: feed.applied.as_ref().map(|applied| applied.revision.clone()),
             blocked_revision: feed.blocked.as_ref().map(|blocked| blocked.revision.clone()),
+            hashes: report.map(|report| report.hashes.into()),
+            rules: report.map(|report| report.rules.into()),
+            skipped: report.map(|report| report.skipped.clone()).unwrap_or_default(),
         });
         self.feed = feed;
     }
 }
 
 fn reported_settings(feed: &v1::Feed) -> ReportedSettings {
-    (feed.settings.clone(), feed.has_credentials, feed.approval.is_some())
+    (feed.settings.clone(), feed.token_header.clone(), feed.has_credentials, feed.approval.is_some())
 }

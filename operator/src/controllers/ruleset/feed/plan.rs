@@ -24,8 +24,11 @@ pub(super) fn plan(intent: Intent, feed: Option<&v1::Feed>, ruleset: Option<&v1:
     }
 }
 
-/// Returns whether `existing` is approved and has the same source and CA certificates as `request`.
+/// Returns whether `existing` is approved and has the same source, CA certificates and token header as `request`.
 pub(super) fn is_approved_as(existing: &v1::Feed, request: &v1::PutFeedRequest) -> bool {
     let both = existing.settings.as_ref().zip(request.settings.as_ref());
-    existing.approval.is_some() && both.is_some_and(|(old, new)| old.source == new.source && old.ca_pem == new.ca_pem)
+    let header = request.credentials.as_ref().map_or("", |credentials| credentials.header.trim());
+    existing.approval.is_some()
+        && existing.token_header().eq_ignore_ascii_case(header)
+        && both.is_some_and(|(old, new)| old.source == new.source && old.ca_pem == new.ca_pem)
 }

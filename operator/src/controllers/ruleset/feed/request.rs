@@ -39,19 +39,19 @@ pub(super) fn request(
     };
     Ok(v1::PutFeedRequest {
         settings: Some(settings),
-        credentials: secret.map(|secret| credentials(secret, feed.source_url())).transpose()?,
+        credentials: secret.map(|secret| credentials(secret, feed)).transpose()?,
         clear_credentials: secret.is_none(),
         request_approval: !is_allowed,
         ..v1::PutFeedRequest::default()
     })
 }
 
-/// Returns the credentials in `secret`. `url` must equal the URL stored in the Secret or be a subpath of it.
+/// Returns the credentials in `secret`. The feed's URL must equal the URL stored in the Secret or be a subpath of it.
 ///
 /// A user may be allowed to write YaraRulesets but not to read Secrets. Without this check, that user could send the
 /// credentials to any approved server.
-fn credentials(secret: &UserSecret, url: &str) -> Result<v1::FeedCredentials, Problem> {
-    if !is_below(url, secret.get("url")?.expose()) {
+fn credentials(secret: &UserSecret, feed: &Feed) -> Result<v1::FeedCredentials, Problem> {
+    if !is_below(feed.source_url(), secret.get("url")?.expose()) {
         let UserSecret { field, name, .. } = secret;
         let message =
             format!("{field}: the feed's URL is not at or below the `url` in Secret {name}; correct one of them");
@@ -59,7 +59,8 @@ fn credentials(secret: &UserSecret, url: &str) -> Result<v1::FeedCredentials, Pr
     }
     let username = secret.data.contains_key("username").then(|| secret.get("username")).transpose()?;
     let username = username.map(|username| username.text).unwrap_or_default();
-    Ok(v1::FeedCredentials { username, password: Some(secret.get("password")?) })
+    let header = feed.token_header.clone().unwrap_or_default();
+    Ok(v1::FeedCredentials { username, password: Some(secret.get("password")?), header })
 }
 
 /// Returns whether `url` is at or below `prefix`. Both must have the same origin, and the path of `url` must start with
@@ -68,7 +69,7 @@ pub(crate) fn is_below(url: &str, prefix: &str) -> bool {
     let (Ok(parsed), Ok(prefix)) = (Url::parse(url), Url::parse(prefix)) else { return false };
     // Reject URLs that contain these sequences. Servers and clients interpret them differently, so such a URL could
     // pass the check and still lead outside the prefix.
-    let lowercase = url.to_ascii_lowercase();
+    let lowercase = url.split_once('?').map_or(url, |(path, _)| path).to_ascii_lowercase();
     let is_ambiguous = ["/..", "\\", ";", "%2e", "%2f", "%5c", "%25"].iter().any(|part| lowercase.contains(part));
     let rest = parsed.path().strip_prefix(prefix.path().trim_end_matches('/'));
     !is_ambiguous && parsed.origin() == prefix.origin() && rest.is_some_and(|it| it.is_empty() || it.starts_with('/'))

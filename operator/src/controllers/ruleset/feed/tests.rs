@@ -51,7 +51,7 @@ fn request_has_the_spec_and_approves_only_an_allowed_feed() {
 #[test]
 fn credentials_are_sent_only_to_the_url_in_their_secret() {
     let ours = request_with(Some(&[("url", b"https://git.example/acme"), ("password", b"token\n")]), true).unwrap();
-    let credentials = v1::FeedCredentials { username: String::new(), password: Some(v1::Secret::new("token")) };
+    let credentials = v1::FeedCredentials { password: Some(v1::Secret::new("token")), ..Default::default() };
     assert_eq!((ours.credentials, ours.clear_credentials), (Some(credentials), false));
     let named = request_with(Some(&[("url", URL.as_bytes()), ("username", b"ada"), ("password", b"x")]), true);
     assert_eq!(named.unwrap().credentials.unwrap().username, "ada");
@@ -59,6 +59,34 @@ fn credentials_are_sent_only_to_the_url_in_their_secret() {
     assert!(theirs.message.contains("not at or below the `url` in Secret keys"), "{theirs:?}");
     let unrelated = request_with(Some(&[("password", b"token")]), true).unwrap_err();
     assert!(unrelated.message.ends_with("has no key url; add it"), "{unrelated:?}");
+}
+
+#[test]
+fn token_header_and_placeholder_use_the_secrets_password() {
+    let url = "https://feeds.example/{token}/a?from=%2F";
+    let spec = json!({ "feed": { "url": url, "tokenHeader": "Auth-Key" } });
+    let spec: YaraRulesetSpec = serde_json::from_value(spec).unwrap();
+    let entries: [(&str, &[u8]); 2] = [("url", b"https://feeds.example"), ("password", b"token")];
+    let secret = UserSecret::with("spec.feed.credentialsSecret", &entries);
+    let request = request(&spec, spec.feed.as_ref().unwrap(), Some(&secret), true).unwrap();
+    assert_eq!(request.settings.unwrap().source, Some(Source::Url(url.to_owned())));
+    assert_eq!(request.credentials.unwrap().header, "Auth-Key");
+}
+
+#[test]
+fn status_has_the_report_but_no_key() {
+    let report = Some(v1::FeedReport { hashes: 2, skipped: vec!["line 3".to_owned()], ..Default::default() });
+    let feed = v1::Feed {
+        source: "https://feeds.example/0123456789abcdef0123/recent.csv".to_owned(),
+        applied: Some(v1::AppliedRevision { report, ..Default::default() }),
+        status: Some(v1::FeedStatus { state: FeedState::AwaitingApproval.into(), ..Default::default() }),
+        ..Default::default()
+    };
+    let (mut synced, mut status, mut updates) = (Synced::default(), YaraRulesetStatus::default(), Vec::new());
+    synced.observe(Some(feed), false);
+    amend(&synced, "rules", &mut status, &mut updates);
+    assert_eq!(status.feed.map(|it| (it.hashes, it.skipped)), Some((Some(2), vec!["line 3".to_owned()])));
+    assert!(updates[0].message.ends_with("or to run the command that `dragnet feeds show rules` prints"));
 }
 
 #[test]
@@ -116,6 +144,7 @@ fn recreated_feed_keeps_only_an_approval_of_the_same_source() {
     };
     assert!(is_kept(|feed| feed.settings.as_mut().unwrap().interval_ms = 1));
     assert!(!is_kept(|feed| feed.approval = None));
+    assert!(!is_kept(|feed| feed.token_header = Some("auth-key".to_owned())));
     assert!(!is_kept(|feed| feed.settings.as_mut().unwrap().ca_pem.clear()));
     assert!(!is_kept(|feed| feed.settings.as_mut().unwrap().source = Some(Source::Url(URL.to_owned()))));
 }

@@ -1,8 +1,11 @@
 //! Converts the description of a file between Protobuf messages and `types`.
 
-use types::{FileFormat, FileProperty, FileString, FileStrings, FileTable};
+use types::{FileFormat, FileProperty, FileString, FileStrings, FileTable, FileTrait};
 
-use crate::{non_empty, v1};
+use crate::{
+    non_empty,
+    v1::{self, file_trait::Value},
+};
 
 impl From<FileFormat> for v1::FileFormat {
     fn from(format: FileFormat) -> Self {
@@ -18,6 +21,7 @@ impl From<FileFormat> for v1::FileFormat {
             properties: format.properties.into_iter().map(property).collect(),
             tables: format.tables.into_iter().map(table).collect(),
             error: format.error.unwrap_or_default(),
+            traits: format.traits.into_iter().map(Into::into).collect(),
         }
     }
 }
@@ -36,6 +40,33 @@ impl From<v1::FileFormat> for FileFormat {
             properties: format.properties.into_iter().map(property).collect(),
             tables: format.tables.into_iter().map(table).collect(),
             error: non_empty(format.error),
+            // A later release may describe traits that this one does not know.
+            traits: format.traits.into_iter().filter_map(|it| it.value).map(Into::into).collect(),
+        }
+    }
+}
+
+impl From<FileTrait> for v1::FileTrait {
+    fn from(file_trait: FileTrait) -> Self {
+        let value = match file_trait {
+            FileTrait::Imphash(hash) => Value::Imphash(hash),
+            FileTrait::Signer { thumbprint, serial, subject } => {
+                Value::Signer(v1::FileSigner { thumbprint, serial, subject })
+            }
+            FileTrait::PdbPath(path) => Value::PdbPath(path),
+        };
+        Self { value: Some(value) }
+    }
+}
+
+impl From<Value> for FileTrait {
+    fn from(value: Value) -> Self {
+        match value {
+            Value::Imphash(hash) => Self::Imphash(hash),
+            Value::Signer(v1::FileSigner { thumbprint, serial, subject }) => {
+                Self::Signer { thumbprint, serial, subject }
+            }
+            Value::PdbPath(path) => Self::PdbPath(path),
         }
     }
 }
@@ -67,6 +98,11 @@ mod tests {
             name: Some("elf".to_owned()),
             properties: vec![FileProperty { name: "machine".to_owned(), value: "x86-64".to_owned() }],
             tables: vec![FileTable { name: "sections".to_owned(), columns, rows, total_rows: 2 }],
+            traits: vec![
+                FileTrait::Imphash("ab".to_owned()),
+                FileTrait::Signer { thumbprint: "cd".to_owned(), serial: "01".to_owned(), subject: "/CN=A".to_owned() },
+                FileTrait::PdbPath(vec![0xff]),
+            ],
             error: Some("truncated".to_owned()),
         };
         for format in [executable, FileFormat::default()] {

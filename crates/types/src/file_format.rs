@@ -14,6 +14,8 @@ pub struct FileFormat {
     pub name: Option<String>,
     pub properties: Vec<FileProperty>,
     pub tables: Vec<FileTable>,
+    /// The values by which related files can be found.
+    pub traits: Vec<FileTrait>,
     /// The reason why the description is incomplete.
     pub error: Option<String>,
 }
@@ -32,6 +34,31 @@ impl FileFormat {
 pub struct FileProperty {
     pub name: String,
     pub value: String,
+}
+
+/// A header value that related files share. Unlike a [`FileProperty`], it is exact.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum FileTrait {
+    /// The hash of a PE file's imports, in hex.
+    Imphash(String),
+    /// The certificate of one of a PE file's signers.
+    Signer {
+        /// The certificate's SHA-1, in hex.
+        thumbprint: String,
+        /// The certificate's serial number, as pairs of hex digits between colons.
+        serial: String,
+        /// The certificate's subject, which is only for display.
+        subject: String,
+    },
+    /// The path of a PE file's debug symbols, in the code page of the machine that built it.
+    PdbPath(Vec<u8>),
+}
+
+impl FileTrait {
+    /// Maximum length of a PDB path. libyara ignores longer ones.
+    pub const MAX_PDB_PATH_BYTES: usize = 4095;
+    /// Maximum number of signers of one file.
+    pub const MAX_SIGNERS: usize = 16;
 }
 
 /// A list from a header, such as the sections or the imports.

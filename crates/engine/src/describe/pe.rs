@@ -5,8 +5,9 @@ use ::yara_x::mods::{
     pe::{Export, Function, Import, KeyValue, Resource, Section, Signature},
 };
 use prefilter::pe::{Imphash, imphash};
+use types::{FileFormat, FileTrait};
 
-use super::report::{Report, constant, hex, name, permissions, text, time};
+use super::report::{Report, constant, hex, name, permissions, shorten, text, time};
 
 /// `IMAGE_SCN_MEM_READ`, `IMAGE_SCN_MEM_WRITE` and `IMAGE_SCN_MEM_EXECUTE`.
 const SECTION_PERMISSIONS: [u32; 3] = [0x4000_0000, 0x8000_0000, 0x2000_0000];
@@ -21,8 +22,11 @@ pub(super) fn describe(bytes: &[u8]) -> Option<Report> {
     if let Imphash::Known(hash) = imphash(bytes)
         && !pe.import_details.is_empty()
     {
-        report.property("Imphash", format!("{:032x}", u128::from_be_bytes(hash)));
+        let hash = format!("{:032x}", u128::from_be_bytes(hash));
+        report.property("Imphash", hash.clone());
+        report.add_trait(FileTrait::Imphash(hash));
     }
+    add_signers_and_pdb_path(&mut report, &pe);
     add_tables(&mut report, &pe);
     Some(report)
 }
@@ -39,6 +43,20 @@ fn add_properties(report: &mut Report, pe: &PE) {
     report.property("PDB path", name(pe.pdb_path.as_deref()));
     if let Some(overlay) = pe.overlay.as_ref().filter(|overlay| overlay.size > Some(0)) {
         report.property("Overlay", format!("{} bytes at {}", text(overlay.size), hex(overlay.offset)));
+    }
+}
+
+fn add_signers_and_pdb_path(report: &mut Report, pe: &PE) {
+    for signature in pe.signatures.iter().take(FileTrait::MAX_SIGNERS) {
+        let Some(thumbprint) = signature.thumbprint.clone() else { continue };
+        // The serial number only speeds up a search, so an oversized one is left out.
+        let serial = text(signature.serial.as_deref().filter(|serial| serial.len() <= FileFormat::MAX_CELL_BYTES));
+        let subject = shorten(text(signature.subject.as_deref()));
+        report.add_trait(FileTrait::Signer { thumbprint, serial, subject });
+    }
+    let path = pe.pdb_path.as_deref().unwrap_or_default();
+    if (1..=FileTrait::MAX_PDB_PATH_BYTES).contains(&path.len()) {
+        report.add_trait(FileTrait::PdbPath(path.to_vec()));
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::fmt::{Debug, Display, LowerHex};
 
-use types::{FileFormat, FileProperty, FileTable};
+use types::{FileFormat, FileProperty, FileTable, FileTrait};
 
 /// Marks a value that was cut.
 const ELLIPSIS: char = '…';
@@ -24,6 +24,13 @@ impl Report {
     pub(super) fn property(&mut self, name: &str, value: String) {
         if !value.is_empty() {
             self.format.properties.push(FileProperty { name: name.to_owned(), value: shorten(value) });
+        }
+    }
+
+    /// Adds a value by which related files can be found, unless the report has it already.
+    pub(super) fn add_trait(&mut self, file_trait: FileTrait) {
+        if !self.format.traits.contains(&file_trait) {
+            self.format.traits.push(file_trait);
         }
     }
 
@@ -57,7 +64,7 @@ impl Report {
     }
 }
 
-fn shorten(value: String) -> String {
+pub(super) fn shorten(value: String) -> String {
     if value.len() <= FileFormat::MAX_CELL_BYTES {
         return value;
     }

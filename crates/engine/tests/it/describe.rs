@@ -1,7 +1,7 @@
 //! Tests the descriptions of small executables and other files.
 
 use engine::describe;
-use types::FileFormat;
+use types::{FileFormat, FileTrait};
 
 use crate::file_types::small_pe;
 
@@ -63,6 +63,7 @@ fn describes_a_pe_file() {
         "Imports: a.dll ord7",
     ];
     assert_eq!(lines(&format), expected);
+    assert_eq!(format.traits, [FileTrait::Imphash("61a0c73db3cdd7892bf4bd3bcbdc212f".to_owned())]);
 }
 
 #[test]

@@ -38,13 +38,14 @@ pub(super) async fn search(
     let Some(cursor) = segments.first().map(start_of).filter(|cursor| !reports.contains(*cursor)) else {
         return Ok(());
     };
-    let mut first = Some(orders::assign(dispatcher, tenant, OrderKind::Search).await?);
+    let kind = template.pattern.as_ref().map_or(OrderKind::Search, v1::SearchPattern::order_kind);
+    let mut first = Some(orders::assign(dispatcher, tenant, kind).await?);
     let deadline = Instant::now() + PAGE_TIME;
     let mut parts = reports.pending_parts(segments, dispatcher.worker_count(tenant) as usize).into_iter();
     let (mut running, mut matches, mut has_failed) = (FuturesUnordered::new(), 0, false);
     loop {
         let may_continue = !has_failed && matches < MAX_PAGE_MATCHES && !reports.is_full() && Instant::now() < deadline;
-        let idle = || may_continue.then(|| dispatcher.assign_idle(tenant, OrderKind::Search)).flatten();
+        let idle = || may_continue.then(|| dispatcher.assign_idle(tenant, kind)).flatten();
         while parts.len() > 0
             && let Some(assigned) = first.take().or_else(idle)
             && let Some(segments) = parts.next()

@@ -1,4 +1,4 @@
-//! Searches stored files for a string or a byte sequence, one page of results at a time.
+//! Searches stored files for a string, a byte sequence or a header value, one page of results at a time.
 //!
 //! The search pattern is converted to a temporary YARA rule. The content index selects the files that may match. The
 //! sandboxed scanner then reads those files, including archive members. A search needs no lease and writes nothing to

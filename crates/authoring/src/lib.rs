@@ -6,7 +6,8 @@
 //!  editor ──────draft::load──────┘  (sandbox)               └──► test_report: matches, costs and an estimate
 //! ```
 //!
-//! [`catalog`], [`mod@file`], [`search`] and [`search_export`] describe rules, stored files and search results.
+//! [`catalog`], [`mod@file`], [`search`], [`search_export`] and [`related`] describe rules, stored files and search
+//! results.
 //!
 //! Compiling starts this executable as a sandboxed process, so its `main` must call `scanner::run_if_child`.
 //! A program that uses [`submission`] calls [`submission::run_if_child`] first.
@@ -17,11 +18,13 @@ pub mod draft;
 pub mod examples;
 pub mod file;
 pub mod push;
+pub mod related;
 pub mod search;
 pub mod search_export;
 pub mod selective;
 pub mod submission;
 pub mod test_report;
+pub mod unrouted;
 pub mod weak;
 
 pub use compile::{CompileErrors, Compiled, Error, Mode, compile};

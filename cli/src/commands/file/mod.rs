@@ -1,6 +1,7 @@
-//! `dragnet file`: shows a stored file's type, headers, strings and bytes.
+//! `dragnet file`: shows a stored file's type, headers, strings and bytes, and finds related files.
 
 mod content;
+mod related;
 mod show;
 
 use anyhow::Result;
@@ -58,10 +59,28 @@ Example:
         #[arg(long, value_name = "N", default_value = "256", value_parser = parse_length)]
         length: u64,
     },
+    /// List the files that share a PE file's imphash, signer or PDB path, with their hosts and findings
+    #[command(after_help = "\
+Runs one search for each value, in stored files and archive members. The results include the file itself. Signers are \
+compared by certificate, and signatures are not verified. Exits with 4 if a file that may be related could not be read.
+
+Examples:
+  dragnet file related 44d88612fea8a8f36de82e1278abb02f
+  dragnet file related 44d88612fea8a8f36de82e1278abb02f --by signer --json | jq -r '.files[].host'")]
+    Related {
+        /// The file's SHA-256, SHA-1 or MD5
+        #[arg(value_parser = parse_hash)]
+        hash: FileHash,
+        #[command(flatten)]
+        options: related::Options,
+    },
 }
 
 pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
-    let (Command::Show { hash } | Command::Strings { hash, .. } | Command::Hex { hash, .. }) = command;
+    let (Command::Show { hash }
+    | Command::Strings { hash, .. }
+    | Command::Hex { hash, .. }
+    | Command::Related { hash, .. }) = command;
     let file = match ctx.cluster.locate(hash).await {
         Err(client::Error::Inconclusive(message)) => {
             return Err(CheckFailed { exit_code: EXIT_UNKNOWN, message }.into());
@@ -73,6 +92,7 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
         Command::Strings { all: false, .. } => Box::pin(content::first_strings(&file, ctx)).await,
         Command::Strings { all: true, .. } => Box::pin(content::all_strings(&file, ctx)).await,
         Command::Hex { offset, length, .. } => Box::pin(content::hex(&file, offset, length, ctx)).await,
+        Command::Related { options, .. } => Box::pin(related::run(&file, options, ctx)).await,
     }
 }
 

@@ -3,6 +3,8 @@
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use crate::related::FileTrait;
+
 /// The type of a file and, for an executable, the details of its headers. Unprintable characters become `\xNN`.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct FileFormat {
@@ -14,6 +16,8 @@ pub struct FileFormat {
     pub name: Option<String>,
     pub properties: Vec<FileProperty>,
     pub tables: Vec<FileTable>,
+    /// The values by which related files can be found: the imphash, the signers and the PDB path of a PE file.
+    pub traits: Vec<FileTrait>,
     /// The reason why the description is incomplete.
     #[schema(required)]
     pub error: Option<String>,
@@ -92,6 +96,7 @@ impl From<types::FileFormat> for FileFormat {
             name: format.name.as_deref().map(escape),
             properties: format.properties.iter().map(property).collect(),
             tables: format.tables.iter().map(table).collect(),
+            traits: format.traits.iter().map(FileTrait::from).collect(),
             error: format.error.as_deref().map(escape),
         }
     }

@@ -4,7 +4,9 @@ import { useState } from "react";
 
 import type { Schemas } from "../api/client";
 import { formatCount } from "../lib/format";
-import { Card, Facts, Notice, Text } from "../ui";
+import { relatedPage, TRAIT_NAMES } from "../search/related";
+import { useTenant } from "../session/tenant";
+import { Card, Facts, Link, Notice, Text } from "../ui";
 import { Omitted } from "./FileCards";
 
 const FORMATS = new Map([
@@ -13,8 +15,11 @@ const FORMATS = new Map([
   ["macho", "Mach-O"],
 ]);
 
-export function FormatCard({ format: { name, properties, tables, error } }: { format: Schemas["FileFormat"] }) {
+export function FormatCard({ format }: { format: Schemas["FileFormat"] }) {
+  const { name, properties, tables, error } = format;
+  const traits = useTenant().can("Search/Find") ? format.traits : [];
   if (!name && !error) return null;
+  const plain = properties.filter(({ name }) => !traits.some(({ by }) => TRAIT_NAMES[by] === name));
   return (
     <Card title={`${FORMATS.get(name ?? "") ?? "Format"} details`} flush>
       {error && (
@@ -25,7 +30,10 @@ export function FormatCard({ format: { name, properties, tables, error } }: { fo
       {properties.length > 0 && (
         <div className="card-body">
           <Facts
-            items={properties.map(({ name, value }) => [<Text value={name} />, <Text value={value} mono />] as const)}
+            items={[
+              ...plain.map(({ name, value }) => [<Text value={name} />, <Text value={value} mono />] as const),
+              ...traits.map((shared) => [TRAIT_NAMES[shared.by], <RelatedLink shared={shared} />] as const),
+            ]}
           />
         </div>
       )}
@@ -33,6 +41,14 @@ export function FormatCard({ format: { name, properties, tables, error } }: { fo
         <FormatTable key={index} table={table} />
       ))}
     </Card>
+  );
+}
+
+function RelatedLink({ shared }: { shared: Schemas["FileTrait"] }) {
+  return (
+    <Link className="link" to={relatedPage(shared)}>
+      <Text value={shared.text} mono /> <span className="small">(find related files)</span>
+    </Link>
   );
 }
 

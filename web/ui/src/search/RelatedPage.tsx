@@ -1,0 +1,136 @@
+// Lists the files that share an imphash, a signer or a PDB path, with their hosts and findings.
+
+import "./search.css";
+
+import { SearchX } from "lucide-react";
+
+import { api, type Schemas, unwrap } from "../api/client";
+import { useSteps } from "../find/steps";
+import { Coverage } from "../findings/Coverage";
+import { HostLink } from "../hosts/HostLink";
+import { formatCount, plural } from "../lib/format";
+import { useUrlParams } from "../lib/url";
+import { useTenant } from "../session/tenant";
+import { Badge, Card, EmptyState, Facts, Link, Page, Severity, severityRank, Text } from "../ui";
+import { namedTrait, TRAIT_NAMES } from "./related";
+import { useSearchPages } from "./search";
+import { MatchFile, MatchIdentity, SearchFrame } from "./SearchResults";
+
+type Match = Schemas["SearchMatch"];
+
+const RULES_PER_ROW = 3;
+
+export function RelatedPage() {
+  const [params] = useUrlParams();
+  const shared = namedTrait(params);
+  return (
+    <Page title="Related files">
+      {shared ? (
+        <Related key={params.toString()} shared={shared} />
+      ) : (
+        <EmptyState icon={SearchX} title="This link names no value">
+          Open a PE file, and click its imphash, signer or PDB path.
+        </EmptyState>
+      )}
+    </Page>
+  );
+}
+
+function Related({ shared: { by, value, serial, text } }: { shared: Schemas["FileTrait"] }) {
+  const { tenant } = useTenant();
+  const search = useSearchPages(["related", by, value, serial], (cursor, signal) => {
+    const body = { by, value, serial, cursor };
+    return unwrap(api.POST("/tenants/{tenant}/search/related", { params: { path: { tenant } }, body, signal }));
+  });
+  // Findings may be missing from any page.
+  const coverage = search.pages?.map((page) => page.findings_coverage).findLast(({ warnings }) => warnings.length > 0);
+  return (
+    <>
+      <Facts
+        items={[
+          [TRAIT_NAMES[by], <Text value={text} mono />],
+          by === "signer" && ["Thumbprint", <Text value={value} mono />],
+        ]}
+      />
+      {by === "signer" && (
+        <p className="muted small">Files are compared by certificate. Signatures are not verified.</p>
+      )}
+      <SearchFrame search={search} absence="No searched file has this value.">
+        {(matches) => (
+          <div className="related stack">
+            {coverage && <Coverage coverage={{ ...coverage, pending: 0 }} />}
+            <Files matches={matches} />
+          </div>
+        )}
+      </SearchFrame>
+    </>
+  );
+}
+
+/** Returns a sort key that is highest for a severe finding, and lowest if there is none that counts. */
+function urgency({ findings }: Match): number {
+  const worst = findings?.items.find(({ suppressed }) => !suppressed);
+  return worst ? severityRank(worst.severity_level) : -2;
+}
+
+function Files({ matches }: { matches: Match[] }) {
+  const { shown, more } = useSteps(matches.toSorted((a, b) => urgency(b) - urgency(a)));
+  const hosts = new Set(matches.flatMap(({ host }) => host ?? [])).size;
+  const distinct = new Set(matches.map((match) => match.member_sha256 ?? match.sha256)).size;
+  const summary = (
+    <span className="muted num">
+      {plural(matches.length, "file")}
+      {hosts > 0 && ` on ${plural(hosts, "host")}`}, {formatCount(distinct)} distinct
+    </span>
+  );
+  return (
+    <Card title="Files" actions={summary} flush>
+      <table className="table related-files" aria-label="Related files">
+        <thead>
+          <tr>
+            <th className="fill">File</th>
+            {hosts > 0 && <th>Host</th>}
+            <th>Findings</th>
+            <th>Corpus</th>
+            <th className="num">Size</th>
+            <th>SHA-256</th>
+          </tr>
+        </thead>
+        <tbody>
+          {shown.map((match, index) => (
+            <tr key={index}>
+              <MatchFile match={match} />
+              {hosts > 0 && (
+                <td>
+                  <HostLink host={match.host} />
+                </td>
+              )}
+              <td>{match.findings && <Findings findings={match.findings} />}</td>
+              <td className="muted">{match.corpus}</td>
+              <MatchIdentity match={match} />
+            </tr>
+          ))}
+        </tbody>
+      </table>
+      {more}
+    </Card>
+  );
+}
+
+function Findings({ findings: { items, total } }: { findings: Schemas["MatchFindings"] }) {
+  if (total === 0) return <span className="muted">None</span>;
+  return (
+    <div className="related-findings">
+      {items.slice(0, RULES_PER_ROW).map(({ id, rule, severity_level, suppressed }) => (
+        <div key={id} className="row">
+          <Severity level={severity_level} />
+          <Link className="file-link" to={`/findings?finding=${id}`}>
+            <Text value={rule} truncate />
+          </Link>
+          {suppressed && <Badge>Suppressed</Badge>}
+        </div>
+      ))}
+      {total > RULES_PER_ROW && <span className="muted small">and {formatCount(total - RULES_PER_ROW)} more</span>}
+    </div>
+  );
+}

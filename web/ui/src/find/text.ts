@@ -17,6 +17,11 @@ export function isOneHash(text: string): boolean {
   return fitsInUrl(text) && /^[\da-f]{24,}$/i.test(text.replace(WRAP_MARKS, ""));
 }
 
+/** Returns whether a text has what may be a domain, an address, a URL, a file name or a rule, also if it is defanged. */
+export function hasMoreThanHashes(text: string): boolean {
+  return /\w(\.|[[({](\.|:|dot)[\])}])\w|\w::?\w+:\w|:\/\/|\bcondition\s?:/i.test(text);
+}
+
 /** Returns the searches for a trimmed text. Paths and rule names can contain hashes, so several may apply. */
 export function searchesFor(text: string): { hashes: boolean; rules: boolean; paths: boolean } {
   if (!fitsInUrl(text)) return { hashes: true, rules: false, paths: false };

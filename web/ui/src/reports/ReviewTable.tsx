@@ -1,0 +1,126 @@
+// Lists the indicators of a review, each with a checkbox that includes it.
+
+import { SearchX } from "lucide-react";
+import { useState } from "react";
+
+import type { Schemas } from "../api/client";
+import { useSteps } from "../find/steps";
+import { formatCount, plural } from "../lib/format";
+import { visible } from "../lib/text";
+import { Card, describe, EmptyState, SearchInput, Segmented, Text } from "../ui";
+import { hasText, IndicatorName, indicatorName, type Kind, KIND_NAMES } from "./Indicator";
+import { type Review, withIncluded } from "./review";
+
+type Indicator = Schemas["ReportIndicator"];
+
+interface ReviewTableProps {
+  review: Review;
+  setReview: (review: Review) => void;
+  /** The indicators with the user's changes. */
+  indicators: Indicator[];
+}
+
+interface Row {
+  indicator: Indicator;
+  position: number;
+  /** The reason why the server left the indicator out. It stays visible if the user puts the indicator back. */
+  defaultReason: string | null;
+}
+
+export function ReviewTable({ review, setReview, indicators }: ReviewTableProps) {
+  const [view, setView] = useState("");
+  const [kind, setKind] = useState("");
+  const [text, setText] = useState("");
+  const all = indicators.map((indicator, position): Row => {
+    return { indicator, position, defaultReason: review.draft.indicators[position]?.excluded ?? null };
+  });
+  const leftOut = all.filter(({ defaultReason }) => defaultReason !== null);
+  const rows = (view ? leftOut : all).filter(
+    ({ indicator }) => (!kind || indicator.kind === kind) && hasText(indicator, text),
+  );
+  const views = [
+    { value: "", label: "All" },
+    { value: "left-out", label: `Left out by default (${formatCount(leftOut.length)})` },
+  ];
+  const kinds = new Map<Kind, number>();
+  for (const { kind } of indicators) kinds.set(kind, (kinds.get(kind) ?? 0) + 1);
+  return (
+    <Card title="Indicators" flush>
+      <div className="toolbar">
+        <Segmented label="Show" value={view} options={views} onChange={setView} />
+        <select aria-label="Type" value={kind} onChange={({ target }) => setKind(target.value)}>
+          <option value="">All types</option>
+          {[...kinds].map(([kind, count]) => (
+            <option key={kind} value={kind}>
+              {KIND_NAMES[kind]} ({formatCount(count)})
+            </option>
+          ))}
+        </select>
+        <SearchInput label="Filter indicators" value={text} onChange={setText} />
+      </div>
+      <Rows
+        key={`${view} ${kind} ${text}`}
+        rows={rows}
+        include={(positions, included) => setReview(withIncluded(review, positions, included))}
+      />
+    </Card>
+  );
+}
+
+function Rows({ rows, include }: { rows: Row[]; include: (positions: number[], included: boolean) => void }) {
+  const { shown, more } = useSteps(rows);
+  if (rows.length === 0) return <EmptyState icon={SearchX} title="No indicator matches these filters" />;
+  const included = rows.filter(({ indicator }) => !indicator.excluded).length;
+  const positions = rows.map(({ position }) => position);
+  return (
+    <>
+      <table className="table report-review" aria-label="Indicators">
+        <thead>
+          <tr>
+            <td>
+              {/* A mixed selection is cleared, so that one click cannot add what would match everywhere. */}
+              <input
+                type="checkbox"
+                aria-label={`Include the ${plural(rows.length, "matching indicator")}`}
+                ref={(input) => {
+                  if (input) input.indeterminate = included > 0 && included < rows.length;
+                }}
+                checked={included > 0}
+                onChange={() => include(positions, included === 0)}
+              />
+            </td>
+            <th className="fill">Indicator</th>
+            <th>Type</th>
+            <th>Left out because</th>
+          </tr>
+        </thead>
+        <tbody>
+          {shown.map(({ indicator, position, defaultReason }) => (
+            <tr key={position} data-left-out={indicator.excluded ? true : undefined}>
+              <td>
+                <input
+                  type="checkbox"
+                  aria-label={`Include ${visible(indicatorName(indicator))}`}
+                  checked={!indicator.excluded}
+                  onChange={({ target }) => include([position], target.checked)}
+                />
+              </td>
+              <th scope="row" className="fill">
+                <IndicatorName indicator={indicator} />
+              </th>
+              <td className="muted">{KIND_NAMES[indicator.kind]}</td>
+              <td className="report-reason muted">
+                {indicator.excluded ? (
+                  <Text value={describe(indicator.excluded)} />
+                ) : (
+                  defaultReason && <Text value={`Put back (${defaultReason})`} />
+                )}
+              </td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
+      {more}
+    </>
+  );
+}

@@ -1,0 +1,79 @@
+// Reads and changes reports through the API.
+
+import { queryOptions, useMutation, useQuery } from "@tanstack/react-query";
+import { useEffect } from "react";
+
+import { api, queryClient, type Schemas, unwrap } from "../api/client";
+import { useTenant } from "../session/tenant";
+
+export type Answer = Schemas["ReportAnswer"];
+export type ReportProgress = Schemas["ReportProgress"];
+
+const REFRESH_MS = 10_000;
+const SEARCHING_REFRESH_MS = 1000;
+/** Minimum time between two answers while a search runs. Each answer repeats the look-ups. */
+const ANSWER_INTERVAL_MS = 5000;
+
+export function reportPage(name: string): string {
+  return `/reports/${name}`;
+}
+
+export function reportsQuery(tenant: string) {
+  return queryOptions({
+    queryKey: [tenant, "reports"],
+    queryFn: async ({ signal }) =>
+      (await unwrap(api.GET("/tenants/{tenant}/reports", { params: { path: { tenant } }, signal }))).items,
+    refetchInterval: REFRESH_MS,
+  });
+}
+
+/** Returns a report's answer, and its latest progress. The answer is reloaded only after the progress has changed. */
+export function useAnswer(report: string) {
+  const { tenant } = useTenant();
+  const params = { path: { tenant, report } };
+  const answer = useQuery({
+    queryKey: [tenant, "reports", report, "answer"],
+    queryFn: ({ signal }) => unwrap(api.GET("/tenants/{tenant}/reports/{report}", { params, signal })),
+    gcTime: 0,
+    refetchOnWindowFocus: false,
+    refetchOnReconnect: false,
+  });
+  const answered = answer.data?.progress;
+  const polled = useQuery({
+    queryKey: [tenant, "reports", report, "progress"],
+    queryFn: ({ signal }) => unwrap(api.GET("/tenants/{tenant}/reports/{report}/progress", { params, signal })),
+    enabled: answered !== undefined,
+    gcTime: 0,
+    refetchInterval: ({ state }) => (answered?.searching || state.data?.searching ? SEARCHING_REFRESH_MS : REFRESH_MS),
+  });
+
+  const lead = polled.dataUpdatedAt - Math.max(answer.dataUpdatedAt, answer.errorUpdatedAt);
+  const latest = lead > 0 ? polled.data : undefined;
+  const hasChanged = latest !== undefined && answered !== undefined && !isSame(latest, answered);
+  const mustWait = (latest?.searching || answer.isError) && lead < ANSWER_INTERVAL_MS;
+  const isDue = hasChanged && !mustWait && !answer.isFetching;
+  const { refetch } = answer;
+  useEffect(() => {
+    if (isDue) void refetch();
+  }, [isDue, refetch]);
+
+  // The search counts as running until the answer has its last results.
+  const progress = latest && { ...latest, searching: latest.searching || answered?.searching === true };
+  return { query: { data: answer.data, error: answer.error ?? polled.error, refetch }, progress };
+}
+
+function isSame(a: ReportProgress, b: ReportProgress): boolean {
+  return a.searching === b.searching && a.findings === b.findings && a.pending_files === b.pending_files;
+}
+
+/** Returns a mutation of one report, which stays pending until the report has been reloaded. */
+export function useReportAction<Result>(
+  report: string,
+  send: (params: { path: { tenant: string; report: string } }) => Promise<Result>,
+) {
+  const { tenant } = useTenant();
+  return useMutation({
+    mutationFn: () => send({ path: { tenant, report } }),
+    onSuccess: () => queryClient.invalidateQueries({ queryKey: [tenant, "reports"] }),
+  });
+}

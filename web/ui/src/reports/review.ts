@@ -1,0 +1,75 @@
+// Extracts the indicators of a report, and keeps their review in the browser tab until the report is checked.
+
+import { useMutation } from "@tanstack/react-query";
+
+import { api, type Schemas, unwrap } from "../api/client";
+import { useDraft } from "../lib/draft";
+import { fileRequest } from "../lib/upload";
+import { useGo } from "../lib/url";
+import { readBytes } from "../rules/decode";
+import { useTenant } from "../session/tenant";
+
+export const REVIEW_PAGE = "/reports/new";
+
+export interface Review {
+  draft: Schemas["ReportDraft"];
+  title: string;
+  /** Empty for all corpora. */
+  corpus: string;
+  /** The positions of the indicators that the user has left out or put back. */
+  toggled: number[];
+}
+
+export const useReview = () => useDraft<Review>("report");
+export const usePastedText = () => useDraft<string>("report-text");
+
+/** Returns the indicators with the user's changes. */
+export function reviewedIndicators({ draft, toggled }: Review): Schemas["ReportIndicator"][] {
+  const positions = new Set(toggled);
+  return draft.indicators.map((indicator, position) =>
+    positions.has(position)
+      ? { ...indicator, excluded: indicator.excluded ? null : "left out during review" }
+      : indicator,
+  );
+}
+
+/** Includes or leaves out the indicators at `positions`. */
+export function withIncluded(review: Review, positions: readonly number[], included: boolean): Review {
+  const toggled = new Set(review.toggled);
+  for (const position of positions) {
+    const isDefault = !review.draft.indicators[position]?.excluded === included;
+    if (isDefault) toggled.delete(position);
+    else toggled.add(position);
+  }
+  return { ...review, toggled: [...toggled] };
+}
+
+/** Returns a function that reads a text or a file and then opens its review, and the state of that request. */
+export function useExtraction() {
+  const { tenant } = useTenant();
+  const go = useGo();
+  const [, setReview] = useReview();
+  const request = useMutation({
+    mutationFn: (source: string | File[]) => extract(tenant, typeof source === "string" ? source : oneFile(source)),
+  });
+
+  function onSuccess(draft: Schemas["ReportDraft"]) {
+    setReview({ draft, title: draft.title, corpus: "", toggled: [] });
+    go(REVIEW_PAGE);
+  }
+  return { read: (source: string | File[]) => request.mutate(source, { onSuccess }), request };
+}
+
+function oneFile([file, ...others]: File[]): File {
+  if (file && others.length === 0) return file;
+  throw new Error("A report is one file. To check several together, put them in a ZIP archive.");
+}
+
+async function extract(tenant: string, source: string | File) {
+  const file = typeof source === "string" ? new File([source], "") : source;
+  // The browser would report an unreadable file as a network error.
+  await readBytes(new File([file.slice(0, 1)], file.name));
+  const request = fileRequest(tenant, file);
+  const params = { ...request.params, query: { name: file.name || undefined } };
+  return unwrap(api.POST("/tenants/{tenant}/reports/extract", { ...request, params }));
+}

@@ -48,6 +48,19 @@ impl Cluster {
         })
     }
 
+    /// Lists the names of the known users who can triage the tenant's findings. The list is empty if the leader runs a
+    /// release without this call.
+    pub fn assignees(&self) -> BoxFuture<'_, Result<Vec<String>>> {
+        Box::pin(async move {
+            let request = v1::ListAssigneesRequest { tenant: self.tenant().to_string() };
+            let call = async |channel: Channel, request| {
+                UsersClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).list_assignees(request).await
+            };
+            let response = if_supported(self.call_new_service("list assignees", request, call).await)?;
+            Ok(response.unwrap_or_default().names)
+        })
+    }
+
     /// Records a login. Returns `None` if a member runs a release that has no access ledger.
     ///
     /// The client must have the role `router`, and must not be calling on behalf of a user.

@@ -59,8 +59,8 @@ test("filters, pages, groups and exports findings", async ({ page, signIn }) => 
   await page.keyboard.press("/");
   await page.keyboard.insertText(sha256(IMPLANT));
   await expect(rows(page)).toHaveText([/Beacon/, /Beacon/]);
-  await page.getByRole("searchbox", { name: "Search by path or SHA-256" }).fill("100%25");
-  await expect(page.getByRole("button", { name: "Remove filter Path 100%25" })).toBeVisible();
+  await page.getByRole("searchbox", { name: "Search by path, note or SHA-256" }).fill("100%25");
+  await expect(page.getByRole("button", { name: "Remove filter Path or note 100%25" })).toBeVisible();
   await page.getByRole("button", { name: "Clear filters" }).click();
 
   const bar = page.getByRole("figure", { name: "Findings over time" }).getByRole("button").first();
@@ -199,6 +199,7 @@ test("sorts, assigns and closes findings, and keeps their notes", async ({
 
   await page.getByRole("checkbox", { name: "Select this page" }).check();
   await page.getByRole("button", { name: "Assign…" }).click();
+  await expect(page.getByRole("dialog").locator('datalist > [value="analyst"]')).toBeAttached();
   await page.getByRole("dialog").getByLabel("Assignee").fill(" dana ");
   await page.getByRole("button", { name: "Assign 2 findings" }).click();
   await expect(rows(page)).toHaveText([/dana/, /dana/]);

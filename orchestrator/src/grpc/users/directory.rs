@@ -9,7 +9,10 @@ use scheduling::{FactKind, Ledger, State, exact_name, exact_subject, user_key};
 use types::{Tenant, Timestamp};
 
 use super::{RESERVED_NAMES, START_LOGIN};
-use crate::{maintenance::access::roles::NO_ROLE, storage::audited_revocations::BY};
+use crate::{
+    maintenance::access::roles::{self, NO_ROLE},
+    storage::audited_revocations::BY,
+};
 
 /// Returns one item for each user and scope, sorted by name and tenant.
 ///
@@ -33,6 +36,18 @@ pub(super) fn list(state: &State, tenant: Option<&Tenant>, now: Timestamp) -> Ve
     }
     users.sort_by(|a, b| (&a.name, &a.tenant).cmp(&(&b.name, &b.tenant)));
     users
+}
+
+/// Returns the sorted names of the users who can triage the findings of `tenant`. Users whose role is unknown, such as
+/// local accounts, are included.
+pub(super) fn assignees(state: &State, tenant: &Tenant, now: Timestamp) -> Vec<String> {
+    let can_triage = |user: &v1::KnownUser| {
+        user.removed_at_ms == 0
+            && (user.role.is_empty() || roles::parse(&user.role).is_some_and(|role| role >= Role::Analyst))
+    };
+    let mut names: Vec<_> = list(state, Some(tenant), now).into_iter().filter(can_triage).map(|it| it.name).collect();
+    names.dedup();
+    names
 }
 
 struct Directory<'a> {
@@ -153,7 +168,6 @@ mod tests {
     use scheduling::{AccessCommand, AuditAction, Command, Fact, Stamp};
 
     use super::*;
-    use crate::maintenance::access::roles;
 
     const NOW: Timestamp = Timestamp(1_000);
 
@@ -193,5 +207,29 @@ mod tests {
             listed(""),
             ["ada,red,analyst,", "bo-0123456789ab,blue,curator,", "cy,,,root", "di,,,root", "eve,,,", "root,,admin,"]
         );
+    }
+
+    #[test]
+    fn assignees_can_triage_in_the_tenant() {
+        let (mut state, stamp) = (State::default(), Stamp { index: 1, at: NOW, first_slot: 0 });
+        for caller in [
+            "spiffe://d/ns/red/analyst/ada",
+            "spiffe://d/ns/red/viewer/bo",
+            "spiffe://d/ns/red/curator/cy",
+            "spiffe://d/ns/blue/analyst/di",
+            "spiffe://d/ns/red/analyst/root",
+            "spiffe://d/admin/root",
+            "account eve",
+        ] {
+            state.record(stamp, AuditAction::new(caller.to_owned(), "Scan/ListFindings"), &[]);
+        }
+        let role = |name, role| roles::fact("red".parse().ok(), name, role, NOW, NOW);
+        let removal = Fact { kind: FactKind::Removed, detail: "cy by root".to_owned(), ..role("cy", None) };
+        let facts = vec![removal, role("demoted", None)];
+        state.apply(stamp, Command::Access(AccessCommand::Merge { facts }));
+
+        let names = |tenant: &str| assignees(&state, &tenant.parse().unwrap(), NOW);
+        assert_eq!(names("red"), ["ada", "eve", "root"]);
+        assert_eq!(names("blue"), ["di", "eve", "root"]);
     }
 }

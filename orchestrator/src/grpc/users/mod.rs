@@ -54,6 +54,16 @@ impl users_server::Users for Service {
         Ok(Response::new(v1::ListUsersResponse { users, missing_cells: Vec::new() }))
     }
 
+    async fn list_assignees(
+        &self,
+        request: Request<v1::ListAssigneesRequest>,
+    ) -> Result<Response<v1::ListAssigneesResponse>, Status> {
+        let (_, v1::ListAssigneesRequest { tenant }) = admit(request)?;
+        let tenant = parse_scope(&tenant)?.ok_or_else(|| Status::invalid_argument("the request needs a tenant"))?;
+        let (state, now) = current_state(&self.0).await?;
+        Ok(Response::new(v1::ListAssigneesResponse { names: directory::assignees(&state, &tenant, now) }))
+    }
+
     async fn start_login(
         &self,
         request: Request<v1::StartLoginRequest>,

@@ -2,17 +2,23 @@
 
 mod types;
 
+use std::collections::BTreeSet;
+
 use ::types::{Name, Tenant};
 use auth::identity::Role;
 use protocol::v1;
 use scheduling::user_key;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-use self::types::{ChangeQuery, ListQuery, RemovedUser, RestoredUser, User, UserList, UserPath};
+use self::types::{AssigneeList, ChangeQuery, ListQuery, RemovedUser, RestoredUser, User, UserList, UserPath};
 use crate::{ApiError, AppState, Json, Path, Query, Scope};
 
 pub(super) fn routes() -> OpenApiRouter<AppState> {
-    OpenApiRouter::new().routes(routes!(list_users)).routes(routes!(remove_user)).routes(routes!(restore_user))
+    OpenApiRouter::new()
+        .routes(routes!(list_users))
+        .routes(routes!(remove_user))
+        .routes(routes!(restore_user))
+        .routes(routes!(list_assignees))
 }
 
 /// List users
@@ -25,6 +31,19 @@ async fn list_users(scope: Scope, Query(query): Query<ListQuery>) -> Result<Json
     let list = scope.cluster().users(selected_tenant(&scope, query.all_tenants)?).await?;
     let items = list.users.into_iter().map(User::from).collect();
     Ok(Json(UserList { items, next_cursor: None, missing_cells: list.missing_cells }))
+}
+
+/// Suggest assignees
+///
+/// Returns the caller, and the known users who have at least the analyst role in the tenant. Findings can also be
+/// assigned to other names.
+#[utoipa::path(get, path = "/tenants/{tenant}/assignees", operation_id = "list_assignees", tag = "users",
+    responses((status = 200, description = "The names", body = AssigneeList)))]
+async fn list_assignees(scope: Scope) -> Result<Json<AssigneeList>, ApiError> {
+    scope.require("Users/ListAssignees")?;
+    let mut names = BTreeSet::from_iter(scope.cluster().assignees().await?);
+    names.insert(scope.identity().name.to_string());
+    Ok(Json(AssigneeList { items: names.into_iter().collect() }))
 }
 
 /// Remove a user

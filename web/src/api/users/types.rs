@@ -92,3 +92,10 @@ impl From<v1::KnownUser> for User {
         }
     }
 }
+
+/// The suggested assignees.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct AssigneeList {
+    /// The users' names, sorted.
+    pub(super) items: Vec<String>,
+}

@@ -1,11 +1,12 @@
 // Shows and changes the assignee of findings.
 
 import { UserRound } from "lucide-react";
-import { useState } from "react";
+import { useId, useState } from "react";
 
 import type { Schemas } from "../api/client";
 import { useTenant } from "../session/tenant";
 import { Button, ErrorNotice, Field, Text } from "../ui";
+import { AssigneeOptions } from "./AssigneeOptions";
 import { BulkDialog, type BulkEdit } from "./BulkDialog";
 import { useTriage } from "./queries";
 
@@ -43,10 +44,12 @@ export function AssignDialog({ initial, ...edit }: BulkEdit & { initial?: string
   const { user } = useTenant();
   const [name, setName] = useState(initial ?? user);
   const assignee = name.trim();
+  const options = useId();
   return (
     <BulkDialog {...edit} verb="Assign" action={assignee ? "Assign" : "Unassign"} change={{ assignee }}>
-      <Field label="Assignee" hint="A user's name, exactly as Dragnet shows it. Leave it empty to unassign.">
+      <Field label="Assignee" hint="Type to choose among the known users. Leave it empty to unassign.">
         <input
+          list={options}
           autoComplete="off"
           spellCheck={false}
           value={name}
@@ -54,6 +57,7 @@ export function AssignDialog({ initial, ...edit }: BulkEdit & { initial?: string
           onChange={({ target }) => setName(target.value)}
         />
       </Field>
+      <AssigneeOptions id={options} />
     </BulkDialog>
   );
 }

@@ -11,6 +11,8 @@ export function draftRule(sha256: string, strings: readonly { text: string; wide
     "{",
     "    meta:",
     '        description = "Strings selected from a stored file"',
+    // A destination with a minimum severity would skip a rule that has none. Hash lists have the same level.
+    '        severity = "high"',
     `        hash = "${sha256}"`,
     "    strings:",
     ...[...patterns].map((pattern, index) => `        $s${index + 1} = ${pattern}`),

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use client::text::severity;
+use client::text::{quote_wide, severity, wide_text};
 use findings::{Enrichment, Finding, LookupResult, Match, ndjson};
 use serde::Serialize;
 use types::{Severity, Timestamp};
 
 use crate::render::{Align, Out, Table, count, escape_bytes, file_name, plural, utc};
 
-/// Maximum number of bytes shown per match. For a longer match, its length is shown too.
+/// Maximum number of bytes or wide characters shown per match. For a longer match, its length is shown too.
 const MAX_MATCH_BYTES: usize = 60;
 
 /// Maximum number of bytes shown per dataset value.
@@ -23,6 +23,7 @@ pub fn format_finding(finding: &Finding, rule: &str, all_matches: bool) -> Strin
     let severity = severity_label(finding).map_or(String::new(), |severity| format!("  [{severity}]"));
     let file = corpus::display_key(&finding.full_path());
     let mut text = format!("{}/{rule}{severity}  {file}", finding.ruleset);
+    text.extend(finding.host.iter().map(|host| format!("  host {host}")));
     for fact in &finding.enrichment {
         text.push_str("  ");
         text.push_str(&format_enrichment(fact));
@@ -51,9 +52,13 @@ fn format_match(found: &Match) -> String {
     };
     let plain = xor_key.filter(|key| *key > 0).map_or(String::new(), |key| {
         let plain: Vec<u8> = data.iter().map(|byte| byte ^ key).collect();
-        format!("  xor {key:#04x}: {}", escape_bytes(&plain, MAX_MATCH_BYTES))
+        format!("  xor {key:#04x}: {}", format_bytes(&plain))
     });
-    format!("{offset:#010x}  {pattern}  {}{longer}{plain}", escape_bytes(data, MAX_MATCH_BYTES))
+    format!("{offset:#010x}  {pattern}  {}{longer}{plain}", format_bytes(data))
+}
+
+fn format_bytes(data: &[u8]) -> String {
+    wide_text(data).map_or_else(|| escape_bytes(data, MAX_MATCH_BYTES), |text| quote_wide(&text, MAX_MATCH_BYTES))
 }
 
 /// Formats a dataset value, such as `packages: coreutils 9.1-1`. Values are untrusted, so they are escaped.
@@ -246,6 +251,7 @@ pub(crate) mod tests {
             first_found: None,
             enrichment: Vec::new(),
             severity_override: None,
+            host: None,
         }
     }
 
@@ -259,6 +265,15 @@ pub(crate) mod tests {
         let text = format_finding(&in_member(0, &["b.tar", "c\n\x1b[2J\u{202e}.exe"]), "eval", false);
         let expected = r"web/eval  [high]  /in/x\xff!/b.tar!/c\x0a\x1b[2J\xe2\x80\xae.exe";
         assert_eq!(text.lines().next(), Some(expected));
+    }
+
+    #[test]
+    fn wide_matches_are_shown_as_text() {
+        let line = |data: &[u8], xor_key| {
+            format_match(&Match { pattern: "$a".to_owned(), offset: 2, length: 6, data: data.to_vec(), xor_key })
+        };
+        assert_eq!(line(b"c\0m\0d\0", None), r#"0x00000002  $a  wide "cmd""#);
+        assert_eq!(line(b"C M D ", Some(0x20)), r#"0x00000002  $a  C M D   xor 0x20: wide "cmd""#);
     }
 
     #[test]

@@ -1,10 +1,11 @@
 import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
+import { join } from "node:path";
 
 import { draftRule } from "../src/files/draftRule";
 import { draftInNewRuleset } from "./support/draft";
 import { compilerStatus, editor } from "./support/editor";
-import { CONTENT, HOSTILE_NAMES, IMPLANT, sha256 } from "./support/samples";
+import { CONTENT, HOSTILE_NAMES, IMPLANT, sha256, writeFiles } from "./support/samples";
 import { expect, newTenant, test } from "./support/test";
 
 test("shows a file's hashes, matches, dataset values and paths, and downloads it", async ({
@@ -81,7 +82,7 @@ test("shows a clean executable's headers, strings and bytes, and drafts a rule",
   cluster.waitForHunts(tenant);
   await signIn({ role: "curator", tenant, path: `/files/${sha256(content)}` });
   await expect(page.getByRole("region", { name: "Properties" })).toContainText(
-    /ELF 64-bit.*First seen.*UTC.*Modified.*Copies\d/,
+    /ELF 64-bit.*File first seen.*UTC.*File modified.*Copies\d/,
   );
   await page.getByRole("region", { name: "ELF details" }).getByText("Sections").click();
   await expect(page.getByRole("table", { name: "Sections" })).toContainText(".text");
@@ -126,4 +127,25 @@ test("a draft rule has each string once, in its encoding", () => {
   const { fileName, source } = draftRule("ab".repeat(32), strings);
   expect(fileName).toBe("sample_abababababab.yar");
   expect(source.match(/\$s.*/g)).toEqual(['$s1 = "a.example"', '$s2 = "a.example" wide']);
+  expect(source).toContain('severity = "high"');
+});
+
+test("shows wide matches as text", async ({ page, cluster, signIn }) => {
+  const tenant = newTenant();
+  const content = Buffer.from("run connect.example now", "utf16le");
+  cluster.addCorpus(tenant, "files", { "task.ps1": content });
+  const rules = join(cluster.dir, tenant, "wide");
+  writeFiles(rules, { "wide.yar": 'rule Callback { strings: $a = "connect.example" wide condition: $a }' });
+  cluster.run("--tenant", tenant, "rules", "push", rules);
+  cluster.waitForHunts(tenant);
+  const shown = "connect.example Wide (UTF-16)";
+
+  await signIn({ role: "analyst", tenant, path: "/findings" });
+  await page.getByRole("link", { name: "Callback" }).click();
+  await expect(page.getByRole("region", { name: "Finding", exact: true })).toContainText(shown);
+  await page.goto(`/files/${sha256(content)}?view=text`);
+  await expect(page.getByRole("group", { name: "Matched bytes" })).toContainText(`run connect.example now${shown}`);
+  await page.goto("/search?q=connect.example&wide=1");
+  await expect(page.getByRole("table", { name: "Matches" })).toContainText(shown);
+  expect(cluster.run("--tenant", tenant, "search", "connect.example", "--wide")).toContain('wide "connect.example"');
 });

@@ -4,7 +4,7 @@ mod schema;
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use client::text::escape_bytes;
+use client::text::{escape_bytes, wide_text};
 use protocol::v1;
 use rules::Units;
 use types::{Exception, FileOrdinal};
@@ -174,6 +174,7 @@ fn sample(sample: v1::SampleResult) -> RuleTestSample {
 pub(crate) fn found(found: v1::SampleMatch) -> RuleTestMatch {
     let v1::SampleMatch {
         corpus,
+        host,
         path,
         member,
         sha256,
@@ -191,9 +192,11 @@ pub(crate) fn found(found: v1::SampleMatch) -> RuleTestMatch {
         offset,
         length,
         text: escape_bytes(&data, data.len()),
+        wide_text: wide_text(&data),
     };
     RuleTestMatch {
         corpus,
+        host: non_empty(host),
         path: corpus::display_key(&path),
         member: non_empty(member),
         sha256: hex(&sha256),

@@ -57,6 +57,9 @@ pub struct RuleTestSample {
 #[derive(Debug, Serialize, ToSchema)]
 pub struct RuleTestMatch {
     pub corpus: String,
+    /// The host that the stored file's path names. Null if there is none.
+    #[schema(required)]
+    pub host: Option<String>,
     pub path: String,
     /// The path within the archive, if a member matched.
     #[schema(required)]
@@ -85,6 +88,9 @@ pub struct RuleTestPattern {
     pub length: u64,
     /// The first matched bytes, with `\xNN` escapes for those that are not printable ASCII.
     pub text: String,
+    /// The same bytes decoded as UTF-16LE, without escapes. Absent unless they are text in that encoding.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wide_text: Option<String>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]

@@ -85,5 +85,6 @@ fn window(found: &Match, offset: u64, data: &[u8]) -> MatchWindow {
         xor_key: found.xor_key,
         offset,
         data_hex: hex::encode(data),
+        wide_text: crate::api::findings::wide_text(found),
     }
 }

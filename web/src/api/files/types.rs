@@ -45,7 +45,7 @@ pub(crate) struct FileSummary {
     /// Whether findings may be missing, and why.
     pub(crate) coverage: FindingsCoverage,
     /// The look-up that found the locations. Null if the content has findings, or was found only through `corpus` and
-    /// `path`. The locations then lack `first_seen`, which `POST /lookup/hashes` returns.
+    /// `path`. The locations then lack their times, which `POST /lookup/hashes` returns.
     #[schema(required = true)]
     pub(crate) lookup: Option<HashResult>,
 }
@@ -123,6 +123,10 @@ pub(crate) struct MatchWindow {
     pub(crate) offset: u64,
     /// Up to 1 KiB of the match and its surrounding bytes, encoded as hex.
     pub(crate) data_hex: String,
+    /// The stored start of the match, decoded as UTF-16LE, after undoing `xor_key`, without escapes. Absent
+    /// unless it is text in that encoding.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) wide_text: Option<String>,
 }
 
 /// Describes the file in the request body.

@@ -33,6 +33,7 @@ impl View {
             severity_level: verdict.severity.or(entry.rule.severity_level).map(Into::into),
             tags: entry.rule.tags.clone(),
             corpus: entry.corpus().to_owned(),
+            host: self.triage.host(entry),
             path: display_key(&entry.path),
             sha256: entry.sha256.to_string(),
             size: entry.size,
@@ -59,6 +60,7 @@ impl FindingSummary {
             rule: rule.name,
             tags: rule.tags,
             corpus: finding.corpus.clone(),
+            host: triage.host_patterns().of_key(&finding.corpus, &finding.key),
             path: display_key(&finding.path),
             sha256: finding.sha256.to_string(),
             size: finding.size,
@@ -109,10 +111,25 @@ pub(crate) fn dataset_values(finding: &Finding) -> Vec<FindingDatasetValue> {
 }
 
 impl From<&Match> for FindingMatch {
-    fn from(Match { pattern, offset, length, data, xor_key }: &Match) -> Self {
+    fn from(found: &Match) -> Self {
+        let Match { pattern, offset, length, data, xor_key } = found;
         let (hex, text) = (hex::encode(data), escape_bytes(data, data.len()));
-        Self { pattern: pattern.clone(), offset: *offset, length: *length, hex, text, xor_key: *xor_key }
+        Self {
+            pattern: pattern.clone(),
+            offset: *offset,
+            length: *length,
+            hex,
+            text,
+            wide_text: wide_text(found),
+            xor_key: *xor_key,
+        }
     }
+}
+
+/// Returns the text of a match if it is a wide string, which may be XOR-encoded.
+pub(crate) fn wide_text(found: &Match) -> Option<String> {
+    let plain: Vec<u8> = found.data.iter().map(|byte| byte ^ found.xor_key.unwrap_or(0)).collect();
+    client::text::wide_text(&plain)
 }
 
 impl From<&Enrichment> for FindingDatasetValue {

@@ -57,6 +57,9 @@ pub(crate) struct FindingFilter {
     /// Corpus names.
     #[param(required = false)]
     pub(crate) corpus: Vec<String>,
+    /// Names of hosts. An empty name selects the findings without a host.
+    #[param(required = false)]
+    pub(crate) host: Vec<String>,
     /// Ruleset names.
     #[param(required = false)]
     pub(crate) ruleset: Vec<String>,
@@ -79,6 +82,10 @@ pub(crate) struct FindingFilter {
     pub(crate) file_sha256: Option<String>,
     /// Text that the path, including member names, must contain. ASCII case is ignored.
     pub(crate) path: Option<String>,
+    /// Text that the current note or an earlier one must contain. Case is ignored.
+    pub(crate) note: Option<String>,
+    /// Text that must match either like `path` or like `note`.
+    pub(crate) text: Option<String>,
     /// Includes findings in files that have since been deleted or changed.
     pub(crate) gone: Option<bool>,
     /// Includes findings that are new or in progress even if their files are gone, or if they are only `kept`. By
@@ -143,6 +150,9 @@ pub(crate) struct FindingSummary {
     pub(crate) severity_level: Option<SeverityLevel>,
     pub(crate) tags: Vec<String>,
     pub(crate) corpus: String,
+    /// The host that the path names, escaped like it. Null if the corpus has no host pattern, or if that does not match.
+    #[schema(required)]
+    pub(crate) host: Option<String>,
     /// The path of the stored file. Backslashes, control characters and invalid UTF-8 are escaped.
     pub(crate) path: String,
     /// The SHA-256 of the stored file.
@@ -241,6 +251,8 @@ pub(crate) struct FindingFacets {
     pub(crate) severity: Facet,
     pub(crate) tag: Facet,
     pub(crate) corpus: Facet,
+    /// The empty value counts the findings without a host. There are no values unless a corpus has a host pattern.
+    pub(crate) host: Facet,
     pub(crate) ruleset: Facet,
     /// The counts for all 4 triage states, in workflow order.
     pub(crate) state: Facet,
@@ -319,6 +331,8 @@ pub(crate) struct FindingGroup {
     pub(crate) rules: Vec<String>,
     /// Whether `rules` omits some of the group's rules.
     pub(crate) has_more_rules: bool,
+    /// Number of distinct hosts among the group's findings.
+    pub(crate) hosts: u64,
 }
 
 /// The number of findings in each triage state.
@@ -379,6 +393,10 @@ pub(crate) struct FindingMatch {
     pub(crate) hex: String,
     /// The matched bytes that the finding stores, as text. Bytes other than printable ASCII are escaped.
     pub(crate) text: String,
+    /// The matched bytes decoded as UTF-16LE, after undoing `xor_key`, without escapes. Absent unless they are text in
+    /// that encoding.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) wide_text: Option<String>,
     /// The XOR key, if the pattern has the `xor` modifier.
     #[schema(required)]
     pub(crate) xor_key: Option<u8>,

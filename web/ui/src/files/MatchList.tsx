@@ -3,6 +3,7 @@
 import "./files.css";
 
 import { escapeBytes, hex, parseHex } from "./dump";
+import { WideText } from "./WideText";
 
 /** The most matches to list. */
 const MAX_MATCHES = 8;
@@ -12,6 +13,7 @@ interface Match {
   offset: number;
   hex: string;
   xor_key: number | null;
+  wide_text?: string | null;
 }
 
 /** `truncated` means that the finding has matches that it does not store. */
@@ -29,19 +31,20 @@ export function MatchList({ matches, truncated }: { matches: Match[]; truncated:
   );
 }
 
-function MatchItem({ match: { pattern, offset, hex: data, xor_key: key } }: { match: Match }) {
+function MatchItem({ match: { pattern, offset, hex: data, xor_key: key, wide_text } }: { match: Match }) {
   const bytes = parseHex(data);
+  const plain = wide_text ? <WideText value={wide_text} /> : escapeBytes(bytes.map((byte) => byte ^ (key ?? 0)));
   return (
     <li>
       <div className="row muted">
         <span className="matches-pattern truncate spacer">{pattern}</span>
         <span>0x{hex(offset)}</span>
       </div>
-      {escapeBytes(bytes)}
+      {key ? escapeBytes(bytes) : plain}
       {key ? (
         <div>
           <span className="muted">xor 0x{hex(key)}: </span>
-          {escapeBytes(bytes.map((byte) => byte ^ key))}
+          {plain}
         </div>
       ) : null}
     </li>

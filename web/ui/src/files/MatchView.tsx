@@ -5,7 +5,8 @@ import "./files.css";
 import { Fragment, memo } from "react";
 
 import type { Schemas } from "../api/client";
-import { ascii, type Block, hex, mergeWindows, patternsIn, splitRows, splitRuns } from "./dump";
+import { ascii, type Block, hex, matchesIn, mergeWindows, narrow, patternsIn, splitRows, splitRuns } from "./dump";
+import { WideText } from "./WideText";
 
 export type MatchFormat = "hex" | "text";
 
@@ -58,11 +59,14 @@ function HexBlock({ block, windows }: { block: Block; windows: Windows }) {
           </div>
         );
       })}
+      <WideMatches block={block} windows={windows} />
     </div>
   );
 }
 
 function TextBlock({ block, windows }: { block: Block; windows: Windows }) {
+  // The text around a wide match is usually wide too.
+  const isWide = matchesIn(block, windows).some(({ wide_text, xor_key }) => wide_text && !xor_key);
   return (
     <div className="dump-block">
       <div className="dump-row">
@@ -71,11 +75,22 @@ function TextBlock({ block, windows }: { block: Block; windows: Windows }) {
       </div>
       <pre className="dump-text">
         {splitRuns(block, windows).map(({ matched, bytes }, index) => (
-          <Highlight key={index} matched={matched} text={ascii(bytes, true)} />
+          <Highlight key={index} matched={matched} text={ascii(isWide ? narrow(bytes) : bytes, true)} />
         ))}
       </pre>
+      <WideMatches block={block} windows={windows} />
     </div>
   );
+}
+
+/** Shows each distinct wide string that matched in a block. */
+function WideMatches({ block, windows }: { block: Block; windows: Windows }) {
+  const texts = new Set(matchesIn(block, windows).flatMap(({ wide_text }) => wide_text ?? []));
+  return [...texts].map((text) => (
+    <div key={text} className="dump-wide">
+      <WideText value={text} />
+    </div>
+  ));
 }
 
 function Highlight({ matched, text }: { matched: boolean; text: string }) {

@@ -13,6 +13,7 @@ import { Badge, Button, Card, EmptyState, ErrorNotice, Link, Query, SearchInput,
 import { draftRule } from "./draftRule";
 import { hex } from "./dump";
 import { type Content, type DetailsQuery, useStrings } from "./queries";
+import { WideBadge } from "./WideText";
 
 type FileString = Schemas["FileString"];
 
@@ -155,7 +156,7 @@ function StringTable({ strings, selected, setSelected }: { strings: FileString[]
                 <input type="checkbox" checked={keys.has(keyOf(string))} onChange={() => toggle(string)} />
                 <Text value={string.text} mono />
                 {string.truncated && <Badge>Truncated</Badge>}
-                {string.wide && <Badge>UTF-16</Badge>}
+                {string.wide && <WideBadge />}
               </label>
             </td>
             <td className="num mono muted">

@@ -52,11 +52,16 @@ export function splitRuns({ offset, bytes }: Block, windows: readonly Window[]):
   return runs;
 }
 
+/** Returns the matches that start in a block. */
+export function matchesIn({ offset, bytes }: Block, windows: readonly Window[]): Window[] {
+  return windows.filter(({ match_offset }) => match_offset >= offset && match_offset < offset + bytes.length);
+}
+
 /** Names the patterns whose matches start in a block. */
-export function patternsIn({ offset, bytes }: Block, windows: readonly Window[]): string {
-  const names = windows
-    .filter(({ match_offset }) => match_offset >= offset && match_offset < offset + bytes.length)
-    .map(({ pattern, xor_key }) => (xor_key === null ? pattern : `${pattern} (xor 0x${hex(xor_key)})`));
+export function patternsIn(block: Block, windows: readonly Window[]): string {
+  const names = matchesIn(block, windows).map(({ pattern, xor_key }) =>
+    xor_key === null ? pattern : `${pattern} (xor 0x${hex(xor_key)})`,
+  );
   return [...new Set(names)].join(" ");
 }
 
@@ -74,6 +79,12 @@ const isPrintable = (byte: number) => byte >= 0x20 && byte < 0x7f;
 export function ascii(bytes: number[], lines = false): string {
   const keep = (byte: number) => isPrintable(byte) || (lines && (byte === 0x0a || byte === 0x09));
   return bytes.map((byte) => (keep(byte) ? String.fromCharCode(byte) : "·")).join("");
+}
+
+/** Removes the zero byte that follows each ASCII character in UTF-16LE. */
+export function narrow(bytes: number[]): number[] {
+  const isText = (byte = 0) => isPrintable(byte) || [0x09, 0x0a, 0x0d].includes(byte);
+  return bytes.filter((byte, index) => byte !== 0 || !isText(bytes[index - 1]));
 }
 
 /** Returns printable ASCII as it is, and `\xNN` for any other byte. */

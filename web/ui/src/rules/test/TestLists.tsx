@@ -3,6 +3,7 @@
 import { type ReactNode, useId, useState } from "react";
 
 import type { Schemas } from "../../api/client";
+import { WideText } from "../../files/WideText";
 import { FilePath } from "../../findings/FilePath";
 import { outcomeLabel } from "../../hunts/outcomes";
 import { formatCount } from "../../lib/format";
@@ -77,12 +78,10 @@ export function Matches({
               <Text value={`${rule} · ${corpus}`} truncate />
             </span>
           </summary>
-          {patterns.map(({ pattern, offset, text }, index) => (
+          {patterns.map(({ pattern, offset, text, wide_text }, index) => (
             <div key={index} className="mono">
               <span className="muted">0x{offset.toString(16)}</span> <Text value={pattern} />{" "}
-              <mark>
-                <Text value={text} />
-              </mark>
+              <mark>{wide_text ? <WideText value={wide_text} /> : <Text value={text} />}</mark>
             </div>
           ))}
           <div className="row muted">

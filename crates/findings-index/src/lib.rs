@@ -18,6 +18,7 @@ mod batch;
 mod compaction;
 mod directory;
 mod error;
+mod hosts;
 mod index;
 mod join;
 mod listed;
@@ -36,8 +37,8 @@ pub use error::{Error, Result};
 pub use index::Index;
 pub use listed::{Changes, ListedObject};
 pub use query::{
-    Counts, Cursor, Facets, Filter, Group, GroupBy, HashPrefix, Histogram, Hit, InvalidCursor, InvalidHashPrefix, Page,
-    SortBy, StateCounts,
+    Counts, Cursor, DayCounts, Facets, Filter, Group, GroupBy, HashPrefix, Histogram, Hit, InvalidCursor,
+    InvalidHashPrefix, Page, SortBy, StateCounts, Summary,
 };
 pub use rule::Rule;
 pub use rule_index::RuleIndex;

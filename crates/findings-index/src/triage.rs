@@ -13,7 +13,7 @@ use std::{
 };
 
 use client::triage::{Decision, TriageChanges, TriageState};
-use findings::{FindingId, Location, Matcher, Verdict};
+use findings::{FindingId, HostPatterns, Location, Matcher, Verdict};
 use types::Severity;
 
 use crate::{Entry, HashMap, Rule, run::Key};
@@ -26,25 +26,31 @@ const MAX_RECENT: usize = 4096;
 /// The counter is global, so a cache built by one `Triage` is never valid for another.
 static NEXT_EPOCH: AtomicU64 = AtomicU64::new(1);
 
-/// The latest decision about each triaged finding, and the tenant's suppressions and rule overrides.
+/// A set of findings.
+pub(crate) type Ids = HashSet<FindingId, foldhash::fast::RandomState>;
+
+/// The latest decision about each triaged finding, and the tenant's suppressions, rule overrides and host patterns.
 #[derive(Clone, Debug, Default)]
 pub struct Triage {
     /// The latest decision for each finding. The triage state is duplicated outside the `Arc`, so that queries need not
     /// follow the pointer.
     decisions: HashMap<FindingId, (TriageState, Arc<Decision>)>,
+    /// The replaced notes of each finding that has any.
+    earlier_notes: HashMap<FindingId, Vec<Arc<str>>>,
     /// The current cache generation. Changing it invalidates every `StateColumn`. It is 0 until `apply` is first
     /// called.
     epoch: u64,
     /// The triage states that were set since `epoch` last changed. They override the cached states.
     recent: HashMap<FindingId, TriageState>,
     matcher: Arc<Matcher>,
+    host_patterns: Arc<HostPatterns>,
 }
 
 /// The findings that a filter on assignees selects.
 pub(crate) struct Assigned {
     includes_unassigned: bool,
     /// The findings that are not treated like unassigned ones.
-    exceptions: HashSet<FindingId, foldhash::fast::RandomState>,
+    exceptions: Ids,
 }
 
 impl Assigned {
@@ -63,7 +69,7 @@ impl Triage {
     /// Applies the changes that the leader reported.
     pub fn apply(&mut self, changes: TriageChanges) {
         if changes.is_full {
-            self.decisions = HashMap::default();
+            (self.decisions, self.earlier_notes) = Default::default();
         }
         let changed: usize = changes.decisions.iter().map(|(_, ids)| ids.len()).sum();
         let starts_epoch = changes.is_full || self.epoch == 0 || self.recent.len() + changed > MAX_RECENT;
@@ -75,8 +81,13 @@ impl Triage {
             if !starts_epoch {
                 self.recent.extend(ids.iter().map(|id| (*id, decision.state)));
             }
+            ids.iter().for_each(|id| drop(self.earlier_notes.remove(id)));
             let decision = Arc::new(decision);
             self.decisions.extend(ids.into_iter().map(|id| (id, (decision.state, decision.clone()))));
+        }
+        for (decision, ids) in changes.earlier {
+            let note = Arc::<str>::from(decision.note);
+            ids.into_iter().for_each(|id| self.earlier_notes.entry(id).or_default().push(Arc::clone(&note)));
         }
     }
 
@@ -87,6 +98,20 @@ impl Triage {
 
     pub fn matcher(&self) -> &Arc<Matcher> {
         &self.matcher
+    }
+
+    /// Replaces the host patterns. The next query that needs hosts derives them for every finding.
+    pub fn set_host_patterns(&mut self, patterns: Arc<HostPatterns>) {
+        self.host_patterns = patterns;
+    }
+
+    pub fn host_patterns(&self) -> &Arc<HostPatterns> {
+        &self.host_patterns
+    }
+
+    /// Returns the host of an indexed finding, escaped for display.
+    pub fn host(&self, entry: &Entry) -> Option<String> {
+        self.host_patterns.of_key(entry.corpus(), entry.path.get(entry.key_start..)?)
     }
 
     /// Evaluates the policy for an indexed finding.
@@ -111,6 +136,29 @@ impl Triage {
         let is_exception = |decision: &Decision| assignees.contains(&decision.assignee) != includes_unassigned;
         let exceptions = self.decisions.iter().filter(|(_, (_, decision))| is_exception(decision));
         Assigned { includes_unassigned, exceptions: exceptions.map(|(id, _)| *id).collect() }
+    }
+
+    /// Returns the assignee of each finding that has one and is in an open state.
+    pub(crate) fn open_assignments(&self) -> HashMap<FindingId, &str> {
+        let assigned = self.decisions.iter().filter(|(_, (state, it))| state.is_open() && !it.assignee.is_empty());
+        assigned.map(|(id, (_, decision))| (*id, decision.assignee.as_str())).collect()
+    }
+
+    /// Returns whether a finding has a current or earlier note that contains `text`, ignoring case.
+    pub fn has_note(&self, id: &FindingId, text: &str) -> bool {
+        self.notes(id).any(|note| contains(note, text))
+    }
+
+    /// Returns the findings for which [`Self::has_note`] is true. Searches a note that findings share only once.
+    pub(crate) fn with_note(&self, text: &str) -> Ids {
+        let mut searched: HashMap<*const u8, bool> = HashMap::default();
+        let mut matches = |note: &str| *searched.entry(note.as_ptr()).or_insert_with(|| contains(note, text));
+        self.decisions.keys().filter(|id| self.notes(id).any(&mut matches)).copied().collect()
+    }
+
+    fn notes<'a>(&'a self, id: &FindingId) -> impl Iterator<Item = &'a str> + use<'a> {
+        let current = self.decision(id).map(|decision| decision.note.as_str()).filter(|note| !note.is_empty());
+        current.into_iter().chain(self.earlier_notes.get(id).into_iter().flatten().map(|note| &**note))
     }
 
     /// Returns whether no finding was ever triaged.
@@ -143,4 +191,8 @@ impl Triage {
     pub(crate) fn current_state(&self, id: &FindingId, cached: TriageState) -> TriageState {
         self.recent.get(id).copied().unwrap_or(cached)
     }
+}
+
+fn contains(note: &str, text: &str) -> bool {
+    note.to_lowercase().contains(&text.to_lowercase())
 }

@@ -1,5 +1,6 @@
 //! Queries over a [`Snapshot`](crate::Snapshot). Each query makes one pass over the index, in O(findings) time.
 
+mod by_host;
 mod cursor;
 mod duplicates;
 mod facets;
@@ -8,6 +9,8 @@ mod groups;
 mod histogram;
 mod page;
 mod scan;
+mod select;
+mod summary;
 mod suppressions;
 
 pub use cursor::{Cursor, InvalidCursor, SortBy};
@@ -17,3 +20,4 @@ pub use groups::{Group, GroupBy};
 pub use histogram::Histogram;
 pub use page::Page;
 pub use scan::Hit;
+pub use summary::{DayCounts, Summary};

@@ -117,6 +117,44 @@ fn inbox_lists_the_open_findings_of_deleted_files_and_removed_rules() {
     assert_eq!(get(&analyst, "?inbox=true")["total"], 3);
 }
 
+#[test]
+fn summary_has_the_totals_of_the_lists() {
+    let (web, _) = start();
+    let analyst = web.login("analyst", Some("red"));
+    wait_for_total(&analyst, "", 5);
+    assert_eq!(get(&analyst, "/summary")["open"], 5);
+    let post = |path: &str, body: Value| analyst.post(&format!("/tenants/red/{path}"), &body).ok();
+    post("findings/triage", json!({"filter": {"path": "one.txt"}, "assignee": "analyst"}));
+    post("findings/triage", json!({"filter": {"path": "one.txt", "rule": ["hay"]}, "state": "resolved"}));
+    post("suppressions", json!({"target": {"sha256": Digest::of(b"hay").to_string()}, "reason": "only hay"}));
+
+    let summary = get(&analyst, "/summary");
+    let open = |query: &str| get(&analyst, &format!("?state=new&state=in_progress&suppressed=false{query}"));
+    assert_eq!([&summary["open"], &open("")["total"]], [3, 3]);
+    assert_eq!([&summary["assigned_to_me"], &open("&assignee=analyst")["total"]], [1, 1]);
+    assert_eq!(summary["newest"], open("")["items"]);
+    assert_eq!(summary["coverage"]["warnings"], json!([]));
+    let severities = summary["severities"].as_array().unwrap();
+    assert_eq!(severities.iter().map(|it| it["count"].as_u64().unwrap()).collect::<Vec<_>>(), [0, 2, 0, 0, 0, 1]);
+    let trend = summary["trend"].as_array().unwrap();
+    let sum = |field: &str| trend.iter().map(|day| day[field].as_u64().unwrap()).sum::<u64>();
+    assert_eq!((trend.len(), sum("open"), sum("closed")), (30, 3, 1));
+    for day in &trend[28..] {
+        let range = format!("&since={}&until={}", day["since"].as_str().unwrap(), day["until"].as_str().unwrap());
+        assert_eq!(day["open"], open(&range)["total"]);
+    }
+
+    let viewer = web.login("viewer", Some("red"));
+    assert_eq!(viewer.get(&format!("{FINDINGS}/summary")).status, 403);
+    assert_eq!(viewer.get("/tenants/red/assignees").status, 403);
+    web.login("curator", Some("red"));
+    web.login("admin", Some("blue"));
+    let names = analyst.get("/tenants/red/assignees").ok();
+    let is_suggested = |name: &str| names["items"].as_array().unwrap().contains(&json!(name));
+    assert_eq!(["analyst", "curator", "viewer", "admin"].map(is_suggested), [true, true, false, false]);
+    assert_eq!(analyst.get("/tenants/blue/assignees").status, 403);
+}
+
 fn check_filters_and_pages(client: &Client) {
     let by_hash = format!("sha256={}", Digest::of(b"hay").short());
     for (query, total) in [

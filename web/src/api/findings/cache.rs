@@ -22,7 +22,7 @@ use tokio::{
 };
 use types::Tenant;
 
-use super::{history::History, indexer::Indexer, version_cache::VersionCache};
+use super::{history::History, indexer::Indexer, summary::SummaryCache, version_cache::VersionCache};
 use crate::{ApiError, Scope};
 
 /// Maximum interval between checks for new hunt results. Between checks, requests assume that nothing has changed.
@@ -65,6 +65,11 @@ impl Indexes {
         self.tenant(tenant).rule_names.clone()
     }
 
+    /// Makes the tenant's next request fetch the changes to its findings.
+    pub(crate) async fn invalidate(&self, tenant: &Tenant) {
+        self.tenant(tenant).invalidate().await;
+    }
+
     pub(super) fn tenant(&self, tenant: &Tenant) -> Arc<TenantCache> {
         let mut tenants = self.tenants.lock().unwrap_or_else(PoisonError::into_inner);
         if tenants.len() >= MAX_OPEN_TENANTS && !tenants.contains_key(tenant) {
@@ -87,6 +92,7 @@ pub(super) struct TenantCache {
     listing: AsyncMutex<Listing>,
     pub(super) exports: Arc<Semaphore>,
     pub(super) history: History,
+    pub(super) summary: SummaryCache,
     rule_names: Arc<VersionCache<Vec<RuleName>>>,
 }
 
@@ -144,6 +150,7 @@ impl TenantCache {
             decisions: AsyncMutex::default(),
             listing: AsyncMutex::default(),
             exports,
+            summary: SummaryCache::default(),
             history: History::new(VersionCache::new(cached_units.clone())),
             rule_names: Arc::new(VersionCache::new(cached_units.clone())),
         }
@@ -170,6 +177,9 @@ impl TenantCache {
         let is_unchanged = Arc::ptr_eq(old, new) || (old.is_empty() && new.is_empty());
         if !is_unchanged {
             Arc::make_mut(triage).set_matcher(new.clone());
+        }
+        if *triage.host_patterns() != policy.hosts {
+            Arc::make_mut(triage).set_host_patterns(policy.hosts.clone());
         }
         Ok((triage.clone(), policy.clone()))
     }

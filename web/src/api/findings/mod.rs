@@ -10,8 +10,10 @@ mod export;
 mod history;
 mod indexer;
 mod list;
+mod of_matches;
 mod params;
 mod places;
+mod summary;
 mod suppressions;
 mod triage;
 pub(crate) mod types;
@@ -22,10 +24,11 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 
 pub(crate) use self::{
     cache::Indexes,
-    convert::dataset_values,
+    convert::{dataset_values, wide_text},
     detail::load,
     history::rule_catalog,
-    list::{by_rule, by_sha256},
+    list::{by_host, by_rule, by_sha256},
+    of_matches::attach_to_matches,
     places::places_of,
     version_cache::CurrentVersion,
 };
@@ -36,6 +39,7 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(list::list_findings))
         .routes(routes!(list::get_finding_facets))
         .routes(routes!(list::list_finding_groups))
+        .routes(routes!(summary::get_inbox_summary))
         .routes(routes!(export::export_findings))
         .routes(routes!(triage::triage_findings))
         .routes(routes!(detail::get_finding))

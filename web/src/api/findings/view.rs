@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use client::{findings::incomplete, names::key_name, policy::Policy, text::plural};
+use client::{findings::incomplete, policy::Policy, text::plural};
 use findings_index::{Coverage, Filter, Snapshot, Triage};
 use protocol::v1;
 use tokio::{
@@ -31,7 +31,7 @@ pub(super) struct View {
     pub(super) snapshot: Arc<Snapshot>,
     pub(super) triage: Arc<Triage>,
     pub(super) policy: Policy,
-    hunts: Arc<[v1::Hunt]>,
+    pub(super) hunts: Arc<[v1::Hunt]>,
     failure: Option<String>,
     queries: Arc<Semaphore>,
 }
@@ -124,16 +124,18 @@ impl View {
     /// Reports whether the results for `filter` may be incomplete, and why.
     pub(super) fn coverage(&self, filter: &Filter) -> FindingsCoverage {
         let Coverage { indexed, pending, unreadable } = self.snapshot.coverage();
-        let mut warnings = Vec::from_iter(self.pending_warning());
-        if unreadable > 0 {
-            warnings.push(format!("{} could not be read from object storage", plural(unreadable, "finding")));
-        }
-        let allows = |names: &[String], key| names.is_empty() || names.iter().any(|name| name == key_name(key));
-        let hunts = self.hunts.iter().filter(|hunt| {
-            allows(&filter.rulesets, hunt.ruleset.as_ref()) && allows(&filter.corpora, hunt.corpus.as_ref())
-        });
+        let mut warnings = self.missing();
+        let hunts = self.hunts.iter().filter(|hunt| incomplete::is_selected(hunt, &filter.rulesets, &filter.corpora));
         warnings.extend(incomplete::reasons(&hunts.cloned().collect::<Vec<_>>()));
         FindingsCoverage { complete: pending + unreadable == 0, indexed, pending, unreadable, warnings }
+    }
+
+    /// Returns the reasons why the index lacks findings that the cluster has recorded.
+    pub(super) fn missing(&self) -> Vec<String> {
+        let unreadable = Some(self.snapshot.coverage().unreadable).filter(|findings| *findings > 0);
+        let unreadable =
+            unreadable.map(|it| format!("{} could not be read from object storage", plural(it, "finding")));
+        self.pending_warning().into_iter().chain(unreadable).collect()
     }
 
     fn pending_warning(&self) -> Option<String> {

@@ -1,0 +1,159 @@
+//! Summarizes the inbox for the overview.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, PoisonError, Weak},
+};
+
+use client::{names::key_name, receipt::Receipt, text::plural};
+use findings_index::{DayCounts, Filter, Snapshot, Summary, Triage};
+use jiff::Timestamp;
+use protocol::v1;
+use serde::Serialize;
+use types::Severity;
+use utoipa::ToSchema;
+
+use super::{
+    types::{FacetValue, FindingSummary, FindingsCoverage},
+    view::query,
+};
+use crate::{ApiError, Json, Scope, Time};
+
+const TREND_DAYS: u64 = 30;
+const LEVELS: [Option<Severity>; 6] = [
+    Some(Severity::Critical),
+    Some(Severity::High),
+    Some(Severity::Medium),
+    Some(Severity::Low),
+    Some(Severity::Informational),
+    None,
+];
+
+/// The numbers of the overview. Suppressed findings are not counted.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct InboxSummary {
+    /// Number of open findings, which the filter `state=new&state=in_progress&suppressed=false` selects.
+    open: u64,
+    /// The open findings of all 5 severity levels, highest first, followed by `none`.
+    severities: Vec<FacetValue>,
+    /// Number of open findings that are assigned to the caller, or to the owner of the caller's token.
+    assigned_to_me: u64,
+    /// The last 30 days in UTC, oldest first.
+    trend: Vec<InboxDay>,
+    /// The 5 newest open findings.
+    newest: Vec<FindingSummary>,
+    /// Its warnings also cover the files that could not be scanned, and the corpora that no ruleset scans.
+    coverage: FindingsCoverage,
+}
+
+/// The findings that first matched on one day, by their current state.
+#[derive(Debug, Serialize, ToSchema)]
+struct InboxDay {
+    since: Time,
+    until: Time,
+    open: u64,
+    /// Number of findings that are resolved or false positives, including those in deleted files.
+    closed: u64,
+}
+
+/// Summarize the inbox
+///
+/// Counts the open findings by severity, those that are assigned to the caller, and the findings of each of the last
+/// 30 days.
+#[utoipa::path(get, path = "/tenants/{tenant}/findings/summary", operation_id = "get_inbox_summary", tag = "findings",
+    responses((status = 200, description = "The counts.", body = InboxSummary)))]
+pub(super) async fn get_inbox_summary(scope: Scope) -> Result<Json<InboxSummary>, ApiError> {
+    scope.require("Scan/ListFindings")?;
+    let cache = scope.state().features.findings.tenant(scope.tenant());
+    let (user, corpora) = (scope.identity().name.to_string(), scope.cluster().corpora().await?);
+    let summary = query(&scope, move |view| {
+        let summary = cache.summary.get(&view.snapshot, &view.triage)?;
+        let severities = LEVELS.map(|level| FacetValue {
+            value: level.map_or("none", Severity::as_str).to_owned(),
+            count: summary.severities.get(&level).copied().unwrap_or(0),
+        });
+        let mut coverage = view.coverage(&Filter::open());
+        coverage.warnings.extend(unscanned(&view.hunts, &corpora));
+        Ok(InboxSummary {
+            open: summary.open(),
+            severities: severities.into(),
+            assigned_to_me: summary.assignees.get(&user).copied().unwrap_or(0),
+            trend: trend(&summary, Time(Timestamp::now())),
+            newest: summary.newest.iter().map(|hit| view.summarize_hit(hit)).collect::<Result<_, _>>()?,
+            coverage,
+        })
+    });
+    summary.await.map(Json)
+}
+
+fn trend(summary: &Summary, now: Time) -> Vec<InboxDay> {
+    let end = now.as_ms() / Summary::DAY_MS + 1;
+    let start_of = |day| Time::from_ms(day * Summary::DAY_MS);
+    let counts = |day| {
+        let DayCounts { open, closed } = summary.days.get(&day).copied().unwrap_or_default();
+        InboxDay { since: start_of(day), until: start_of(day + 1), open, closed }
+    };
+    (end.saturating_sub(TREND_DAYS)..end).map(counts).collect()
+}
+
+/// Describes the files that have no result and are not pending.
+fn unscanned(hunts: &[v1::Hunt], corpora: &[v1::Corpus]) -> Vec<String> {
+    let hunted: BTreeSet<_> = hunts.iter().map(|hunt| key_name(hunt.corpus.as_ref())).collect();
+    let names = corpora.iter().map(|corpus| key_name(corpus.key.as_ref()));
+    let mut warnings: Vec<_> =
+        names.filter(|name| !hunted.contains(name)).map(|name| format!("no ruleset scans corpus {name}")).collect();
+    let exceptions = hunts.iter().flat_map(Receipt::from_hunt).map(|receipt| receipt.exceptions());
+    let exceptions: Vec<_> = exceptions.filter(|files| *files > 0).collect();
+    let files = plural(exceptions.iter().sum(), "file");
+    match exceptions.len() {
+        0 => {}
+        1 => warnings.push(format!("{files} could not be scanned")),
+        count => warnings.push(format!("{files} could not be scanned, summed over {count} hunts")),
+    }
+    warnings
+}
+
+/// A tenant's latest summary, which all users share until the findings, the triage decisions or the policy change.
+#[derive(Default)]
+pub(super) struct SummaryCache(Mutex<Option<Cached>>);
+
+/// The weak references identify the inputs without keeping their index files open.
+struct Cached {
+    snapshot: Weak<Snapshot>,
+    triage: Weak<Triage>,
+    summary: Arc<Summary>,
+}
+
+impl SummaryCache {
+    /// Holds the lock while it scans the index, so that concurrent requests share one scan.
+    fn get(&self, snapshot: &Arc<Snapshot>, triage: &Arc<Triage>) -> findings_index::Result<Arc<Summary>> {
+        let (weak_snapshot, weak_triage) = (Arc::downgrade(snapshot), Arc::downgrade(triage));
+        let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(it) =
+            cached.as_ref().filter(|it| it.snapshot.ptr_eq(&weak_snapshot) && it.triage.ptr_eq(&weak_triage))
+        {
+            return Ok(it.summary.clone());
+        }
+        let summary = Arc::new(snapshot.summary(triage)?);
+        *cached = Some(Cached { snapshot: weak_snapshot, triage: weak_triage, summary: summary.clone() });
+        Ok(summary)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use client::triage::TriageChanges;
+
+    use super::*;
+
+    #[test]
+    fn summary_is_reused_until_an_input_changes() {
+        let (cache, snapshot, mut triage) = (SummaryCache::default(), Arc::default(), Arc::<Triage>::default());
+        let first = cache.get(&snapshot, &triage).unwrap();
+        assert!(Arc::ptr_eq(&first, &cache.get(&snapshot, &triage).unwrap()));
+        Arc::make_mut(&mut triage).apply(TriageChanges::default());
+        let second = cache.get(&snapshot, &triage).unwrap();
+        assert!(!Arc::ptr_eq(&first, &second));
+        assert!(!Arc::ptr_eq(&second, &cache.get(&Arc::default(), &triage).unwrap()));
+    }
+}

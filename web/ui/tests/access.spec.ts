@@ -4,6 +4,8 @@ import { expect, test } from "./support/test";
 const ANALYST_SECTIONS = [
   "Overview",
   "Findings",
+  "Hosts",
+  "Reports",
   "Suppressions",
   "Alerts",
   "Rules",

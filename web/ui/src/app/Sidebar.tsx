@@ -22,6 +22,9 @@ const THEMES = [
   { value: "dark", label: "Dark theme", icon: Moon },
 ] as const;
 
+/** The sections of the pages whose paths do not start with that of a section. */
+const PARENT_SECTIONS: Record<string, string> = { "/files": "/findings", "/host": "/hosts", "/related": "/search" };
+
 interface SidebarProps {
   session: Schemas["Session"];
   tenant: string;
@@ -71,7 +74,8 @@ export function Sidebar({ session, tenant, access }: SidebarProps) {
 
 function SectionList({ sections }: { sections: Section[] }) {
   const [location] = useLocation();
-  const current = location.startsWith("/files/") ? "/findings" : `/${location.split("/")[1]}`;
+  const first = `/${location.split("/")[1]}`;
+  const current = PARENT_SECTIONS[first] ?? first;
   return (
     <ul className="sidebar-sections">
       {sections.map(({ label, path, icon: Icon }) => (

@@ -4,6 +4,7 @@ import {
   Bell,
   BellOff,
   Braces,
+  FileSearch,
   GitBranch,
   Inbox,
   KeyRound,
@@ -12,6 +13,7 @@ import {
   Radar,
   ScanSearch,
   ScrollText,
+  Server,
   TextSearch,
   Users,
 } from "lucide-react";
@@ -29,6 +31,8 @@ export interface Section {
 export const WORK_SECTIONS: Section[] = [
   { label: "Overview", path: "/", icon: LayoutDashboard, key: "o" },
   { label: "Findings", path: "/findings", icon: Inbox, key: "f", permission: "Scan/ListFindings" },
+  { label: "Hosts", path: "/hosts", icon: Server, key: "m", permission: "Search/ListHosts" },
+  { label: "Reports", path: "/reports", icon: FileSearch, key: "i", permission: "Reports/ListReports" },
   { label: "Suppressions", path: "/suppressions", icon: BellOff, key: "u", permission: "Policy/GetPolicy" },
   { label: "Alerts", path: "/alerts", icon: Bell, key: "l" },
   { label: "Rules", path: "/rules", icon: Braces, key: "r" },

@@ -13,13 +13,20 @@ import { FilePage } from "../files/FilePage";
 import { UnhashedFilePage } from "../files/UnhashedFilePage";
 import { FindPage } from "../find/FindPage";
 import { FindingsPage } from "../findings/FindingsPage";
+import { HostPage } from "../hosts/HostPage";
+import { HostsPage } from "../hosts/HostsPage";
 import { HuntPage } from "../hunts/HuntPage";
 import { HuntsPage } from "../hunts/HuntsPage";
 import { OverviewPage } from "../overview/OverviewPage";
+import { ReportPage } from "../reports/ReportPage";
+import { ReportsPage } from "../reports/ReportsPage";
+import { REVIEW_PAGE } from "../reports/review";
+import { ReviewPage } from "../reports/ReviewPage";
 import { RulePage } from "../rules/RulePage";
 import { RulesetPage } from "../rules/RulesetPage";
 import { RulesetsPage } from "../rules/RulesetsPage";
 import { ScanPage } from "../scan/ScanPage";
+import { RelatedPage } from "../search/RelatedPage";
 import { SearchPage } from "../search/SearchPage";
 import { useTenant } from "../session/tenant";
 import { SuppressionsPage } from "../suppressions/SuppressionsPage";
@@ -35,6 +42,33 @@ export function Routes() {
         <Require permission="Scan/ListFindings">
           <FindingsPage />
         </Require>
+      </Route>
+      <Route path="/hosts">
+        <Require permission="Search/ListHosts">
+          <HostsPage />
+        </Require>
+      </Route>
+      <Route path="/host">
+        <Require permission="Search/ListHosts">
+          <HostPage />
+        </Require>
+      </Route>
+      <Route path="/reports">
+        <Require permission="Reports/ListReports">
+          <ReportsPage />
+        </Require>
+      </Route>
+      <Route path={REVIEW_PAGE}>
+        <Require permission="Reports/PutReport">
+          <ReviewPage />
+        </Require>
+      </Route>
+      <Route path="/reports/:name">
+        {({ name }) => (
+          <Require permission="Reports/GetReport">
+            <ReportPage key={name} name={name} />
+          </Require>
+        )}
       </Route>
       <Route path="/suppressions">
         <Require permission="Policy/GetPolicy">
@@ -81,6 +115,11 @@ export function Routes() {
       <Route path="/search">
         <Require permission="Search/Find">
           <SearchPage />
+        </Require>
+      </Route>
+      <Route path="/related">
+        <Require permission="Search/Find">
+          <RelatedPage />
         </Require>
       </Route>
       <Route path="/scan">

@@ -4,10 +4,12 @@ import type { Schemas } from "../api/client";
 import { distinctPlaces } from "../find/combine";
 import type { HashLookup } from "../find/lookup";
 import { LookupStatus } from "../find/LookupStatus";
+import { PLACE_TIMES } from "../find/Places";
 import { useSteps } from "../find/steps";
 import { fileLink, fullPath } from "../findings/FilePath";
+import { HostLink } from "../hosts/HostLink";
 import { formatBytes, formatCount } from "../lib/format";
-import { Badge, Card, Hash, Link, Notice, Text, Time } from "../ui";
+import { Badge, Card, Facts, Hash, Link, Notice, Text, Time } from "../ui";
 import { filePage } from "./links";
 
 type Props = { file: Schemas["FileSummary"] };
@@ -84,13 +86,15 @@ export function LocationsCard({ file, lookup }: Props & { lookup: HashLookup }) 
             <Text value={fullPath(place.path, place.member)} />
             <div className="row wrap muted small">
               {place.corpus}
-              {place.first_seen && <Time value={place.first_seen} />}
               {place.gone && <Badge>Deleted</Badge>}
               {place.member.length > 0 && place.file_sha256 && (
                 <Link className="link" to={filePage(place.file_sha256, place)}>
                   Open the archive
                 </Link>
               )}
+            </div>
+            <div className="small">
+              <PlaceFacts place={place} />
             </div>
           </li>
         ))}
@@ -102,6 +106,19 @@ export function LocationsCard({ file, lookup }: Props & { lookup: HashLookup }) 
         </Link>
       )}
     </Card>
+  );
+}
+
+function PlaceFacts({ place }: { place: Schemas["FilePlace"] | Schemas["FileLocation"] }) {
+  const times = PLACE_TIMES.filter(({ key }) => place[key]);
+  if (!place.host && times.length === 0) return null;
+  return (
+    <Facts
+      items={[
+        place.host ? ["Host", <HostLink host={place.host} />] : null,
+        ...times.map(({ key, label }) => [label, <Time value={place[key]} exact />] as const),
+      ]}
+    />
   );
 }
 

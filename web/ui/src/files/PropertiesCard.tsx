@@ -16,7 +16,7 @@ interface PropertiesCardProps {
 }
 
 export function PropertiesCard({ file: { sha256, size, total_locations }, details, lookup }: PropertiesCardProps) {
-  const { format, modified_at, location } = details.data ?? {};
+  const { format, modified_at } = details.data ?? {};
   const result = lookup.totals?.results[0];
   const unread = <Muted>{details.isPending ? "Reading the file…" : "Unavailable"}</Muted>;
 
@@ -27,11 +27,11 @@ export function PropertiesCard({ file: { sha256, size, total_locations }, detail
   }
 
   // Each copy has its own modification time.
-  const copy = location && Math.max(total_locations, result?.place_count ?? 0) > 1 && (
-    <div className="muted small">
-      <Text value={location.path} />
-    </div>
+  const times = [modified_at, ...(result?.places ?? []).map((place) => place.modified_at)].flatMap(
+    (time) => time ?? [],
   );
+  const [modified] = times.toSorted((a, b) => Date.parse(a) - Date.parse(b));
+  const hasCopies = Math.max(total_locations, result?.place_count ?? 0) > 1;
   const retry = (
     <Button size="small" onClick={() => details.refetch()}>
       Retry
@@ -45,15 +45,15 @@ export function PropertiesCard({ file: { sha256, size, total_locations }, detail
           format?.mime_type ? ["MIME type", <Text value={format.mime_type} />] : null,
           ["Size", size < 1024 ? plural(size, "byte") : `${formatBytes(size)} (${plural(size, "byte")})`],
           [
-            "First seen",
+            "File first seen",
             result ? <FirstSeen result={result} /> : <Muted>{lookup.error ? "Unavailable" : "Looking up…"}</Muted>,
           ],
-          modified_at
+          modified
             ? [
-                "Modified",
+                "File modified",
                 <>
-                  <Time value={modified_at} exact />
-                  {copy}
+                  <Time value={modified} exact />
+                  {hasCopies && <div className="muted small">The earliest known among its copies</div>}
                 </>,
               ]
             : null,

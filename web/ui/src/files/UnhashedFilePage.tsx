@@ -4,11 +4,13 @@ import { useQuery } from "@tanstack/react-query";
 import { useEffect } from "react";
 
 import { api, type Schemas, unwrap } from "../api/client";
+import { PLACE_TIMES } from "../find/Places";
 import { fileName } from "../findings/FilePath";
+import { HostLink } from "../hosts/HostLink";
 import { formatBytes } from "../lib/format";
 import { joinUrl, useGo, useUrlParams, withParams } from "../lib/url";
 import { useTenant } from "../session/tenant";
-import { Badge, Card, EmptyState, Facts, Link, Loading, Notice, Page, Query, Text } from "../ui";
+import { Badge, Card, EmptyState, Facts, Link, Loading, Notice, Page, Query, Text, Time } from "../ui";
 import { filePage, namedFile, type StoredFile } from "./links";
 
 const CRUMBS = [{ label: "Find", to: "/find" }];
@@ -45,7 +47,9 @@ function FileAtPath({ corpus, path }: StoredFile) {
   return contentPage ? <Loading /> : <Query query={query}>{(place) => <Properties place={place} />}</Query>;
 }
 
-function Properties({ place: { corpus, path, size, gone } }: { place: Schemas["FilePlace"] }) {
+function Properties({ place }: { place: Schemas["FilePlace"] }) {
+  const { corpus, host, path, size, gone } = place;
+  const times = PLACE_TIMES.filter(({ key }) => place[key]);
   const corpusLink = (
     <Link className="link" to={joinUrl("/hunts", withParams("", { corpus }))}>
       {corpus}
@@ -57,9 +61,11 @@ function Properties({ place: { corpus, path, size, gone } }: { place: Schemas["F
       <Card title="Properties" actions={gone && <Badge>Deleted</Badge>}>
         <Facts
           items={[
+            host ? ["Host", <HostLink host={host} />] : null,
             ["Corpus", corpusLink],
             ["Path", <Text value={path} />],
             ["Size", formatBytes(size)],
+            ...times.map(({ key, label }) => [label, <Time value={place[key]} exact />] as const),
           ]}
         />
       </Card>

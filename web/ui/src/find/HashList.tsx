@@ -67,7 +67,7 @@ function HashTable({ results }: { results: Result[] }) {
             <th>Result</th>
             <th className="fill">Places</th>
             <th className="num">Copies</th>
-            <th className="num">First seen</th>
+            <th className="num">File first seen</th>
           </tr>
         </thead>
         <tbody>
@@ -96,7 +96,7 @@ function HashRow({ result }: { result: Result }) {
       </td>
       <td className="fill">
         {places.slice(0, PLACES_PER_ROW).map((place, index) => (
-          <PlaceLink key={index} place={place} />
+          <PlaceLink key={index} place={place} withHost />
         ))}
         {place_count > PLACES_PER_ROW && (
           <Link className="link small" to={page}>

@@ -1,25 +1,42 @@
 // Lists the places that a look-up found.
 
+import "./find.css";
+
 import type { Schemas } from "../api/client";
 import { filePage, unhashedFilePage } from "../files/links";
 import { FilePath } from "../findings/FilePath";
+import { HostLink } from "../hosts/HostLink";
 import { formatBytes, formatCount } from "../lib/format";
 import { Badge, Link, Time } from "../ui";
 import { useSteps } from "./steps";
 
 type Place = Schemas["FilePlace"];
 
+/** The times of a file in one place. Each label names the file, because a finding has a time of its own. */
+export const PLACE_TIMES = [
+  { key: "first_seen", label: "File first seen", meaning: "When Dragnet first listed the file in this place" },
+  { key: "modified_at", label: "File modified", meaning: "The modification time in the file system" },
+  { key: "deleted_at", label: "File deleted", meaning: "When Dragnet noticed that the file was deleted or changed" },
+] as const;
+
 export function PlaceTable({ label, places }: { label: string; places: Place[] }) {
   const { shown, more } = useSteps(places);
+  const showsHost = places.some(({ host }) => host);
+  const times = PLACE_TIMES.filter(({ key }) => places.some((place) => place[key]));
   return (
     <>
-      <table className="table" aria-label={label}>
+      <table className="table find-places" aria-label={label}>
         <thead>
           <tr>
             <th className="fill">File</th>
+            {showsHost && <th>Host</th>}
             <th>Corpus</th>
             <th className="num">Size</th>
-            <th className="num">First seen</th>
+            {times.map(({ key, label, meaning }) => (
+              <th key={key} className="num" title={meaning}>
+                {label}
+              </th>
+            ))}
           </tr>
         </thead>
         <tbody>
@@ -28,9 +45,18 @@ export function PlaceTable({ label, places }: { label: string; places: Place[] }
               <th scope="row" className="fill">
                 <PlaceLink place={place} />
               </th>
+              {showsHost && (
+                <td>
+                  <HostLink host={place.host} />
+                </td>
+              )}
               <td className="muted">{place.corpus}</td>
               <td className="num muted">{formatBytes(place.size)}</td>
-              <td className="num muted">{place.first_seen ? <Time value={place.first_seen} exact /> : "Unknown"}</td>
+              {times.map(({ key }) => (
+                <td key={key} className="num muted">
+                  <Time value={place[key]} exact />
+                </td>
+              ))}
             </tr>
           ))}
         </tbody>
@@ -40,8 +66,8 @@ export function PlaceTable({ label, places }: { label: string; places: Place[] }
   );
 }
 
-/** Shows a place, with a link to its page. */
-export function PlaceLink({ place }: { place: Place }) {
+/** Shows a place, with a link to its page. `withHost` is for a table that has no column of hosts. */
+export function PlaceLink({ place, withHost }: { place: Place; withHost?: boolean }) {
   const { corpus, path, member, sha256, gone } = place;
   return (
     <div className="row">
@@ -51,6 +77,7 @@ export function PlaceLink({ place }: { place: Place }) {
       {member.length > 0 && <Badge>In an archive</Badge>}
       {!sha256 && <Badge tone="warning">Not hashed</Badge>}
       {gone && <Badge>Deleted</Badge>}
+      {withHost && place.host && <HostLink host={place.host} />}
     </div>
   );
 }

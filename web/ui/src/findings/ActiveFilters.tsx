@@ -17,11 +17,14 @@ const LABELS = {
   sha256: "SHA-256",
   file_sha256: "File",
   path: "Path",
+  note: "Note",
+  text: "Path or note",
   gone: "Deleted files",
   closed: "Closed and suppressed",
   suppressed: "Suppressed",
   assignee: "Assignee",
   unassigned: "Assignee",
+  no_host: "Host",
 };
 
 function describe(name: string, value: string): string {
@@ -29,6 +32,7 @@ function describe(name: string, value: string): string {
   if (name === "gone" || name === "closed") return value === "true" ? "included" : "hidden";
   if (name === "suppressed") return value === "true" ? "only" : "hidden";
   if (name === "unassigned") return value === "true" ? "nobody" : "anybody";
+  if (name === "no_host") return value === "true" ? "none" : "any";
   const isTime = (name === "since" || name === "until") && !Number.isNaN(Date.parse(value));
   return isTime ? formatSecond(new Date(value)) : value;
 }

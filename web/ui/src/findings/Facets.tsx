@@ -1,13 +1,14 @@
 // The panel of filters, with the number of findings for each value.
 
-import { type ReactNode, useState } from "react";
+import { type ReactNode, useId, useState } from "react";
 
 import type { Schemas } from "../api/client";
 import { formatCompact, formatCount } from "../lib/format";
 import { useUrlParams } from "../lib/url";
 import { useTenant } from "../session/tenant";
 import { Loading, Severity, severityRank, Text } from "../ui";
-import { FACET_NAMES, type FacetName, FACETS, toggled } from "./filter";
+import { AssigneeOptions } from "./AssigneeOptions";
+import { FACET_NAMES, type FacetName, FACETS, facetChanges, facetValues, toggled } from "./filter";
 import { isState, STATE_NAMES, TriageState } from "./TriageState";
 
 const COLLAPSED_VALUES = 5;
@@ -42,6 +43,7 @@ function Assignees() {
   const { user } = useTenant();
   const [params, update] = useUrlParams();
   const selected = params.getAll("assignee");
+  const options = useId();
   return (
     <fieldset className="facet">
       <legend>Assignee</legend>
@@ -59,8 +61,10 @@ function Assignees() {
       <ValueInput
         label="Filter by assignee"
         placeholder="Another user"
+        list={options}
         onAdd={(name) => update({ assignee: [...new Set([...selected, name])] })}
       />
+      <AssigneeOptions id={options} />
     </fieldset>
   );
 }
@@ -68,7 +72,7 @@ function Assignees() {
 function Facet({ name, facet }: { name: FacetName; facet: Schemas["Facet"] }) {
   const [params, update] = useUrlParams();
   const [expanded, setExpanded] = useState(false);
-  const selected = params.getAll(name);
+  const selected = facetValues(params, name);
   const counts = new Map(facet.values.map(({ value, count }) => [value, count]));
   const values = ordered(name, [...new Set([...counts.keys(), ...selected])]);
   const shown = values.filter((value, index) => expanded || index < COLLAPSED_VALUES || selected.includes(value));
@@ -85,12 +89,19 @@ function Facet({ name, facet }: { name: FacetName; facet: Schemas["Facet"] }) {
           onAdd={(rule) => update({ rule: toggled(selected, rule) })}
         />
       )}
+      {name === "host" && expanded && (
+        <ValueInput
+          label="Filter by host"
+          placeholder="Another host"
+          onAdd={(host) => update(facetChanges(name, [...new Set([...selected, host])]))}
+        />
+      )}
       {shown.map((value) => (
         <label key={value} className="facet-value">
           <input
             type="checkbox"
             checked={selected.includes(value)}
-            onChange={() => update({ [name]: toggled(selected, value) })}
+            onChange={() => update(facetChanges(name, toggled(selected, value)))}
           />
           {facetLabel(name, value)}
           <span className="facet-count num">
@@ -117,22 +128,26 @@ function ordered(name: FacetName, values: string[]): string[] {
 
 function facetLabel(name: FacetName, value: string): ReactNode {
   if (name === "state" && isState(value)) return <TriageState state={value} />;
+  if (name === "host" && !value) return <span className="muted">No host</span>;
   return name === "severity" ? <Severity level={value} /> : <Text value={value} truncate />;
 }
 
 interface ValueInputProps {
   label: string;
   placeholder: string;
+  /** The ID of a list of suggestions. */
+  list?: string;
   onAdd: (value: string) => void;
 }
 
 /** An input for a value that the panel does not list. Enter adds it to the filter. */
-function ValueInput({ label, placeholder, onAdd }: ValueInputProps) {
+function ValueInput({ label, placeholder, list, onAdd }: ValueInputProps) {
   return (
     <input
       className="facet-pattern"
       aria-label={label}
       placeholder={placeholder}
+      list={list}
       spellCheck={false}
       onKeyDown={({ key, currentTarget: input }) => {
         if (key !== "Enter" || !input.value.trim()) return;

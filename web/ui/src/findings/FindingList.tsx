@@ -39,6 +39,7 @@ export function FindingList({ filter, sort }: { filter: Filter; sort: Sort }) {
   const ids = items.map(({ id }) => id);
   // Paths get the width of a column that does not tell the rows apart.
   const showsCorpus = items.some(({ corpus }) => corpus !== items[0]?.corpus);
+  const showsHost = items.some(({ host }) => host);
   const showsAssignee = items.some(({ triage }) => triage.assignee);
   const selection = selectionOf(ids, selected, setSelected);
   // Polling resumes once no selected row is left on the page.
@@ -123,6 +124,7 @@ export function FindingList({ filter, sort }: { filter: Filter; sort: Sort }) {
               <table ref={table} className="table findings-table" aria-label="Findings">
                 <FindingHeader
                   findings={items}
+                  showsHost={showsHost}
                   showsCorpus={showsCorpus}
                   showsAssignee={showsAssignee}
                   selected={selection.ids.length}
@@ -133,6 +135,7 @@ export function FindingList({ filter, sort }: { filter: Filter; sort: Sort }) {
                     <FindingRow
                       key={finding.id}
                       finding={finding}
+                      showsHost={showsHost}
                       showsCorpus={showsCorpus}
                       to={joinUrl("/findings", withParams(params, { finding: finding.id }))}
                       showsAssignee={showsAssignee}
@@ -172,15 +175,17 @@ export function FindingList({ filter, sort }: { filter: Filter; sort: Sort }) {
 
 interface FindingHeaderProps {
   findings: Schemas["FindingSummary"][];
+  showsHost: boolean;
   showsCorpus: boolean;
   showsAssignee: boolean;
   selected: number;
   onToggle: () => void;
 }
 
-function FindingHeader({ findings, showsCorpus, showsAssignee, selected, onToggle }: FindingHeaderProps) {
+function FindingHeader({ findings, showsHost, showsCorpus, showsAssignee, selected, onToggle }: FindingHeaderProps) {
   const rows = findings.length;
   const rules = findings.map(({ rule }) => rule);
+  const hosts = findings.map(({ host }) => host ?? "");
   const corpora = findings.map(({ corpus }) => corpus);
   const assignees = findings.map(({ triage }) => triage.assignee ?? "");
   return (
@@ -204,6 +209,11 @@ function FindingHeader({ findings, showsCorpus, showsAssignee, selected, onToggl
           Rule
         </th>
         <th>File</th>
+        {showsHost && (
+          <th className="findings-name findings-host" style={fitWidth(["Host", ...hosts])}>
+            Host
+          </th>
+        )}
         {showsCorpus && (
           <th className="findings-name" style={fitWidth(["Corpus", ...corpora])}>
             Corpus
@@ -214,7 +224,7 @@ function FindingHeader({ findings, showsCorpus, showsAssignee, selected, onToggl
             Assignee
           </th>
         )}
-        <th className="findings-time num">First seen</th>
+        <th className="findings-time num">First matched</th>
       </tr>
     </thead>
   );

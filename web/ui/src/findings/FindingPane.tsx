@@ -4,6 +4,7 @@ import { ArrowRight, X } from "lucide-react";
 
 import type { Schemas } from "../api/client";
 import { MatchList } from "../files/MatchList";
+import { HostLink } from "../hosts/HostLink";
 import { formatBytes } from "../lib/format";
 import { ruleLink } from "../rules/links";
 import { SuppressedNotice } from "../suppressions/Suppressed";
@@ -110,8 +111,9 @@ function Details({ finding }: { finding: Schemas["FindingDetail"] }) {
             ],
             ["SHA-256", <Hash value={content.sha256} />],
             ["Size", formatBytes(content.size)],
+            finding.host ? ["Host", <HostLink host={finding.host} />] : null,
             ["Corpus", finding.corpus],
-            ["First seen", <Time value={finding.first_found} exact />],
+            ["First matched", <Time value={finding.first_found} exact />],
           ]}
         />
       </div>

@@ -3,6 +3,7 @@
 import { MessageSquareText } from "lucide-react";
 
 import type { Schemas } from "../api/client";
+import { HostLink } from "../hosts/HostLink";
 import { visible } from "../lib/text";
 import { SuppressedIcon } from "../suppressions/Suppressed";
 import { Link, Severity, Text, Time } from "../ui";
@@ -14,6 +15,7 @@ interface FindingRowProps {
   finding: Schemas["FindingSummary"];
   /** The URL that opens the finding. */
   to: string;
+  showsHost: boolean;
   showsCorpus: boolean;
   showsAssignee: boolean;
   current: boolean;
@@ -27,6 +29,7 @@ interface FindingRowProps {
 export function FindingRow({
   finding,
   to,
+  showsHost,
   showsCorpus,
   showsAssignee,
   current,
@@ -73,6 +76,11 @@ export function FindingRow({
           <Presence finding={finding} />
         </div>
       </td>
+      {showsHost && (
+        <td className="findings-name">
+          <HostLink host={finding.host} />
+        </td>
+      )}
       {showsCorpus && (
         <td className="findings-name muted">
           <Text value={finding.corpus} truncate />

@@ -23,6 +23,7 @@ export function GroupList({ filter, by, sort }: { filter: Filter; by: GroupBy; s
   const [index, setIndex] = useState(-1);
   const query = useGroups(filter, by, sort, cursors.at(-1));
   const rows = query.data?.items.length ?? 0;
+  const showsHosts = query.data?.items.some(({ hosts }) => hosts > 0);
   useHotkeys({
     j: () => focusRow(table.current, stepRow(index, 1, rows)),
     k: () => focusRow(table.current, stepRow(index, -1, rows)),
@@ -62,14 +63,15 @@ export function GroupList({ filter, by, sort }: { filter: Filter; by: GroupBy; s
                     ) : (
                       <th className="findings-name">SHA-256</th>
                     )}
+                    {showsHosts && <th className="findings-count num">Hosts</th>}
                     <th className="findings-count num">Findings</th>
                     <th className="findings-count num">New</th>
                     <th className="findings-triage">Triage</th>
-                    <th className="findings-time num">Latest</th>
+                    <th className="findings-time num">Latest match</th>
                   </tr>
                 </thead>
                 <tbody>
-                  {page.items.map(({ latest, count, states, severity_level, rules, has_more_rules }, row) => (
+                  {page.items.map(({ latest, hosts, count, states, severity_level, rules, has_more_rules }, row) => (
                     <tr
                       key={latest.id}
                       aria-current={row === index || undefined}
@@ -92,6 +94,7 @@ export function GroupList({ filter, by, sort }: { filter: Filter; by: GroupBy; s
                       <td className="findings-name muted truncate">
                         {by === "rule" ? latest.ruleset : <span className="mono">{latest.sha256.slice(0, 12)}</span>}
                       </td>
+                      {showsHosts && <td className="num">{hosts > 0 ? formatCount(hosts) : "–"}</td>}
                       <td className="num">{formatCount(count)}</td>
                       <td className="num muted">{formatCount(states.new)}</td>
                       <td>

@@ -4,13 +4,14 @@
 
 import type { Schemas } from "../api/client";
 import type { operations } from "../api/schema";
-import type { ParamChanges } from "../lib/url";
+import { joinUrl, type ParamChanges, withParams } from "../lib/url";
 import { OPEN_STATES } from "./TriageState";
 
 export const FACETS = {
   state: "State",
   severity: "Severity",
   rule: "Rule",
+  host: "Host",
   tag: "Tag",
   corpus: "Corpus",
   ruleset: "Ruleset",
@@ -30,11 +31,14 @@ const FILTER_PARAMS = [
   "sha256",
   "file_sha256",
   "path",
+  "note",
+  "text",
   "gone",
   "closed",
   "suppressed",
   "assignee",
   "unassigned",
+  "no_host",
 ];
 
 /** The changes that remove every filter. */
@@ -44,6 +48,21 @@ export const NO_FILTER: ParamChanges = Object.fromEntries(FILTER_PARAMS.map((nam
 export function hiddenByDefault(params: URLSearchParams): { closed: boolean; suppressed: boolean } {
   const showsAll = params.get("closed") === "true";
   return { closed: !showsAll && !params.has("state"), suppressed: !showsAll && !params.has("suppressed") };
+}
+
+/** Returns a facet's selected values. The URL has `no_host=true` for the empty name, which means "no host". */
+export function facetValues(params: URLSearchParams, name: FacetName): string[] {
+  return [...params.getAll(name), ...(name === "host" && params.get("no_host") === "true" ? [""] : [])];
+}
+
+/** Returns the changes that select these values of a facet. */
+export function facetChanges(name: FacetName, values: string[]): ParamChanges {
+  return name === "host" ? { host: values, no_host: values.includes("") ? "true" : null } : { [name]: values };
+}
+
+/** Returns the inbox with these parameters. */
+export function inboxLink(params: ParamChanges = {}): string {
+  return joinUrl("/findings", withParams("", params));
 }
 
 /** Reads the filter from the URL. The server validates it. */
@@ -58,6 +77,7 @@ export function parseFilter(params: URLSearchParams): Filter {
     severity: params.getAll("severity"),
     min_severity: one("min_severity") as Schemas["SeverityLevel"] | undefined,
     rule: params.getAll("rule"),
+    host: facetValues(params, "host"),
     tag: params.getAll("tag"),
     corpus: params.getAll("corpus"),
     ruleset: params.getAll("ruleset"),
@@ -66,6 +86,8 @@ export function parseFilter(params: URLSearchParams): Filter {
     sha256: one("sha256"),
     file_sha256: one("file_sha256"),
     path: one("path"),
+    note: one("note"),
+    text: one("text"),
     gone: params.get("gone") === "true",
     inbox: true,
   };
@@ -87,14 +109,14 @@ export function toggled(values: readonly string[], value: string): string[] {
   return values.includes(value) ? values.filter((other) => other !== value) : [...values, value];
 }
 
-/** Interprets the search box: a whole SHA-256, or `sha256:` and a prefix, selects by hash, and other text by path. */
+/** Interprets the search box: a whole SHA-256, or `sha256:` and a prefix, selects by hash, and text by path or note. */
 export function parseSearch(text: string): ParamChanges {
   const sha256 = /^(?:sha256:|(?=.{64}$))([\da-f]{4,64})$/i.exec(text.trim())?.[1];
-  return { sha256, path: sha256 ? null : text };
+  return { sha256, text: sha256 ? null : text, path: null };
 }
 
 /** Returns the text of the search box for a filter. */
-export function searchText({ sha256, path }: Filter): string {
-  if (!sha256) return path ?? "";
+export function searchText({ sha256, text, path }: Filter): string {
+  if (!sha256) return text ?? path ?? "";
   return sha256.length === 64 ? sha256 : `sha256:${sha256}`;
 }

@@ -4,7 +4,8 @@ import { useMutation } from "@tanstack/react-query";
 import { useState } from "react";
 
 import { api, queryClient, unwrap } from "../api/client";
-import { lines } from "../lib/form";
+import { HostPatternField } from "../hosts/HostPatternField";
+import { lines, optional } from "../lib/form";
 import { NAME_INPUT, suggestName } from "../lib/names";
 import { useTenant } from "../session/tenant";
 import { Button, Checkbox, Dialog, ErrorNotice, Field, FieldGroup, toast } from "../ui";
@@ -13,6 +14,7 @@ export function AddCorpusDialog({ onClose }: { onClose: () => void }) {
   const { tenant, role } = useTenant();
   const [url, setUrl] = useState("");
   const [typedName, setTypedName] = useState<string>();
+  const [hostPattern, setHostPattern] = useState("");
   const [include, setInclude] = useState("");
   const [exclude, setExclude] = useState("");
   const [indexed, setIndexed] = useState(false);
@@ -24,6 +26,7 @@ export function AddCorpusDialog({ onClose }: { onClose: () => void }) {
       const body = {
         url: url.trim(),
         create_only: true,
+        host_pattern: optional(hostPattern),
         include: lines(include),
         exclude: lines(exclude),
         index_percent: indexed ? 4 : undefined,
@@ -62,6 +65,7 @@ export function AddCorpusDialog({ onClose }: { onClose: () => void }) {
       <Field label="Name" hint="Lowercase letters, digits, hyphens and dots.">
         <input {...NAME_INPUT} value={name} onChange={(event) => setTypedName(event.target.value)} />
       </Field>
+      <HostPatternField value={hostPattern} onChange={(event) => setHostPattern(event.target.value)} />
       <Checkbox
         label="Build a content index for faster hunts and searches (4% more storage)"
         checked={indexed}

@@ -3,6 +3,7 @@
 import { useMutation } from "@tanstack/react-query";
 
 import { api, API_ROOT, queryClient, type Schemas, unwrap } from "../api/client";
+import { HostPatternField } from "../hosts/HostPatternField";
 import { useForm } from "../lib/form";
 import { formatCount, formatDuration, plural } from "../lib/format";
 import { useTenant } from "../session/tenant";
@@ -23,10 +24,12 @@ export function CorpusSettingsDialog({ corpus, onClose }: { corpus: Corpus; onCl
     compaction: corpus.compaction,
     allHashes: corpus.all_hashes,
     readBudget: corpus.read_budget ?? "",
+    hostPattern: corpus.host_pattern ?? "",
   }));
 
   const save = useMutation({
     mutationFn: () => {
+      const hostPattern = values.hostPattern.trim();
       const body = {
         // These settings would get their defaults if they were omitted.
         ...{ url, max_file_bytes, listing_interval_ms, datasets, include, exclude },
@@ -34,14 +37,16 @@ export function CorpusSettingsDialog({ corpus, onClose }: { corpus: Corpus; onCl
         events: { source: values.source, queue_url: values.source === "sqs" ? values.queue.trim() : undefined },
         adaptive_listing: values.adaptive,
         compaction: values.compaction,
-        // A cluster that is being upgraded may refuse this setting.
+        // A cluster that is being upgraded may refuse these settings.
         all_hashes: values.allHashes === corpus.all_hashes ? undefined : values.allHashes,
+        host_pattern: hostPattern === (corpus.host_pattern ?? "") ? undefined : hostPattern,
         read_budget: values.readBudget.trim() || "none",
       };
       return unwrap(api.PUT("/tenants/{tenant}/corpora/{name}", { params: { path: { tenant, name } }, body }));
     },
     onSuccess: async () => {
       await queryClient.invalidateQueries({ queryKey: [tenant, "corpora"] });
+      void queryClient.invalidateQueries({ queryKey: [tenant, "findings"] });
       toast(`Saved ${name}`);
       onClose();
     },
@@ -66,6 +71,7 @@ export function CorpusSettingsDialog({ corpus, onClose }: { corpus: Corpus; onCl
       onSubmit={() => save.isPending || save.mutate()}
       footer={footer}
     >
+      <HostPatternField {...text("hostPattern")} />
       <Field label="Content index" hint="Lets hunts and searches skip most files. Building it reads every file once.">
         <select {...text("index")}>
           <option value="0">Off</option>

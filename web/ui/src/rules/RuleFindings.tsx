@@ -6,6 +6,7 @@ import { api, type Schemas, unwrap } from "../api/client";
 import { FilePath } from "../findings/FilePath";
 import { Presence } from "../findings/Presence";
 import { TriageState } from "../findings/TriageState";
+import { HostLink } from "../hosts/HostLink";
 import { useTenant } from "../session/tenant";
 import { Badge, Card, Link, LinkButton, Loading, Query, Severity, Time } from "../ui";
 import { findingsLink } from "./links";
@@ -41,15 +42,17 @@ export function RuleFindings({ ruleset, rule }: { ruleset: string; rule: string 
 }
 
 function FindingTable({ findings }: { findings: Schemas["FindingSummary"][] }) {
+  const showsHost = findings.some(({ host }) => host);
   return (
     <table className="table table-links" aria-label="Newest findings">
       <thead>
         <tr>
           <th className="fill">File</th>
+          {showsHost && <th>Host</th>}
           <th>Corpus</th>
           <th>Severity</th>
           <th>State</th>
-          <th className="num">Found</th>
+          <th className="num">First matched</th>
         </tr>
       </thead>
       <tbody>
@@ -60,6 +63,11 @@ function FindingTable({ findings }: { findings: Schemas["FindingSummary"][] }) {
                 <FilePath finding={finding} />
               </Link>
             </th>
+            {showsHost && (
+              <td>
+                <HostLink host={finding.host} />
+              </td>
+            )}
             <td className="muted">{finding.corpus}</td>
             <td>
               <Severity level={finding.severity_level} />

@@ -1,0 +1,29 @@
+// Shows the status of a host.
+
+import type { Schemas } from "../api/client";
+import { Badge, type Tone } from "../ui";
+
+export const STATUSES: Record<Schemas["HostStatus"], { label: string; tone: Tone; meaning: string }> = {
+  open_findings: { label: "Open findings", tone: "danger", meaning: "Some findings of this host need work." },
+  incomplete: {
+    label: "Incomplete",
+    tone: "warning",
+    meaning: "Some files of this host have no result, so it is not known to be clean.",
+  },
+  unknown: { label: "Unknown", tone: "accent", meaning: "No existing file belongs to a host with exactly this name." },
+  no_open_findings: {
+    label: "No open findings",
+    tone: "neutral",
+    meaning: "Every file of this host was scanned. Its findings are closed or suppressed.",
+  },
+  clean: { label: "Clean", tone: "success", meaning: "Every file of this host was scanned, and no rule matched." },
+};
+
+export function StatusBadge({ status }: { status: Schemas["HostStatus"] }) {
+  const { label, tone } = STATUSES[status];
+  return (
+    <Badge tone={tone} dot>
+      {label}
+    </Badge>
+  );
+}

@@ -53,7 +53,14 @@ test("shows each role its part of the overview", async ({ page, signIn, checkAcc
   const sections = page.getByRole("main").getByRole("heading", { level: 2 });
   const shared = ["Corpora", "Workers", "Members", "Datasets"];
   await signIn();
-  await expect(sections).toHaveText(["Needs attention", "Recent findings", ...shared, "Recent activity"]);
+  await expect(sections).toHaveText([
+    "Needs attention",
+    "Open by severity",
+    "Last 30 days",
+    "Recent findings",
+    ...shared,
+    "Recent activity",
+  ]);
   await expect(page.getByRole("region", { name: "Members" }).getByRole("listitem")).toHaveCount(3);
   await expect(page.getByRole("region", { name: "Datasets" })).toContainText("inventory");
   await expect(page.getByRole("table", { name: "Recent findings" }).getByRole("rowheader")).toHaveCount(5);
@@ -110,4 +117,46 @@ test("warns before the token that sends a corpus's events expires", async ({ pag
     /Last event.*Token expiry\s*in 3d\s*The token that sends events/,
   );
   await page.unrouteAll({ behavior: "ignoreErrors" });
+});
+
+test("each number of findings opens a list of that length", async ({ page, cluster, signIn, checkAccessibility }) => {
+  const tenant = newTenant();
+  const files = { ...series(4, "miner-#.json", CONTENT.miner), ...series(2, "note-#.txt", CONTENT.note) };
+  cluster.addCorpus(tenant, "files", files);
+  cluster.pushRules(tenant, "intrusions");
+  cluster.waitForHunts(tenant);
+  await signIn({ role: "analyst", tenant, path: "/findings?severity=medium" });
+  await expect(page.getByRole("navigation", { name: "Pages" })).toContainText("of 4");
+  await page.keyboard.type("j3");
+  await expect(page.getByRole("navigation", { name: "Pages" })).toContainText("of 3");
+  await page.getByRole("link", { name: "Miner_Pool_Config" }).first().click();
+  await page.getByRole("button", { name: "Assign to me" }).click();
+  await expect(page.getByRole("button", { name: "Unassign" })).toBeVisible();
+
+  await page.goto("/");
+  const severities = page.getByRole("region", { name: "Open by severity" });
+  const trend = page.getByRole("region", { name: "Last 30 days" });
+  await expect(severities.getByRole("link", { name: "high 0" })).toBeVisible();
+  await checkAccessibility();
+  for (const [parent, name, count] of [
+    [page.getByRole("group", { name: "Open findings" }), "5", 5],
+    [page.getByRole("group", { name: "Assigned to me" }), "1", 1],
+    [severities, "critical 2", 2],
+    [trend, "5 open", 5],
+    [trend, "1 closed", 1],
+  ] as const) {
+    await parent.getByRole("link", { name, exact: true }).click();
+    await expect(page.getByRole("navigation", { name: "Pages" })).toContainText(`1–${count} of ${count}`);
+    await page.goBack();
+  }
+});
+
+test("says that no open findings is incomplete if a file was not scanned", async ({ page, cluster, signIn }) => {
+  const tenant = newTenant();
+  cluster.addCorpus(tenant, "files", { "large.bin": Buffer.alloc(4096) }, "--max-file-size", "1KiB");
+  cluster.pushRules(tenant, "intrusions");
+  cluster.waitForHunts(tenant);
+  await signIn({ role: "analyst", tenant });
+  const notice = page.getByRole("status").filter({ hasText: "No open findings, but the results are incomplete" });
+  await expect(notice).toContainText("1 file could not be scanned");
 });

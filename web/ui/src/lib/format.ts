@@ -3,11 +3,13 @@
 const count = new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 });
 const compact = new Intl.NumberFormat("en-US", { notation: "compact", maximumFractionDigits: 1 });
 const day = new Intl.DateTimeFormat("en-US", { dateStyle: "medium" });
+const utcDay = new Intl.DateTimeFormat("en-US", { dateStyle: "medium", timeZone: "UTC" });
 const minute = new Intl.DateTimeFormat("en-US", { dateStyle: "medium", timeStyle: "short", hourCycle: "h23" });
 const second = new Intl.DateTimeFormat("en-US", { dateStyle: "medium", timeStyle: "long", hourCycle: "h23" });
 
 export const formatCount = (value: number) => count.format(value);
 export const formatCompact = (value: number) => compact.format(value);
+export const formatUtcDay = (time: Date) => utcDay.format(time);
 export const formatMinute = (time: Date) => minute.format(time);
 export const formatSecond = (time: Date) => second.format(time);
 

@@ -14,13 +14,13 @@ import { formatBytes, formatCount, plural } from "../lib/format";
 import { useUrlParams } from "../lib/url";
 import { type Ruleset, rulesetsQuery } from "../rules/queries";
 import { useTenant } from "../session/tenant";
-import { Card, LinkButton, Notice, Page, Query, Stat, Text } from "../ui";
+import { Notice, Page, Query, Stat, Text } from "../ui";
 import { AddCorpusDialog } from "./AddCorpusDialog";
 import { AttentionCard } from "./AttentionCard";
 import { ClusterCards } from "./ClusterCards";
 import { CorporaCard } from "./CorporaCard";
-import { corporaQuery, overviewQuery } from "./queries";
-import { RecentFindings, useRecentFindings } from "./RecentFindings";
+import { InboxCards, InboxStats } from "./InboxCards";
+import { corporaQuery, inboxSummaryQuery, overviewQuery } from "./queries";
 import { SetupGuide } from "./SetupGuide";
 
 export function OverviewPage() {
@@ -74,34 +74,30 @@ function sum<T>(items: T[], value: (item: T) => number): number {
 }
 
 function Tenant({ hunts, corpora, rulesets, backlog }: TenantProps) {
-  const { can } = useTenant();
+  const { tenant, can } = useTenant();
   const current = hunts.filter(({ state }) => state !== "retired");
   const findings = sum(hunts, (hunt) => hunt.findings);
   // Once shown, the guide stays until the user leaves the page, so that its last step can be seen to finish.
   const [guided] = useState(findings === 0);
-  const recent = { expected: findings, limit: 5 };
   const canList = can("Scan/ListFindings");
-  const open = useRecentFindings(recent, canList).data?.total;
+  const inbox = useQuery({ ...inboxSummaryQuery(tenant, findings), enabled: canList });
+  // Findings on which work has started outlive their hunts.
+  const hasResults = hunts.length > 0 || Boolean(inbox.data?.open);
   const unscanned = sum(current, exceptions);
-  // Without access to findings, only the hunts' total is known.
-  const shown = canList ? open : findings;
   const running = current.filter(({ state }) => state === "running").length;
   const active = rulesets.filter(({ state }) => state === "active");
-  const all = (
-    <LinkButton variant="ghost" size="small" to="/findings">
-      Show all findings
-    </LinkButton>
-  );
+  const hint = plural(active.length, "active ruleset");
   return (
     <>
       {guided && <SetupGuide rulesets={active} corpora={corpora} hunts={hunts} findings={findings} />}
-      {hunts.length > 0 && (
+      {hasResults && (
         <div className="stats">
-          <Stat
-            label={canList ? "Open findings" : "Findings"}
-            value={shown === undefined ? "–" : formatCount(shown)}
-            hint={plural(active.length, "active ruleset")}
-          />
+          {/* Without access to findings, only the hunts' total is known. */}
+          {canList ? (
+            <InboxStats summary={inbox.data} hint={hint} />
+          ) : (
+            <Stat label="Findings" value={formatCount(findings)} hint={hint} />
+          )}
           <Stat
             label="Files"
             value={formatCount(sum(corpora, ({ files }) => files))}
@@ -119,11 +115,7 @@ function Tenant({ hunts, corpora, rulesets, backlog }: TenantProps) {
           />
         </div>
       )}
-      {(findings > 0 || Boolean(open)) && canList && (
-        <Card title="Recent findings" actions={all} flush>
-          <RecentFindings {...recent} />
-        </Card>
-      )}
+      {hasResults && canList && <Query query={inbox}>{(summary) => <InboxCards summary={summary} />}</Query>}
       {(corpora.length > 0 || !guided) && <CorporaCard corpora={corpora} hunts={current} />}
     </>
   );

@@ -1,4 +1,4 @@
-// Reads the corpora and the state of the cluster.
+// Reads the corpora, the numbers of the inbox and the state of the cluster.
 
 import { queryOptions } from "@tanstack/react-query";
 
@@ -29,5 +29,14 @@ export function attentionQuery(tenant: string) {
     queryKey: [tenant, "attention"],
     queryFn: () => unwrap(api.GET("/tenants/{tenant}/attention", { params: { path: { tenant } } })),
     refetchInterval: REFRESH_MS,
+  });
+}
+
+/** Reloads sooner while the index has fewer than the `expected` findings that the hunts report. */
+export function inboxSummaryQuery(tenant: string, expected: number) {
+  return queryOptions({
+    queryKey: [tenant, "findings", "summary"],
+    queryFn: () => unwrap(api.GET("/tenants/{tenant}/findings/summary", { params: { path: { tenant } } })),
+    refetchInterval: ({ state }) => ((state.data?.coverage.indexed ?? 0) < expected ? 2000 : 2 * REFRESH_MS),
   });
 }

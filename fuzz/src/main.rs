@@ -8,13 +8,27 @@ mod cron;
 mod csv_dialect;
 mod ctimes;
 mod decoder;
+mod document;
+#[path = "../../crates/documents/src/flow.rs"]
+#[allow(dead_code)]
+mod flow;
 mod glob;
 mod hash_index;
 mod hash_list;
 mod hashes;
 mod header_name;
+mod host_pattern;
+#[path = "../../crates/documents/src/hex.rs"]
+#[allow(dead_code)]
+mod hex;
+#[path = "../../crates/documents/src/html.rs"]
+#[allow(dead_code)]
+mod html;
 mod identities;
 mod index;
+mod indicator_reader;
+#[path = "../../crates/documents/src/layout/mod.rs"]
+mod layout;
 mod notification;
 mod replies;
 mod signer;
@@ -38,13 +52,16 @@ const TARGETS: &[(&str, Check)] = &[
     ("csv_dialect", csv_dialect::check),
     ("ctimes", ctimes::check),
     ("decoder", decoder::check),
+    ("document", document::check),
     ("glob", glob::check),
     ("hash_list", hash_list::check),
     ("hash_index", hash_index::check),
     ("hashes", hashes::check),
     ("header_name", |data| header_name::check(text(data))),
+    ("host_pattern", host_pattern::check),
     ("identities", identities::check),
     ("index", index::check),
+    ("indicator_reader", indicator_reader::check),
     ("notification", notification::check),
     ("replies", replies::check),
     ("signer", signer::check),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::{ArchiveLimits, CorpusSpec, EventSource, IndexSpec, MAX_DATASETS, Name, ReadBudget};
+use crate::{ArchiveLimits, CorpusSpec, EventSource, HostPattern, IndexSpec, MAX_DATASETS, Name, ReadBudget};
 
 const DEFAULT_MAX_FILE_BYTES: u64 = 512 << 20;
 const DEFAULT_LISTING_INTERVAL_MS: u64 = 5_000;
@@ -30,6 +30,8 @@ pub struct CorpusPatch {
     pub all_hashes: Option<bool>,
     /// `Some(None)` removes the budget.
     pub read_budget: Option<Option<ReadBudget>>,
+    /// `Some(None)` removes the pattern.
+    pub host_pattern: Option<Option<HostPattern>>,
 }
 
 /// A change to the archive setting of a corpus.
@@ -88,6 +90,7 @@ impl CorpusPatch {
             no_compaction: self.no_compaction.unwrap_or(spec.no_compaction),
             all_hashes: self.all_hashes.unwrap_or(spec.all_hashes),
             read_budget: self.read_budget.unwrap_or(spec.read_budget),
+            host_pattern: self.host_pattern.unwrap_or(spec.host_pattern),
         })
     }
 }

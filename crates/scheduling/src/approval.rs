@@ -22,6 +22,7 @@ pub(crate) const RESUMED: &str = "approved again, and not listed since";
 
 /// A command that changes approvals or depends on them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "it is part of `Command`, which holds a `CorpusSpec` anyway")]
 pub enum ApprovalCommand {
     /// Adds or updates a corpus. When a curator adds a new corpus, its location becomes approved for as long as the
     /// corpus exists.

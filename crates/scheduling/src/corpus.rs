@@ -11,7 +11,7 @@ use types::{
 
 use crate::{
     Compaction, Discovery, HashIndex, IdentityLevels, IndexState, PendingWork, Predecessors, compaction::Expiry,
-    manifest_set::ManifestSet, paged::PagedMap, segment_list::SegmentList,
+    gone_times::GoneTimes, manifest_set::ManifestSet, paged::PagedMap, segment_list::SegmentList,
 };
 
 /// A corpus: its segments and listing status.
@@ -62,6 +62,9 @@ pub struct Corpus {
     /// The runs of the hash index, and the segments that they cover. Added in log format 13.
     #[serde(default, skip_serializing_if = "is_default")]
     pub hash_index: HashIndex,
+    /// The times at which the gone files were reported. Added in log format 13.
+    #[serde(default, skip_serializing_if = "GoneTimes::is_empty")]
+    pub(crate) gone_times: GoneTimes,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -117,6 +120,7 @@ impl Corpus {
             identities: IdentityLevels::default(),
             predecessors: Predecessors::default(),
             hash_index: HashIndex::default(),
+            gone_times: GoneTimes::default(),
         }
     }
 
@@ -198,6 +202,11 @@ impl Corpus {
         self.gone.get(segment).is_some_and(|files| files.contains(file.0))
     }
 
+    /// Returns the time at which a listing found the file gone or changed, unless that was before log format 13.
+    pub fn gone_at(&self, segment: SegmentOrdinal, file: FileOrdinal) -> Option<Timestamp> {
+        self.gone_times.get(segment, file)
+    }
+
     /// Returns whether listings have reported every file of the segment as gone.
     pub fn is_all_gone(&self, segment: SegmentOrdinal) -> bool {
         let gone = self.gone.get(segment).zip(self.segment(segment));
@@ -240,7 +249,8 @@ impl Corpus {
         true
     }
 
-    pub(crate) fn mark_gone(&mut self, segment: SegmentOrdinal, file: FileOrdinal) {
+    /// Marks a file as gone, and records the time `at` unless it was gone already.
+    pub(crate) fn mark_gone(&mut self, segment: SegmentOrdinal, file: FileOrdinal, at: Option<Timestamp>) {
         let exists = self.segment(segment).is_some_and(|descriptor| file.0 < descriptor.files);
         if exists && !self.is_gone(segment, file) {
             let mut files = self.gone.remove(segment).unwrap_or_default();
@@ -248,6 +258,9 @@ impl Corpus {
             self.gone.insert(segment, files);
             self.gone_files += 1;
             self.hash_index.on_gone(segment, file);
+            if let Some(at) = at {
+                self.gone_times.insert(segment, file, at);
+            }
         }
     }
 
@@ -279,6 +292,7 @@ impl Corpus {
             if self.expiry.contains_key(ordinal) {
                 Arc::make_mut(&mut self.expiry).remove(ordinal);
             }
+            self.gone_times.forget(*ordinal);
             self.compaction.forget(*ordinal);
             self.discovery.forget(*ordinal);
             self.index.forget(*ordinal);
@@ -348,6 +362,9 @@ impl Corpus {
         }
         if !self.expiry.iter().all(|(segment, it)| self.gone.get(*segment).is_some_and(|gone| it.is_within(gone))) {
             return Err("files that are not deleted have expired");
+        }
+        if !self.gone_times.iter().all(|(segment, file, _)| self.is_gone(segment, file)) {
+            return Err("files that are not deleted have a time of deletion");
         }
         if !self.identities.is_within(&self.live()) {
             return Err("its identity levels do not match its segments");

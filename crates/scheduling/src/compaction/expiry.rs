@@ -96,16 +96,18 @@ impl Corpus {
     /// The source segments may have started their retention periods at different times. The merged segment uses the
     /// latest time, so that no file expires early.
     pub(crate) fn copy_gone(&mut self, layout: &Layout, merged: SegmentOrdinal) {
-        let (mut gone, mut expiry) = (Vec::new(), Expiry::default());
+        let (mut gone, mut times, mut expiry) = (Vec::new(), Vec::new(), Expiry::default());
         for part in layout.parts() {
             gone.extend(self.gone_of(part.ordinal()).filter_map(|file| part.renumber(file)));
+            times.extend(self.gone_times.of(part.ordinal()).filter_map(|(file, at)| Some((part.renumber(file)?, at))));
             let Some(source) = self.expiry.get(&part.ordinal()) else { continue };
             let renumber = |file| part.renumber(FileOrdinal(file)).map(|file| file.0);
             expiry.expired.extend(source.expired.iter().filter_map(renumber));
             expiry.stamped.extend(source.stamped.iter().filter_map(renumber));
             expiry.stamped_at = expiry.stamped_at.max(source.stamped_at);
         }
-        gone.into_iter().for_each(|file| self.mark_gone(merged, file));
+        gone.into_iter().for_each(|file| self.mark_gone(merged, file, None));
+        times.into_iter().for_each(|(file, at)| self.gone_times.insert(merged, file, at));
         if !expiry.expired.is_empty() || !expiry.stamped.is_empty() {
             Arc::make_mut(&mut self.expiry).insert(merged, expiry);
         }

@@ -27,6 +27,9 @@ impl Model {
             Ok(fenced) => fenced.map(|rejection| Event::Rejected { rejection }),
             Err(rejection) => return vec![Event::Rejected { rejection }],
         };
+        if let Some(rejection) = self.misused_report(&command) {
+            return vec![Event::Rejected { rejection }];
+        }
         let format = command.format();
         let events = match command {
             Command::Cell(command) => self.apply_cell(stamp, command),
@@ -39,6 +42,7 @@ impl Model {
                 self.skip_disabled_rules(key)
             }
             Command::Budget(command) => self.apply_budget(command),
+            Command::Report(command) => self.apply_report(*command),
             Command::Tokens(command) => self.apply_token(command),
             Command::Access(command) => self.apply_access(command),
             Command::EnableTriage => self.enable_triage(),
@@ -183,6 +187,7 @@ impl Model {
         self.segments.retain(|(corpus, _), _| *corpus != id);
         self.manifests.retain(|(corpus, _)| *corpus != id);
         self.gone.retain(|(corpus, ..)| *corpus != id);
+        self.gone_times.retain(|(corpus, ..), _| *corpus != id);
         self.expiry.retain(|(corpus, _), _| *corpus != id);
         self.merge_backoffs.retain(|(corpus, _), _| *corpus != id);
         self.backdated.retain(|(corpus, ..)| *corpus != id);
@@ -216,7 +221,8 @@ impl Model {
         let id = existing.unwrap_or(RulesetId(self.rulesets_created + 1));
         self.rulesets_created = self.rulesets_created.max(id.0);
         let disabled = self.rules_to_skip(&key);
-        self.rulesets.insert(id, RulesetRow { key, state, corpora });
+        let report = self.rulesets.remove(&id).and_then(|row| row.report);
+        self.rulesets.insert(id, RulesetRow { key, state, corpora, report });
         let last = self.versions.range(all_versions(id)).next_back().map(|(_, row)| row);
         let created = last.is_none_or(|row| row.version.digest != digest || row.disabled != disabled);
         if created {
@@ -240,7 +246,7 @@ impl Model {
         Ok(vec![Event::RulesetPut { ruleset: id, version: self.current(id), created }])
     }
 
-    fn set_ruleset_state(&mut self, key: &RulesetKey, state: RulesetState) -> Result<Vec<Event>> {
+    pub(super) fn set_ruleset_state(&mut self, key: &RulesetKey, state: RulesetState) -> Result<Vec<Event>> {
         let found = self.rulesets.iter_mut().find(|(_, row)| row.key == *key);
         let (id, row) = found.ok_or(Rejection::UnknownRuleset)?;
         row.state = state;
@@ -248,7 +254,7 @@ impl Model {
         Ok([events, self.skip_disabled_rules(key.clone())?].concat())
     }
 
-    fn rescan(&mut self, corpus: CorpusId, ruleset: RulesetId, scope: &RescanScope) -> Vec<Event> {
+    pub(super) fn rescan(&mut self, corpus: CorpusId, ruleset: RulesetId, scope: &RescanScope) -> Vec<Event> {
         if !self.has_hunted(corpus, ruleset) {
             return Vec::new();
         }
@@ -352,7 +358,7 @@ impl Model {
         Ok(events)
     }
 
-    fn delete_hunt(&mut self, corpus: CorpusId, ruleset: RulesetId) -> Option<Event> {
+    pub(super) fn delete_hunt(&mut self, corpus: CorpusId, ruleset: RulesetId) -> Option<Event> {
         let is_leased = self.leases.values().any(|row| is_scan_for(&row.work, corpus, ruleset));
         self.ended.get(&(corpus, ruleset)).filter(|_| !is_leased)?;
         self.ended.remove(&(corpus, ruleset));

@@ -83,6 +83,10 @@ impl Model {
         let mut differences = Differences::default();
         differences.compare("time", &state.now(), &self.now);
         self.compare_corpora(state, &mut differences);
+        let gone_times = state
+            .corpora()
+            .flat_map(|(id, it)| it.gone_times.iter().map(move |(segment, file, at)| ((id, segment, file), at)));
+        differences.compare_all("time of gone file", gone_times, self.gone_times.iter().map(|(key, at)| (*key, *at)));
         self.compare_compaction(state, &mut differences);
         self.compare_discovery(state, &mut differences);
         self.compare_rulesets(state, &mut differences);
@@ -156,6 +160,8 @@ impl Model {
             differences.compare_all("end and weight of the outbox of", ends, rows);
             for (tenant, outbox) in outboxes() {
                 let Some(rows) = self.alerts.tenants.get(tenant) else { continue };
+                let triage = rows.lanes[lane as usize].triage.iter().map(|(sequence, entry)| (*sequence, entry));
+                differences.compare_all("triage entry", outbox.triage_entries(), triage);
                 let rows = rows.lanes[lane as usize].entries.iter().map(|entry| (entry.sequence, entry));
                 differences.compare_all("outbox entry", outbox.entries().map(|entry| (entry.sequence, entry)), rows);
             }
@@ -254,6 +260,8 @@ impl Model {
         let rulesets = state.rulesets().map(|(id, it)| (id, (it.key.clone(), it.state, it.corpora.clone())));
         let rows = self.rulesets.iter().map(|(id, row)| (*id, (row.key.clone(), row.state, row.corpora.clone())));
         differences.compare_all("ruleset", rulesets, rows);
+        let reports = state.rulesets().map(|(id, it)| (id, it.report.clone()));
+        differences.compare_all("report", reports, self.rulesets.iter().map(|(id, row)| (*id, row.report.clone())));
         for (id, ruleset) in state.rulesets() {
             differences.compare(format_args!("id of {:?}", ruleset.key), &state.ruleset_id(&ruleset.key), &Some(id));
         }

@@ -72,8 +72,12 @@ impl Model {
         let (corpus, mut row) = (merge.corpus, ExpiryRow::default());
         for source in merge.sources.iter().copied() {
             let renumber = |file: &FileOrdinal| merge.renumber(source, *file);
-            let gone: Vec<_> = self.gone_of(corpus, source).filter_map(|file| renumber(&file)).collect();
-            self.gone.extend(gone.into_iter().map(|file| (corpus, merged, file)));
+            for file in self.gone_of(corpus, source).collect::<Vec<_>>() {
+                let Some(moved) = renumber(&file).map(|file| (corpus, merged, file)) else { continue };
+                self.gone.insert(moved);
+                let time = self.gone_times.get(&(corpus, source, file)).copied();
+                self.gone_times.extend(time.map(|at| (moved, at)));
+            }
             let Some(own) = self.expiry.get(&(corpus, source)) else { continue };
             row.expired.extend(own.expired.iter().filter_map(renumber));
             row.stamped.extend(own.stamped.iter().filter_map(renumber));
@@ -118,6 +122,7 @@ impl Model {
         self.manifests.remove(&(corpus, descriptor.manifest));
         for file in self.gone_of(corpus, segment).collect::<Vec<_>>() {
             self.gone.remove(&(corpus, segment, file));
+            self.gone_times.remove(&(corpus, segment, file));
         }
         self.expiry.remove(&(corpus, segment));
         self.merge_backoffs.remove(&(corpus, segment));

@@ -25,8 +25,8 @@ impl Model {
         let (last_node, corpora_created) = state.last_ids();
         let mut model = Self { now: state.now(), nodes: last_node.max(1) - 1, corpora_created, ..Self::default() };
         for (id, ruleset) in state.rulesets() {
-            let row = RulesetRow { key: ruleset.key.clone(), state: ruleset.state, corpora: ruleset.corpora.clone() };
-            model.rulesets.insert(id, row);
+            let (key, corpora, report) = (ruleset.key.clone(), ruleset.corpora.clone(), ruleset.report.clone());
+            model.rulesets.insert(id, RulesetRow { key, state: ruleset.state, corpora, report });
             for version in &ruleset.versions {
                 let is_current = version.number == ruleset.current().number;
                 let units = if is_current { ruleset.units().to_vec() } else { Vec::new() };
@@ -41,6 +41,7 @@ impl Model {
             }
             let gone = corpus.gone().flat_map(|(segment, files)| files.iter().map(move |file| (segment, file)));
             model.gone.extend(gone.map(|(segment, file)| (id, segment, FileOrdinal(file))));
+            model.gone_times.extend(corpus.gone_times.iter().map(|(segment, file, at)| ((id, segment, file), at)));
             model.expiry.extend(expiry_rows(corpus).map(|(segment, row)| ((id, segment), row)));
             let backoffs = corpus.compaction.backoffs.iter();
             model.merge_backoffs.extend(backoffs.map(|(segment, it)| ((id, *segment), (it.failures, it.until))));

@@ -52,7 +52,12 @@ impl Model {
         }
         for (segment, files) in gone {
             let stored = self.segments.get(&(corpus, segment)).map_or(0, |descriptor| descriptor.files);
-            self.gone.extend(files.into_iter().filter(|file| file.0 < stored).map(|file| (corpus, segment, file)));
+            for row in files.into_iter().filter(|file| file.0 < stored).map(|file| (corpus, segment, file)) {
+                // These times also have the log format of disabled rules.
+                if self.gone.insert(row) && self.skips_disabled_rules {
+                    self.gone_times.insert(row, self.now);
+                }
+            }
         }
         self.mark_hunts_changed(corpus);
         Ok(vec![Event::SegmentsAppended { corpus, first, count: count(added.iter()) }])

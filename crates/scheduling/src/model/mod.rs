@@ -29,6 +29,7 @@ mod outbox;
 mod policy;
 mod predecessors;
 mod ranges;
+mod reports;
 mod rewind;
 mod slice;
 mod triage;
@@ -76,6 +77,7 @@ pub(crate) struct RulesetRow {
     key: RulesetKey,
     state: RulesetState,
     corpora: CorpusSelection,
+    report: Option<crate::Report>,
 }
 
 #[derive(Clone)]
@@ -199,6 +201,8 @@ pub struct Model {
     pub(crate) segments: BTreeMap<(CorpusId, SegmentOrdinal), SegmentDescriptor>,
     manifests: BTreeSet<(CorpusId, Digest)>,
     gone: BTreeSet<(CorpusId, SegmentOrdinal, FileOrdinal)>,
+    /// The time of each gone file that has one.
+    gone_times: BTreeMap<(CorpusId, SegmentOrdinal, FileOrdinal), Timestamp>,
     expiry: BTreeMap<(CorpusId, SegmentOrdinal), expiry::ExpiryRow>,
     /// The failure count and backoff deadline of each segment that was part of a failed merge.
     merge_backoffs: BTreeMap<(CorpusId, SegmentOrdinal), (u32, Timestamp)>,

@@ -123,6 +123,7 @@ impl Model {
         self.segments.extend(new.segments);
         self.manifests.extend(new.manifests);
         self.gone.extend(new.gone);
+        self.gone_times.extend(new.gone_times);
         self.expiry.extend(new.expiry);
         self.merge_backoffs.extend(new.merge_backoffs);
         self.backdated.extend(new.backdated);

@@ -39,9 +39,11 @@ impl Model {
         for row in self.hunts.values_mut() {
             times.extend([&mut row.started_at].into_iter().chain(&mut row.caught_up_at));
         }
+        times.extend(self.gone_times.values_mut());
         times.extend(self.expiry.values_mut().map(|row| &mut row.stamped_at));
         times.extend(self.merge_backoffs.values_mut().map(|(_, until)| until));
         times.extend(self.versions.values_mut().map(|row| &mut row.version.put_at));
+        times.extend(self.rulesets.values_mut().flat_map(|row| &mut row.report).map(|it| &mut it.created_at));
         times.extend(self.attempts.values_mut().map(|row| &mut row.not_before));
         times.extend(self.reset_at.values_mut().chain(self.ended.values_mut()));
         times.extend(self.sessions.values_mut().map(|row| &mut row.opened_at));
@@ -58,7 +60,10 @@ impl Model {
             times.extend(policy.overrides.values_mut().flatten().map(|(_, row)| &mut row.at));
         }
         for rows in self.alerts.tenants.values_mut() {
-            times.extend(rows.lanes.iter_mut().flat_map(|rows| &mut rows.entries).map(|entry| &mut entry.at));
+            for lane in &mut rows.lanes {
+                times.extend(lane.entries.iter_mut().map(|entry| &mut entry.at));
+                times.extend(lane.triage.values_mut().flat_map(crate::TriageEntry::times));
+            }
             for row in rows.destinations.values_mut() {
                 times.extend([&mut row.created_at, &mut row.updated_at].into_iter().chain(&mut row.last_delivered_at));
                 times.extend(&mut row.gone_at);

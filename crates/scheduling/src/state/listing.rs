@@ -5,7 +5,7 @@ use std::sync::Arc;
 use types::{CorpusId, FileOrdinal, LeaseId, MAX_SEGMENT_FILES, SegmentDescriptor, SegmentOrdinal, Skipped, Timestamp};
 
 use super::{State, malformed, truncate_error};
-use crate::{Corpus, Event, LIVE_LANE_FORMAT, ListingResult, Rejection, Work};
+use crate::{Corpus, Event, HOSTS_FORMAT, LIVE_LANE_FORMAT, ListingResult, Rejection, Work};
 
 /// Initial backoff after a failed listing. The backoff doubles with each consecutive failure, up to 32 s.
 ///
@@ -26,6 +26,7 @@ impl State {
             return Err(malformed(format!("a segment has 1 to {MAX_SEGMENT_FILES} files")));
         }
         let (now, is_backlog) = (self.now, self.format >= LIVE_LANE_FORMAT && self.is_listing_backlog(id));
+        let gone_at = (self.format >= HOSTS_FORMAT).then_some(now);
         let corpus = self.corpus_mut(id).ok_or(Rejection::UnknownCorpus)?;
         let (first, files_before) = (corpus.next_ordinal(), corpus.files);
         let count = segments.into_iter().filter(|segment| corpus.append(*segment)).count();
@@ -36,7 +37,7 @@ impl State {
         }
         for (segment, files) in &gone {
             for file in files {
-                corpus.mark_gone(*segment, *file);
+                corpus.mark_gone(*segment, *file, gone_at);
             }
         }
         for (segment, _) in gone {

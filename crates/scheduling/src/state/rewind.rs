@@ -25,8 +25,9 @@ impl State {
         self.alerts.values_mut().for_each(|alerts| Arc::make_mut(alerts).visit_times(&clamp));
         self.triage.values_mut().for_each(|triage| Arc::make_mut(triage).rewind(to));
         Arc::make_mut(&mut self.access).rewind(to);
-        for version in self.rulesets.values_mut().flat_map(|ruleset| &mut Arc::make_mut(ruleset).versions) {
-            clamp(&mut version.put_at);
+        for ruleset in self.rulesets.values_mut().map(Arc::make_mut) {
+            ruleset.versions.iter_mut().for_each(|version| clamp(&mut version.put_at));
+            ruleset.report.iter_mut().for_each(|report| clamp(&mut report.created_at));
         }
         for feed in self.feeds.values_mut().flat_map(|feeds| Arc::make_mut(feeds).values_mut()) {
             clamp(&mut feed.updated_at);
@@ -61,5 +62,6 @@ impl Corpus {
         Arc::make_mut(&mut self.compaction.backoffs).values_mut().for_each(|backoff| visit(&mut backoff.until));
         Arc::make_mut(&mut self.index.backoffs).values_mut().for_each(|backoff| visit(&mut backoff.until));
         Arc::make_mut(&mut self.expiry).values_mut().for_each(|expiry| visit(&mut expiry.stamped_at));
+        self.gone_times.visit_times(visit);
     }
 }

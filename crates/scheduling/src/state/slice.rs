@@ -67,7 +67,8 @@ fn slice_corpus(id: CorpusId, whole: &Corpus, slice: Slice) -> Corpus {
         Arc::make_mut(&mut corpus.expiry).extend(whole.expiry.get(&segment).map(|it| (position, it.clone())));
         let backoff = whole.compaction.backoffs.get(&segment).map(|it| (position, *it));
         Arc::make_mut(&mut corpus.compaction.backoffs).extend(backoff);
-        whole.gone_of(segment).for_each(|file| corpus.mark_gone(position, file));
+        whole.gone_of(segment).for_each(|file| corpus.mark_gone(position, file, None));
+        whole.gone_times.of(segment).for_each(|(file, at)| corpus.gone_times.insert(position, file, at));
         Arc::make_mut(&mut corpus.predecessors.shared)
             .extend(whole.predecessors.shared_manifest(segment).map(|it| (position, it)));
         if let Some(&Successors { first, end }) = whole.predecessors.lost.get(&segment) {

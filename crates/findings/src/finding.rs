@@ -61,6 +61,9 @@ pub struct Finding {
     /// The severity level that replaces the one that the rule states. It is never stored; see
     /// [`Matcher::override_severity`](crate::Matcher::override_severity).
     pub severity_override: Option<Severity>,
+    /// The host that the key names, escaped for display. It is never stored; see
+    /// [`HostPatterns::set_host`](crate::HostPatterns::set_host).
+    pub host: Option<String>,
 }
 
 impl Finding {

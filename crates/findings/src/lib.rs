@@ -16,6 +16,7 @@ mod checksum;
 mod columns;
 mod enrichment;
 mod finding;
+mod hosts;
 mod id;
 mod member_columns;
 pub mod ndjson;
@@ -28,9 +29,12 @@ mod severity;
 pub use checksum::is_intact;
 pub use enrichment::{Enrichment, LookupResult};
 pub use finding::{Finding, Match, Presence, now};
+pub use hosts::HostPatterns;
 pub use id::{FindingId, FindingIdError};
 pub use parquet_file::{Error, decode, encode};
 pub use policy::{Location, Matcher, RulePolicy, Suppressed, Verdict, check_scope, covers_corpus};
 pub use rule_failure::RuleFailureRecord;
 pub use selection::{Selection, decode_rules};
-pub use severity::{severity, severity_level, severity_of_word, stated_severity_level, states_severity};
+pub use severity::{
+    severity, severity_level, severity_of_rule, severity_of_word, stated_severity_level, states_severity,
+};

@@ -35,6 +35,8 @@ struct FileAttributes<'a> {
     size: u64,
     tenant: &'a str,
     corpus: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    host: Option<&'a str>,
     segment: u32,
     file: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -127,6 +129,7 @@ pub fn line_with<T: Serialize>(
         size: finding.size,
         tenant: &finding.tenant,
         corpus: &finding.corpus,
+        host: finding.host.as_deref(),
         segment: finding.segment,
         file: finding.file,
         member: finding.member.as_ref().map(|it| MemberJson { path: &it.path, size: it.size, sha256: it.sha256 }),

@@ -181,6 +181,7 @@ mod tests {
                 source: "current".to_owned(),
             }],
             severity_override: None,
+            host: None,
         }
     }
 

@@ -1,6 +1,6 @@
 //! Converts the requests that change a corpus to patches.
 
-use types::{ArchiveLimits, ArchivePatch, CorpusPatch, CorpusSpec};
+use types::{ArchiveLimits, ArchivePatch, CorpusPatch, CorpusSpec, HostPattern};
 
 use crate::{ConvertError, convert_budget::read_budget, names, v1};
 
@@ -31,6 +31,7 @@ impl TryFrom<v1::UpdateCorpusRequest> for CorpusPatch {
             no_compaction: request.no_compaction,
             all_hashes: request.all_hashes,
             read_budget: read_budget(request.read_budget.as_deref())?,
+            host_pattern: host_pattern(request.host_pattern.as_deref())?,
         })
     }
 }
@@ -59,8 +60,19 @@ impl v1::PutCorpusRequest {
             no_compaction: self.no_compaction,
             all_hashes: self.all_hashes,
             read_budget: read_budget(self.read_budget.as_deref())?,
+            host_pattern: host_pattern(self.host_pattern.as_deref())?,
         })
     }
+}
+
+/// Parses a pattern that a request may omit. `Some(None)` means no pattern.
+fn host_pattern(text: Option<&str>) -> Result<Option<Option<HostPattern>>, ConvertError> {
+    text.map(HostPattern::parse_setting).transpose().map_err(ConvertError::Invalid)
+}
+
+/// Returns a host pattern as messages have it: empty if there is none.
+pub fn host_pattern_text(pattern: Option<&HostPattern>) -> String {
+    pattern.map(ToString::to_string).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -83,6 +95,7 @@ mod tests {
             no_compaction: true,
             all_hashes: false,
             read_budget: Some(types::ReadBudget::Bytes(7)),
+            host_pattern: Some("{host}".parse().unwrap()),
             ..CorpusSpec::new(String::new())
         };
         let before = CorpusSpec {

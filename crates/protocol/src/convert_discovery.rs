@@ -41,6 +41,7 @@ impl From<&CorpusSpec> for v1::CorpusFeatures {
             no_compaction: spec.no_compaction,
             all_hashes: spec.all_hashes,
             read_budget: crate::read_budget_text(spec.read_budget),
+            host_pattern: crate::host_pattern_text(spec.host_pattern.as_ref()),
         }
     }
 }

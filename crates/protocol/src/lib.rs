@@ -32,6 +32,7 @@ pub use channel::{Channel, WITH_TOKEN, caller_name};
 pub use convert::{ConvertError, engine, names, non_empty};
 pub use convert_archives::{problem_from_number, problem_number};
 pub use convert_budget::read_budget_text;
+pub use convert_corpus::host_pattern_text;
 pub use convert_policy::OverrideChanges;
 pub use erased_call::{AnyReply, ErasedCall};
 

@@ -40,6 +40,7 @@ fn finding(segment: u32, file: u32, key: &str) -> Finding {
         first_found: Some(Timestamp(77)),
         enrichment: Vec::new(),
         severity_override: None,
+        host: None,
     }
 }
 

@@ -129,6 +129,10 @@ impl CatalogHeader {
 }
 
 impl CatalogBlock {
+    pub fn first_key(&self) -> &[u8] {
+        &self.first_key
+    }
+
     /// Returns the block's position in the catalog.
     pub fn bytes(&self) -> Range<u64> {
         self.bytes.clone()

@@ -3,8 +3,8 @@
 //!
 //! ```text
 //! block = length of the zstd frame, u32 | checksum, u64 | places as zstd | padding to a multiple of 32 bytes
-//! place = ordinal, u32 | length | key | size, u64 | hashes | optional(first seen, u64) | continued, u8
-//!       | (1 | member) per member | 0
+//! place = ordinal, u32 | length | key | size, u64 | hashes | optional(first seen, u64) | flags, u8
+//!       | modified, u64, if flagged | (1 | member) per member | 0
 //! ```
 //!
 //! The fields are encoded as in an identities object. The checksum is an XXH3 that is seeded with the block's address.
@@ -17,8 +17,7 @@ use crate::{
     Error, FileEntry, Identities, Identity, Manifest, MemberIdentity,
     frame::FieldReader,
     identities::encoding::{
-        push_hashes, push_len, push_member, push_optional, read_bool, read_hashes, read_len, read_member,
-        read_optional, read_u64,
+        push_hashes, push_len, push_member, push_optional, read_hashes, read_len, read_member, read_optional, read_u64,
     },
 };
 
@@ -34,6 +33,9 @@ const ALIGNMENT: usize = 32;
 const MAX_BLOCKS: u32 = 1 << 24;
 const HEADER_BYTES: usize = size_of::<u32>() + size_of::<u64>();
 const LEVEL: i32 = 1;
+/// The flags of a place.
+const IS_CONTINUED: u8 = 1;
+const HAS_MODIFIED_AT: u8 = 2;
 const INVALID: Error = Error::Corrupt { reason: "invalid block of a hash index" };
 
 /// A stored file, with those of its members that are in the same block.
@@ -45,6 +47,7 @@ pub struct Place {
     pub size: u64,
     pub hashes: ContentHashes,
     pub first_seen: Option<Timestamp>,
+    pub modified_at: Option<Timestamp>,
     /// Whether an earlier block lists the file, and this one only adds members.
     pub is_continued: bool,
     pub members: Vec<MemberIdentity>,
@@ -93,15 +96,12 @@ impl Block {
 fn read_place(fields: &mut FieldReader<'_>) -> Option<Place> {
     let ordinal = u32::from_le_bytes(fields.array()?);
     let key_bytes = read_len(fields)?;
-    let mut place = Place {
-        ordinal,
-        key: fields.take(key_bytes)?.to_vec(),
-        size: read_u64(fields)?,
-        hashes: read_hashes(fields)?,
-        first_seen: read_optional(fields, read_u64)?.map(Timestamp),
-        is_continued: read_bool(fields)?,
-        members: Vec::new(),
-    };
+    let (key, size, hashes) = (fields.take(key_bytes)?.to_vec(), read_u64(fields)?, read_hashes(fields)?);
+    let first_seen = read_optional(fields, read_u64)?.map(Timestamp);
+    let [flags] = fields.array::<1>().filter(|[flags]| *flags <= IS_CONTINUED | HAS_MODIFIED_AT)?;
+    let modified_at = if flags & HAS_MODIFIED_AT == 0 { None } else { Some(Timestamp(read_u64(fields)?)) };
+    let is_continued = flags & IS_CONTINUED != 0;
+    let mut place = Place { ordinal, key, size, hashes, first_seen, modified_at, is_continued, members: Vec::new() };
     while let Some(member) = read_optional(fields, read_member)? {
         place.members.push(member);
     }
@@ -176,7 +176,9 @@ impl Writer {
         self.payload.extend_from_slice(&entry.size.to_le_bytes());
         push_hashes(&mut self.payload, &identity.hashes);
         push_optional(&mut self.payload, identity.first_seen.map(|time| time.0.to_le_bytes()));
-        self.payload.push(u8::from(is_continued));
+        let modified_at = entry.modified_at();
+        self.payload.push((u8::from(is_continued) * IS_CONTINUED) | modified_at.map_or(0, |_| HAS_MODIFIED_AT));
+        self.payload.extend(modified_at.into_iter().flat_map(|time| time.0.to_le_bytes()));
     }
 
     fn add_rows(&mut self, hashes: ContentHashes) {

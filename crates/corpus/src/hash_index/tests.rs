@@ -59,7 +59,8 @@ fn each_row_leads_to_its_file_or_member() {
         let contents = if number == 50 { archive.clone() } else { Contents::Unknown };
         (number != 9).then(|| Identity { hashes: hashes(number), first_seen: Some(Timestamp(3)), contents })
     };
-    let entry = |number| FileEntry { key: format!("f{number}").into_bytes(), size: 2, etag: String::new() };
+    let etag = |number: u32| if number.is_multiple_of(2) { format!("1-{:x}-2", 9_000_000) } else { String::new() };
+    let entry = |number| FileEntry { key: format!("f{number}").into_bytes(), size: 2, etag: etag(number) };
     let manifest = Manifest { files: (0..100).map(entry).collect(), discriminator: 0 };
     let places =
         SegmentPlaces::encode(1, 7, &manifest, &Identities { files: (0..100).map(identity).collect() }).unwrap();
@@ -74,6 +75,7 @@ fn each_row_leads_to_its_file_or_member() {
         let found = block.decode(bytes).unwrap().into_iter().find(is_wanted).unwrap();
         let ordinal = if number < 100 { number } else { 50 };
         assert_eq!((found.ordinal, found.key, found.first_seen), (ordinal, entry(ordinal).key, Some(Timestamp(3))));
+        assert_eq!(found.modified_at, ordinal.is_multiple_of(2).then_some(Timestamp(9)));
         assert!(Block { segment: 8, ..block }.decode(bytes).is_err() && block.decode(&bytes[..20]).is_err());
     }
 }

@@ -132,7 +132,7 @@ pub(crate) fn read_u64(fields: &mut FieldReader<'_>) -> Option<u64> {
     fields.array().map(u64::from_le_bytes)
 }
 
-pub(crate) fn read_bool(fields: &mut FieldReader<'_>) -> Option<bool> {
+fn read_bool(fields: &mut FieldReader<'_>) -> Option<bool> {
     let [byte] = fields.array::<1>()?;
     (byte <= 1).then_some(byte == 1)
 }

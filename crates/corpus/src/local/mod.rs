@@ -197,6 +197,15 @@ impl Etag {
     }
 }
 
+impl FileEntry {
+    /// Returns the time at which a local file was last modified. Returns `None` for an object in a bucket, and for a
+    /// time before 1970.
+    pub fn modified_at(&self) -> Option<types::Timestamp> {
+        let etag = Etag::parse(&self.etag).filter(|etag| etag.size == self.size)?;
+        u64::try_from(etag.modified_ns.div_euclid(1_000_000)).ok().map(types::Timestamp)
+    }
+}
+
 /// Parses a canonical hexadecimal number: lowercase, without a sign or leading zeros.
 fn parse_hex(text: &str) -> Option<u128> {
     let is_canonical = text == "0" || !text.starts_with(['0', '+']);
@@ -252,6 +261,15 @@ mod tests {
             assert!(matches!(classify_open_error(error), OpenError::Transient(_)), "{error}");
         }
         assert_eq!(classify_open_error(Errno::ACCESS), OpenError::Outcome(Exception::Unreadable));
+    }
+
+    #[test]
+    fn only_a_local_etag_has_a_modification_time() {
+        let time = |etag: &str| FileEntry { key: Vec::new(), size: 5, etag: etag.to_owned() }.modified_at();
+        assert_eq!(time(&format!("a1-{:x}-5", 2_000_999_999_u64)), Some(types::Timestamp(2_000)));
+        for etag in ["", "9b2cf535f27731c974343645a3985328-5", "a1-7-6", &format!("a1-{:x}-5", -1_i128)] {
+            assert_eq!(time(etag), None, "{etag}");
+        }
     }
 
     #[test]

@@ -31,6 +31,7 @@ pub(crate) fn finding(file: u32, namespace: &str, rule: &str) -> Finding {
         first_found: None,
         enrichment: Vec::new(),
         severity_override: None,
+        host: None,
     }
 }
 

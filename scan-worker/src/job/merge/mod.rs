@@ -278,6 +278,7 @@ fn row(
         first_found: Some(segment.now),
         enrichment: enrichment.to_vec(),
         severity_override: None,
+        host: None,
     }
 }
 

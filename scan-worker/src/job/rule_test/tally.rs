@@ -143,5 +143,6 @@ pub(in crate::job) fn sample_match(corpus: &str, finding: Finding) -> v1::Sample
         member_sha256,
         member_bytes,
         omitted_members: 0,
+        host: String::new(),
     }
 }

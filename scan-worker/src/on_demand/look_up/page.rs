@@ -95,6 +95,7 @@ impl Page {
             path: [self.root.as_slice(), file.key.as_slice()].concat(),
             size: file.size,
             first_seen_ms: file.first_seen.map(|time| time.0),
+            file: Some(file.ordinal),
             gone,
             segment,
             ..v1::FilePlace::default()
@@ -104,7 +105,7 @@ impl Page {
             stored.file_sha256 = hashes.sha256.as_bytes().to_vec();
         }
         if file.is_selected {
-            self.push(stored.clone());
+            self.push(v1::FilePlace { modified_at_ms: file.modified_at.map(|time| time.0), ..stored.clone() });
         }
         for member in file.members {
             if self.is_too_large() {

@@ -79,9 +79,18 @@ async fn search_span(
 }
 
 fn match_place(filter: &HashFilter, place: Place) -> Option<Match> {
-    let Place { ordinal, key, size, hashes, first_seen, is_continued, mut members } = place;
+    let Place { ordinal, key, size, hashes, first_seen, modified_at, is_continued, mut members } = place;
     let is_selected = !is_continued && filter.selects(&hashes);
     members.retain(|member| filter.selects(&member.hashes));
     let is_match = is_selected || !members.is_empty();
-    is_match.then_some(Match { ordinal, key, size, hashes: Some(hashes), first_seen, is_selected, members })
+    is_match.then_some(Match {
+        ordinal,
+        key,
+        size,
+        hashes: Some(hashes),
+        first_seen,
+        modified_at,
+        is_selected,
+        members,
+    })
 }

@@ -9,8 +9,8 @@ use auth::identity::Role;
 use futures::future::BoxFuture;
 use protocol::v1;
 use scheduling::{
-    ARCHIVES_FORMAT, AuditAction, Command, Event, FORMATS_RESCAN_FORMAT, IDENTITIES_FORMAT, READ_BUDGET_FORMAT,
-    SCALE_FORMAT, State,
+    ARCHIVES_FORMAT, AuditAction, Command, Event, FORMATS_RESCAN_FORMAT, HOSTS_FORMAT, IDENTITIES_FORMAT,
+    READ_BUDGET_FORMAT, SCALE_FORMAT, State,
 };
 use tonic::{Code, Status};
 use tracing::Instrument as _;
@@ -134,6 +134,9 @@ impl Change {
         if spec.read_budget != before.and_then(|before| before.read_budget) {
             authorize_budget_change(&self.caller, before.and_then(|before| before.read_budget))?;
             log_versions.require_format(READ_BUDGET_FORMAT).await.map_err(|it| explain("set a read budget", it))?;
+        }
+        if spec.host_pattern.is_some() {
+            log_versions.require_format(HOSTS_FORMAT).await.map_err(|it| explain("set a host pattern", it))?;
         }
         if requests_archives {
             log_versions.require_format(ARCHIVES_FORMAT).await.map_err(|it| explain("turn archives on", it))?;

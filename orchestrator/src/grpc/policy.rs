@@ -96,6 +96,7 @@ impl policy_server::Policy for Service {
         let (_, state) = gate::read_snapshot(&self.node, &tenant).await?;
         let tenant = parse_tenant(&tenant)?;
         let policy = state.policy(&tenant).cloned().unwrap_or_default();
+        let host_patterns = super::hosts::patterns(&state, &tenant);
         drop(state);
         let now_ms = self.node.replica.view.time().0;
         if !only_suppression.is_empty() {
@@ -109,7 +110,7 @@ impl policy_server::Policy for Service {
             Some(self.encode(tenant, policy).await?).filter(|response| response.digest != known_digest)
         };
         let unchanged = || v1::GetPolicyResponse { digest: known_digest, unchanged: true, ..Default::default() };
-        Ok(Response::new(v1::GetPolicyResponse { now_ms, ..changed.unwrap_or_else(unchanged) }))
+        Ok(Response::new(v1::GetPolicyResponse { now_ms, host_patterns, ..changed.unwrap_or_else(unchanged) }))
     }
 }
 

@@ -44,6 +44,7 @@ impl rules_server::Rules for Service {
         let (samples, suspended) = selection.sample(&state, seconds, seed);
         let selected = selection.hunted.iter().chain(&selection.known_good).map(|(id, _)| *id);
         let mut gaps = coverage::of_listings(&self.0, &state, selected, Subject::Contents);
+        let hosts = super::hosts::PathHosts::new(&state, &tenant);
         drop(state); // the test may take a minute
 
         let parsed = self.0.artifacts.parse_and_recompute(&tenant, Bytes::copy_from_slice(&artifact)).await;
@@ -55,6 +56,7 @@ impl rules_server::Rules for Service {
         let rules = rule_test::Rules { engine, artifact, disabled: types::DisabledRules::default() };
         let mut response = rule_test::run(dispatcher, store, &tenant, rules, samples, seconds, seed).await?;
         response.samples.iter().for_each(|sample| gaps.add_sample(sample));
+        hosts.add_to_matches(&mut response.matches);
         response.gaps = Some(gaps);
         response.samples.extend(suspended);
         response.samples.sort_by(|a, b| a.corpus.cmp(&b.corpus));
@@ -101,7 +103,7 @@ impl rules_server::Rules for Service {
 fn approvable_version(state: &State, key: &RulesetKey) -> Result<RulesetVersion, Status> {
     let found = state.ruleset_id(key).and_then(|id| Some((id, state.ruleset(id)?)));
     let (id, ruleset) = found.ok_or_else(|| Status::not_found(format!("there is no ruleset {key}")))?;
-    if ruleset.state != scheduling::RulesetState::Active {
+    if ruleset.state != scheduling::RulesetState::Active && ruleset.report.is_none() {
         let message = format!("ruleset {} is {}; only active rules can be approved", key.name, ruleset.state);
         return Err(Status::failed_precondition(message));
     }

@@ -158,6 +158,14 @@ impl Planning {
         (self.planner.awaits_large_merges_format(state) && self.is_readable(state, &command)).then_some(command)
     }
 
+    /// Returns the command that makes the state record when files are gone, if `command` reports some and every member
+    /// can read it. It is not proposed earlier, because it rules out a rollback.
+    pub(super) fn enable_gone_times(&self, state: &State, command: &Command) -> Option<Command> {
+        let has_gone = matches!(command, Command::AppendSegments { gone, .. } if !gone.is_empty());
+        let is_due = has_gone && state.format() < scheduling::HOSTS_FORMAT;
+        (is_due && self.format.supports(state, scheduling::HOSTS_FORMAT)).then_some(Command::EnableFormat13)
+    }
+
     /// Returns commands that move corpora to newer archive formats. Call this before [`Self::plan`], and put the
     /// commands before its grants, so that a new corpus needs no rescan.
     pub(super) fn raise_formats(&mut self, state: &State, at: Timestamp) -> Vec<Command> {
@@ -432,6 +440,20 @@ mod tests {
         assert_eq!([1, 2].map(enables), [false, false]);
         format.set(scheduling::LIVE_LANE_FORMAT);
         assert_eq!([1, 2].map(enables), [false, true]);
+    }
+
+    #[test]
+    fn first_gone_file_enables_the_times_of_deletions() {
+        let (state, format) = (state_with(&[("default", 1)]), Arc::<NegotiatedVersion>::default());
+        let planning = Planning::new(&state, Arc::clone(&format));
+        let enables = |has_gone: bool| {
+            let gone = Vec::from_iter(has_gone.then(|| (types::SegmentOrdinal(0), vec![types::FileOrdinal(0)])));
+            let append = Command::AppendSegments { lease: LeaseId { index: 1, slot: 0 }, segments: Vec::new(), gone };
+            planning.enable_gone_times(&state, &append).is_some()
+        };
+        assert_eq!([false, true].map(enables), [false, false]);
+        format.set(scheduling::HOSTS_FORMAT);
+        assert_eq!([false, true].map(enables), [false, true]);
     }
 
     #[test]

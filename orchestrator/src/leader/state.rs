@@ -300,6 +300,8 @@ impl LeaderState {
                     Command::SettleListing { lease, result: ListingResult::LookedUp } => Some(lease),
                     _ => None,
                 };
+                let enable = view.read(|state| self.planning.enable_gone_times(state, &command));
+                self.queue.extend(enable.map(|enable| (enable, Origin::Driver)));
                 self.queue.push_back((command, Origin::WorkerRequest { to: from, request: number, looked_up }));
             }
             Err(refusal) => self.respond(from, number, refusal),
@@ -617,7 +619,7 @@ impl LeaderState {
                 tracing::info!(%corpus, %ruleset, segments, "rescan scheduled");
             }
             Event::HuntDeleted { corpus, ruleset } => {
-                tracing::info!(%corpus, %ruleset, "expired hunt deleted")
+                tracing::info!(%corpus, %ruleset, "hunt deleted")
             }
             Event::VersionDeleted { ruleset, version } => {
                 tracing::info!(%ruleset, %version, "expired ruleset version deleted")

@@ -341,6 +341,7 @@ async fn only_an_admin_chooses_a_queue_and_updates_keep_the_settings() {
         no_compaction: Some(true),
         all_hashes: Some(true),
         read_budget: Some("2.0%".to_owned()),
+        host_pattern: Some("{host}".to_owned()),
         ..sqs.clone()
     };
     let expected = v1::CorpusFeatures {
@@ -350,6 +351,7 @@ async fn only_an_admin_chooses_a_queue_and_updates_keep_the_settings() {
         no_compaction: true,
         all_hashes: true,
         read_budget: "2%".to_owned(),
+        host_pattern: "{host}/".to_owned(),
     };
     assert_eq!(put(&admin, all).await.unwrap().features.as_ref(), Some(&expected));
     let from_old_client = v1::PutCorpusRequest { events: None, listing_interval_ms: 5_000, ..sqs.clone() };

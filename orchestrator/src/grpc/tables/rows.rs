@@ -72,6 +72,7 @@ pub(super) const TABLES: &[Table] = &[
             "compaction#",
             "all_hashes#",
             "read_budget",
+            "host_pattern",
         ],
         rows: corpora,
     },
@@ -248,9 +249,7 @@ fn tenants(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
         let [corpora, _, files, bytes] = tenants.entry(&corpus.key.tenant.0).or_default();
         (*corpora, *files, *bytes) = (*corpora + 1, *files + corpus.files, bytes.saturating_add(corpus.bytes));
     }
-    for (_, ruleset) in
-        source.state.rulesets().filter(|(_, ruleset)| is_listed(source.state, source.tenant, &ruleset.key.tenant))
-    {
+    for (_, ruleset) in listed_rulesets(source) {
         tenants.entry(&ruleset.key.tenant.0).or_default()[1] += 1;
     }
     for (tenant, numbers) in tenants {
@@ -287,6 +286,7 @@ fn corpora(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
             integer(!spec.no_compaction),
             integer(spec.all_hashes),
             or_null(spec.read_budget, text),
+            or_null(spec.host_pattern.as_ref(), text),
         ])?;
     }
     ControlFlow::Continue(())
@@ -321,10 +321,13 @@ fn segments(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
     ControlFlow::Continue(())
 }
 
+fn listed_rulesets<'s>(source: &'s Source<'_>) -> impl Iterator<Item = (types::RulesetId, &'s scheduling::Ruleset)> {
+    let (state, tenant) = (source.state, source.tenant);
+    state.rulesets().filter(move |(_, it)| !it.is_hidden() && is_listed(state, tenant, &it.key.tenant))
+}
+
 fn rulesets(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
-    for (id, ruleset) in
-        source.state.rulesets().filter(|(_, ruleset)| is_listed(source.state, source.tenant, &ruleset.key.tenant))
-    {
+    for (id, ruleset) in listed_rulesets(source) {
         let priority = match ruleset.priority {
             Priority::Urgent => "urgent",
             Priority::Sweep => "sweep",
@@ -350,9 +353,7 @@ fn rulesets(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
 }
 
 fn versions(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
-    for (id, ruleset) in
-        source.state.rulesets().filter(|(_, ruleset)| is_listed(source.state, source.tenant, &ruleset.key.tenant))
-    {
+    for (id, ruleset) in listed_rulesets(source) {
         for version in &ruleset.versions {
             emit(vec![
                 integer(id.0),
@@ -375,7 +376,7 @@ fn versions(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
 }
 
 fn hunts(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
-    for hunt in source.state.hunts_where(|owner| is_listed(source.state, source.tenant, owner)) {
+    for hunt in source.state.listed_hunts(|owner| is_listed(source.state, source.tenant, owner)) {
         let state = match hunt.state {
             HuntState::Running => "running",
             HuntState::CaughtUp => "caught_up",

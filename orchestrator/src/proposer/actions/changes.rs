@@ -3,8 +3,8 @@
 use std::fmt::Display;
 
 use scheduling::{
-    ApprovalCommand, BudgetChange, BudgetCommand, Command, CompactionCommand, Priority, RescanScope, Ruleset, Share,
-    State, TokenCommand, UpdateTriage,
+    ApprovalCommand, BudgetChange, BudgetCommand, Command, CompactionCommand, Priority, ReportChange, ReportCommand,
+    RescanScope, Ruleset, Share, State, TokenCommand, UpdateTriage,
 };
 use types::{ArchiveLimits, CorpusId, CorpusSelection, CorpusSpec, Digest, Engine, RulesetId, RulesetVersion};
 
@@ -72,6 +72,7 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         Command::UpdateTriage(command) => describe_triage(command),
         Command::Policy(command) => describe_policy(state, command),
         Command::Budget(command) => describe_budget(state, command),
+        Command::Report(command) => describe_report(state, command),
         Command::Tokens(TokenCommand::Create { name, role, lifetime_ms, ingest_only, .. }) => {
             let lifetime = match lifetime_ms / 1_000 {
                 seconds if seconds > 0 && seconds % 86_400 == 0 => format!("{}d", seconds / 86_400),
@@ -129,6 +130,19 @@ fn describe_budget(state: &State, BudgetCommand { key, version, change }: &Budge
         Some(format!("corpus {}; estimated_bytes {}; rules {rules}", corpus.key.name, plan.held_estimate.bytes))
     });
     format!("approved version {version}: {}", list(released))
+}
+
+fn describe_report(state: &State, ReportCommand { key, change }: &ReportCommand) -> String {
+    match change {
+        ReportChange::Put { title, indicators, .. } if state.report(key).is_none() => {
+            format!("created; title {title:?}; indicators {indicators}")
+        }
+        ReportChange::Put { .. } | ReportChange::Refresh => "refreshed".to_owned(),
+        ReportChange::Activate { .. } => "activated".to_owned(),
+        ReportChange::Deactivate => "deactivated".to_owned(),
+        ReportChange::Delete => "deleted".to_owned(),
+        ReportChange::Finish => String::new(),
+    }
 }
 
 /// Describes a triage change. Lists every finding, and truncates the note.
@@ -193,6 +207,7 @@ fn corpus_settings(spec: &CorpusSpec) -> Vec<Setting> {
         ("no_compaction", if spec.no_compaction { "on" } else { "off" }.to_owned()),
         ("all_hashes", if spec.all_hashes { "on" } else { "off" }.to_owned()),
         ("read_budget", spec.read_budget.map_or_else(|| "off".to_owned(), |budget| budget.to_string())),
+        ("host_pattern", spec.host_pattern.as_ref().map_or_else(|| "off".to_owned(), ToString::to_string)),
     ]
 }
 

@@ -1,0 +1,254 @@
+//! Counts the existing files of each host by whether they were scanned.
+//!
+//! The outcomes come from one snapshot of the state, and the keys from manifests. For a single host, the catalogs of a
+//! large corpus rule out the segments of the others.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+};
+
+use corpus::Manifest;
+use futures::{Stream, future::try_join_all, stream};
+use protocol::v1::{self, CoverageGapKind};
+use scheduling::{Corpus, Coverage, RulesetState, State};
+use store::{Store, keys};
+use tonic::Status;
+use types::{CorpusId, Digest, Exception, FileOrdinal, HostPattern, RulesetVersion, SegmentOrdinal, Tenant};
+
+use super::cache::{Cache, SegmentHosts};
+use crate::{
+    cell::path_of,
+    grpc::{candidates, findings::with_timeout},
+    leader::job,
+};
+
+/// Number of segments in one message. Their manifests are read concurrently.
+const BATCH_SEGMENTS: usize = 32;
+const MAX_UNSCANNED_FILES: usize = 100;
+
+/// One call of `Search/ListHosts`.
+pub(in crate::grpc) struct Survey {
+    store: Store,
+    cache: Arc<Cache>,
+    state: State,
+    /// The only host to count.
+    host: Option<Vec<u8>>,
+    corpora: Vec<v1::HostCorpus>,
+    /// The corpora that have a pattern and are left to count.
+    remaining: VecDeque<CorpusId>,
+    current: Option<Part>,
+    /// Number of unscanned files that later messages may name.
+    unscanned_left: usize,
+}
+
+/// The corpus that is being counted.
+struct Part {
+    id: CorpusId,
+    corpus: Arc<Corpus>,
+    pattern: HostPattern,
+    /// The segments that are left, ascending.
+    segments: VecDeque<u32>,
+    /// The segments that wait for a ruleset.
+    pending: BTreeSet<u32>,
+}
+
+impl Survey {
+    pub(in crate::grpc) fn new(store: Store, cache: Arc<Cache>, state: State, tenant: &Tenant, host: Vec<u8>) -> Self {
+        let (mut corpora, mut remaining) = (Vec::new(), VecDeque::new());
+        for (id, corpus) in state.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant) {
+            let has_pattern = corpus.spec.host_pattern.is_some();
+            remaining.extend(has_pattern.then_some(id));
+            corpora.push(v1::HostCorpus {
+                name: corpus.key.name.to_string(),
+                has_pattern,
+                is_hunted: !hunts(&state, id, corpus).is_empty(),
+                next_ordinal: corpus.next_ordinal().0,
+            });
+        }
+        let unscanned_left = if host.is_empty() { 0 } else { MAX_UNSCANNED_FILES };
+        let host = (!host.is_empty()).then_some(host);
+        Self { store, cache, state, host, corpora, remaining, current: None, unscanned_left }
+    }
+
+    /// Returns the state, and the corpora in it that have a host pattern.
+    pub(in crate::grpc) fn scope(&self) -> (&State, Vec<CorpusId>) {
+        (&self.state, self.remaining.iter().copied().collect())
+    }
+
+    /// Streams the answer. `gaps` are those in the listings of the corpora.
+    pub(in crate::grpc) fn into_stream(
+        mut self,
+        gaps: v1::AnswerCoverage,
+    ) -> impl Stream<Item = Result<v1::ListHostsResponse, Status>> + Send {
+        let corpora = std::mem::take(&mut self.corpora);
+        let first = v1::ListHostsResponse { corpora, gaps: Some(gaps), ..Default::default() };
+        stream::try_unfold(Some((self, Some(first))), |rest| async move {
+            let Some((mut survey, first)) = rest else { return Ok(None) };
+            let message = match first {
+                Some(first) => first,
+                None => Box::pin(survey.next_message()).await?,
+            };
+            let rest = (!message.is_last).then_some((survey, None));
+            Ok::<_, Status>(Some((message, rest)))
+        })
+    }
+
+    async fn next_message(&mut self) -> Result<v1::ListHostsResponse, Status> {
+        let mut message = v1::ListHostsResponse::default();
+        let Some(mut part) = self.current.take().filter(|part| !part.segments.is_empty()) else {
+            match self.remaining.pop_front() {
+                Some(id) => self.current = self.start(id).await,
+                None => message.is_last = true,
+            }
+            return Ok(message);
+        };
+        let batch: Vec<_> =
+            part.segments.drain(..BATCH_SEGMENTS.min(part.segments.len())).map(SegmentOrdinal).collect();
+        let reads: Vec<_> = batch.iter().map(|segment| self.hosts_of(&part, *segment)).collect();
+        let hosts = try_join_all(reads).await?;
+        for (segment, hosts) in batch.into_iter().zip(hosts) {
+            match hosts {
+                Ok(hosts) => {
+                    let unscanned = self.count(&part, segment, &hosts, &mut message.counts);
+                    self.name_unscanned(&part, segment, unscanned, &mut message.unscanned).await?;
+                }
+                Err(reason) => {
+                    let files = part.corpus.segment(segment).map_or(0, |it| it.files.into());
+                    let gap = v1::CoverageGap::new(CoverageGapKind::NotSearched, part.corpus.key.name.as_str(), files);
+                    message.gaps.get_or_insert_default().add(gap.with_detail(&reason));
+                }
+            }
+        }
+        self.current = Some(part);
+        Ok(message)
+    }
+
+    /// Selects the segments of a corpus. Returns `None` if it is suspended, which the gaps of its listing report.
+    async fn start(&self, id: CorpusId) -> Option<Part> {
+        job::corpus_ref(&self.state, id)?;
+        let corpus = self.state.shared_corpus(id)?;
+        let pattern = corpus.spec.host_pattern.clone()?;
+        let candidates = match &self.host {
+            Some(host) => Box::pin(candidates::of_host(&self.store, &corpus, &pattern, host)).await,
+            None => None,
+        };
+        let mut segments = candidates.map_or_else(|| corpus.live().into_iter().collect(), VecDeque::from_iter);
+        segments.retain(|segment| !corpus.is_all_gone(SegmentOrdinal(*segment)));
+        let hunts = hunts(&self.state, id, &corpus);
+        let waiting: Vec<_> = hunts.iter().map(|(version, hunt)| (hunt.pending(*version, &corpus), *hunt)).collect();
+        let is_pending = |segment: &u32| {
+            waiting.is_empty()
+                || waiting
+                    .iter()
+                    .any(|(all, hunt)| all.contains(*segment) || hunt.lacks_rules(SegmentOrdinal(*segment)))
+        };
+        let pending = segments.iter().copied().filter(is_pending).collect();
+        Some(Part { id, corpus, pattern, segments, pending })
+    }
+
+    /// Returns the hosts of a segment's files. The inner error says that its manifest is missing or corrupt.
+    async fn hosts_of(
+        &self,
+        part: &Part,
+        segment: SegmentOrdinal,
+    ) -> Result<Result<Arc<SegmentHosts>, String>, Status> {
+        let digest = manifest_of(part, segment)?;
+        if let Some(hosts) = self.cache.get(&digest, &part.pattern) {
+            return Ok(Ok(hosts));
+        }
+        let pattern = part.pattern.clone();
+        let read = read_manifest(&self.store, digest, move |manifest| Arc::new(SegmentHosts::new(&manifest, &pattern)));
+        Ok(read.await?.inspect(|hosts| self.cache.insert(&digest, &part.pattern, Arc::clone(hosts))))
+    }
+
+    /// Adds the counts of a segment's existing files. Returns the unscanned files among them.
+    fn count(
+        &self,
+        part: &Part,
+        segment: SegmentOrdinal,
+        hosts: &SegmentHosts,
+        counts: &mut Vec<v1::HostFileCounts>,
+    ) -> Vec<(FileOrdinal, Exception)> {
+        let mut exceptions = BTreeMap::new();
+        for (version, hunt) in hunts(&self.state, part.id, &part.corpus) {
+            if hunt.done_version(segment) == Some(version) {
+                exceptions.extend(hunt.excepted_of(segment).chain(hunt.partly_scanned_of(segment)));
+            }
+        }
+        let (mut by_host, mut unscanned) = (BTreeMap::<&[u8], (usize, usize)>::new(), Vec::new());
+        let gone: Vec<_> = part.corpus.gone_of(segment).collect();
+        for (host, files) in hosts.0.iter().filter(|(host, _)| self.host.as_ref().is_none_or(|only| only == host)) {
+            let [first, end] = [files.start, files.end].map(|file| gone.partition_point(|gone| gone.0 < file));
+            let own = exceptions.range(FileOrdinal(files.start)..FileOrdinal(files.end));
+            let before = unscanned.len();
+            unscanned.extend(own.filter(|(file, _)| gone.binary_search(*file).is_err()).map(|(file, it)| (*file, *it)));
+            let (existing, failed) = by_host.entry(host.as_slice()).or_default();
+            *existing += files.len() - (end - first);
+            *failed += unscanned.len() - before;
+        }
+        for (host, (existing, failed)) in by_host.into_iter().filter(|(_, (existing, _))| *existing > 0) {
+            let [others, unscanned] = [existing - failed, failed].map(|files| u32::try_from(files).unwrap_or(u32::MAX));
+            let (scanned, pending) = if part.pending.contains(&segment.0) { (0, others) } else { (others, 0) };
+            let (corpus, host) = (part.corpus.key.name.to_string(), host.to_vec());
+            counts.push(v1::HostFileCounts { corpus, segment: segment.0, host, scanned, pending, unscanned });
+        }
+        unscanned
+    }
+
+    /// Adds the paths of as many `files` as the limit allows.
+    async fn name_unscanned(
+        &mut self,
+        part: &Part,
+        segment: SegmentOrdinal,
+        mut files: Vec<(FileOrdinal, Exception)>,
+        named: &mut Vec<v1::HostUnscannedFile>,
+    ) -> Result<(), Status> {
+        files.truncate(self.unscanned_left);
+        if files.is_empty() {
+            return Ok(());
+        }
+        self.unscanned_left -= files.len();
+        // The files are counted even if the manifest has been lost since it was cached.
+        let Ok(entries) = read_manifest(&self.store, manifest_of(part, segment)?, |it| it.files).await? else {
+            return Ok(());
+        };
+        named.extend(files.into_iter().filter_map(|(file, exception)| {
+            Some(v1::HostUnscannedFile {
+                corpus: part.corpus.key.name.to_string(),
+                path: path_of(&part.corpus.spec.url, &entries.get(file.0 as usize)?.key),
+                exception: v1::FileException::from(exception).into(),
+            })
+        }));
+        Ok(())
+    }
+}
+
+/// Returns the hunts on which a corpus's findings depend, each with its current version. Includes paused hunts.
+fn hunts<'s>(state: &'s State, id: CorpusId, corpus: &Corpus) -> Vec<(RulesetVersion, &'s Coverage)> {
+    let all = state.coverage_of(id).filter_map(|(ruleset, coverage)| {
+        let ruleset = state.ruleset(ruleset)?;
+        let is_selected = ruleset.state != RulesetState::Retired && ruleset.corpora.contains(&corpus.key.name);
+        (is_selected && !ruleset.is_inactive_report()).then(|| (ruleset.current().number, coverage))
+    });
+    all.collect()
+}
+
+fn manifest_of(part: &Part, segment: SegmentOrdinal) -> Result<Digest, Status> {
+    part.corpus.segment(segment).map(|it| it.manifest).ok_or_else(|| Status::internal("a selected segment is not live"))
+}
+
+/// Applies `select` to a manifest, on a blocking thread. The inner error says that it is missing or corrupt.
+async fn read_manifest<T: Send + 'static>(
+    store: &Store,
+    digest: Digest,
+    select: impl FnOnce(Manifest) -> T + Send + 'static,
+) -> Result<Result<T, String>, Status> {
+    let key = keys::manifest(&digest);
+    let Some(bytes) = with_timeout(&key, store.get_optional(&key)).await? else {
+        return Ok(Err(format!("the object {key} is missing from the object storage")));
+    };
+    let decoded = tokio::task::spawn_blocking(move || Manifest::decode(&digest, &bytes).map(select)).await;
+    let decoded = decoded.map_err(|error| Status::internal(error.to_string()))?;
+    Ok(decoded.map_err(|error| format!("the object {key} is damaged: {error}")))
+}

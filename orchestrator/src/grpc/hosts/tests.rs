@@ -1,0 +1,142 @@
+//! Tests the counts of `Search/ListHosts`, and the objects that it reads.
+
+use std::sync::Arc;
+
+use corpus::{CatalogEntry, FileEntry, Manifest, encode_catalog};
+use futures::TryStreamExt as _;
+use protocol::v1;
+use scheduling::{
+    AttemptResult, Command, Event, Grant, ListedRange, ListingResult, NewRange, ScanDone, SegmentGrant, State, Work,
+};
+use store::keys;
+use testbucket::Bucket;
+use types::{CorpusId, CorpusSpec, Exception, FileOrdinal, LeaseId, RulesetId, SegmentOrdinal, Skipped};
+
+use super::{Cache, Survey};
+use crate::testing::fixtures::{SESSION, commit, state_with};
+
+const CORPUS: CorpusId = CorpusId(1);
+
+/// A corpus with the pattern `{host}/`, and a ruleset.
+struct Fleet {
+    state: State,
+    index: u64,
+    bucket: Bucket,
+    cache: Arc<Cache>,
+}
+
+fn entry(key: &str) -> FileEntry {
+    FileEntry { key: key.into(), size: 1, etag: String::new() }
+}
+
+impl Fleet {
+    fn new() -> Self {
+        let state = state_with(&[("red", 0)]);
+        let stored = state.corpus(CORPUS).unwrap().clone();
+        let mut fleet = Self { state, index: 100, bucket: Bucket::in_memory(), cache: Arc::default() };
+        let spec = CorpusSpec { host_pattern: Some("{host}".parse().unwrap()), ..stored.spec };
+        fleet.commit(Command::PutCorpus { key: stored.key, spec });
+        fleet
+    }
+
+    fn commit(&mut self, command: Command) -> Option<Event> {
+        self.index += 1;
+        commit(&mut self.state, self.index, command)
+    }
+
+    fn grant(&mut self, work: Work) -> LeaseId {
+        match self.commit(Command::GrantLeases { grants: vec![Grant { session: SESSION, work }] }) {
+            Some(Event::LeaseGranted { lease, .. }) => lease,
+            other => panic!("not granted: {other:?}"),
+        }
+    }
+
+    /// Lists one segment for each list of keys, and reports the `gone` files of segment 0.
+    async fn list(&mut self, segments: &[&[&str]], gone: &[u32]) {
+        let mut descriptors = Vec::new();
+        for keys in segments {
+            let manifest = Manifest { files: keys.iter().map(|key| entry(key)).collect(), discriminator: 0 };
+            let (digest, bytes) = manifest.encode();
+            self.bucket.store().put(&keys::manifest(&digest), bytes).await.unwrap();
+            descriptors.push(manifest.descriptor());
+        }
+        let lease = self.grant(Work::List { corpus: CORPUS });
+        let gone = vec![(SegmentOrdinal(0), gone.iter().copied().map(FileOrdinal).collect())];
+        self.commit(Command::AppendSegments { lease, segments: descriptors, gone });
+        self.commit(Command::SettleListing { lease, result: ListingResult::Done { skipped: Skipped::default() } });
+    }
+
+    fn scan(&mut self, segment: u32, unreadable: &[u32]) {
+        let (segment, rulesets) = (SegmentOrdinal(segment), vec![RulesetId(1)]);
+        let grants = vec![SegmentGrant { session: SESSION, corpus: CORPUS, segment, rulesets }];
+        self.commit(Command::GrantSegments { grants });
+        let excepted = unreadable.iter().map(|file| (FileOrdinal(*file), Exception::Unreadable)).collect();
+        let outcome = AttemptResult::Done(ScanDone { excepted, ..ScanDone::default() });
+        let lease = LeaseId { index: self.index, slot: 0 };
+        self.commit(Command::SettleCompact { lease, outcome, others: Vec::new() });
+    }
+
+    /// Returns the counts as `host segment: scanned pending unscanned`, followed by the unscanned paths and the gaps.
+    async fn survey(&self, host: &str) -> Vec<String> {
+        let (cache, tenant) = (Arc::clone(&self.cache), "red".parse().unwrap());
+        let survey = Survey::new(self.bucket.store(), cache, self.state.clone(), &tenant, host.into());
+        let messages: Vec<_> = survey.into_stream(v1::AnswerCoverage::default()).try_collect().await.unwrap();
+        assert!(messages.last().unwrap().is_last);
+        let mut lines = Vec::new();
+        for message in messages {
+            for v1::HostFileCounts { host, segment, scanned, pending, unscanned, .. } in message.counts {
+                lines.push(format!("{} {segment}: {scanned} {pending} {unscanned}", host.escape_ascii()));
+            }
+            lines.extend(message.unscanned.iter().map(|file| file.path.escape_ascii().to_string()));
+            let gaps = message.gaps.unwrap_or_default().gaps;
+            lines.extend(gaps.iter().map(|gap| format!("{} {}", gap.kind().name(), gap.count)));
+        }
+        lines
+    }
+}
+
+#[tokio::test]
+async fn existing_files_are_counted_by_host_and_outcome() {
+    let mut fleet = Fleet::new();
+    fleet.list(&[&["a/1", "b/1", "a/2", "a/3", "c/1", "notes"], &["b/2", "d/1"]], &[]).await;
+    fleet.scan(0, &[2, 3]);
+    fleet.list(&[], &[3, 4]).await;
+    assert_eq!(fleet.survey("").await, [" 0: 1 0 0", "a 0: 1 0 1", "b 0: 1 0 0", "b 1: 0 1 0", "d 1: 0 1 0"]);
+    assert_eq!(fleet.survey("a").await, ["a 0: 1 0 1", "/red/a/2"]);
+    assert_eq!(fleet.survey("c").await, [""; 0]);
+}
+
+#[tokio::test]
+async fn only_new_manifests_are_read_and_a_lost_one_is_a_gap() {
+    let mut fleet = Fleet::new();
+    fleet.list(&[&["a/1"], &["b/1"]], &[]).await;
+    fleet.survey("").await;
+    fleet.list(&[&["a/2", "b/2"]], &[]).await;
+    let manifest = fleet.state.corpus(CORPUS).unwrap().segment(SegmentOrdinal(2)).unwrap().manifest;
+    fleet.bucket.store().put(&keys::manifest(&manifest), b"damaged".as_slice().into()).await.unwrap();
+    let reads = fleet.bucket.reads();
+    assert_eq!(fleet.survey("a").await, ["a 0: 0 1 0", "not_searched 2"]);
+    assert_eq!(fleet.bucket.reads() - reads, 1);
+}
+
+#[tokio::test]
+async fn one_host_costs_its_own_catalog_and_segments() {
+    let mut fleet = Fleet::new();
+    let keys = ["a/1", "b/1", "x/1", "y/1"];
+    fleet.list(&[&keys[..1], &keys[1..2], &keys[2..3], &keys[3..]], &[]).await;
+    let lease = fleet.grant(Work::List { corpus: CORPUS });
+    fleet.commit(Command::SettleListing { lease, result: ListingResult::Split { boundaries: vec![b"m".to_vec()] } });
+    for (start, end, segments) in [(Vec::new(), Some(b"m".to_vec()), [0_u8, 1]), (b"m".to_vec(), None, [2, 3])] {
+        let listed =
+            |at: u8| CatalogEntry::new(entry(keys[usize::from(at)]), SegmentOrdinal(at.into()), FileOrdinal(0), None);
+        let (catalog, bytes) = encode_catalog(&segments.map(listed));
+        fleet.bucket.store().put(&keys::catalog(&catalog), bytes).await.unwrap();
+        let lease = fleet.grant(Work::ListRange { corpus: CORPUS, start: start.clone(), end });
+        let listed = Some(ListedRange { catalog: Some(catalog), files: 2, ..ListedRange::default() });
+        let result = ListingResult::Ranges { ranges: vec![NewRange { start, listed }], mounts: Vec::new() };
+        fleet.commit(Command::SettleListing { lease, result });
+    }
+    let reads = fleet.bucket.reads();
+    assert_eq!(fleet.survey("y").await, ["y 3: 0 1 0"]);
+    assert_eq!(fleet.bucket.reads() - reads, 3, "a header, a block and a manifest");
+}

@@ -87,6 +87,12 @@ pub struct CorpusSpec {
     #[schemars(length(max = 20))]
     #[x_kube(validation = (schemas::IS_READ_BUDGET, "readBudget must be a size such as 500Gi, or a share from 0% to 100%"))]
     pub read_budget: Option<String>,
+    /// The part of a file's path that names its host, relative to the URL, such as `collections/*/{host}/`. A change
+    /// needs no rescan. Default: files have no host.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 256))]
+    #[x_kube(validation = ("self.contains('{host}')", "hostPattern must contain {host}, as in collections/*/{host}/"))]
+    pub host_pattern: Option<String>,
     /// Names of the BatchDatasets in which scanned files are looked up. The datasets must be in this namespace, or in
     /// the Site's namespace if `siteRef` is set. If several datasets contain a file, rules see the values from the
     /// first such dataset in this list.

@@ -19,12 +19,19 @@ pub(super) fn apply(spec: &CorpusSpec, request: &mut v1::PutCorpusRequest) {
     request.no_compaction = Some(!spec.compaction);
     request.all_hashes = spec.all_hashes;
     request.read_budget = Some(read_budget(spec.read_budget.as_deref()));
+    request.host_pattern = Some(host_pattern(spec.host_pattern.as_deref().unwrap_or_default()));
 }
 
 /// Returns a budget as the orchestrator reports it. Invalid text is left for the orchestrator to reject.
 fn read_budget(text: Option<&str>) -> String {
     let text = text.unwrap_or_default();
     types::ReadBudget::parse_setting(text).map_or_else(|_| text.to_owned(), protocol::read_budget_text)
+}
+
+/// Returns a host pattern as the orchestrator reports it. Invalid text is left for the orchestrator to reject.
+fn host_pattern(text: &str) -> String {
+    let parsed = types::HostPattern::parse_setting(text);
+    parsed.map_or_else(|_| text.to_owned(), |pattern| protocol::host_pattern_text(pattern.as_ref()))
 }
 
 fn queue_of(spec: &CorpusSpec) -> Option<&str> {
@@ -43,6 +50,7 @@ pub(super) fn is_same(wanted: &v1::PutCorpusRequest, existing: Option<&v1::Corpu
         no_compaction: existing.is_some() && wanted.no_compaction.unwrap_or_default(),
         all_hashes: wanted.all_hashes.unwrap_or(existing.is_some_and(|features| features.all_hashes)),
         read_budget: wanted.read_budget.clone().unwrap_or_default(),
+        host_pattern: wanted.host_pattern.clone().unwrap_or_default(),
     };
     wanted == existing.cloned().unwrap_or_default()
 }
@@ -57,6 +65,9 @@ pub(super) fn check_supported(spec: &CorpusSpec, stored: Option<&v1::CorpusFeatu
     }
     if spec.read_budget.is_some() && stored.is_none_or(|features| features.read_budget.is_empty()) {
         return Err("spec.readBudget needs a newer release of the Orchestrator; upgrade it, or remove the field");
+    }
+    if spec.host_pattern.is_some() && stored.is_none_or(|features| features.host_pattern.is_empty()) {
+        return Err("spec.hostPattern needs a newer release of the Orchestrator; upgrade it, or remove the field");
     }
     Ok(())
 }
@@ -106,6 +117,7 @@ mod tests {
             no_compaction: true,
             all_hashes: false,
             read_budget: String::new(),
+            host_pattern: String::new(),
         };
         let without = v1::CorpusFeatures { adaptive_listing: true, ..Default::default() };
         let clusters = [Some(&with), Some(&without), None];
@@ -133,6 +145,16 @@ mod tests {
         let without = v1::CorpusFeatures { adaptive_listing: true, ..Default::default() };
         let with = v1::CorpusFeatures { read_budget: "2GiB".to_owned(), ..without.clone() };
         let (clusters, fields) = ([Some(&with), Some(&without)], json!({"readBudget": "2048Mi"}));
+        assert_eq!(clusters.map(|it| is_same(&request(fields.clone()), it)), [true, false]);
+        assert_eq!(clusters.map(|it| is_same(&request(json!({})), it)), [false, true]);
+        assert_eq!(clusters.map(|it| check_supported(&spec(fields.clone()), it).is_ok()), [true, false]);
+    }
+
+    #[test]
+    fn host_pattern_is_compared_in_its_stored_form_and_needs_a_newer_orchestrator() {
+        let without = v1::CorpusFeatures { adaptive_listing: true, ..Default::default() };
+        let with = v1::CorpusFeatures { host_pattern: "{host}/".to_owned(), ..without.clone() };
+        let (clusters, fields) = ([Some(&with), Some(&without)], json!({"hostPattern": "{host}/**"}));
         assert_eq!(clusters.map(|it| is_same(&request(fields.clone()), it)), [true, false]);
         assert_eq!(clusters.map(|it| is_same(&request(json!({})), it)), [false, true]);
         assert_eq!(clusters.map(|it| check_supported(&spec(fields.clone()), it).is_ok()), [true, false]);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use findings::Matcher;
+use findings::{HostPatterns, Matcher};
 use futures::future::BoxFuture;
 use protocol::{
     Channel, MAX_MESSAGE_BYTES,
@@ -12,7 +12,7 @@ use types::{FindingPolicy, Overrides, Suppression, SuppressionId, SuppressionTar
 
 use crate::{Cluster, Error, ErrorKind, Result, blocking::blocking};
 
-/// A tenant's suppressions and rule overrides at one point in time. Cheap to clone. The default is empty.
+/// A tenant's suppressions, rule overrides and host patterns at one point in time. Cheap to clone. The default is empty.
 #[derive(Clone, Debug, Default)]
 pub struct Policy {
     /// The leader's digest of the content, or empty if the leader has sent none.
@@ -20,6 +20,7 @@ pub struct Policy {
     /// The cluster time of the read. Compare expiries with it.
     pub now: Timestamp,
     pub matcher: Arc<Matcher>,
+    pub hosts: Arc<HostPatterns>,
 }
 
 impl Policy {
@@ -37,6 +38,10 @@ impl Policy {
     /// Returns the policy after a response to a request that had this policy's digest.
     async fn updated(&self, response: v1::GetPolicyResponse) -> Result<Self> {
         let (digest, now) = (response.digest.clone(), Timestamp(response.now_ms));
+        let patterns =
+            response.host_patterns.iter().filter_map(|(corpus, it)| Some((corpus.clone(), it.parse().ok()?)));
+        let hosts = Arc::new(HostPatterns::from_iter(patterns));
+        let hosts = if hosts == self.hosts { Arc::clone(&self.hosts) } else { hosts };
         let content = match response.unchanged {
             true => Arc::clone(self.matcher.policy()),
             false => Arc::new(FindingPolicy::try_from(response)?),
@@ -47,7 +52,7 @@ impl Policy {
         } else {
             Arc::new(blocking(move || Matcher::new(content, now)).await?)
         };
-        Ok(Self { digest, now, matcher })
+        Ok(Self { digest, now, matcher, hosts })
     }
 }
 

@@ -127,6 +127,7 @@ pub fn findings(response: &v1::ScanFileResponse, tenant: String) -> Result<Vec<F
             first_found: Some(findings::now()),
             id_namespace: None,
             severity_override: None,
+            host: None,
             enrichment: found.facts.iter().map(fact).collect(),
         })
     };

@@ -41,8 +41,9 @@ impl Batch {
             let key = Key { id, time, object: self.objects.len(), rule, file: finding.file, occurrence };
             let Finding { path, size, sha256, member, .. } = finding;
             let (path, member, match_positions) = (path.clone(), member.clone(), formats::csv_match_positions(finding));
-            let key_start = finding.key_range().start;
-            self.rows.push((key, Record { path, key_start, size: *size, sha256: *sha256, member, match_positions }));
+            let (corpus, key_start) = (finding.corpus.clone(), finding.key_range().start);
+            self.rows
+                .push((key, Record { corpus, path, key_start, size: *size, sha256: *sha256, member, match_positions }));
         }
         self.objects.push((ObjectKey::of(object), findings.len() as u64));
     }

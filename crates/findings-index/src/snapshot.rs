@@ -152,7 +152,7 @@ impl Snapshot {
     pub fn entry(&self, hit: &Hit) -> Result<Entry> {
         let LiveRun { run, sources, .. } = &self.runs[hit.run];
         let source = sources[hit.object].as_ref().expect("queries return only rows of listed objects");
-        let Record { path, key_start, size, sha256, member, match_positions } = run.record(hit.row)?;
+        let Record { corpus: _, path, key_start, size, sha256, member, match_positions } = run.record(hit.row)?;
         Ok(Entry {
             id: hit.id(),
             rule: self.rules[hit.rule].clone(),

@@ -5,7 +5,7 @@ use std::fmt;
 use findings::{Finding, FindingId};
 use types::{Digest, Exception, Timestamp};
 
-use crate::{RequestOptions, link};
+use crate::{RequestOptions, TriageChange, link};
 
 /// One message for a destination.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -26,6 +26,7 @@ pub enum Subject {
         file: UnscannedFile,
         discovery: Discovery,
     },
+    Triage(Box<TriageChange>),
     CapNotice(CapNotice),
     RetrohuntSummary(RetrohuntSummary),
     /// A test that a user requested.
@@ -47,6 +48,8 @@ pub struct UnscannedFile {
     pub ruleset: String,
     pub version: u32,
     pub corpus: String,
+    /// As in [`Finding::host`].
+    pub host: Option<String>,
     /// The ETag of this version of the file. The alert's ID uses it rather than the file's position in a segment, which
     /// compaction can change.
     pub etag: String,
@@ -117,6 +120,8 @@ impl Alert {
                 ],
                 &[file.size],
             ),
+            // The time is part of the ID, because a restored cluster reuses the revisions since its backup.
+            Subject::Triage(change) => id(&[change.finding_id.as_bytes()], &[change.revision, self.at.0]),
             // The counts are part of the ID. If a count grows before a retry, the updated notice gets a new ID, so the
             // receiver does not drop it as a duplicate.
             Subject::CapNotice(notice) => {
@@ -142,6 +147,7 @@ impl Subject {
         match self {
             Self::Finding { .. } => "finding",
             Self::Unscanned { .. } => "unscanned_file",
+            Self::Triage(_) => "triage",
             Self::CapNotice(_) => "cap_notice",
             Self::RetrohuntSummary(_) => "retrohunt_summary",
             Self::Test => "test",

@@ -14,7 +14,7 @@ use crate::{
 /// Maximum number of matches in a cell. Excel allows 32,767 characters per cell.
 const MAX_MATCHES: usize = 20;
 
-const COLUMNS: [&str; 24] = [
+const COLUMNS: [&str; 25] = [
     "id",
     "first_found",
     "ruleset",
@@ -39,6 +39,7 @@ const COLUMNS: [&str; 24] = [
     "suppression_reason",
     "assignee",
     "kept",
+    "host",
 ];
 /// The positions in [`COLUMNS`] from `state` to `gone`.
 const STATE_TO_GONE: RangeInclusive<usize> = 13..=18;
@@ -70,6 +71,7 @@ pub struct CsvRow<'a> {
     pub severity_level: Option<Severity>,
     pub tags: &'a [String],
     pub corpus: &'a str,
+    pub host: Option<&'a str>,
     pub path: &'a [u8],
     pub sha256: Digest,
     pub size: u64,
@@ -116,6 +118,7 @@ impl CsvRow<'_> {
             self.suppression.map_or("", |suppression| suppression.reason).into(),
             decision.map_or("", |decision| decision.assignee).into(),
             (self.presence == Presence::Kept).to_string().into(),
+            self.host.unwrap_or_default().into(),
         ];
         record(cells, order)
     }
@@ -142,6 +145,7 @@ pub(crate) fn row(event: &Event<'_>, finding: &Finding) -> String {
         severity_level: event.severity,
         tags: &finding.tags,
         corpus: &finding.corpus,
+        host: finding.host.as_deref(),
         path: &finding.path,
         sha256: finding.sha256,
         size: finding.size,
@@ -196,7 +200,7 @@ mod tests {
         ] {
             assert_eq!(
                 csv_header(order).replace('"', ""),
-                format!("{first},{rest},suppressed,suppression_reason,assignee,kept\n")
+                format!("{first},{rest},suppressed,suppression_reason,assignee,kept,host\n")
             );
         }
     }

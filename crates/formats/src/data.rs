@@ -25,11 +25,19 @@ pub(crate) fn of(event: &Event<'_>) -> Map<String, Value> {
         ("title", event.title().into()),
         ("url", event.url.as_deref().into()),
         ("tenant", non_empty(event.tenant)),
+        ("host", event.host().into()),
         ("severity", event.severity.map(|severity| severity.to_string()).into()),
         ("discovery", event.discovery.map(|discovery| discovery.as_str()).into()),
     ]);
+    if let Some(change) = event.change {
+        data.extend(fields([
+            ("finding_id", change.finding_id.to_string().into()),
+            ("revision", change.revision.into()),
+        ]));
+    }
     data.extend(match event.body {
         Body::Finding(finding) => finding_fields(event, finding),
+        Body::UnknownFinding(_) => fields([("triage", triage(event))]),
         Body::Unscanned(file) => fields([
             ("ruleset", file.ruleset.as_str().into()),
             ("version", file.version.into()),

@@ -13,14 +13,14 @@ use crate::{
 const SCHEMA_VERSION: &str = "9.4.0";
 /// The fields of Dragnet's JSON format that have an ECS equivalent. All other fields go into the custom `dragnet`
 /// object.
-const MAPPED: [&str; 7] = ["id", "title", "url", "tags", "path", "sha256", "size"];
+const MAPPED: [&str; 8] = ["id", "title", "url", "host", "tags", "path", "sha256", "size"];
 
 pub(crate) fn document(event: &Event<'_>) -> Value {
     let finding = if let Body::Finding(finding) = event.body { Some(finding) } else { None };
     let file = match event.body {
         Body::Finding(finding) => file(&finding.path, finding.size, Some(finding.sha256)),
         Body::Unscanned(unscanned) => file(&unscanned.path, unscanned.size, None),
-        Body::CapNotice(_) | Body::RetrohuntSummary(_) | Body::Test { .. } => Value::Null,
+        Body::UnknownFinding(_) | Body::CapNotice(_) | Body::RetrohuntSummary(_) | Body::Test { .. } => Value::Null,
     };
     object([
         ("@timestamp", rfc3339(event.at).into()),
@@ -30,23 +30,30 @@ pub(crate) fn document(event: &Event<'_>) -> Value {
         ("observer", json!({"vendor": "Dragnet", "product": "Dragnet", "version": env!("CARGO_PKG_VERSION")})),
         ("rule", finding.map(|finding| rule(event, finding)).into()),
         ("tags", finding.map(|finding| non_empty_array(data::tags(event, finding))).into()),
+        // ECS recommends lower case for `host.name`, by which other sources are correlated.
+        ("host", event.host().map(|host| json!({"name": host.to_lowercase(), "hostname": host})).into()),
         ("file", file),
         ("related", finding.map(related).into()),
+        ("user", event.change.map(|change| json!({"name": change.user})).into()),
         ("dragnet", custom_fields(event).into()),
     ])
 }
 
 fn event_fields(event: &Event<'_>) -> Value {
     let (kind, categories, outcome) = match event.body {
+        Body::Finding(_) if event.change.is_some() => ("event", None, None),
         Body::Finding(_) => ("alert", Some(vec!["malware", "file"]), None),
         Body::Unscanned(_) => ("alert", Some(vec!["file"]), Some("failure")),
-        Body::CapNotice(_) | Body::RetrohuntSummary(_) | Body::Test { .. } => ("event", None, None),
+        Body::UnknownFinding(_) | Body::CapNotice(_) | Body::RetrohuntSummary(_) | Body::Test { .. } => {
+            ("event", None, None)
+        }
     };
     object([
         ("id", event.id.to_string().into()),
         ("kind", kind.into()),
         ("category", categories.into()),
-        ("type", vec!["info"].into()),
+        ("type", vec![if event.change.is_some() { "change" } else { "info" }].into()),
+        ("sequence", event.change.map(|change| change.revision).into()),
         ("outcome", outcome.into()),
         ("action", event.kind.into()),
         ("module", "dragnet".into()),

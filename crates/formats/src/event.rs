@@ -1,13 +1,13 @@
 //! Defines `Event`, which represents either an alert or a finding in a report. Every output format is rendered from an
 //! `Event`.
 
-use findings::{Finding, Presence, Suppressed};
+use findings::{Finding, FindingId, Presence, Suppressed};
 use serde_json::Value;
 use types::{Exception, Severity, Timestamp};
 
 use crate::{
     Alert, AlertId, CapNotice, Decision, Discovery, ReportOptions, RequestOptions, RetrohuntSummary, Subject,
-    UnscannedFile,
+    TriageChange, UnscannedFile,
     text::{plural, printable, shorten},
 };
 
@@ -26,6 +26,8 @@ pub(crate) struct Event<'a> {
     pub(crate) severity: Option<Severity>,
     pub(crate) discovery: Option<Discovery>,
     pub(crate) decision: Option<Decision<'a>>,
+    /// Set if the event reports `decision` rather than the finding itself.
+    pub(crate) change: Option<&'a TriageChange>,
     pub(crate) suppression: Option<Suppressed<'a>>,
     pub(crate) presence: Presence,
     /// The rule's metadata in source order. Empty unless the event is a finding.
@@ -37,10 +39,14 @@ pub(crate) struct Event<'a> {
 #[derive(Clone, Copy)]
 pub(crate) enum Body<'a> {
     Finding(&'a Finding),
+    /// A finding whose triage changed, and that is not in storage.
+    UnknownFinding(FindingId),
     Unscanned(&'a UnscannedFile),
     CapNotice(&'a CapNotice),
     RetrohuntSummary(&'a RetrohuntSummary),
-    Test { destination: &'a str },
+    Test {
+        destination: &'a str,
+    },
 }
 
 /// Size limits for a rendered finding. Without limits, rules and datasets could make a finding arbitrarily large.
@@ -66,11 +72,16 @@ impl<'a> Event<'a> {
             Subject::Finding { finding, discovery } => {
                 (Body::Finding(finding), findings::severity_level(finding), Some(*discovery))
             }
+            Subject::Triage(change) => match &change.finding {
+                Some(finding) => (Body::Finding(finding), findings::severity_level(finding), None),
+                None => (Body::UnknownFinding(change.finding_id), None, None),
+            },
             Subject::Unscanned { file, discovery } => (Body::Unscanned(file), Some(Severity::Low), Some(*discovery)),
             Subject::CapNotice(notice) => (Body::CapNotice(notice), Some(Severity::Informational), None),
             Subject::RetrohuntSummary(hunt) => (Body::RetrohuntSummary(hunt), Some(Severity::Informational), None),
             Subject::Test => (Body::Test { destination: options.destination }, Some(Severity::Informational), None),
         };
+        let change = if let Subject::Triage(change) = &alert.subject { Some(&**change) } else { None };
         Self {
             id: alert.id(options.tenant),
             kind: alert.subject.kind(),
@@ -80,7 +91,8 @@ impl<'a> Event<'a> {
             url: alert.link(options),
             severity,
             discovery,
-            decision: None,
+            decision: change.map(|change| change.decision(alert.at)),
+            change,
             suppression: None,
             presence: Presence::Current,
             metadata: if let Body::Finding(finding) = body { metadata(finding) } else { Vec::new() },
@@ -100,6 +112,7 @@ impl<'a> Event<'a> {
             severity: findings::severity_level(finding),
             discovery: None,
             decision,
+            change: None,
             suppression: None,
             presence: Presence::Current,
             metadata: metadata(finding),
@@ -110,10 +123,19 @@ impl<'a> Event<'a> {
 
     /// Returns a human-readable, one-line title without control characters.
     pub(crate) fn title(&self) -> String {
+        match self.change {
+            Some(change) => format!("Triage ({}): {}", change.state.in_words(), self.body_title()),
+            None => self.body_title(),
+        }
+    }
+
+    /// Returns the title without a triage change. It is the same in all events about one finding.
+    pub(crate) fn body_title(&self) -> String {
         let path = |path: &[u8]| shorten(&corpus::display_key(path), MAX_TITLE_PATH_CHARS).into_owned();
         let rule = |rule: &str| shorten(&printable(rule), MAX_TITLE_RULE_CHARS).into_owned();
         match self.body {
             Body::Finding(finding) => format!("Rule {} matched {}", rule(&finding.rule), path(&finding.full_path())),
+            Body::UnknownFinding(id) => format!("Finding {id}"),
             Body::Unscanned(file) => format!("File {} was not scanned: {}", path(&file.path), reason(file.exception)),
             Body::CapNotice(notice) => format!(
                 "Held back {} of rule {}, which exceeded {} per hour",
@@ -130,6 +152,15 @@ impl<'a> Event<'a> {
                 plural(hunt.findings, "new finding")
             ),
             Body::Test { destination } => format!("Test alert for destination {destination}"),
+        }
+    }
+
+    /// Returns the host of the event's file, if it has one.
+    pub(crate) fn host(&self) -> Option<&'a str> {
+        match self.body {
+            Body::Finding(finding) => finding.host.as_deref(),
+            Body::Unscanned(file) => file.host.as_deref(),
+            Body::UnknownFinding(_) | Body::CapNotice(_) | Body::RetrohuntSummary(_) | Body::Test { .. } => None,
         }
     }
 

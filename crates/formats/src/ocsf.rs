@@ -13,7 +13,8 @@ use crate::{
 const SCHEMA_VERSION: &str = "1.8.0";
 const CLASS_UID: u32 = 2004;
 /// The fields of Dragnet's JSON format that have an OCSF equivalent. All other fields go into OCSF's `unmapped` object.
-const MAPPED: [&str; 9] = ["id", "title", "url", "tenant", "severity", "path", "sha256", "size", "first_found"];
+const MAPPED: [&str; 10] =
+    ["id", "title", "url", "tenant", "host", "severity", "path", "sha256", "size", "first_found"];
 
 pub(crate) fn detection_finding(event: &Event<'_>) -> Value {
     let (severity_id, severity) = severity(event.severity);
@@ -21,7 +22,9 @@ pub(crate) fn detection_finding(event: &Event<'_>) -> Value {
     let (evidences, observables) = match event.body {
         Body::Finding(finding) => (evidences(finding), observables(finding)),
         Body::Unscanned(file) => (vec![evidence("file", &text::path(&file.path), file.size, None)], Vec::new()),
-        Body::CapNotice(_) | Body::RetrohuntSummary(_) | Body::Test { .. } => (Vec::new(), Vec::new()),
+        Body::UnknownFinding(_) | Body::CapNotice(_) | Body::RetrohuntSummary(_) | Body::Test { .. } => {
+            (Vec::new(), Vec::new())
+        }
     };
     object([
         ("category_uid", 2.into()),
@@ -39,9 +42,10 @@ pub(crate) fn detection_finding(event: &Event<'_>) -> Value {
         ("status_id", status_id.into()),
         ("status", status.into()),
         ("comment", event.decision.map_or(Value::Null, |decision| non_empty(decision.note))),
-        ("is_alert", matches!(event.body, Body::Finding(_) | Body::Unscanned(_)).into()),
+        ("is_alert", (event.change.is_none() && matches!(event.body, Body::Finding(_) | Body::Unscanned(_))).into()),
         ("metadata", metadata(event)),
         ("finding_info", finding_info(event)),
+        ("device", event.host().map(device).into()),
         ("evidences", non_empty_array(evidences)),
         ("observables", non_empty_array(observables)),
         ("unmapped", data::except(event, &MAPPED).into()),
@@ -52,6 +56,8 @@ fn metadata(event: &Event<'_>) -> Value {
     object([
         ("version", SCHEMA_VERSION.into()),
         ("product", json!({"name": "Dragnet", "vendor_name": "Dragnet", "version": env!("CARGO_PKG_VERSION")})),
+        ("uid", event.change.map(|_| event.id.to_string()).into()),
+        ("sequence", event.change.map(|change| change.revision).into()),
         ("tenant_uid", non_empty(event.tenant)),
         ("labels", event.discovery.map(|discovery| vec![discovery.as_str()]).into()),
     ])
@@ -60,13 +66,18 @@ fn metadata(event: &Event<'_>) -> Value {
 fn finding_info(event: &Event<'_>) -> Value {
     let finding = if let Body::Finding(finding) = event.body { Some(finding) } else { None };
     object([
-        ("uid", event.id.to_string().into()),
-        ("title", event.title().into()),
+        // OCSF ties an update to its finding by this field. The update's own ID is in `metadata`.
+        ("uid", event.change.map_or(event.id, |change| change.finding_id.into()).to_string().into()),
+        ("title", event.body_title().into()),
         ("types", vec![event.kind].into()),
         ("src_url", event.url.as_deref().into()),
         ("first_seen_time", finding.and_then(|finding| finding.first_found).map(|time| time.0).into()),
         ("analytic", finding.map(|finding| analytic(event, finding)).into()),
     ])
+}
+
+fn device(host: &str) -> Value {
+    json!({"type_id": 0, "type": "Unknown", "name": host, "hostname": host})
 }
 
 fn analytic(event: &Event<'_>, finding: &Finding) -> Value {

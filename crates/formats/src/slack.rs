@@ -6,7 +6,7 @@ use findings::Finding;
 use serde_json::{Value, json};
 
 use crate::{
-    RetrohuntSummary, data,
+    RetrohuntSummary, TriageChange, data,
     event::{Body, Event},
     text::{plural, printable, rfc3339, shorten},
 };
@@ -34,15 +34,19 @@ pub(crate) fn message(events: &[Event<'_>]) -> Value {
 fn notification(events: &[Event<'_>]) -> String {
     let [event] = events else { return format!("{} from Dragnet", plural(events.len() as u64, "alert")) };
     match event.body {
+        Body::Finding(finding) if event.change.is_some() => {
+            format!("Triage changed for rule {} in {}", printable(&finding.rule), finding.corpus)
+        }
         Body::Finding(finding) => format!("Rule {} matched a file in {}", printable(&finding.rule), finding.corpus),
         Body::Unscanned(file) => format!("A file in {} was not scanned", file.corpus),
-        Body::CapNotice(_) | Body::RetrohuntSummary(_) | Body::Test { .. } => event.title(),
+        Body::UnknownFinding(_) | Body::CapNotice(_) | Body::RetrohuntSummary(_) | Body::Test { .. } => event.title(),
     }
 }
 
 fn section(event: &Event<'_>) -> Value {
     let details = match event.body {
-        Body::Finding(finding) => finding_lines(event, finding),
+        Body::Finding(finding) => event.change.map_or_else(|| finding_lines(event, finding), change_lines),
+        Body::UnknownFinding(_) => event.change.map(change_lines).unwrap_or_default(),
         Body::Unscanned(file) => vec![format!("Ruleset {} v{}, corpus {}", file.ruleset, file.version, file.corpus)],
         Body::CapNotice(notice) => {
             vec![format!("Ruleset {}, in the hour from {}", notice.ruleset, rfc3339(notice.since))]
@@ -51,7 +55,8 @@ fn section(event: &Event<'_>) -> Value {
         Body::Test { .. } => vec!["Dragnet can reach this channel.".to_owned()],
     };
     let details = details.iter().map(|line| shorten(&printable(line), MAX_LINE_CHARS).into_owned());
-    let lines: Vec<_> = [event.title()].into_iter().chain(details).collect();
+    let host = event.host().map(|host| shorten(&format!("Host: {}", printable(host)), MAX_LINE_CHARS).into_owned());
+    let lines: Vec<_> = [event.title()].into_iter().chain(host).chain(details).collect();
     json!({"type": "section", "text": plain_text(&lines.join("\n"))})
 }
 
@@ -67,6 +72,16 @@ fn finding_lines(event: &Event<'_>, finding: &Finding) -> Vec<String> {
         lines.extend(
             matches.map(|found| format!("{} at {:#x}: {}", found.pattern, found.offset, data::matched_text(found))),
         );
+    }
+    lines
+}
+
+fn change_lines(change: &TriageChange) -> Vec<String> {
+    let mut lines = vec![format!("Changed by {}", change.user)];
+    lines.extend((!change.assignee.is_empty()).then(|| format!("Assignee: {}", change.assignee)));
+    lines.extend((!change.note.is_empty()).then(|| format!("Note: {}", change.note)));
+    if change.others > 0 {
+        lines.push(format!("The same request changed {}", plural(change.others, "other finding")));
     }
     lines
 }
@@ -87,6 +102,7 @@ fn context(event: &Event<'_>) -> Value {
     let facts: Vec<_> = (severity.map(|severity| format!("severity {severity}")).into_iter())
         .chain(event.discovery.map(|discovery| discovery.as_str().to_owned()))
         .chain([format!("tenant {}", event.tenant), format!("ID {}", event.id)])
+        .chain(event.change.map(|change| format!("finding {}", change.finding_id)))
         .collect();
     let link = event.url.as_ref().map(|url| {
         json!({"type": "mrkdwn", "verbatim": true, "text": format!("<{}|Open in Dragnet>", escape(url, usize::MAX))})

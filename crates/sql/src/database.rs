@@ -13,7 +13,12 @@ use rusqlite::{
 };
 use types::Digest;
 
-use crate::{Error, QueryError, Result, lexer::skip_blank, partly_scanned};
+use crate::{
+    Error, QueryError, Result,
+    lexer::skip_blank,
+    partly_scanned,
+    triage::{self, Decisions},
+};
 
 /// Size of SQLite's page cache. Data that does not fit spills to a temporary file.
 const CACHE_KIB: u32 = 256 << 10;
@@ -86,11 +91,13 @@ pub(crate) fn tables(mut tables: Vec<v1::Table>) -> Vec<v1::Table> {
         ("suppressed", integer),
         ("suppression_id", text),
         ("suppression_reason", text),
+        ("host", text),
+        ("finding_id", text),
     ];
     tables.push(v1::Table {
         name: "findings".to_owned(),
         about: "rules that fired on files".to_owned(),
-        columns: columns.into_iter().map(|(name, integer)| column(name, integer)).collect(),
+        columns: columns.into_iter().chain(triage::COLUMNS).map(|(name, integer)| column(name, integer)).collect(),
     });
     tables.push(partly_scanned::schema());
     tables
@@ -210,6 +217,7 @@ impl Database {
         findings: &[Finding],
         is_gone: bool,
         matcher: &Matcher,
+        decisions: &Decisions,
         reads: &Reads,
     ) -> Result<()> {
         let text = |text: &str| Value::Text(text.to_owned());
@@ -218,7 +226,8 @@ impl Database {
         let row = |finding: &Finding| {
             let (member, verdict) = (finding.member.as_ref(), matcher.verdict(finding));
             let level = verdict.severity.or_else(|| findings::severity_level(finding));
-            vec![
+            let id = finding.id();
+            let mut cells = vec![
                 text(&finding.tenant),
                 text(&finding.ruleset),
                 integer(finding.version.into()),
@@ -246,7 +255,11 @@ impl Database {
                 integer(verdict.suppression.is_some().into()),
                 verdict.suppression.and_then(|it| it.id).map_or(Value::Null, |id| Value::Text(id.to_string())),
                 verdict.suppression.map_or(Value::Null, |it| text(it.reason)),
-            ]
+                finding.host.as_deref().map_or(Value::Null, text),
+                Value::Text(id.to_string()),
+            ];
+            cells.extend(decisions.cells(id));
+            cells
         };
         self.insert_into("findings", findings.iter().map(row))
     }
@@ -428,7 +441,9 @@ mod tests {
         let member = Some(types::Member::new(vec!["b.tar".to_owned(), "c.exe".to_owned()], 3, sha256));
         let mut database = database();
         let findings = [stored.clone(), Finding { member, ..stored }];
-        database.insert_findings(&findings, false, &Matcher::default(), &Reads::default()).unwrap();
+        database
+            .insert_findings(&findings, false, &Matcher::default(), &Decisions::default(), &Reads::default())
+            .unwrap();
         let query = "select json_array(path, full_path, json(member_path), member_bytes, member_sha256) from findings";
         let mut statement = database.prepare(query).unwrap();
         let rows = statement.query_map([], |row| row.get::<_, String>(0)).unwrap();

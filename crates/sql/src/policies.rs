@@ -1,9 +1,9 @@
-//! Fetches the suppressions and rule overrides that apply to the `findings` table.
+//! Fetches the suppressions, rule overrides and host patterns that apply to the `findings` table.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use client::Cluster;
-use findings::Matcher;
+use client::{Cluster, policy::Policy};
+use findings::{Finding, Matcher};
 
 use crate::{Result, database::Reads};
 
@@ -13,35 +13,43 @@ const COLUMNS: [&str; 4] = ["severity_level", "suppressed", "suppression_id", "s
 /// The policies of the tenants whose findings a query has loaded so far.
 pub(crate) struct Policies {
     is_needed: bool,
-    by_tenant: BTreeMap<String, Arc<Matcher>>,
+    by_tenant: BTreeMap<String, Policy>,
 }
 
 impl Policies {
     pub(crate) fn new(reads: &Reads) -> Self {
-        let is_needed = COLUMNS.iter().any(|column| reads.has_column("findings", column));
+        let is_needed = COLUMNS.iter().chain(&["host"]).any(|column| reads.has_column("findings", column));
         Self { is_needed, by_tenant: BTreeMap::new() }
     }
 
     /// Returns a tenant's policy, or an empty one if the query reads no column that depends on it.
     pub(crate) async fn of(&mut self, cluster: &Cluster, tenant: &str) -> Result<Arc<Matcher>> {
         if let Some(known) = self.by_tenant.get(tenant) {
-            return Ok(Arc::clone(known));
+            return Ok(Arc::clone(&known.matcher));
         }
-        let matcher = if self.is_needed { cluster.policy_of(tenant).await?.matcher } else { Arc::default() };
-        self.by_tenant.insert(tenant.to_owned(), Arc::clone(&matcher));
-        Ok(matcher)
+        let policy = if self.is_needed { cluster.policy_of(tenant).await? } else { Policy::default() };
+        Ok(Arc::clone(&self.by_tenant.entry(tenant.to_owned()).or_insert(policy).matcher))
+    }
+
+    /// Sets the host of a finding whose tenant's policy has been fetched.
+    pub(crate) fn set_host(&self, finding: &mut Finding) {
+        if let Some(policy) = self.by_tenant.get(&finding.tenant) {
+            policy.hosts.set_host(finding);
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use findings::Finding;
     use types::{
         FindingPolicy, OverrideSpec, RuleOverride, RuleRef, Severity, Suppression, SuppressionTarget, Timestamp,
     };
 
     use super::*;
-    use crate::database::{Database, tables};
+    use crate::{
+        database::{Database, tables},
+        triage::Decisions,
+    };
 
     fn database() -> Database {
         Database::new(tables(Vec::new())).unwrap()
@@ -75,7 +83,15 @@ mod tests {
         );
 
         let mut database = database();
-        database.insert_findings(&rows, false, &Matcher::new(Arc::new(policy), at), &Reads::default()).unwrap();
+        database
+            .insert_findings(
+                &rows,
+                false,
+                &Matcher::new(Arc::new(policy), at),
+                &Decisions::default(),
+                &Reads::default(),
+            )
+            .unwrap();
         let mut select = database.prepare(&format!("select json_array({}) from findings", COLUMNS.join(","))).unwrap();
         let cells: Vec<String> = select.query_map([], |row| row.get(0)).unwrap().map(|cell| cell.unwrap()).collect();
         let suppressed = format!(r#"[null,1,"{id}","vendor"]"#);

@@ -12,6 +12,7 @@ use crate::{
     database::{self, Database, Reads},
     member, names, partly_scanned,
     policies::Policies,
+    triage::Triage,
 };
 
 /// The tenants whose rows a query sees.
@@ -108,11 +109,14 @@ impl Query {
         let filter = Filter { gone: true, ..Filter::default() };
         let mut pass = Pass::over(findings_objects, tenant.clone(), &filter)?;
         let mut policies = Policies::new(reads);
-        while let Some(batch) = pass.next(&mut reader).await? {
+        let mut triage = Triage::new(reads);
+        while let Some(mut batch) = pass.next(&mut reader).await? {
             let Some(first) = batch.findings.first() else { continue };
             let matcher = policies.of(cluster, &first.tenant).await?;
+            let decisions = triage.of(cluster, &first.tenant).await?;
+            batch.findings.iter_mut().for_each(|finding| policies.set_host(finding));
             let is_gone = batch.presence == findings::Presence::Gone;
-            self.database.insert_findings(&batch.findings, is_gone, &matcher, reads)?;
+            self.database.insert_findings(&batch.findings, is_gone, &matcher, decisions, reads)?;
         }
         self.skipped = pass.finish(false).skipped;
         if reads.has_column("exceptions", "name") {

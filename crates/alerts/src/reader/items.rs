@@ -13,8 +13,9 @@ use findings::{Finding, FindingId};
 use formats::{Alert, AlertId, Discovery, Subject, UnscannedFile};
 use outbound::Url;
 use scheduling::{Cursor, HuntKey, OutboxEntry};
-use types::{AlertFilter, Tenant};
+use types::AlertFilter;
 
+use super::ReadPlan;
 use crate::alerted::Previous;
 
 /// An alert that is due, with its position in the outbox.
@@ -25,6 +26,11 @@ pub(crate) struct Item {
 
 pub(crate) enum Content {
     Alert(Candidate),
+    /// A triage change, which is never held back. It may stand for `others` further changes, which are.
+    Triage {
+        alert: Arc<Alert>,
+        others: u64,
+    },
     /// A placeholder for alerts that were lost because an object is missing or corrupt. The `alerts` field is an upper
     /// bound on the number lost.
     Lost {
@@ -70,6 +76,7 @@ impl Item {
     pub(crate) fn alerts(&self) -> u64 {
         match self.content {
             Content::Alert(_) => 1,
+            Content::Triage { others, .. } => 1 + others,
             Content::Lost { alerts, .. } => alerts,
         }
     }
@@ -113,7 +120,7 @@ pub(super) fn of_findings(
 ///
 /// `manifest` is the segment's manifest, or `None` if it is lost. `key` is the manifest's object key.
 pub(super) fn of_unscanned(
-    tenant: &Tenant,
+    plan: &ReadPlan,
     entry: &OutboxEntry,
     manifest: Option<&Manifest>,
     key: &str,
@@ -131,13 +138,14 @@ pub(super) fn of_unscanned(
             ruleset: entry.ruleset.to_string(),
             version: entry.version.0,
             corpus: entry.corpus.to_string(),
+            host: plan.hosts.of_key(entry.corpus.as_str(), &listed.key),
             etag: listed.etag.clone(),
             path: [&root[..], &listed.key].concat(),
             size: listed.size,
             exception,
         };
         let alert = Arc::new(Alert { at: entry.at, subject: Subject::Unscanned { file, discovery } });
-        let id = alert.id(tenant.0.as_str());
+        let id = alert.id(plan.tenant.0.as_str());
         Item { position, content: Content::Alert(Candidate { alert, hunt: Arc::clone(&hunt), id, previous: None }) }
     });
     items.collect()

@@ -4,6 +4,7 @@ mod decoder;
 mod items;
 mod plan;
 mod repeats;
+mod triage;
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -20,7 +21,7 @@ use store::{Store, keys};
 use tokio::{sync::Semaphore, time::timeout};
 use types::{CorpusKey, RulesetKey, SegmentOrdinal};
 
-use crate::replacements::Predecessors;
+use crate::{Host, replacements::Predecessors};
 use decoder::Decoder;
 pub(crate) use items::{Candidate, Content, Item};
 pub(crate) use plan::ReadPlan;
@@ -58,7 +59,16 @@ impl Reader {
     }
 
     /// Reads the outbox entries in `plan` concurrently, and calls `each` with the alerts of each entry, in order.
-    pub(crate) async fn read(&self, plan: ReadPlan, each: &mut (dyn FnMut(Vec<Item>) + Send)) -> Result<(), ReadError> {
+    pub(crate) async fn read(
+        &self,
+        host: &dyn Host,
+        plan: ReadPlan,
+        each: &mut (dyn FnMut(Vec<Item>) + Send),
+    ) -> Result<(), ReadError> {
+        if !plan.triage.is_empty() {
+            each(Box::pin(triage::read(host, plan)).await?);
+            return Ok(());
+        }
         let mut reads: FuturesOrdered<BoxFuture<'_, _>> =
             plan.entries.iter().map(|entry| Box::pin(self.read_entry(&plan, entry)) as BoxFuture<'_, _>).collect();
         while let Some(items) = reads.next().await {
@@ -81,7 +91,7 @@ impl Reader {
             let (key, digest) = (keys::manifest(&entry.manifest), entry.manifest);
             let _permit = self.budget.acquire().await;
             let manifest = self.fetch(&key, move |bytes| decode_manifest(&digest, &bytes)).await?;
-            let mut unscanned = items::of_unscanned(&plan.tenant, entry, manifest.as_ref(), &key, from);
+            let mut unscanned = items::of_unscanned(plan, entry, manifest.as_ref(), &key, from);
             if predecessors.is_some_and(Predecessors::has_lost_manifest) {
                 repeats::mark_relisted(&mut unscanned);
             }
@@ -107,10 +117,11 @@ impl Reader {
         let (known, bytes) = try_join(try_join_all(previous), Box::pin(self.get(&key))).await?;
         let known: HashSet<_> = known.into_iter().flatten().collect();
         let (shared, filter, known) = (Arc::clone(entry), Arc::clone(&plan.filter), Arc::new(known));
-        let matcher = Arc::clone(&plan.matcher);
+        let (matcher, hosts) = (Arc::clone(&plan.matcher), Arc::clone(&plan.hosts));
         let select = move |bytes| {
             let mut findings = decode_findings(bytes)?;
             findings.iter_mut().for_each(|finding| matcher.override_severity(finding));
+            findings.iter_mut().for_each(|finding| hosts.set_host(finding));
             Ok(items::of_findings(&shared, findings, &known, &filter, from))
         };
         let items = self.decode(&key, bytes, select).await?;

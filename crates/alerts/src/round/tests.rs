@@ -49,7 +49,7 @@ impl Delivery {
     fn round(&mut self, minute: u64, accepted: usize) -> Vec<String> {
         let first = self.queue.iter().find_map(|item| match &item.content {
             Content::Alert(candidate) => Some(candidate.alert.at),
-            Content::Lost { .. } => None,
+            Content::Triage { .. } | Content::Lost { .. } => None,
         });
         let progress = OutboxProgress { at: first.unwrap_or(Timestamp(minute * MINUTE)), is_drained: first.is_none() };
         let due = notices::due(self.policy, &self.tallies, progress, &|_, _| self.activity);
@@ -88,7 +88,7 @@ fn describe(alert: &Alert) -> String {
         Subject::Finding { finding, .. } => finding.rule.clone(),
         Subject::CapNotice(notice) => format!("{} of {} held back", notice.held_back, notice.rule),
         Subject::RetrohuntSummary(it) => format!("{} in {:?}, complete: {}", it.findings, it.rules, it.is_complete),
-        Subject::Unscanned { .. } | Subject::Test => panic!("unexpected alert {alert:?}"),
+        Subject::Unscanned { .. } | Subject::Triage(_) | Subject::Test => panic!("unexpected alert {alert:?}"),
     }
 }
 
@@ -119,6 +119,7 @@ fn finding(rule: &str) -> Finding {
         first_found: None,
         enrichment: Vec::new(),
         severity_override: None,
+        host: None,
     }
 }
 

@@ -6,7 +6,7 @@ mod waves;
 use std::{sync::Arc, time::Duration};
 
 use findings::Matcher;
-use scheduling::{Cursor, Destination, Lane, Outbox, Progress, State, TriageState};
+use scheduling::{Cursor, Destination, Lane, Outbox, Progress, Queued, State, TriageState};
 use tokio::time::{sleep, timeout};
 use types::{AlertFormat, DestinationSpec, Timestamp};
 
@@ -80,6 +80,7 @@ impl<'a> Sender<'a> {
             common.traffic.wait_for_turn(*lane).await;
             let seen = *signal.borrow_and_update();
             let next = Box::pin(self.round()).await;
+            common.traffic.set_rejections(*lane, self.ledger.has_rejections());
             // A retrohunt stops live alerts only for as long as the receiver has asked.
             let is_limited =
                 |it: &Attempt| if *lane == Lane::Live { it.is_rate_limited() } else { it.retry_after.is_some() };
@@ -139,11 +140,10 @@ impl<'a> Sender<'a> {
     fn sync_with(&mut self, destination: &Destination) {
         let Destination { spec, revision, .. } = destination;
         if self.settings.as_ref().is_none_or(|(known, _)| known != revision) {
-            if self
-                .settings
-                .as_ref()
-                .is_some_and(|(_, old)| (&old.filter, old.unscanned) != (&spec.filter, spec.unscanned))
-            {
+            let selects_others = |old: &DestinationSpec| {
+                (&old.filter, old.unscanned, old.triage) != (&spec.filter, spec.unscanned, spec.triage)
+            };
+            if self.settings.as_ref().is_some_and(|(_, old)| selects_others(old)) {
                 // The count may be wrong: the counter may have switched to the new filter before the last round was
                 // committed with the old filter.
                 self.shared.recount();
@@ -172,15 +172,30 @@ impl<'a> Sender<'a> {
     /// Reads the next outbox entries into the queue, unless the queue is full.
     async fn fill(&mut self, spec: &DestinationSpec) -> Result<(), ReadError> {
         let plan = self.context.host.read(|state| {
-            let (_, outbox) = self.shared.find(state).filter(|_| !self.queue.is_full())?;
+            let (destination, outbox) = self.shared.find(state).filter(|_| !self.queue.is_full())?;
             let plan = ReadPlan::new(&self.shared.key, spec, outbox, self.queue.end(), &self.matcher)?;
-            Some(plan.with_predecessors(state, self.context.host.replacements()))
+            if plan.last_triage_at().is_some_and(|at| self.has_alerts_before(at, state, destination)) {
+                return None;
+            }
+            Some(plan.with_hosts(state).with_predecessors(state, self.context.host.replacements()))
         });
         let Some(plan) = plan else { return Ok(()) };
         let (end, mut items) = (plan.end, Vec::new());
-        self.context.sender_readers[self.shared.lane as usize].read(plan, &mut |more| items.extend(more)).await?;
+        let reader = &self.context.sender_readers[self.shared.lane as usize];
+        reader.read(&*self.context.host, plan, &mut |more| items.extend(more)).await?;
         self.queue.extend(items, end);
         Ok(())
+    }
+
+    /// Returns whether a triage change that was queued `at` must wait for earlier alerts. If it overtook the alert of
+    /// its finding, the receiver would open a ticket that nothing closes.
+    ///
+    /// It does not wait for a lane with rejected alerts, because those can fail only after another is accepted.
+    fn has_alerts_before(&self, at: Timestamp, state: &State, destination: &Destination) -> bool {
+        let live = state.outbox(&self.shared.key.tenant, Lane::Live);
+        let next_live = live.and_then(|outbox| outbox.get(destination.cursor_in(Lane::Live).sequence));
+        (self.queue.has_results() && !self.ledger.has_rejections())
+            || (next_live.is_some_and(|entry| entry.at <= at) && !self.shared.common.traffic.has_rejections(Lane::Live))
     }
 
     /// Reads the inputs of a delivery round from the replicated state. Triage decisions are reread in every round, so a
@@ -188,9 +203,10 @@ impl<'a> Sender<'a> {
     fn plan(&self, state: &State, destination: &Destination, now: Timestamp, suppressed: &[bool]) -> Round {
         let (tenant, policy) = (&self.shared.key.tenant, Policy::of(&destination.spec));
         let tallies = destination.tallies_in(self.shared.lane);
-        let first =
-            state.outbox(tenant, self.shared.lane).and_then(|outbox| outbox.get(self.queue.position_after(0).sequence));
-        let progress = OutboxProgress { at: first.map_or(now, |entry| entry.at), is_drained: first.is_none() };
+        let first = state
+            .outbox(tenant, self.shared.lane)
+            .and_then(|outbox| outbox.queued(self.queue.position_after(0).sequence));
+        let progress = OutboxProgress { at: first.map_or(now, Queued::at), is_drained: first.is_none() };
         let notices = notices::due(policy, tallies, progress, &|ruleset, corpus| {
             notices::activity(state, tenant, ruleset, corpus)
         });
@@ -255,7 +271,7 @@ impl<'a> Sender<'a> {
     fn report_lost(&self, handled: &[Item]) {
         let mut lost = handled.iter().filter_map(|item| match &item.content {
             Content::Lost { alerts, key } => Some((*alerts, key)),
-            Content::Alert(_) => None,
+            Content::Alert(_) | Content::Triage { .. } => None,
         });
         let Some((first, object)) = lost.next() else { return };
         let alerts = first + lost.map(|(alerts, _)| alerts).sum::<u64>();
@@ -275,7 +291,7 @@ impl<'a> Sender<'a> {
         }
         if has_advanced || !self.queue.window().is_empty() {
             Next::Continue
-        } else if notices::is_any_waiting(destination.tallies_in(self.shared.lane)) {
+        } else if is_behind || notices::is_any_waiting(destination.tallies_in(self.shared.lane)) {
             Next::Poll
         } else {
             Next::Idle

@@ -208,6 +208,7 @@ impl Cluster {
             (0..).zip(rules).map(|(file, rule)| edit(finding(target.to.0, segment.0, file, rule))).collect();
         let object = keys::findings(&ruleset_key(), target.to, &corpus_key(), segment, lease);
         self.store.put(&object, findings::encode(&rows).unwrap()).await.unwrap();
+        self.member.findings.lock().unwrap().extend_from_slice(&rows);
         let count = u32::try_from(rows.len()).unwrap();
         let excepted = timed_out.iter().map(|file| (FileOrdinal(*file), Exception::TimedOut)).collect();
         let outcome =
@@ -261,6 +262,7 @@ fn finding(version: u32, segment: u32, file: u32, rule: &str) -> Finding {
         first_found: Some(findings::now()),
         enrichment: Vec::new(),
         severity_override: None,
+        host: None,
     }
 }
 

@@ -19,9 +19,12 @@ use utoipa::ToSchema;
 pub use content::{FileBytes, FileFormat, FileProperty, FileString, FileStrings, FileTable};
 
 /// A stored file, or an archive member inside one.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
 pub struct FileLocation {
     pub corpus: String,
+    /// The host that the stored file's path names. Null if there is none.
+    #[schema(required)]
+    pub host: Option<String>,
     /// Path of the stored file.
     pub path: String,
     /// SHA-256 of the stored file.
@@ -34,6 +37,14 @@ pub struct FileLocation {
     #[serde(serialize_with = "serialize_time")]
     #[schema(value_type = Option<String>, format = DateTime, required)]
     pub first_seen: Option<Timestamp>,
+    /// The file's own modification time, if it is known.
+    #[serde(serialize_with = "serialize_time")]
+    #[schema(value_type = Option<String>, format = DateTime, required)]
+    pub modified_at: Option<Timestamp>,
+    /// The time at which the stored file was found to be deleted or changed, if it is known.
+    #[serde(serialize_with = "serialize_time")]
+    #[schema(value_type = Option<String>, format = DateTime, required)]
+    pub deleted_at: Option<Timestamp>,
 }
 
 /// Properties of a file that a worker has just read.
@@ -109,7 +120,7 @@ impl FileDetails {
         let v1::InspectFileResponse { size, md5, sha1, windows, archive, members, format, strings, modified_at_ms } =
             response;
         Ok(Self {
-            location: FileLocation { gone: false, ..location },
+            location: FileLocation { gone: false, deleted_at: None, ..location },
             size,
             md5: hex::encode(md5),
             sha1: hex::encode(sha1),
@@ -139,9 +150,11 @@ impl From<Member> for FileMember {
 }
 
 impl From<FilePlace> for FileLocation {
-    fn from(FilePlace { corpus, path, file_sha256, member, gone, first_seen, .. }: FilePlace) -> Self {
+    fn from(place: FilePlace) -> Self {
+        let FilePlace { corpus, host, path, file_sha256, member, gone, first_seen, modified_at, deleted_at, .. } =
+            place;
         let file_sha256 = file_sha256.map(|sha256| sha256.to_string()).unwrap_or_default();
-        Self { corpus, path, file_sha256, member, gone, first_seen }
+        Self { corpus, host, path, file_sha256, member, gone, first_seen, modified_at, deleted_at }
     }
 }
 
@@ -152,8 +165,7 @@ mod tests {
     use super::*;
 
     fn details(response: v1::InspectFileResponse) -> Value {
-        let (corpus, path, file_sha256) = ("files".to_owned(), "/a".to_owned(), String::new());
-        let location = FileLocation { corpus, path, file_sha256, member: Vec::new(), gone: true, first_seen: None };
+        let location = FileLocation { gone: true, ..FileLocation::default() };
         json!(FileDetails::new(location, Digest::of(b""), response).unwrap())
     }
 

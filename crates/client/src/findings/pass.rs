@@ -87,6 +87,12 @@ impl<'a> Pass<'a> {
         })
     }
 
+    /// Skips the listed objects that `is_needed` rejects, unless the pass has to list again. Call this before the first
+    /// batch.
+    pub(crate) fn retain(&mut self, is_needed: impl Fn(&v1::FindingsObject) -> bool) {
+        self.objects.retain(|(_, object)| is_needed(object));
+    }
+
     /// Returns the next batch, or `None` at the end. The batches of one segment are consecutive.
     pub fn next<'b>(&'b mut self, reader: &'b mut ObjectReader<'_>) -> BoxFuture<'b, Result<Option<Batch>>> {
         Box::pin(async move { self.next_with(reader, &mut None, |_| false).await })
@@ -240,6 +246,7 @@ impl<'a> Pass<'a> {
         let mut files: HashMap<FindingId, u32> = HashMap::new();
         for mut row in rows {
             self.filter.matcher.override_severity(&mut row);
+            self.filter.host_patterns.set_host(&mut row);
             let id = row.id();
             if self.phase == Presence::Current && object.gone.binary_search(&row.file).is_ok() {
                 gone.extend(self.filter.matches(&row, id).then_some(id));

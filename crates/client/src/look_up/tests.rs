@@ -47,6 +47,7 @@ fn touched_file_is_one_existing_place_with_its_earliest_time() {
     let place = json!({
         "corpus": "files", "path": r"/a\xff", "member": [], "size": 7, "sha256": sha256(), "sha1": null,
         "md5": MD5.to_string(), "file_sha256": sha256(), "first_seen": time, "gone": false,
+        "host": null, "modified_at": null, "deleted_at": null,
     });
     let expected = json!([
         {
@@ -124,4 +125,13 @@ fn truncated_path_report_has_no_cursor() {
     };
     assert_eq!(report(1), ("/here".to_owned(), true, false));
     assert_eq!(report(2), ("/here /gone".to_owned(), false, true));
+}
+
+#[test]
+fn place_that_was_deleted_twice_has_the_times_of_its_last_version() {
+    let version =
+        |at| v1::FilePlace { modified_at_ms: Some(at), deleted_at_ms: Some(at + 1), ..record(b"/a", Some(at), true) };
+    let place = found(vec![vec![version(10), version(30), version(20)]], "").file_at(b"/a").unwrap();
+    let times = [place.first_seen, place.modified_at, place.deleted_at];
+    assert_eq!(times.map(|time| time.unwrap().0), [10, 30, 31]);
 }

@@ -26,6 +26,8 @@ pub struct Facets {
     pub tags: Counts,
     pub rulesets: Counts,
     pub corpora: Counts,
+    /// The name is empty for the findings without a host. There are no counts unless a corpus has a host pattern.
+    pub hosts: Counts,
     pub states: StateCounts,
     /// The suppressed findings, by state. Ignores the filters on both suppression and state, so that a view that hides
     /// closed and suppressed findings can count those that are both.
@@ -54,16 +56,24 @@ impl StateCounts {
 }
 
 impl Snapshot {
-    /// Counts findings by rule, severity, tag, ruleset, corpus, state, suppression and time. Uses O(rules + corpora)
-    /// memory.
+    /// Counts findings by rule, severity, tag, ruleset, corpus, host, state, suppression and time. Uses
+    /// O(rules + corpora + hosts) memory.
     pub fn facets(&self, filter: &Filter, triage: &Triage) -> Result<Facets> {
         let conditions = Conditions::new(self, filter, triage);
         let mut facets = Facets::default();
         let (mut by_rule, mut by_corpus) = (vec![0; self.rules.len()], vec![0; self.corpora.len()]);
-        Scan::new(self, filter, triage)?.with_states().with_suppressions()?.all(|hit| {
+        let mut scan = Scan::new(self, filter, triage)?.with_states().with_suppressions()?.with_hosts()?;
+        let (hosts, allowed_hosts) = (scan.host_names(), scan.take_allowed_hosts());
+        let mut by_host = vec![0; hosts.len()];
+        scan.all(|hit| {
             let state = hit.state;
             let (rule_matches, corpus_matches, state_matches) =
                 (conditions.rules[hit.rule].all(), conditions.corpora[hit.corpus], conditions.allows_state(state));
+            let others_match = rule_matches && corpus_matches && state_matches;
+            by_host[hit.host as usize] += u64::from(others_match && conditions.allows_suppressed(hit.is_suppressed));
+            if allowed_hosts.get(hit.host as usize) == Some(&false) {
+                return;
+            }
             if hit.is_suppressed && rule_matches && corpus_matches {
                 facets.suppressed.add(state);
             }
@@ -97,6 +107,7 @@ impl Snapshot {
             tags: sum(rules(|it| RuleMatch { tag: true, ..it }).flat_map(|(rule, count)| tags(rule, count))),
             rulesets: sum(rulesets),
             corpora: sum(self.corpora.iter().map(String::as_str).zip(by_corpus)),
+            hosts: sum(hosts.iter().map(String::as_str).zip(by_host).filter(|_| !triage.host_patterns().is_empty())),
             ..facets
         })
     }

@@ -22,6 +22,8 @@ pub struct Filter {
     pub tags: Vec<String>,
     pub rulesets: Vec<String>,
     pub corpora: Vec<String>,
+    /// Names of hosts, escaped for display. An empty name matches the findings without a host.
+    pub hosts: Vec<String>,
     pub states: Vec<TriageState>,
     /// Selects findings first seen at or after this time. Findings without a time never match.
     pub since: Option<Timestamp>,
@@ -34,6 +36,10 @@ pub struct Filter {
     pub file_sha256: Option<HashPrefix>,
     /// Bytes that the full path must contain. ASCII case is ignored.
     pub path: Option<Vec<u8>>,
+    /// Text that the current note or an earlier one must contain. Case is ignored.
+    pub note: Option<String>,
+    /// Text that must match either like `path`, after unescaping, or like `note`.
+    pub text: Option<String>,
     pub id: Option<FindingId>,
     /// Includes findings in files that have since been deleted or changed.
     pub gone: bool,
@@ -110,7 +116,7 @@ pub(super) struct RuleMatch {
 }
 
 impl RuleMatch {
-    fn new(filter: &Filter, rule: &Rule, level: Option<Severity>) -> Self {
+    pub(super) fn new(filter: &Filter, rule: &Rule, level: Option<Severity>) -> Self {
         Self {
             name: allows(&filter.rules, |glob| glob.matches(&rule.name)),
             severity: level >= filter.min_severity
@@ -181,6 +187,6 @@ fn has_severity(rule: &Rule, level: Option<Severity>, severity: &str) -> bool {
 }
 
 #[inline]
-fn allows<T>(values: &[T], matches: impl Fn(&T) -> bool) -> bool {
+pub(super) fn allows<T>(values: &[T], matches: impl Fn(&T) -> bool) -> bool {
     values.is_empty() || values.iter().any(matches)
 }

@@ -1,11 +1,11 @@
 //! Groups findings by rule or by file.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, collections::HashSet};
 
 use types::Severity;
 
 use super::{Cursor, Filter, Hit, Page, StateCounts, filter::Conditions, page::PageBuilder, scan::Scan};
-use crate::{HashMap, Result, Snapshot, Triage, run::PARTITIONS};
+use crate::{HashMap, Result, Snapshot, Triage, hosts::UNMATCHED, run::PARTITIONS};
 
 /// Maximum number of rule names in a group.
 const MAX_RULES: usize = 5;
@@ -30,6 +30,8 @@ pub struct Group {
     pub rules: Vec<String>,
     /// Whether `rules` omits some names.
     pub has_more_rules: bool,
+    /// Number of distinct hosts among the findings.
+    pub hosts: u64,
 }
 
 /// A rule in the order of [`Group::rules`].
@@ -52,16 +54,21 @@ struct Tally {
     states: StateCounts,
     /// The first rules with distinct names, sorted. The extra slot shows whether there are more.
     rules: [RankedRule; MAX_RULES + 1],
+    hosts: u64,
 }
+
+/// The pairs of a group's number and a host that have been counted.
+type SeenHosts = HashSet<(usize, u32), foldhash::fast::RandomState>;
 
 impl Tally {
     #[inline]
     fn new(latest: &Hit) -> Self {
-        Self { latest: *latest, states: StateCounts::default(), rules: [RankedRule::NONE; MAX_RULES + 1] }
+        Self { latest: *latest, states: StateCounts::default(), rules: [RankedRule::NONE; MAX_RULES + 1], hosts: 0 }
     }
 
     #[inline]
-    fn add(&mut self, hit: &Hit, rule: RankedRule) {
+    fn add(&mut self, hit: &Hit, rule: RankedRule, (number, seen): (usize, &mut SeenHosts)) {
+        self.hosts += u64::from(hit.host > UNMATCHED && seen.insert((number, hit.host)));
         self.states.add(hit.state);
         if hit.cursor > self.latest.cursor {
             self.latest = *hit;
@@ -87,6 +94,7 @@ impl Tally {
             severity: self.severity(),
             rules: rules.map(|&name| name.to_owned()).collect(),
             has_more_rules: self.rules[MAX_RULES] != RankedRule::NONE,
+            hosts: self.hosts,
         }
     }
 }
@@ -120,7 +128,7 @@ impl Snapshot {
         });
         let grouping = Grouping { snapshot: self, conditions: &conditions, rules: rules.collect() };
 
-        let scan = Scan::new(self, filter, triage)?.with_states();
+        let scan = Scan::new(self, filter, triage)?.with_states().with_hosts()?;
         let mut page = PageBuilder::new(cursor, limit);
         let offer = |group: &Tally| page.offer(group.latest.cursor.sorted(filter.sort, group.severity()), group);
         match by {
@@ -140,9 +148,15 @@ impl Grouping<'_> {
         let numbers: Vec<usize> =
             rules.map(|(number, rule)| *first.entry((&rule.ruleset, &rule.name)).or_insert(number)).collect();
         let mut groups: Vec<Option<Tally>> = vec![None; numbers.len()];
+        let mut seen = SeenHosts::default();
         scan.all(|hit| {
             if self.conditions.matches(hit) {
-                groups[numbers[hit.rule]].get_or_insert_with(|| Tally::new(hit)).add(hit, self.rules[hit.rule]);
+                let number = numbers[hit.rule];
+                groups[number].get_or_insert_with(|| Tally::new(hit)).add(
+                    hit,
+                    self.rules[hit.rule],
+                    (number, &mut seen),
+                );
             }
         })?;
         groups.iter().flatten().for_each(visit);
@@ -153,6 +167,7 @@ impl Grouping<'_> {
         // `numbers` maps the first 16 bytes of a hash to an index into `groups`. Such small entries let the map fit in
         // a CPU cache.
         let (mut numbers, mut groups) = (HashMap::default(), Vec::<Tally>::new());
+        let mut seen = SeenHosts::default();
         for partition in 0..PARTITIONS {
             // The rows of a file are adjacent in each run, so only the first one needs a lookup.
             let mut previous: Option<([u8; 16], usize)> = None;
@@ -168,12 +183,13 @@ impl Grouping<'_> {
                         }),
                     };
                     previous = Some((*hash, number));
-                    groups[number].add(hit, self.rules[hit.rule]);
+                    groups[number].add(hit, self.rules[hit.rule], (number, &mut seen));
                 }
             })?;
             groups.iter().for_each(&mut visit);
             groups.clear();
             numbers.clear();
+            seen.clear();
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
-//! Scans the columns of all index files, and applies a filter's conditions on time, hash, path, ID and assignee.
+//! Scans the columns of all index files, and applies a filter's conditions on time, hash, path, note, ID and
+//! assignee.
 
-use std::ops::Range;
+use std::{ops::Range, sync::Arc};
 
 use client::triage::TriageState;
 use findings::FindingId;
@@ -9,13 +10,15 @@ use memchr::memmem::Finder;
 use super::{
     Cursor, Filter,
     duplicates::{Duplicates, Rank},
+    select::path_finder,
 };
 use crate::{
     Result, Snapshot, Triage,
+    hosts::HostRows,
     run::{Key, PARTITIONS, decode_file_hashes, decode_inner_hashes, next_path},
     snapshot::LiveRun,
     suppressed::SuppressedRows,
-    triage::Assigned,
+    triage::{Assigned, Ids},
 };
 
 /// A reference to a finding in a snapshot. [`Snapshot::entry`] reads its attributes.
@@ -36,6 +39,8 @@ pub struct Hit {
     pub(super) state: TriageState,
     /// Whether the tenant's policy suppresses the finding. Valid only if the `Scan` reads suppressions.
     pub(super) is_suppressed: bool,
+    /// Index into [`Scan::host_names`]. Valid only if the `Scan` reads hosts.
+    pub(super) host: u32,
 }
 
 impl Hit {
@@ -51,6 +56,10 @@ pub(super) struct Scan<'a> {
     filter: &'a Filter,
     times: Range<u64>,
     path: Option<Finder<'static>>,
+    /// The findings whose notes match [`Filter::note`].
+    noted: Option<Ids>,
+    /// The finder for [`Filter::text`] in paths, and the findings that have the text in a note.
+    text: Option<(Finder<'static>, Ids)>,
     reads_hashes: bool,
     reads_states: bool,
     triage: &'a Triage,
@@ -58,6 +67,9 @@ pub(super) struct Scan<'a> {
     suppressed: SuppressedRows,
     /// The rows that match [`Filter::suppressed_by`].
     previewed: Option<SuppressedRows>,
+    hosts: Option<HostRows>,
+    /// Whether each host matches the filter. Empty if all do.
+    allowed_hosts: Vec<bool>,
     /// One buffer per column.
     buffers: [Vec<u8>; 5],
 }
@@ -69,21 +81,29 @@ impl<'a> Scan<'a> {
             (None, None) => 0..u64::MAX,
             (since, until) => since.map_or(0, |time| time.0).max(1)..until.map_or(u64::MAX, |time| time.0),
         };
-        let path = filter.path.as_ref().map(|path| Finder::new(&path.to_ascii_lowercase()).into_owned());
+        let path = filter.path.as_deref().map(path_finder);
         let previewed = filter.suppressed_by.as_ref().map(|it| SuppressedRows::new(snapshot, it, |run| &run.previewed));
-        let scan = Self {
+        let mut scan = Self {
             snapshot,
             filter,
             times,
             path,
+            noted: filter.note.as_deref().map(|text| triage.with_note(text)),
+            text: filter.text.as_deref().map(|text| (path_finder(&corpus::parse_key(text)), triage.with_note(text))),
             reads_hashes: filter.sha256.is_some() || filter.file_sha256.is_some(),
             reads_states: !filter.states.is_empty(),
             triage,
             assigned: (!filter.assignees.is_empty()).then(|| triage.assigned_to(&filter.assignees)),
             suppressed: SuppressedRows::default(),
             previewed: previewed.transpose()?,
+            hosts: None,
+            allowed_hosts: Vec::new(),
             buffers: Default::default(),
         };
+        if !filter.hosts.is_empty() {
+            scan = scan.with_hosts()?;
+            scan.allowed_hosts = scan.host_names().iter().map(|name| filter.hosts.contains(name)).collect();
+        }
         if filter.suppressed.is_some() { scan.with_suppressions() } else { Ok(scan) }
     }
 
@@ -103,6 +123,24 @@ impl<'a> Scan<'a> {
         Ok(Self { suppressed, ..self })
     }
 
+    /// Makes the scan fill in the host of each matching row.
+    pub(super) fn with_hosts(mut self) -> Result<Self> {
+        if self.hosts.is_none() {
+            self.hosts = Some(HostRows::new(self.snapshot, self.triage.host_patterns())?);
+        }
+        Ok(self)
+    }
+
+    /// Returns the name of each host number. It is empty for the rows without a host.
+    pub(super) fn host_names(&self) -> Arc<[String]> {
+        self.hosts.as_ref().map_or_else(|| HostRows::default().names, |hosts| Arc::clone(&hosts.names))
+    }
+
+    /// Makes the scan visit the rows of all hosts. Returns whether each host matches, or nothing if all do.
+    pub(super) fn take_allowed_hosts(&mut self) -> Vec<bool> {
+        std::mem::take(&mut self.allowed_hosts)
+    }
+
     /// Visits the matching rows of all partitions.
     pub(super) fn all(mut self, mut visit: impl FnMut(&Hit)) -> Result<()> {
         (0..PARTITIONS).try_for_each(|number| self.partition(number, |hit, _| visit(hit)))
@@ -114,6 +152,7 @@ impl<'a> Scan<'a> {
         if filter.file_sha256.is_some_and(|prefix| prefix.partition() != number) {
             return Ok(());
         }
+        let reads_paths = self.path.is_some() || self.text.is_some();
         let [keys, file_hashes, member_hashes, inner_hashes, paths] = &mut self.buffers;
         let duplicates = Duplicates::find(self.snapshot, number, filter.gone || filter.inbox, keys)?;
         // Scan the newest runs first. They tend to have the newest findings, so the page fills early and older rows can
@@ -131,14 +170,13 @@ impl<'a> Scan<'a> {
             let inside: Vec<usize> = decode_inner_hashes(inner_hashes)
                 .filter_map(|(hash, row)| filter.sha256?.matches(&hash).then_some(row))
                 .collect();
-            let mut paths = read(self.path.is_some(), partition.paths, &mut *paths)?;
+            let mut paths = read(reads_paths, partition.paths, &mut *paths)?;
             let states = (self.reads_states && !triage.is_empty()).then(|| triage.column(&run.states[number], keys));
 
             for (offset, key) in keys.iter().enumerate() {
                 let hash = file_hashes.next();
-                if let Some(finder) = &self.path
-                    && finder.find(next_path(&mut paths).ok_or_else(|| run.mark_damaged())?.0).is_none()
-                {
+                let path = if reads_paths { next_path(&mut paths).ok_or_else(|| run.mark_damaged())?.0 } else { &[] };
+                if self.path.as_ref().is_some_and(|finder| finder.find(path).is_none()) {
                     continue;
                 }
                 if let Some(prefix) = &filter.file_sha256
@@ -158,10 +196,17 @@ impl<'a> Scan<'a> {
                     return Err(run.mark_damaged());
                 };
                 let row = partition.first_row + offset;
+                let host = self.hosts.as_ref().map_or(0, |hosts| hosts.get(run_index, row));
                 if let Some(source) = source
                     && self.times.contains(&time)
+                    && self.allowed_hosts.get(host as usize) != Some(&false)
                     && filter.id.is_none_or(|wanted| wanted == id)
                     && self.assigned.as_ref().is_none_or(|assigned| assigned.contains(&id))
+                    && self.noted.as_ref().is_none_or(|noted| noted.contains(&id))
+                    && self
+                        .text
+                        .as_ref()
+                        .is_none_or(|(finder, noted)| finder.find(path).is_some() || noted.contains(&id))
                     && self.previewed.as_ref().is_none_or(|previewed| previewed.contains(run_index, row))
                     && duplicates.shows(&id, Rank::new(source, file), filter, triage)
                 {
@@ -172,7 +217,10 @@ impl<'a> Scan<'a> {
                     let id = u128::from_be_bytes(*id.as_bytes());
                     let cursor = Cursor { rank: 0, time, id, segment: source.segment, occurrence };
                     let (corpus, is_suppressed) = (source.corpus, self.suppressed.contains(run_index, row));
-                    visit(&Hit { cursor, run: run_index, row, object, rule, corpus, file, state, is_suppressed }, hash);
+                    visit(
+                        &Hit { cursor, run: run_index, row, object, rule, corpus, file, state, is_suppressed, host },
+                        hash,
+                    );
                 }
             }
         }

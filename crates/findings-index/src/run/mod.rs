@@ -1,7 +1,7 @@
 //! The format of a run, which is an immutable file that indexes one or more findings objects.
 //!
 //! ```text
-//! 64 × (keys | file hashes | member hashes | inner hashes | paths) | records | record table | footer | trailer
+//! 64 × (keys | file hashes | member hashes | inner hashes | paths | file keys) | records | record table | footer | trailer
 //! ```
 //! The layout makes it cheap to group findings by scanned file. Rows are partitioned by that file's hash, and a query
 //! finishes one partition across all runs before the next, so only 1/64 of the groups are in memory at a time. A file's
@@ -24,7 +24,7 @@ use crate::{Rule, object::ObjectKey};
 
 /// The magic number at the end of a run (index file). Change the digits whenever the file format or the meaning of a
 /// field changes.
-const MAGIC: &[u8; 8] = b"DGFIDX04";
+const MAGIC: &[u8; 8] = b"DGFIDX05";
 /// Size of the trailer: the footer's [`Section`] and [`MAGIC`].
 const TRAILER_BYTES: usize = Section::BYTES + MAGIC.len();
 pub(crate) const PARTITIONS: usize = 64;
@@ -59,6 +59,16 @@ pub(crate) fn next_path<'a>(paths: &mut &'a [u8]) -> Option<(&'a [u8], Range<usi
     let (path, rest) = rest.split_at_checked(number(0))?;
     *paths = rest;
     Some((path, number(4)..number(8)))
+}
+
+/// Removes the first entry from a column of file keys. Returns the name of the corpus, and the key.
+pub(crate) fn next_file_key<'a>(keys: &mut &'a [u8]) -> Option<(&'a str, &'a [u8])> {
+    let (header, rest) = keys.split_first_chunk::<8>()?;
+    let length = |offset| u32::from_le_bytes(field(header, offset)) as usize;
+    let (corpus, rest) = rest.split_at_checked(length(0))?;
+    let (key, rest) = rest.split_at_checked(length(4))?;
+    *keys = rest;
+    Some((str::from_utf8(corpus).ok()?, key))
 }
 
 /// The fields of a row that every query reads.
@@ -103,6 +113,7 @@ impl Key {
 /// The fields of a row that are read only if the row is part of a query's result.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Record {
+    pub(crate) corpus: String,
     pub(crate) path: Vec<u8>,
     /// Position of the file's key in `path`.
     pub(crate) key_start: usize,
@@ -148,6 +159,8 @@ pub(crate) struct Partition {
     /// Full paths in ASCII lowercase, each preceded by its length and by the start and end of the file's key, in 4
     /// bytes each.
     pub(crate) paths: Section,
+    /// The corpus and the key of each stored file, preceded by their lengths in 4 bytes each. Hosts derive from them.
+    pub(crate) file_keys: Section,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -11,7 +11,10 @@ use serde::de::DeserializeOwned;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Footer, MAGIC, PARTITIONS, Partition, Record, Section, TRAILER_BYTES};
-use crate::{Error, Result, object::ObjectKey, rule::Dictionary, suppressed::SuppressedColumn, triage::StateColumn};
+use crate::{
+    Error, Result, hosts::HostColumn, object::ObjectKey, rule::Dictionary, suppressed::SuppressedColumn,
+    triage::StateColumn,
+};
 
 /// An open run (an immutable index file). It remains readable after the file is deleted.
 #[derive(Debug)]
@@ -29,6 +32,7 @@ pub(crate) struct Run {
     /// The rows that matched the latest [`Filter::suppressed_by`](crate::Filter::suppressed_by). It is a separate
     /// cache, so that a preview does not slow down other queries.
     pub(crate) previewed: SuppressedColumn,
+    pub(crate) hosts: HostColumn,
     record_table: u64,
     file: CheckedFile,
     is_damaged: AtomicBool,
@@ -56,6 +60,7 @@ impl Run {
             states,
             suppressed: SuppressedColumn::default(),
             previewed: SuppressedColumn::default(),
+            hosts: HostColumn::default(),
             record_table,
             file,
             is_damaged: AtomicBool::new(false),

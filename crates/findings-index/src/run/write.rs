@@ -52,9 +52,9 @@ struct Writer<W> {
 impl<W: Write> Writer<W> {
     fn partition(&mut self, first_row: usize, rows: &[(Key, Record)]) -> io::Result<Partition> {
         let has_members = rows.iter().any(|(_, record)| record.member.is_some());
-        let [mut keys, mut file_hashes, mut member_hashes, mut inner_hashes, mut paths] =
-            [const { Vec::<u8>::new() }; 5];
-        for (row, (key, Record { path, key_start, sha256, member, .. })) in (0_u32..).zip(rows) {
+        let [mut keys, mut file_hashes, mut member_hashes, mut inner_hashes, mut paths, mut file_keys] =
+            [const { Vec::<u8>::new() }; 6];
+        for (row, (key, Record { corpus, path, key_start, sha256, member, .. })) in (0_u32..).zip(rows) {
             key.encode(&mut keys);
             if has_members {
                 member_hashes.extend(member.as_ref().map_or(sha256, |member| &member.sha256).as_bytes());
@@ -69,6 +69,11 @@ impl<W: Write> Writer<W> {
                 paths.extend(u32::try_from(number).map_err(io::Error::other)?.to_le_bytes());
             }
             paths.extend(full_path);
+            let file_key = [corpus.as_bytes(), &path[*key_start..]];
+            for part in file_key {
+                file_keys.extend(u32::try_from(part.len()).map_err(io::Error::other)?.to_le_bytes());
+            }
+            file_key.into_iter().for_each(|part| file_keys.extend(part));
         }
         for file in rows.chunk_by(|(_, left), (_, right)| left.sha256 == right.sha256) {
             let (_, record) = &file[0];
@@ -82,6 +87,7 @@ impl<W: Write> Writer<W> {
             member_hashes: self.section(&member_hashes)?,
             inner_hashes: self.section(&inner_hashes)?,
             paths: self.section(&paths)?,
+            file_keys: self.section(&file_keys)?,
         })
     }
 

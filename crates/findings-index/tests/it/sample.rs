@@ -74,6 +74,7 @@ pub(crate) fn finding(file: u32, rule: &str) -> Finding {
         first_found: Some(Timestamp(1_000 + u64::from(file))),
         enrichment: Vec::new(),
         severity_override: None,
+        host: None,
     }
 }
 

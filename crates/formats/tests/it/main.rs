@@ -3,8 +3,10 @@
 #![expect(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 
 mod alerts;
+mod hosts;
 mod reports;
 mod sample;
 mod sarif;
+mod triage;
 mod untrusted;
 mod validators;

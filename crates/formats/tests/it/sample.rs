@@ -52,6 +52,7 @@ pub(crate) fn finding() -> Finding {
         first_found: Some(Timestamp(1_000_000_000_000)),
         enrichment: Vec::new(),
         severity_override: None,
+        host: None,
     }
 }
 
@@ -79,7 +80,7 @@ pub(crate) fn findings() -> Vec<Finding> {
     let local = Finding { tenant, corpus, metadata, version: 0, first_found: None, tags: vec![], ..finding() };
     vec![
         finding(),
-        in_member(&["b.tar", "../c d.exe"]),
+        Finding { host: Some("WS_01".to_owned()), ..in_member(&["b.tar", "../c d.exe"]) },
         with_value(r#"{"package":"php"}"#),
         Finding { path: b"s3://bucket/odd \xff\n#?.bin".to_vec(), matches: vec![found(0, b"x"); 2], ..finding() },
         Finding { path: b"./a:b/c".to_vec(), rule: "bare".to_owned(), matches: vec![], ..local },
@@ -94,6 +95,7 @@ pub(crate) fn alert(finding: Finding) -> Alert {
 pub(crate) fn notices() -> [Alert; 4] {
     let (ruleset, corpus) = (|| "webshells".to_owned(), || "www".to_owned());
     let file = UnscannedFile {
+        host: Some("WS-01".to_owned()),
         ruleset: ruleset(),
         version: 3,
         corpus: corpus(),

@@ -1,0 +1,175 @@
+//! Lists hosts with their findings and their coverage.
+//!
+//! The leader counts each host's files in a [`Survey`]. The caller counts the findings, from its index or with
+//! [`Cluster::findings_by_host`]. It must do so after the survey, so that a file never counts as scanned while its
+//! findings are still missing.
+
+mod report;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashSet},
+    time::Duration,
+};
+
+use corpus::display_key;
+use findings::{FindingId, Presence};
+use futures::future::BoxFuture;
+use protocol::{
+    MAX_MESSAGE_BYTES,
+    v1::{self, CoverageGapKind, search_client::SearchClient},
+};
+use tokio::time::{Instant, timeout_at};
+
+pub use self::report::{
+    FindingsByHost, Host, HostDetail, HostFiles, HostFindings, HostList, HostStatus, HostUnscannedFile,
+};
+use crate::{
+    Cluster, Error, Result,
+    findings::{Filter, ObjectReader, Pass},
+    names::key_name,
+    next_message,
+    text::count,
+};
+
+/// Maximum number of hosts in a list. They take about 50 MB.
+pub const MAX_HOSTS: usize = 100_000;
+/// Time after which a bounded survey stops. The leader keeps what it has read, so the next one gets further.
+const MAX_BOUNDED_TIME: Duration = Duration::from_secs(20);
+
+/// The existing files of one host or of all hosts, at one point in time.
+#[derive(Debug, Default)]
+pub struct Survey {
+    /// The only host that was counted, escaped for display.
+    host: Option<String>,
+    corpora: Vec<v1::HostCorpus>,
+    /// The files of each host, and the corpora that have them. The name is empty for the files without a host.
+    hosts: BTreeMap<String, (HostFiles, BTreeSet<String>)>,
+    /// The segments that have files of `host`, by corpus.
+    segments: BTreeMap<String, BTreeSet<u32>>,
+    unscanned: Vec<HostUnscannedFile>,
+    gaps: v1::AnswerCoverage,
+}
+
+impl Survey {
+    fn add(&mut self, message: v1::ListHostsResponse) -> Result<()> {
+        self.corpora.extend(message.corpora);
+        self.gaps.include(message.gaps.unwrap_or_default());
+        self.unscanned.extend(message.unscanned.into_iter().map(HostUnscannedFile::from));
+        for v1::HostFileCounts { corpus, segment, host, scanned, pending, unscanned } in message.counts {
+            if self.host.is_some() {
+                self.segments.entry(corpus.clone()).or_default().insert(segment);
+            }
+            let (files, corpora) = self.hosts.entry(display_key(&host)).or_default();
+            files.add(scanned.into(), pending.into(), unscanned.into());
+            corpora.insert(corpus);
+        }
+        if self.hosts.len() - usize::from(self.hosts.contains_key("")) > MAX_HOSTS {
+            return Err(Error::Conflict(format!(
+                "there are more than {} hosts; check the host patterns of the corpora, or ask for one host by name",
+                count(MAX_HOSTS as u64)
+            )));
+        }
+        Ok(())
+    }
+
+    /// Returns whether a findings object can have findings of the surveyed hosts.
+    fn may_concern(&self, object: &v1::FindingsObject) -> bool {
+        let name = key_name(object.corpus.as_ref());
+        let corpus = self.corpora.iter().find(|corpus| corpus.name == name && corpus.has_pattern);
+        let Some(corpus) = corpus else { return false };
+        let segment = object.segment.as_ref().map_or(0, |segment| segment.ordinal);
+        // The survey covers only the files that existed, and compaction may since have moved them.
+        let is_surveyed = object.gone.is_empty() && object.kept.is_empty() && segment < corpus.next_ordinal;
+        self.host.is_none()
+            || !is_surveyed
+            || self.segments.get(name).is_some_and(|own| own.contains(&segment))
+            || self.gaps.gaps.iter().any(|gap| gap.corpus == name && hides_stored_files(gap.kind()))
+    }
+}
+
+const fn hides_stored_files(kind: CoverageGapKind) -> bool {
+    matches!(kind, CoverageGapKind::NotSearched | CoverageGapKind::Suspended)
+}
+
+impl Cluster {
+    /// Counts the files of `host`, which is escaped for display, or else of all hosts.
+    ///
+    /// A bounded survey stops after 20 s, and reports the rest as a gap. Servers must set `is_bounded`.
+    pub fn survey_hosts<'a>(&'a self, host: Option<&'a str>, is_bounded: bool) -> BoxFuture<'a, Result<Survey>> {
+        Box::pin(async move {
+            let name = host.map(corpus::parse_key);
+            if name.as_ref().is_some_and(|name| name.is_empty() || name.len() > corpus::FileEntry::MAX_KEY_BYTES) {
+                return Err(Error::InvalidInput("the name of a host must have 1 to 4,095 bytes".to_owned()));
+            }
+            let mut survey = Survey { host: name.as_deref().map(display_key), ..Survey::default() };
+            let request = v1::ListHostsRequest { tenant: self.tenant().to_string(), host: name.unwrap_or_default() };
+            let call = |channel, request: v1::ListHostsRequest| async move {
+                SearchClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).list_hosts(request).await
+            };
+            let deadline = Instant::now() + MAX_BOUNDED_TIME;
+            let mut messages = self.call_new_service("list the hosts", request, call).await?;
+            loop {
+                let next = next_message(&mut messages);
+                let next = if is_bounded && !survey.corpora.is_empty() {
+                    timeout_at(deadline, next).await
+                } else {
+                    Ok(next.await)
+                };
+                let Ok(message) = next else {
+                    let detail = "the time limit was reached; try again, or use `dragnet host`, which has none";
+                    survey.gaps.add(v1::CoverageGap::new(CoverageGapKind::NotSearched, "", 0).with_detail(detail));
+                    return Ok(survey);
+                };
+                let message: v1::ListHostsResponse = message?.ok_or(Error::Interrupted { source: None })?;
+                let is_last = message.is_last;
+                survey.add(message)?;
+                if is_last {
+                    return Ok(survey);
+                }
+            }
+        })
+    }
+
+    /// Returns the reasons why the findings of these hosts may be incomplete, such as a name that no file has. Empty
+    /// names are ignored.
+    pub fn host_warnings<'a>(&'a self, hosts: &'a [String], is_bounded: bool) -> BoxFuture<'a, Result<Vec<String>>> {
+        Box::pin(async move {
+            let names: Vec<_> = hosts.iter().map(String::as_str).filter(|name| !name.is_empty()).collect();
+            let survey = match names[..] {
+                [] => return Ok(Vec::new()),
+                [name] => self.survey_hosts(Some(name), is_bounded).await?,
+                _ => self.survey_hosts(None, is_bounded).await?,
+            };
+            Ok(names.into_iter().filter_map(|name| survey.warning(name)).collect())
+        })
+    }
+
+    /// Counts the findings of the surveyed hosts. For one host, skips the findings objects that have only others.
+    pub fn findings_by_host<'a>(&'a self, survey: &'a Survey) -> BoxFuture<'a, Result<FindingsByHost>> {
+        Box::pin(async move {
+            let (policy, triage) = (self.policy().await?, self.triage_changes("").await?);
+            let closed = triage.decisions.into_iter().filter(|(decision, _)| !decision.state.is_open());
+            let closed: HashSet<FindingId> = closed.flat_map(|(_, ids)| ids).collect();
+            let filter = Filter { gone: true, kept: true, matcher: policy.matcher, ..Filter::default() };
+            let (mut pass, mut reader) = (Pass::start(self, &filter).await?, ObjectReader::new(self));
+            pass.retain(|object| survey.may_concern(object));
+            let mut counts = FindingsByHost::default();
+            while let Some(batch) = pass.next(&mut reader).await? {
+                for finding in batch.findings.iter().filter(|finding| policy.hosts.get(&finding.corpus).is_some()) {
+                    let is_closed = closed.contains(&finding.id());
+                    if is_closed && batch.presence == Presence::Kept {
+                        continue;
+                    }
+                    let is_open = !is_closed && filter.matcher.verdict(finding).suppression.is_none();
+                    let host = policy.hosts.of_key(&finding.corpus, &finding.key).unwrap_or_default();
+                    let own = counts.hosts.entry(host).or_default();
+                    own.add(is_open, findings::severity_level(finding), finding.first_found);
+                }
+            }
+            counts.missing.extend(pass.finish(false).skipped.check().err().map(|error| error.to_string()));
+            Ok(counts)
+        })
+    }
+}

@@ -1,0 +1,252 @@
+//! Hosts as `dragnet host --json` and the HTTP API return them.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
+
+use protocol::v1;
+use serde::Serialize;
+use types::{Severity, Timestamp};
+use utoipa::ToSchema;
+
+use super::Survey;
+use crate::{
+    coverage::{Coverage, Gap, GapKind},
+    text::{plural, serialize_time},
+};
+
+/// The summary of a host, from the most urgent to the least.
+///
+/// `incomplete` means that there is no open finding, but that some files may lack a result. `unknown` means that no
+/// existing file has the host. A host with `no_open_findings` is fully scanned, and has closed or suppressed findings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum HostStatus {
+    OpenFindings,
+    Incomplete,
+    Unknown,
+    NoOpenFindings,
+    Clean,
+}
+
+/// The existing files of a host, by outcome.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
+pub struct HostFiles {
+    /// The sum of the other fields.
+    pub total: u64,
+    /// Files that every ruleset has fully scanned with its current version.
+    pub scanned: u64,
+    /// Files that wait for some ruleset.
+    pub pending: u64,
+    /// Files that some ruleset could not scan or scanned only partly, such as unreadable files and damaged archives.
+    pub unscanned: u64,
+}
+
+/// The findings of a host, including those in deleted files.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
+pub struct HostFindings {
+    pub total: u64,
+    /// Findings that are new or in progress, and not suppressed.
+    pub open: u64,
+    /// The highest severity level among the open findings.
+    #[schema(value_type = Option<String>, required)]
+    pub severity_level: Option<Severity>,
+    /// The time of the first match. The files may be much older.
+    #[serde(serialize_with = "serialize_time")]
+    #[schema(value_type = Option<String>, format = DateTime, required)]
+    pub first_matched: Option<Timestamp>,
+}
+
+/// The findings in the corpora that have a host pattern.
+#[derive(Debug, Default)]
+pub struct FindingsByHost {
+    /// The name is empty for the findings without a host.
+    pub hosts: BTreeMap<String, HostFindings>,
+    /// The reasons why some findings were not counted.
+    pub missing: Vec<String>,
+}
+
+/// A host with its findings and its coverage.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+pub struct Host {
+    /// The name, escaped like a path.
+    pub name: String,
+    pub status: HostStatus,
+    /// The corpora that have existing files of the host.
+    pub corpora: Vec<String>,
+    pub files: HostFiles,
+    pub findings: HostFindings,
+    /// The reasons why the host may have further findings. Empty if its coverage is complete.
+    pub reasons: Vec<String>,
+}
+
+/// The hosts that have existing files or findings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+pub struct HostList {
+    /// Ordered by status, then by descending severity and number of open findings, and then by name.
+    pub items: Vec<Host>,
+    /// Number of matching hosts, including those that are not listed.
+    pub total: u64,
+    /// Number of existing files that their corpus's host pattern does not match.
+    pub files_without_host: u64,
+    /// Number of findings in files that their corpus's host pattern does not match.
+    pub findings_without_host: u64,
+    /// The corpora that have no host pattern. Their files and findings are not counted.
+    pub corpora_without_pattern: Vec<String>,
+    /// Whether any corpus has a host pattern.
+    pub has_patterns: bool,
+    /// The files that are not counted, and that may belong to any host.
+    #[schema(value_type = Vec<Gap>)]
+    pub gaps: Coverage,
+}
+
+/// One host, with some of its unscanned files.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+pub struct HostDetail {
+    #[serde(flatten)]
+    pub host: Host,
+    /// Up to 100 of the files that `files.unscanned` counts.
+    pub unscanned_files: Vec<HostUnscannedFile>,
+    /// The corpora that have no host pattern. Their files and findings are not counted.
+    pub corpora_without_pattern: Vec<String>,
+    /// Whether any corpus has a host pattern.
+    pub has_patterns: bool,
+    /// The files that are not counted, and that may belong to any host.
+    #[schema(value_type = Vec<Gap>)]
+    pub gaps: Coverage,
+}
+
+/// A file that some ruleset could not scan, or scanned only partly.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+pub struct HostUnscannedFile {
+    pub corpus: String,
+    pub path: String,
+    /// `timed_out`, `crashed`, `too_large`, `unreadable`, `gone` or `abandoned`.
+    pub reason: String,
+}
+
+impl HostStatus {
+    pub const fn text(self) -> &'static str {
+        match self {
+            Self::OpenFindings => "open findings",
+            Self::Incomplete => "incomplete",
+            Self::Unknown => "unknown",
+            Self::NoOpenFindings => "no open findings",
+            Self::Clean => "clean",
+        }
+    }
+}
+
+impl HostFiles {
+    pub(super) fn add(&mut self, scanned: u64, pending: u64, unscanned: u64) {
+        self.total += scanned + pending + unscanned;
+        self.scanned += scanned;
+        self.pending += pending;
+        self.unscanned += unscanned;
+    }
+}
+
+impl HostFindings {
+    /// Counts one finding.
+    #[inline]
+    pub fn add(&mut self, is_open: bool, level: Option<Severity>, first_found: Option<Timestamp>) {
+        self.total += 1;
+        self.open += u64::from(is_open);
+        self.severity_level = self.severity_level.max(level.filter(|_| is_open));
+        self.first_matched = self.first_matched.into_iter().chain(first_found).min();
+    }
+}
+
+impl From<v1::HostUnscannedFile> for HostUnscannedFile {
+    fn from(file: v1::HostUnscannedFile) -> Self {
+        let reason = file.exception().as_str_name().trim_start_matches("FILE_EXCEPTION_").to_ascii_lowercase();
+        Self { corpus: file.corpus, path: corpus::display_key(&file.path), reason }
+    }
+}
+
+impl Survey {
+    /// Lists up to `limit` of the hosts whose name contains `text`, ignoring case.
+    pub fn list(&self, findings: &FindingsByHost, text: &str, limit: usize) -> HostList {
+        let (gaps, text) = (Coverage::from(self.gaps.clone()), text.to_lowercase());
+        let names: BTreeSet<_> = self.hosts.keys().chain(findings.hosts.keys()).collect();
+        let names = names.into_iter().filter(|name| !name.is_empty() && name.to_lowercase().contains(&text));
+        let mut items: Vec<_> = names.map(|name| self.describe(name, findings, &gaps)).collect();
+        items.sort_by_key(|host| (host.status, Reverse((host.findings.severity_level, host.findings.open))));
+        let total = items.len() as u64;
+        items.truncate(limit);
+        HostList {
+            items,
+            total,
+            files_without_host: self.hosts.get("").map_or(0, |(files, _)| files.total),
+            findings_without_host: findings.hosts.get("").map_or(0, |findings| findings.total),
+            corpora_without_pattern: self.corpora_without_pattern(),
+            has_patterns: self.has_patterns(),
+            gaps,
+        }
+    }
+
+    /// Describes the host of a survey of one host.
+    pub fn detail(self, findings: &FindingsByHost) -> HostDetail {
+        let gaps = Coverage::from(self.gaps.clone());
+        HostDetail {
+            host: self.describe(self.host.as_deref().unwrap_or_default(), findings, &gaps),
+            corpora_without_pattern: self.corpora_without_pattern(),
+            has_patterns: self.has_patterns(),
+            unscanned_files: self.unscanned,
+            gaps,
+        }
+    }
+
+    /// Says in one phrase why a host may have further findings, unless its coverage is complete.
+    pub(super) fn warning(&self, name: &str) -> Option<String> {
+        let reasons = self.describe(name, &FindingsByHost::default(), &self.gaps.clone().into()).reasons;
+        (!reasons.is_empty()).then(|| format!("host {name}: {}", reasons.join(", ")))
+    }
+
+    fn describe(&self, name: &str, all: &FindingsByHost, gaps: &Coverage) -> Host {
+        let (files, corpora) = self.hosts.get(name).cloned().unwrap_or_default();
+        let findings = all.hosts.get(name).copied().unwrap_or_default();
+        let mut reasons = self.reasons(files, &corpora, gaps);
+        reasons.extend(all.missing.iter().cloned());
+        let status = if findings.open > 0 {
+            HostStatus::OpenFindings
+        } else if files.total == 0 {
+            HostStatus::Unknown
+        } else if !reasons.is_empty() {
+            HostStatus::Incomplete
+        } else if findings.total > 0 {
+            HostStatus::NoOpenFindings
+        } else {
+            HostStatus::Clean
+        };
+        Host { name: name.to_owned(), status, corpora: corpora.into_iter().collect(), files, findings, reasons }
+    }
+
+    /// Returns the reasons why a host that has these files in these corpora may have further findings.
+    fn reasons(&self, files: HostFiles, corpora: &BTreeSet<String>, gaps: &Coverage) -> Vec<String> {
+        let mut reasons = Vec::new();
+        if !self.has_patterns() {
+            reasons.push("no corpus has a host pattern".to_owned());
+        } else if files.total == 0 {
+            reasons.push("no existing file has this host".to_owned());
+        }
+        reasons.extend((files.pending > 0).then(|| format!("{} pending", plural(files.pending, "file"))));
+        reasons.extend((files.unscanned > 0).then(|| format!("{} not fully scanned", plural(files.unscanned, "file"))));
+        let unhunted = self.corpora.iter().filter(|corpus| !corpus.is_hunted && corpora.contains(&corpus.name));
+        reasons.extend(unhunted.map(|corpus| format!("no ruleset scans corpus {}", corpus.name)));
+        // A collection is often a single archive, so a corpus that opens none has seen little of a host.
+        let is_unopened =
+            |gap: &Gap| gap.kind == GapKind::ArchivesOff && gap.corpus.as_ref().is_some_and(|it| corpora.contains(it));
+        reasons.extend(gaps.iter().filter(|gap| !gap.permanent || is_unopened(gap)).map(|gap| gap.message.clone()));
+        reasons
+    }
+
+    fn has_patterns(&self) -> bool {
+        self.corpora.iter().any(|corpus| corpus.has_pattern)
+    }
+
+    fn corpora_without_pattern(&self) -> Vec<String> {
+        self.corpora.iter().filter(|corpus| !corpus.has_pattern).map(|corpus| corpus.name.clone()).collect()
+    }
+}

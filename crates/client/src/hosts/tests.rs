@@ -1,0 +1,112 @@
+//! Tests the status of hosts, and the findings objects that a host needs.
+
+use types::{Severity, Timestamp};
+
+use super::*;
+
+/// Returns a survey of the corpus `fleet`, in which each host has one segment with these scanned, pending and unscanned
+/// files.
+fn survey(hosts: &[(&str, [u32; 3])], gaps: &[v1::CoverageGap], only: Option<&str>) -> Survey {
+    let corpus = |name: &str, has_pattern| v1::HostCorpus {
+        name: name.to_owned(),
+        has_pattern,
+        is_hunted: true,
+        next_ordinal: 9,
+    };
+    let counts = (0..).zip(hosts).map(|(segment, &(host, [scanned, pending, unscanned]))| v1::HostFileCounts {
+        corpus: "fleet".to_owned(),
+        segment,
+        host: host.into(),
+        scanned,
+        pending,
+        unscanned,
+    });
+    let mut survey = Survey { host: only.map(str::to_owned), ..Survey::default() };
+    let (corpora, gaps) =
+        (vec![corpus("fleet", true), corpus("mail", false)], v1::AnswerCoverage { gaps: gaps.to_vec() });
+    survey
+        .add(v1::ListHostsResponse { corpora, gaps: Some(gaps), counts: counts.collect(), ..Default::default() })
+        .unwrap();
+    survey
+}
+
+#[test]
+fn hosts_are_listed_by_urgency() {
+    let scanned = [2, 0, 0];
+    let hosts = [("", scanned), ("clean", scanned), ("closed", scanned), ("locked", [1, 0, 1]), ("new", [1, 3, 0])];
+    let mut findings = FindingsByHost::default();
+    for (host, is_open, level, at) in [
+        ("closed", false, Severity::High, 1),
+        ("deleted", false, Severity::High, 1),
+        ("low", true, Severity::Low, 5),
+        ("low", false, Severity::Critical, 3),
+        ("wiped", true, Severity::High, 1),
+    ] {
+        findings.hosts.entry(host.to_owned()).or_default().add(is_open, Some(level), Some(Timestamp(at)));
+    }
+    let list = survey(&hosts, &[], None).list(&findings, "", 100);
+    let rows = list.items.iter().map(|it| format!("{}: {} ({})", it.name, it.status.text(), it.reasons.join("; ")));
+    let expected = [
+        "wiped: open findings (no existing file has this host)",
+        "low: open findings (no existing file has this host)",
+        "locked: incomplete (1 file not fully scanned)",
+        "new: incomplete (3 files pending)",
+        "deleted: unknown (no existing file has this host)",
+        "closed: no open findings ()",
+        "clean: clean ()",
+    ];
+    assert_eq!(rows.collect::<Vec<_>>(), expected);
+    let low =
+        HostFindings { total: 2, open: 1, severity_level: Some(Severity::Low), first_matched: Some(Timestamp(3)) };
+    assert_eq!((list.items[1].findings, list.files_without_host), (low, 2));
+    assert_eq!(list.corpora_without_pattern, ["mail"]);
+    let some = survey(&hosts, &[], None).list(&findings, "CL", 1);
+    assert_eq!((some.total, some.items.len(), some.items[0].name.as_str()), (2, 1, "closed"));
+}
+
+#[test]
+fn scanned_host_is_not_clean_while_files_or_findings_may_be_missing() {
+    let status = |gaps: &[v1::CoverageGap], missing: &[&str]| {
+        let findings =
+            FindingsByHost { missing: missing.iter().map(ToString::to_string).collect(), ..Default::default() };
+        survey(&[("ws", [1, 0, 0])], gaps, Some("ws")).detail(&findings).host.status
+    };
+    for (kind, corpus, expected) in [
+        (CoverageGapKind::ListingFailed, "other", HostStatus::Incomplete),
+        (CoverageGapKind::Unlisted, "fleet", HostStatus::Incomplete),
+        (CoverageGapKind::UnreadableEntries, "fleet", HostStatus::Incomplete),
+        (CoverageGapKind::ArchivesOff, "fleet", HostStatus::Incomplete),
+        (CoverageGapKind::ArchivesOff, "other", HostStatus::Clean),
+        (CoverageGapKind::Symlinks, "fleet", HostStatus::Clean),
+    ] {
+        assert_eq!(status(&[v1::CoverageGap::new(kind, corpus, 1)], &[]), expected, "{kind:?} in {corpus}");
+    }
+    assert_eq!(status(&[], &["2 findings not indexed yet"]), HostStatus::Incomplete);
+    assert_eq!(survey(&[], &[], Some("typo")).detail(&FindingsByHost::default()).host.status, HostStatus::Unknown);
+}
+
+#[test]
+fn one_host_needs_its_own_objects_and_those_that_the_survey_does_not_cover() {
+    let object = |corpus: &str, ordinal, gone: &[u32]| v1::FindingsObject {
+        corpus: Some(v1::Key { tenant: String::new(), name: corpus.to_owned() }),
+        segment: Some(v1::Segment { ordinal, ..Default::default() }),
+        gone: gone.to_vec(),
+        ..Default::default()
+    };
+    let objects = [
+        object("fleet", 0, &[]),
+        object("fleet", 1, &[]),
+        object("fleet", 1, &[4]),
+        object("fleet", 9, &[]),
+        object("mail", 0, &[]),
+    ];
+    let needed = |gaps: &[v1::CoverageGap]| {
+        let survey = survey(&[("ws", [1, 0, 0])], gaps, Some("ws"));
+        objects.each_ref().map(|object| survey.may_concern(object))
+    };
+    assert_eq!(needed(&[]), [true, false, true, true, false]);
+    assert_eq!(
+        needed(&[v1::CoverageGap::new(CoverageGapKind::NotSearched, "fleet", 1)]),
+        [true, true, true, true, false]
+    );
+}

@@ -10,6 +10,7 @@ pub mod dataset;
 pub mod feeds;
 pub mod file;
 pub mod findings;
+pub mod host;
 pub mod hunt;
 pub mod identity;
 pub mod lint;
@@ -17,6 +18,7 @@ pub mod login;
 pub mod lookup;
 pub mod man;
 pub mod receipt;
+pub mod report;
 pub mod rules;
 pub mod scan;
 pub mod search;
@@ -43,7 +45,7 @@ use crate::{
     kubectl::login::credentials_if_required,
     program::Bundle,
     render::Out,
-    report,
+    report::print_notice,
 };
 
 /// The cluster client and the output that commands share.
@@ -77,7 +79,7 @@ pub async fn run(args: Args, tunnel: Option<Arc<dyn Tunnel>>, bundle: &Bundle) -
     let cluster = Cluster::new(cluster, tenant)
         .with_dialer(dialer)
         .with_bucket_access(read_bucket)
-        .with_notice_handler(report::print_notice);
+        .with_notice_handler(print_notice);
     let mut ctx = Context { cluster, out: Out::new(json) };
     // Boxed: the futures of some commands are large, and only one of them runs.
     let result = match command {
@@ -91,6 +93,8 @@ pub async fn run(args: Args, tunnel: Option<Arc<dyn Tunnel>>, bundle: &Bundle) -
         Command::Feeds(command) => Box::pin(feeds::run(command, &mut ctx)).await,
         Command::Hunt(command) => Box::pin(hunt::run(command, &mut ctx)).await,
         Command::Findings(args) => Box::pin(findings::run(args, &mut ctx)).await,
+        Command::Host(command) => Box::pin(host::run(command, &mut ctx)).await,
+        Command::Report(command) => Box::pin(report::run(command, &mut ctx)).await,
         Command::Search(args) => Box::pin(search::run(args, &mut ctx)).await,
         Command::Lookup(args) => Box::pin(lookup::run(args, &mut ctx)).await,
         Command::File(command) => Box::pin(file::run(command, &mut ctx)).await,

@@ -4,16 +4,19 @@ mod audit;
 pub(crate) mod common;
 mod corpora;
 mod destinations;
+mod documents;
 pub(crate) mod events;
 mod feeds;
 mod files;
 mod findings;
+mod hosts;
 mod hunts;
 pub(crate) mod ingest;
 mod lookup;
 mod openapi;
 mod overview;
 mod pool;
+mod reports;
 mod rules;
 mod search;
 mod session;
@@ -41,6 +44,7 @@ pub(crate) struct FeatureArgs {
 pub(crate) struct Features {
     pub(crate) findings: findings::Indexes,
     pub(crate) files: files::Files,
+    pub(crate) documents: documents::Documents,
     pub(crate) rule_compiler: rules::Compiler,
     pub(crate) hunts: hunts::Hunts,
 }
@@ -51,6 +55,7 @@ impl Features {
         Ok(Self {
             findings: findings::Indexes::new(&state_dir.join("findings"))?,
             files: files::Files::new(&args.files, state_dir)?,
+            documents: documents::Documents::default(),
             rule_compiler: rules::Compiler::default(),
             hunts: hunts::Hunts::default(),
         })
@@ -62,10 +67,13 @@ fn routes() -> OpenApiRouter<AppState> {
         openapi::routes(),
         session::routes(),
         findings::routes(),
+        hosts::routes(),
         files::routes(),
         rules::routes(),
         search::routes(),
         lookup::routes(),
+        reports::routes(),
+        documents::routes(),
         feeds::routes(),
         destinations::routes(),
         tokens::routes(),

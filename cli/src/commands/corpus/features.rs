@@ -75,6 +75,10 @@ pub(super) struct FeatureArgs {
     /// 500GiB, a share such as 2%, or none. A new corpus has none
     #[arg(long, value_name = "LIMIT", value_parser = parse::read_budget)]
     read_budget: Option<String>,
+    /// The part of a path that names the host, such as '{host}/', 'collections/*/{host}/' or
+    /// 'Collection-{host}-????-??-??T*.zip', or none. A change needs no rescan
+    #[arg(long, value_name = "PATTERN", value_parser = parse::host_pattern)]
+    host_pattern: Option<String>,
 }
 
 fn index_size(text: &str) -> Result<IndexSpec, String> {
@@ -117,8 +121,17 @@ impl FeatureArgs {
         self.read_budget.clone()
     }
 
-    /// Fails if the cluster ignored `--all-hashes` or `--read-budget`, as older releases do.
+    pub(super) fn host_pattern(&self) -> Option<String> {
+        self.host_pattern.clone()
+    }
+
+    /// Fails if the cluster ignored `--all-hashes`, `--read-budget` or `--host-pattern`, as older releases do.
     pub(super) fn confirm_support(&self, settings: &Settings) -> Result<()> {
+        if self.host_pattern.as_ref().is_some_and(|pattern| !pattern.is_empty()) && settings.host_pattern.is_none() {
+            bail!(
+                "the corpus was saved, but the cluster's release does not support --host-pattern; upgrade the cluster"
+            );
+        }
         if self.read_budget.as_ref().is_some_and(|budget| !budget.is_empty()) && settings.read_budget.is_none() {
             bail!(
                 "the corpus was saved, but the cluster's release does not support --read-budget; upgrade the cluster"
@@ -168,6 +181,7 @@ pub(super) struct Settings {
     pub(super) compaction: bool,
     pub(super) all_hashes: bool,
     pub(super) read_budget: Option<String>,
+    pub(super) host_pattern: Option<String>,
 }
 
 impl Settings {
@@ -181,6 +195,7 @@ impl Settings {
             compaction: !features.no_compaction,
             all_hashes: features.all_hashes,
             read_budget: protocol::non_empty(features.read_budget.clone()),
+            host_pattern: protocol::non_empty(features.host_pattern.clone()),
         })
     }
 
@@ -306,6 +321,7 @@ impl Status {
         lines.push(format!("compaction   {}{dropped}{merging}", on_or_off(settings.compaction)));
         lines.push(format!("hashes       {}", settings.hashes()));
         lines.extend(settings.read_budget.iter().map(|budget| format!("read budget  {budget} per ruleset version")));
+        lines.extend(settings.host_pattern.iter().map(|pattern| format!("host pattern {}", one_line(pattern))));
         if let Some(index) = self.hash_index {
             let (covered, runs) = (count(index.segments.into()), plural(index.runs.into(), "run"));
             lines.push(format!("hash index   {covered} of {} in {runs}", plural(segments.into(), "segment")));

@@ -211,6 +211,7 @@ async fn add(args: Add, ctx: &mut Context) -> Result<()> {
         no_compaction: features.no_compaction(),
         all_hashes: features.all_hashes(),
         read_budget: features.read_budget(),
+        host_pattern: features.host_pattern(),
     };
     let response = ctx.cluster.put_corpus(request).await?;
     let (limits, settings) = (archives.confirmed(&response)?, features.confirmed(&response)?);
@@ -225,7 +226,7 @@ async fn add(args: Add, ctx: &mut Context) -> Result<()> {
             "dataset_notes": dataset_warnings(&warnings), "archives": limits,
             "adaptive_listing": settings.adaptive_listing, "events": settings.events,
             "index_percent": settings.index_percent, "compaction": settings.compaction,
-            "all_hashes": settings.all_hashes, "read_budget": settings.read_budget
+            "all_hashes": settings.all_hashes, "read_budget": settings.read_budget, "host_pattern": settings.host_pattern
         });
         return ctx.out.value(&response);
     }

@@ -82,7 +82,7 @@ pub(super) async fn run(args: Set, ctx: &mut Context) -> Result<()> {
             "datasets": after.datasets, "include": after.include, "exclude": after.exclude,
             "archives": limits_of(&after), "adaptive_listing": settings.adaptive_listing, "events": settings.events,
             "index_percent": settings.index_percent, "compaction": settings.compaction,
-            "all_hashes": settings.all_hashes, "read_budget": settings.read_budget
+            "all_hashes": settings.all_hashes, "read_budget": settings.read_budget, "host_pattern": settings.host_pattern
         }));
     }
     let list = |values: &[String]| if values.is_empty() { "none".to_owned() } else { one_line(&join_names(values)) };
@@ -96,6 +96,7 @@ pub(super) async fn run(args: Set, ctx: &mut Context) -> Result<()> {
         (request.archives.is_some(), format!("archives are {}{rescan}", setting(limits_of(&after)))),
         (request.all_hashes.is_some(), format!("hashes {}", settings.hashes())),
         (request.read_budget.is_some(), format!("read budget {}", settings.read_budget.as_deref().unwrap_or("none"))),
+        (request.host_pattern.is_some(), format!("host pattern {}", list(settings.host_pattern.as_slice()))),
         (args.list_every.is_some() || args.features.is_set(), settings.summary(after.listing_interval_ms)),
     ] {
         if is_changed {
@@ -123,6 +124,7 @@ impl Set {
             no_compaction: self.features.no_compaction(),
             all_hashes: self.features.all_hashes(),
             read_budget: self.features.read_budget(),
+            host_pattern: self.features.host_pattern(),
         })
     }
 
@@ -152,6 +154,7 @@ impl Set {
             no_compaction: update.no_compaction,
             all_hashes: update.all_hashes,
             read_budget: update.read_budget.clone(),
+            host_pattern: update.host_pattern.clone(),
         };
         let response = ctx.cluster.put_corpus(request).await?;
         let archives = self.archives.confirmed(&response)?.map(Into::into);

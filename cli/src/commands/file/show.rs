@@ -1,5 +1,7 @@
 //! `dragnet file show`.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context as _, Result};
 use authoring::file::{FileArchive, FileDetails, FileFormat};
 use client::{locate::Located, look_up::FilePlace};
@@ -33,10 +35,21 @@ fn print(file: &Located, details: Option<&FileDetails>, out: &mut Out) -> Result
     details.archive.iter().try_for_each(|archive| print_archive(archive, out))
 }
 
-fn summary(file: &Located, details: Option<&FileDetails>) -> [(&'static str, Option<String>); 8] {
+fn summary(file: &Located, details: Option<&FileDetails>) -> [(&'static str, Option<String>); 9] {
     let places = &file.result.places;
     let stored = |hash: fn(&FilePlace) -> Option<String>| places.iter().find_map(hash);
     let format = details.and_then(|it| it.format.as_ref());
+    let hosts = BTreeSet::from_iter(places.iter().filter_map(|place| place.host.as_deref()));
+    let is_partial = file.result.place_count > places.len() as u64 || file.result.copies_capped;
+    let of_listed = if is_partial { " of the listed places" } else { "" };
+    let hosts = (!hosts.is_empty())
+        .then(|| format!("{}{}", if is_partial { "at least " } else { "" }, count(hosts.len() as u64)));
+    // Workers of release 0.4 report only the time of the copy that they read.
+    let modified = match places.iter().filter_map(|place| place.modified_at).min() {
+        Some(earliest) if file.result.place_count > 1 => Some(format!("{} (earliest{of_listed})", utc(earliest.0))),
+        Some(only) => Some(utc(only.0)),
+        None => details.and_then(|it| Some(format!("{} ({})", utc(it.modified_at?.0), it.location.path))),
+    };
     [
         ("SHA-256", Some(file.sha256.to_string())),
         ("SHA-1", details.map(|it| it.sha1.clone()).or_else(|| stored(|place| place.sha1.clone()))),
@@ -45,7 +58,8 @@ fn summary(file: &Located, details: Option<&FileDetails>) -> [(&'static str, Opt
         ("type", format.map(|it| it.description.clone()).filter(|text| !text.is_empty())),
         ("media type", format.map(|it| it.mime_type.clone()).filter(|text| !text.is_empty())),
         ("first seen", Some(lookup::first_seen(&file.result))),
-        ("modified", details.and_then(|it| it.modified_at).map(|time| utc(time.0))),
+        ("modified", modified),
+        ("hosts", hosts),
     ]
 }
 

@@ -285,6 +285,7 @@ fn finding(ruleset: &str, engine: Engine, file: &ScannedFile<'_>, unit: Digest, 
         first_found: Some(findings::now()),
         enrichment: Vec::new(),
         severity_override: None,
+        host: None,
     }
 }
 

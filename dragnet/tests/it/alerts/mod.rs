@@ -5,10 +5,14 @@ mod commands;
 mod compaction;
 mod delivery;
 mod durability;
+mod hosts;
 pub(crate) mod receiver;
+mod reports;
 mod secrets;
 mod standard_webhooks;
 mod suppressions;
+mod triage;
+mod unrouted;
 
 use std::{collections::BTreeSet, fs};
 

@@ -224,6 +224,8 @@ fn hashes_are_looked_up(setup: &Setup) {
         "corpus": "files", "path": setup.path("match.txt"), "member": [], "size": MATCHING.len(),
         "sha256": sha256(MATCHING), "sha1": MATCHING_SHA1, "md5": MATCHING_MD5, "file_sha256": sha256(MATCHING),
         "first_seen": report["results"][0]["first_seen"].as_str().unwrap(), "gone": false,
+        "host": null, "modified_at": report["results"][0]["places"][0]["modified_at"].as_str().unwrap(),
+        "deleted_at": null,
     });
     assert_eq!(report["results"][0]["places"], json!([place]));
     assert_eq!(setup.find_paths(" /MATCH.t "), [place]);
@@ -267,6 +269,7 @@ fn clean_file_has_a_page(setup: &Setup) {
     let location = json!({
         "corpus": "files", "path": setup.path("clean.txt"), "file_sha256": sha256(CLEAN), "member": [], "gone": false,
         "first_seen": page["lookup"]["first_seen"].as_str().unwrap(),
+        "host": null, "modified_at": page["locations"][0]["modified_at"].as_str().unwrap(), "deleted_at": null,
     });
     assert_eq!(page["locations"], json!([location]));
 

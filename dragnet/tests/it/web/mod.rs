@@ -1,10 +1,12 @@
 //! Tests `dragnet web` over HTTP, with real clusters.
 
 mod client;
+mod documents;
 mod files;
 mod findings;
 mod guards;
 mod guide;
+mod hosts;
 mod hunts;
 mod ingest;
 mod login;
@@ -13,9 +15,11 @@ mod outbound;
 mod overview;
 mod policy;
 pub(crate) mod provider;
+mod reports;
 mod rules;
 mod secured;
 mod tokens;
+mod triage;
 mod up;
 mod users;
 

@@ -169,6 +169,7 @@ fn put_request(key: v1::Key, settings: PutCorpus) -> Result<v1::PutCorpusRequest
         no_compaction: settings.compaction.map(|compaction| !compaction),
         all_hashes: settings.all_hashes,
         read_budget: settings.read_budget,
+        host_pattern: settings.host_pattern,
     })
 }
 
@@ -190,6 +191,7 @@ fn update_request(settings: UpdateCorpus) -> Result<v1::UpdateCorpusRequest, Api
         no_compaction: settings.compaction.map(|compaction| !compaction),
         all_hashes: settings.all_hashes,
         read_budget: settings.read_budget,
+        host_pattern: settings.host_pattern,
     })
 }
 
@@ -264,6 +266,7 @@ impl From<v1::Corpus> for Corpus {
             compaction: !features.no_compaction,
             all_hashes: features.all_hashes,
             read_budget: non_empty(features.read_budget),
+            host_pattern: non_empty(features.host_pattern),
             segments: corpus.segments.into(),
             indexed_segments: corpus.indexed_segments.into(),
             outdated_index_segments: corpus.outdated_index_segments.into(),

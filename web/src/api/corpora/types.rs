@@ -45,6 +45,9 @@ pub(crate) struct Corpus {
     /// The most that a ruleset version may read from existing files without approval. Null if there is no limit.
     #[schema(required)]
     pub(crate) read_budget: Option<String>,
+    /// The part of a path that names the host. Null if files have no host.
+    #[schema(required)]
+    pub(crate) host_pattern: Option<String>,
     pub(crate) segments: u64,
     /// The number of segments that have a content index.
     pub(crate) indexed_segments: u64,
@@ -189,6 +192,9 @@ pub(crate) struct PutCorpus {
     /// The most that a ruleset version may read from existing files without approval: a size such as `500GiB`, a share
     /// such as `2%`, or `none`. If omitted, an existing corpus keeps its setting.
     pub(crate) read_budget: Option<String>,
+    /// The part of a path that names the host, such as `collections/*/{host}/`, or an empty string for none. If
+    /// omitted, an existing corpus keeps its setting.
+    pub(crate) host_pattern: Option<String>,
 }
 
 /// Changes to the settings of a corpus. A setting that is omitted or null keeps its value. A list replaces the current
@@ -227,6 +233,9 @@ pub(crate) struct UpdateCorpus {
     pub(crate) all_hashes: Option<bool>,
     /// A size such as `500GiB`, a share such as `2%`, or `none`. Only a curator or an admin can change an existing budget.
     pub(crate) read_budget: Option<String>,
+    /// The part of a path that names the host, such as `collections/*/{host}/`, or an empty string for none. A change
+    /// needs no rescan.
+    pub(crate) host_pattern: Option<String>,
 }
 
 /// The effect of removing a corpus.

@@ -99,7 +99,7 @@ impl<'a> Content<'a> {
             return Err(ApiError::not_found(format!("this is an archive member; download the archive {container}")));
         }
         let (location, value) = Box::pin(locate::read_first(candidates, read)).await?;
-        Ok((FileLocation { gone: false, ..location }, value))
+        Ok((FileLocation { gone: false, deleted_at: None, ..location }, value))
     }
 }
 
@@ -145,8 +145,7 @@ pub(super) fn location_in(file: &v1::StoredFile, sha256: Digest) -> FileLocation
         path: corpus::display_key(&file.path),
         file_sha256: hex::encode(&file.sha256),
         member: Vec::from_iter(is_member.then(|| sha256.to_string())),
-        gone: false,
-        first_seen: None,
+        ..FileLocation::default()
     }
 }
 

@@ -169,7 +169,7 @@ fn csv_line(entry: &Entry, view: &View) -> String {
             at: decision.at,
         }
     });
-    let verdict = view.triage.verdict(entry);
+    let (verdict, host) = (view.triage.verdict(entry), view.triage.host(entry));
     let row = CsvRow {
         id: entry.id,
         first_found: entry.first_found,
@@ -180,6 +180,7 @@ fn csv_line(entry: &Entry, view: &View) -> String {
         severity_level: verdict.severity.or(entry.rule.severity_level),
         tags: &entry.rule.tags,
         corpus: entry.corpus(),
+        host: host.as_deref(),
         path: &entry.path,
         sha256: entry.sha256,
         size: entry.size,

@@ -1,6 +1,6 @@
 //! Lists, counts and groups findings.
 
-use client::{findings::Glob, triage::TriageState};
+use client::{findings::Glob, hosts::FindingsByHost, triage::TriageState};
 use findings_index::{Counts, Cursor, Facets, Filter};
 use types::{Digest, Name};
 
@@ -30,7 +30,12 @@ const MAX_FACET_VALUES: usize = 100;
 )]
 pub(super) async fn list_findings(scope: Scope, params: Params) -> Result<Json<FindingPage>, ApiError> {
     let (filter, cursor, limit) = params.into_page()?;
-    page(&scope, filter, cursor, limit).await.map(Json)
+    let hosts = filter.hosts.clone();
+    let mut page = page(&scope, filter, cursor, limit).await?;
+    if page.total == 0 {
+        page.coverage.warnings.extend(scope.cluster().host_warnings(&hosts, true).await?);
+    }
+    Ok(Json(page))
 }
 
 /// Returns the newest findings in the content with the hash `sha256` and in its archive members. Includes findings in
@@ -55,6 +60,14 @@ pub(crate) async fn by_rule(
     .await
 }
 
+/// Counts the findings of each host, including those of every result that was committed before this call.
+pub(crate) async fn by_host(scope: &Scope) -> Result<FindingsByHost, ApiError> {
+    scope.require("Scan/ListFindings")?;
+    scope.state().features.findings.tenant(scope.tenant()).expire_check().await;
+    query(scope, |view| Ok(FindingsByHost { hosts: view.snapshot.by_host(&view.triage)?, missing: view.missing() }))
+        .await
+}
+
 async fn page(scope: &Scope, filter: Filter, cursor: Option<Cursor>, limit: usize) -> Result<FindingPage, ApiError> {
     query(scope, move |view| {
         let page = view.snapshot.page(&filter, &view.triage, cursor, limit)?;
@@ -70,8 +83,8 @@ async fn page(scope: &Scope, filter: Filter, cursor: Option<Cursor>, limit: usiz
 
 /// Count findings
 ///
-/// Counts the findings that match a filter. The counts are broken down by rule, severity, tag, corpus, ruleset, triage
-/// state, suppression and time.
+/// Counts the findings that match a filter. The counts are broken down by rule, severity, tag, corpus, host, ruleset,
+/// triage state, suppression and time.
 #[utoipa::path(
     get,
     path = "/tenants/{tenant}/findings/facets",
@@ -97,6 +110,7 @@ pub(super) async fn get_finding_facets(scope: Scope, params: Params) -> Result<J
             severity: facet(facets.severities),
             tag: facet(facets.tags),
             corpus: facet(facets.corpora),
+            host: facet(facets.hosts),
             ruleset: facet(facets.rulesets),
             state: facet(states.into()),
             suppressed: facets.suppressed.into(),
@@ -141,6 +155,7 @@ pub(super) async fn list_finding_groups(scope: Scope, mut params: Params) -> Res
                 severity_level: group.severity.map(Into::into),
                 rules: group.rules.clone(),
                 has_more_rules: group.has_more_rules,
+                hosts: group.hosts,
             })
         });
         Ok(FindingGroupPage {

@@ -13,7 +13,7 @@ use super::types::{FindingFilter, FindingSort, PageParams};
 use crate::ApiError;
 
 /// The parameters that may be repeated.
-const LISTS: [&str; 7] = ["rule", "severity", "tag", "corpus", "ruleset", "state", "assignee"];
+const LISTS: [&str; 8] = ["rule", "severity", "tag", "corpus", "host", "ruleset", "state", "assignee"];
 const MAX_LIST_VALUES: usize = 100;
 const MAX_VALUE_BYTES: usize = 4096;
 const DEFAULT_LIMIT: u32 = 50;
@@ -86,6 +86,7 @@ impl FindingFilter {
             min_severity,
             tag,
             corpus,
+            host,
             ruleset,
             state,
             since,
@@ -93,16 +94,19 @@ impl FindingFilter {
             sha256,
             file_sha256,
             path,
+            note,
+            text,
             gone,
             inbox,
             suppressed,
             assignee,
         } = self;
-        let lists = [&rule, &severity, &tag, &corpus, &ruleset, &assignee];
+        let lists = [&rule, &severity, &tag, &corpus, &host, &ruleset, &assignee];
         if lists.iter().any(|list| list.len() > MAX_LIST_VALUES) || state.len() > MAX_LIST_VALUES {
             return Err(ApiError::invalid(format!("a filter may have at most {MAX_LIST_VALUES} values per field")));
         }
-        if lists.into_iter().flatten().chain(&path).any(|value| value.len() > MAX_VALUE_BYTES) {
+        if lists.into_iter().flatten().chain(&path).chain(&note).chain(&text).any(|value| value.len() > MAX_VALUE_BYTES)
+        {
             return Err(ApiError::invalid(format!("each filter value must be at most {MAX_VALUE_BYTES} bytes long")));
         }
         rule.iter().try_for_each(|pattern| types::check_rule_pattern(pattern)).map_err(invalid)?;
@@ -117,6 +121,7 @@ impl FindingFilter {
             tags: tag,
             rulesets: ruleset,
             corpora: corpus,
+            hosts: host.iter().map(|name| ::corpus::display_key(&::corpus::parse_key(name))).collect(),
             states,
             since: since.map(|time| Timestamp(time.as_ms())),
             until: until.map(|time| Timestamp(time.as_ms())),
@@ -124,6 +129,8 @@ impl FindingFilter {
             file_sha256: file_sha256.map(|text| text.parse()).transpose().map_err(ApiError::invalid)?,
             // Unescape the path, because users paste paths in the escaped form that the API returns.
             path: path.map(|path| corpus::parse_key(&path)),
+            note,
+            text,
             id: None,
             gone: gone.unwrap_or(false),
             inbox: inbox.unwrap_or(is_only_open && gone != Some(false)),

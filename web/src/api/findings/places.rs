@@ -37,7 +37,8 @@ fn collect(view: &View, sha256: Digest) -> findings_index::Result<(Vec<Place>, u
     loop {
         let page = view.snapshot.page(&filter, &view.triage, cursor, PASS_FINDINGS)?;
         for hit in &page.items {
-            let place = place(&view.snapshot.entry(hit)?, sha256);
+            let entry = view.snapshot.entry(hit)?;
+            let place = place(&entry, view.triage.host(&entry), sha256);
             let FileLocation { corpus, path, file_sha256, member, gone, .. } = &place.location;
             let key = Digest::of_parts([corpus, path, file_sha256].into_iter().chain(member).map(String::as_bytes));
             let next = positions.len();
@@ -56,7 +57,7 @@ fn collect(view: &View, sha256: Digest) -> findings_index::Result<(Vec<Place>, u
 }
 
 /// Returns the part of a finding's path that has the hash: its stored file, an archive inside that, or its member.
-fn place(entry: &Entry, sha256: Digest) -> Place {
+fn place(entry: &Entry, host: Option<String>, sha256: Digest) -> Place {
     let (names, size) = match entry.member.as_ref().filter(|_| entry.sha256 != sha256) {
         None => (&[][..], entry.size),
         Some(member) => match member.inner_archives.iter().find(|archive| archive.sha256 == sha256) {
@@ -66,11 +67,12 @@ fn place(entry: &Entry, sha256: Digest) -> Place {
     };
     let location = FileLocation {
         corpus: entry.corpus().to_owned(),
+        host,
         path: display_key(&entry.path),
         file_sha256: entry.sha256.to_string(),
         member: names.iter().map(|name| display_key(name.as_bytes())).collect(),
         gone: entry.presence == Presence::Gone,
-        first_seen: None,
+        ..FileLocation::default()
     };
     Place { location, size, finding: entry.id }
 }

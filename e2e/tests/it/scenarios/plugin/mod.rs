@@ -114,6 +114,27 @@ fn check_hunt_commands(user: &User<'_>, namespace: &str) -> Result<()> {
     Ok(())
 }
 
+/// Adds a report with the hash of a stored file, and runs every command on it.
+fn check_report_commands(user: &User<'_>, sha256: &str) -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let file = dir.path().join("iocs.txt");
+    fs::write(&file, sha256)?;
+    let lines = user.objects(&format!("report add {}", file.display()))?;
+    let name = lines.iter().find_map(|line| line["summary"]["report"]["name"].as_str()).context("no report")?;
+    user.expect_output("report list", name)?;
+    for (command, expected) in [
+        ("show", "000000.txt"),
+        ("refresh", "000000.txt"),
+        ("export", "000000.txt"),
+        ("deactivate", "is inactive"),
+        ("activate", "is active"),
+        ("remove", "removed"),
+    ] {
+        user.expect_output(&format!("report {command} {name}"), expected)?;
+    }
+    Ok(())
+}
+
 /// Looks up the marked file, reads it, and suppresses its findings.
 fn check_file_commands(user: &User<'_>) -> Result<()> {
     let found = user.objects("lookup --path 000000.txt --corpus files-0")?;
@@ -121,20 +142,27 @@ fn check_file_commands(user: &User<'_>) -> Result<()> {
     user.expect_output(&format!("file show {sha256}"), "000000.txt")?;
     user.expect_output(&format!("file strings {sha256}"), "ascii")?;
     user.expect_output(&format!("file hex {sha256}"), "0x00000000")?;
+    user.expect_error(&format!("file related {sha256}"), "only PE files")?;
+    check_report_commands(user, sha256)?;
     let added = user.objects(&format!("suppression add --sha256 {sha256} --reason known"))?;
     let id = added[0]["id"].as_str().context("the suppression has no ID")?;
     user.expect_output("suppression list", id)?;
     user.expect_output(&format!("suppression remove {id}"), "removed suppression").map(drop)
 }
 
-/// Turns on the content index and events in a Corpus, and searches it.
+/// Turns on the content index, events and hosts in a Corpus, and searches it.
 fn check_search(user: &User<'_>, ctx: &TestContext<'_>) -> Result<()> {
-    let spec = json!({ "spec": { "index": {}, "events": { "source": "Webhook" } } });
+    let spec = json!({ "spec": { "index": {}, "events": { "source": "Webhook" }, "hostPattern": "{host}.txt" } });
     ctx.kubectl().patch("corpus", "files-0", &spec)?;
     ctx.wait_for("the corpus is indexed", 90, || {
         let status = &ctx.kubectl().get("corpus", "files-0")?["status"];
         Ok((status["indexedSegments"] == 1 && status["missedByEvents"] == 0).then_some(()))
     })?;
+    // The exit codes depend on whether the other hunts have caught up.
+    for line in ["host list --json", "host show 000000 --json"] {
+        let output = user.run(line)?;
+        ensure!(String::from_utf8_lossy(&output.stdout).contains(r#""corpora":["files-0"]"#), "`{line}`: {output:?}");
+    }
     user.expect_output("search dragnet-e2e-mark --corpus files-0", "000000.txt").map(drop)
 }
 

@@ -1,0 +1,140 @@
+//! Tests hosts and the times of places, through the HTTP API and the command line.
+
+use std::{
+    fs::{self, File},
+    time::{Duration, SystemTime},
+};
+
+use serde_json::{Value, json};
+use types::Digest;
+
+use super::{Client, Web};
+use crate::cluster::{eventually, stderr, stdout};
+
+const T: &str = "/tenants/default";
+const RULE: &str = r#"rule needle { meta: severity = "high" strings: $a = "needle" condition: $a }"#;
+const NEEDLE: &str = "a needle";
+
+fn get(client: &Client, path: &str) -> Value {
+    client.get(&format!("{T}{path}")).ok()
+}
+
+/// Returns the values at some JSON pointers, for each element of an array.
+fn rows(array: &Value, pointers: &[&str]) -> Value {
+    let row = |item: &Value| pointers.iter().map(|pointer| item.pointer(pointer).unwrap().clone()).collect::<Value>();
+    array.as_array().unwrap().iter().map(row).collect()
+}
+
+/// Starts a cluster whose corpus `fleet` has 4 hosts and a loose file. It has no host pattern and no ruleset yet.
+fn start() -> Web {
+    let web = Web::start();
+    for (host, content, day) in
+        [("WS-A", NEEDLE, 9), ("WS-B", NEEDLE, 3), ("ok", "hay", 1), ("big", &"x".repeat(2_000), 1)]
+    {
+        let file = web.cluster.write_dir(&format!("fleet/case/{host}"), &[("file", content)]).join("file");
+        let modified = SystemTime::UNIX_EPOCH + Duration::from_secs(day * 86_400);
+        File::options().write(true).open(file).unwrap().set_modified(modified).unwrap();
+    }
+    let dir = web.cluster.write_dir("fleet", &[("loose", "another needle")]);
+    web.cluster.ok(&[
+        "corpus",
+        "add",
+        "fleet",
+        dir.to_str().unwrap(),
+        "--list-every",
+        "200ms",
+        "--max-file-size",
+        "1KiB",
+    ]);
+    web
+}
+
+#[test]
+fn hosts_show_in_every_interface_without_a_rescan() {
+    let web = start();
+    let analyst = web.login("analyst", Some("default"));
+    host_is_not_clean_before_a_scan(&web, &analyst);
+
+    web.cluster.ok(&["corpus", "set", "fleet", "--host-pattern", "none"]);
+    let rules = web.cluster.write_dir("rules", &[("words.yar", RULE)]).join("words.yar");
+    web.cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
+    eventually("the hunt has caught up", || {
+        web.cluster.try_objects(&["receipt"]).is_some_and(|hunts| hunts.iter().any(|hunt| hunt["state"] == "caught_up"))
+    });
+    eventually("the findings are indexed", || get(&analyst, "/findings")["total"] == 3);
+    assert_eq!(rows(&get(&analyst, "/findings")["items"], &["/host"]), json!([[null], [null], [null]]));
+    web.admin().patch(&format!("{T}/corpora/fleet"), &json!({"host_pattern": "*/{host}"})).ok();
+
+    findings_have_hosts(&web, &analyst);
+    hosts_have_findings_and_coverage(&web, &analyst);
+    places_have_their_own_times(&web, &analyst);
+    web.login("viewer", Some("default")).get(&format!("{T}/hosts")).error(403);
+    assert_eq!(web.admin().get("/tenants/blue/hosts/WS-A").ok()["status"], "unknown");
+}
+
+fn host_is_not_clean_before_a_scan(web: &Web, analyst: &Client) {
+    assert_eq!(get(analyst, "/hosts/ok")["reasons"], json!(["no corpus has a host pattern"]));
+    let invalid = web.admin().patch(&format!("{T}/corpora/fleet"), &json!({"host_pattern": "HOST/"})).error(400);
+    assert!(invalid.contains("{host} once"), "{invalid}");
+    web.cluster.ok(&["corpus", "set", "fleet", "--host-pattern", "case/{host}"]);
+    let expected = json!(["1 file pending", "no ruleset scans corpus fleet"]);
+    eventually("the corpus is listed", || get(analyst, "/hosts/ok")["reasons"] == expected);
+    assert_eq!(get(analyst, "/hosts/ok")["status"], "incomplete");
+}
+
+fn findings_have_hosts(web: &Web, analyst: &Client) {
+    let facets = get(analyst, "/findings/facets?host=WS-A");
+    assert_eq!(rows(&facets["host"]["values"], &["/value", "/count"]), json!([["", 1], ["WS-A", 1], ["WS-B", 1]]));
+    assert_eq!(rows(&get(analyst, "/findings?host=WS-B")["items"], &["/host"]), json!([["WS-B"]]));
+    assert_eq!(get(analyst, "/findings/groups?by=file&host=WS-A&host=WS-B")["items"][0]["hosts"], 2);
+    let warnings = &get(analyst, "/findings?host=ws-a")["coverage"]["warnings"];
+    assert_eq!(*warnings, json!(["host ws-a: no existing file has this host"]));
+    let csv = analyst.get(&format!("{T}/findings/export?format=csv&host=WS-A")).text();
+    assert!(csv.lines().count() == 2 && csv.ends_with(",\"WS-A\"\n"), "{csv}");
+
+    assert_eq!(rows(&web.cluster.objects(&["findings", "--host", "WS-B"]).into(), &["/host"]), json!([["WS-B"]]));
+    let typo = web.cluster.run(&["findings", "--host", "ws-a"]);
+    assert!((stdout(&typo) + &stderr(&typo)).contains("no existing file has this host"), "{typo:?}");
+    let in_sql = web.cluster.objects(&["sql", "select host from findings order by host"]);
+    assert_eq!(rows(&in_sql.into(), &["/host"]), json!([[null], ["WS-A"], ["WS-B"]]));
+    let found = stdout(&web.cluster.run(&["search", NEEDLE]));
+    assert!(found.contains("case/WS-A/file  host WS-A  "), "{found}");
+}
+
+fn hosts_have_findings_and_coverage(web: &Web, analyst: &Client) {
+    let resolve = json!({"filter": {"host": ["WS-A"]}, "state": "resolved"});
+    assert_eq!(analyst.post(&format!("{T}/findings/triage"), &resolve).ok()["updated"], 1);
+    let list = get(analyst, "/hosts");
+    let expected =
+        json!([["WS-B", "open_findings"], ["big", "incomplete"], ["WS-A", "no_open_findings"], ["ok", "clean"]]);
+    assert_eq!(rows(&list["items"], &["/name", "/status"]), expected);
+    assert_eq!([&list["files_without_host"], &list["findings_without_host"]], [1, 1]);
+    assert_eq!(rows(&get(analyst, "/hosts/big")["unscanned_files"], &["/reason"]), json!([["too_large"]]));
+
+    let printed = web.cluster.run(&["host", "list", "--json"]);
+    let lines: Vec<Value> = stdout(&printed).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    assert_eq!(lines.iter().filter_map(|line| line.get("host").cloned()).collect::<Value>(), list["items"]);
+    assert_eq!(printed.status.code(), Some(4));
+    assert_eq!(web.cluster.objects(&["host", "show", "WS-B"]), [get(analyst, "/hosts/WS-B")]);
+    for (host, code, status) in [("ok", 0, "clean"), ("big", 4, "incomplete"), ("nobody", 4, "unknown")] {
+        let shown = web.cluster.run(&["host", "show", host]);
+        assert!(stdout(&shown).contains(&format!("status         {status}\n")), "{shown:?}");
+        assert_eq!(shown.status.code(), Some(code), "{host}");
+    }
+}
+
+fn places_have_their_own_times(web: &Web, analyst: &Client) {
+    let sha256 = Digest::of(NEEDLE.as_bytes()).to_string();
+    let shown = web.cluster.ok(&["file", "show", &sha256]);
+    assert!(shown.contains("modified     1970-01-04 00:00:00Z (earliest)\nhosts        2\n"), "{shown}");
+
+    fs::remove_file(web.cluster.dir.path().join("fleet/case/WS-B/file")).unwrap();
+    let places = || web.cluster.objects(&["lookup", &sha256])[0]["result"]["places"].clone();
+    eventually("the file is gone", || places()[1]["gone"] == true);
+    let expected = json!([["WS-A", "1970-01-10T00:00:00Z"], ["WS-B", "1970-01-04T00:00:00Z"]]);
+    let places = places();
+    assert_eq!(rows(&places, &["/host", "/modified_at"]), expected);
+    assert!(places[0]["deleted_at"].is_null() && places[1]["deleted_at"].is_string(), "{places}");
+    let emptied = get(analyst, "/hosts/WS-B");
+    assert_eq!([&emptied["status"], &emptied["files"]["total"]], [&json!("open_findings"), &json!(0)]);
+}

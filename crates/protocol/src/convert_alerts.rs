@@ -73,6 +73,7 @@ impl From<&DestinationSpec> for v1::DestinationSettings {
             ca_pem: spec.ca_pem.clone().unwrap_or_default(),
             web_url: spec.web_url.clone().unwrap_or_default(),
             paused: spec.paused,
+            triage: Some(spec.triage),
         }
     }
 }
@@ -105,6 +106,7 @@ impl v1::DestinationSettings {
             web_url: non_empty(self.web_url),
             paused: self.paused,
             header_names: Vec::new(),
+            triage: self.triage.unwrap_or(false),
         })
     }
 }
@@ -145,6 +147,7 @@ mod tests {
                 ca_pem: Some("ca".to_owned()),
                 web_url: Some("https://ui".to_owned()),
                 paused: true,
+                triage: true,
                 ..DestinationSpec::new(AlertFormat::Slack, "https://example.org".to_owned(), Sealed::new([1]))
             };
             assert_eq!(spec_of((&spec).into()).unwrap(), spec);

@@ -97,6 +97,9 @@ pub struct DestinationSpec {
     /// The names of the secret headers, in lowercase and sorted. Their values are in `sealed`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub header_names: Vec<String>,
+    /// Whether changes to the triage of the selected findings are sent too. Added in log format 13.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub triage: bool,
 }
 
 impl DestinationSpec {
@@ -118,6 +121,7 @@ impl DestinationSpec {
             web_url: None,
             paused: false,
             header_names: Vec::new(),
+            triage: false,
         }
     }
 

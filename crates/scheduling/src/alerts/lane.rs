@@ -11,7 +11,8 @@ pub const LIVE_LANE_FORMAT: u32 = 13;
 /// for each lane.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Lane {
-    /// Retrohunts, replays and the files of a corpus's first listing. Before [`LIVE_LANE_FORMAT`], all results.
+    /// Retrohunts, replays, triage changes and the files of a corpus's first listing. Before [`LIVE_LANE_FORMAT`], all
+    /// results.
     #[default]
     Retroactive,
     /// The other [live](super::OutboxEntry::live) results.

@@ -4,7 +4,7 @@
 //! committed result ─► Outbox ─► the leader reads the findings and sends them ─► Progress ─► the cursor advances
 //! ```
 //!
-//! An outbox entry only refers to findings in object storage, so the state does not grow with the number of findings.
+//! The entry of a result only refers to findings in object storage, so the state does not grow with the number of findings.
 
 mod command;
 mod history;
@@ -12,6 +12,7 @@ mod lane;
 mod outbox;
 mod tallies;
 mod tenant;
+mod triage;
 
 use serde::{Deserialize, Serialize};
 use types::{DestinationSpec, Timestamp};
@@ -22,9 +23,10 @@ pub(crate) use history::{MAX_REPLACED, SegmentHistory};
 pub(crate) use lane::LiveDelivery;
 pub use lane::{LIVE_LANE_FORMAT, Lane};
 pub(crate) use outbox::MAX_OUTBOX_WEIGHT;
-pub use outbox::{Outbox, OutboxEntry};
+pub use outbox::{Outbox, OutboxEntry, Queued};
 pub use tallies::{CapWindow, HuntKey, HuntTally, RuleKey, Tallies};
 pub use tenant::Alerts;
+pub use triage::{TRIAGE_EVENTS_FORMAT, TriageEntry};
 
 /// The Raft log format version that introduced alert destinations and feeds.
 pub const ALERTS_FORMAT: u32 = 10;

@@ -1,9 +1,11 @@
-//! The outbox, which queues committed scan results until every alert destination has handled them.
+//! The outbox, which queues committed scan results and triage changes until every alert destination has handled them.
+
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use types::{DestinationSpec, Digest, Exception, FileOrdinal, Name, RulesetVersion, SegmentOrdinal, Timestamp};
 
-use super::Cursor;
+use super::{Cursor, TriageEntry};
 use crate::{FindingsObject, paged::PagedMap};
 
 /// Maximum size of each lane's outbox, as the total [weight](OutboxEntry::weight) of its entries. A minimal entry
@@ -14,7 +16,7 @@ use crate::{FindingsObject, paged::PagedMap};
 pub(crate) const MAX_OUTBOX_WEIGHT: u64 = if cfg!(test) { 6 } else { 2_000_000 };
 /// The unit in which outbox size (weight) is measured, in bytes. It is about the size of a minimal entry, which lists
 /// no unscanned files.
-const BYTES_PER_WEIGHT: usize = 256;
+pub(super) const BYTES_PER_WEIGHT: usize = 256;
 
 /// One segment's scan result, queued for alerting.
 ///
@@ -87,7 +89,40 @@ impl OutboxEntry {
     }
 }
 
-/// The scan results that await alert delivery in one [lane](super::Lane) of a tenant.
+/// An entry of either kind in an [`Outbox`].
+#[derive(Clone, Copy, Debug)]
+pub enum Queued<'a> {
+    Result(&'a OutboxEntry),
+    Triage(&'a Arc<TriageEntry>),
+}
+
+impl Queued<'_> {
+    /// Returns the time at which the entry was queued.
+    pub fn at(self) -> Timestamp {
+        match self {
+            Self::Result(entry) => entry.at,
+            Self::Triage(entry) => entry.at,
+        }
+    }
+
+    /// Returns an upper bound for the number of alerts for a destination. It is 0 if the entry is for others.
+    pub fn max_alerts(self, name: &Name, spec: &DestinationSpec) -> u64 {
+        match self {
+            Self::Result(entry) if entry.is_for(name, spec) => entry.max_alerts(spec),
+            Self::Triage(entry) if entry.is_for(name, spec) => entry.max_alerts(),
+            Self::Result(_) | Self::Triage(_) => 0,
+        }
+    }
+
+    fn weight(self) -> u64 {
+        match self {
+            Self::Result(entry) => entry.weight(),
+            Self::Triage(entry) => entry.weight(),
+        }
+    }
+}
+
+/// The entries that await alert delivery in one [lane](super::Lane) of a tenant.
 ///
 /// Entries have consecutive sequence numbers. The numbers restart when the last destination is deleted.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -95,15 +130,19 @@ pub struct Outbox {
     /// The sequence number of the oldest entry, or `next` if there is none.
     first: u64,
     next: u64,
-    /// The sum of [`OutboxEntry::weight`].
+    /// The total weight of the entries.
     weight: u64,
     entries: PagedMap<u64, OutboxEntry>,
+    /// The entries whose sequence numbers are not in `entries`. Added in log format 13.
+    #[serde(default, skip_serializing_if = "PagedMap::is_empty")]
+    triage: PagedMap<u64, Arc<TriageEntry>>,
 }
 
 impl Outbox {
     /// Calls `visit` with the time of every entry.
     pub(crate) fn visit_times(&mut self, visit: &impl Fn(&mut Timestamp)) {
         self.entries.values_mut().for_each(|entry| visit(&mut entry.at));
+        self.triage.values_mut().flat_map(|entry| Arc::make_mut(entry).times()).for_each(visit);
     }
 
     pub fn len(&self) -> u64 {
@@ -119,16 +158,32 @@ impl Outbox {
         Cursor::at(self.next)
     }
 
+    /// Returns the scan result with this sequence number.
     pub fn get(&self, sequence: u64) -> Option<&OutboxEntry> {
         self.entries.get(sequence)
     }
 
-    /// Returns the entries, oldest first.
+    /// Returns the entry of either kind with this sequence number.
+    pub fn queued(&self, sequence: u64) -> Option<Queued<'_>> {
+        self.get(sequence).map(Queued::Result).or_else(|| self.triage.get(sequence).map(Queued::Triage))
+    }
+
+    /// Returns the entries of both kinds from `sequence` on, oldest first, with their sequence numbers.
+    pub fn queued_from(&self, sequence: u64) -> impl Iterator<Item = (u64, Queued<'_>)> {
+        (sequence.max(self.first)..self.next).filter_map(|sequence| Some((sequence, self.queued(sequence)?)))
+    }
+
+    /// Returns the triage entries, oldest first, with their sequence numbers.
+    pub(crate) fn triage_entries(&self) -> impl Iterator<Item = (u64, &TriageEntry)> {
+        self.triage.iter().map(|(sequence, entry)| (sequence, &**entry))
+    }
+
+    /// Returns the scan results, oldest first.
     pub fn entries(&self) -> impl Iterator<Item = &OutboxEntry> {
         self.entries_from(self.first)
     }
 
-    /// Returns the entries whose sequence number is at least `sequence`, oldest first.
+    /// Returns the scan results whose sequence number is at least `sequence`, oldest first.
     pub fn entries_from(&self, sequence: u64) -> impl Iterator<Item = &OutboxEntry> {
         self.entries.iter_from(sequence).map(|(_, entry)| entry)
     }
@@ -144,24 +199,37 @@ impl Outbox {
         self.next += 1;
     }
 
-    /// Removes and returns the oldest entry.
-    pub(crate) fn pop(&mut self) -> Option<OutboxEntry> {
-        let entry = self.entries.remove(self.first)?;
-        self.first += 1;
-        self.weight -= entry.weight();
-        Some(entry)
+    /// Like [`Self::push`], for triage changes.
+    pub(crate) fn push_triage(&mut self, entry: TriageEntry) {
+        self.weight += entry.weight();
+        self.triage.insert(self.next, Arc::new(entry));
+        self.next += 1;
+    }
+
+    /// Returns the oldest entry with its sequence number.
+    pub(crate) fn oldest(&self) -> Option<(u64, Queued<'_>)> {
+        Some((self.first, self.queued(self.first)?))
     }
 
     /// Removes the entries before `sequence`.
     pub(crate) fn drop_before(&mut self, sequence: u64) {
-        while self.first < sequence && self.pop().is_some() {}
+        while self.first < sequence
+            && let Some(weight) = self.queued(self.first).map(Queued::weight)
+        {
+            if self.entries.remove(self.first).is_none() {
+                self.triage.remove(self.first);
+            }
+            self.first += 1;
+            self.weight -= weight;
+        }
     }
 
     /// Returns whether an outbox from another cell is consistent.
     pub(crate) fn is_valid(&self) -> bool {
-        self.first <= self.next
-            && self.entries.iter().map(|(key, it)| (key, it.sequence)).eq((self.first..self.next).map(|at| (at, at)))
-            && self.entries().map(OutboxEntry::weight).sum::<u64>() == self.weight
+        self.next.checked_sub(self.first) == Some((self.entries.len() + self.triage.len()) as u64)
+            && self.queued_from(self.first).count() as u64 == self.len()
+            && self.entries.iter().all(|(sequence, entry)| sequence == entry.sequence)
+            && self.queued_from(self.first).map(|(_, entry)| entry.weight()).sum::<u64>() == self.weight
             && self.weight <= MAX_OUTBOX_WEIGHT
     }
 }

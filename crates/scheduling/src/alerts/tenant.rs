@@ -7,7 +7,7 @@ use types::{DestinationSpec, Digest, Name, SegmentOrdinal, Timestamp};
 
 use super::{
     Cursor, Destination, HuntKey, Lane, MAX_DESTINATIONS, MAX_OUTBOX_WEIGHT, Outbox, OutboxEntry, Progress,
-    SegmentHistory, is_default,
+    SegmentHistory, TriageEntry, is_default,
 };
 use crate::{Approval, FindingsObject, Rejection, cell::MAX_LEASE_FLOOR};
 
@@ -21,7 +21,7 @@ type HuntHistory = BTreeMap<SegmentOrdinal, SegmentHistory>;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Alerts {
     destinations: BTreeMap<Name, Arc<Destination>>,
-    /// The scan results queued in [`Lane::Retroactive`]. The queue starts at the slowest destination's cursor.
+    /// The entries queued in [`Lane::Retroactive`]. The queue starts at the slowest destination's cursor.
     outbox: Outbox,
     /// Like `outbox`, for [`Lane::Live`]. Added in log format 13.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -55,7 +55,7 @@ impl Alerts {
         }
     }
 
-    /// Returns the entries of both lanes.
+    /// Returns the scan results of both lanes.
     pub fn entries(&self) -> impl Iterator<Item = &OutboxEntry> {
         self.outbox.entries().chain(self.live_outbox.entries())
     }
@@ -68,6 +68,16 @@ impl Alerts {
     /// Returns whether [`Lane::Live`] has been used, which requires log format 13.
     pub(crate) fn uses_live_lane(&self) -> bool {
         !is_default(&self.live_outbox) || self.destinations.values().any(|it| !is_default(&it.live))
+    }
+
+    /// Returns whether any destination receives triage changes.
+    pub fn wants_triage(&self) -> bool {
+        self.destinations.values().any(|destination| destination.spec.triage)
+    }
+
+    /// Returns whether storing the state requires [`TRIAGE_EVENTS_FORMAT`](super::TRIAGE_EVENTS_FORMAT).
+    pub(crate) fn uses_triage_events(&self) -> bool {
+        self.wants_triage() || self.outbox.triage_entries().next().is_some()
     }
 
     /// Returns the findings objects that must be kept for alerts, possibly with duplicates. Each comes with its
@@ -182,37 +192,59 @@ impl Alerts {
         Ok(())
     }
 
-    /// Appends an entry. A full outbox drops its oldest entries, so only the destinations that are furthest behind in
-    /// that lane lose alerts.
+    /// Appends a scan result.
     pub(crate) fn append(&mut self, lane: Lane, entry: OutboxEntry) {
         self.outbox_mut(lane).push(entry);
-        while self.outbox_of(lane).weight() > MAX_OUTBOX_WEIGHT
-            && let Some(dropped) = self.outbox_mut(lane).pop()
+        self.drop_overflow(lane);
+    }
+
+    /// Appends triage changes. They use the lane of retrohunts, so that bulk triage does not delay live alerts.
+    pub(crate) fn append_triage(&mut self, entry: TriageEntry) {
+        self.outbox.push_triage(entry);
+        self.drop_overflow(Lane::Retroactive);
+    }
+
+    /// Drops the oldest entries of a full outbox, so only the destinations that are furthest behind in that lane lose
+    /// alerts.
+    fn drop_overflow(&mut self, lane: Lane) {
+        let outbox = match lane {
+            Lane::Retroactive => &mut self.outbox,
+            Lane::Live => &mut self.live_outbox,
+        };
+        while outbox.weight() > MAX_OUTBOX_WEIGHT
+            && let Some((sequence, dropped)) = outbox.oldest()
         {
             let destinations = self.destinations.iter_mut();
-            for (name, behind) in destinations.filter(|(_, it)| it.cursor_in(lane).sequence == dropped.sequence) {
+            for (name, behind) in destinations.filter(|(_, it)| it.cursor_in(lane).sequence == sequence) {
                 let behind = Arc::make_mut(behind);
-                let alerts = if dropped.is_for(name, &behind.spec) { dropped.max_alerts(&behind.spec) } else { 0 };
-                let lost = alerts.saturating_sub(u64::from(behind.cursor_in(lane).offset));
+                let lost = dropped.max_alerts(name, &behind.spec).saturating_sub(behind.cursor_in(lane).offset.into());
                 behind.failed = behind.failed.saturating_add(lost);
                 behind.overflowed = behind.overflowed.saturating_add(lost);
-                behind.move_cursor(lane, Cursor::at(dropped.sequence + 1), lost);
+                behind.move_cursor(lane, Cursor::at(sequence + 1), lost);
             }
+            outbox.drop_before(sequence + 1);
         }
     }
 
     /// Appends all entries of a replay, or none if they do not fit. Does nothing if the destination's previous replay
     /// is still waiting to start.
-    pub(crate) fn replay(&mut self, name: &Name, entries: Vec<OutboxEntry>) -> Result<(), Rejection> {
+    pub(crate) fn replay(
+        &mut self,
+        name: &Name,
+        results: Vec<OutboxEntry>,
+        triage: Vec<TriageEntry>,
+    ) -> Result<(), Rejection> {
         let destination = self.destinations.get_mut(name).ok_or(Rejection::UnknownDestination)?;
-        if entries.is_empty() || destination.replay_from.is_some_and(|first| destination.cursor <= Cursor::at(first)) {
+        let weight: u64 = results.iter().map(OutboxEntry::weight).chain(triage.iter().map(TriageEntry::weight)).sum();
+        if weight == 0 || destination.replay_from.is_some_and(|first| destination.cursor <= Cursor::at(first)) {
             return Ok(());
         }
-        if self.outbox.weight() + entries.iter().map(OutboxEntry::weight).sum::<u64>() > MAX_OUTBOX_WEIGHT {
+        if self.outbox.weight() + weight > MAX_OUTBOX_WEIGHT {
             return Err(Rejection::OutboxFull);
         }
         Arc::make_mut(destination).replay_from = Some(self.outbox.end().sequence);
-        entries.into_iter().for_each(|entry| self.outbox.push(entry));
+        results.into_iter().for_each(|entry| self.outbox.push(entry));
+        triage.into_iter().for_each(|entry| self.outbox.push_triage(entry));
         Ok(())
     }
 

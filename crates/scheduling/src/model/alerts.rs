@@ -7,7 +7,7 @@ use types::{CorpusKey, DestinationKey, DestinationSpec, Exception, FileOrdinal, 
 use super::{Model, SegmentKey, commands::malformed};
 use crate::{
     ALERTS_FORMAT, AlertCommand, Approval, Cursor, Destination, Event, Feed, FindingsObject, Lane, MAX_DESTINATIONS,
-    OutboxEntry, Progress, Rejection, Stamp, State, Tallies, alerts::LiveDelivery,
+    OutboxEntry, Progress, Rejection, Stamp, State, Tallies, TriageEntry, alerts::LiveDelivery,
 };
 
 type Result<T> = std::result::Result<T, Rejection>;
@@ -35,6 +35,8 @@ pub(super) struct AlertRows {
 #[derive(Default)]
 pub(super) struct LaneRows {
     pub(super) entries: VecDeque<OutboxEntry>,
+    /// The triage entries by sequence number.
+    pub(super) triage: BTreeMap<u64, TriageEntry>,
     pub(super) next: u64,
     pub(super) weight: u64,
 }
@@ -53,8 +55,10 @@ impl AlertTables {
             let destinations = alerts.destinations().map(|(name, it)| (name.clone(), it.clone())).collect();
             let lanes = Lane::ALL.map(|lane| alerts.outbox_of(lane)).map(|outbox| LaneRows {
                 entries: outbox.entries().cloned().collect(),
+                triage: outbox.triage_entries().map(|(sequence, entry)| (sequence, entry.clone())).collect(),
                 next: outbox.end().sequence,
-                weight: outbox.entries().map(OutboxEntry::weight).sum(),
+                weight: outbox.entries().map(OutboxEntry::weight).sum::<u64>()
+                    + outbox.triage_entries().map(|(_, entry)| entry.weight()).sum::<u64>(),
             });
             let rows = AlertRows { destinations, lanes };
             tables.tenants.insert(tenant.clone(), rows);
@@ -204,11 +208,10 @@ impl Model {
     fn drop_handled(&mut self, tenant: &Tenant) {
         let Some(rows) = self.alerts.tenants.get_mut(tenant) else { return };
         for (lane, queue) in Lane::ALL.into_iter().zip(&mut rows.lanes) {
-            while let Some(first) = queue.entries.front()
-                && rows.destinations.values().all(|row| row.cursor_in(lane).sequence > first.sequence)
+            while let Some(first) = queue.first()
+                && rows.destinations.values().all(|row| row.cursor_in(lane).sequence > first)
             {
-                queue.weight -= first.weight();
-                queue.entries.pop_front();
+                queue.remove(first);
             }
         }
         if rows.destinations.is_empty() {

@@ -8,9 +8,10 @@ use super::{
     Model, SegmentKey,
     alerts::{AlertRows, LaneRows},
     all_segments, hunts,
+    triage::TriageRows,
 };
 use crate::{
-    Cursor, Event, FindingsObject, Lane, OutboxEntry, Rejection, ScanDone,
+    Cursor, Event, FindingsObject, Lane, OutboxEntry, Rejection, ScanDone, TriageEntry,
     alerts::{MAX_OUTBOX_WEIGHT, MAX_REPLACED},
 };
 
@@ -19,7 +20,7 @@ impl Model {
     pub(super) fn queue_alerts(&mut self, key: SegmentKey, version: RulesetVersion, lease: LeaseId, done: &ScanDone) {
         let (corpus, _, segment) = key;
         let tenant = self.corpora[&corpus].key.tenant.clone();
-        if !self.alerts.tenants.contains_key(&tenant) {
+        if !self.alerts.tenants.contains_key(&tenant) || self.is_inactive_report(key.1) {
             return;
         }
         let mut history = self.alerts.history.remove(&key).unwrap_or_default();
@@ -51,7 +52,9 @@ impl Model {
         if specs.iter().any(|spec| spec.unscanned) {
             entry = self.with_unscanned(corpus, entry, unscanned);
         }
-        if !specs.is_empty() && (findings.is_some() || !entry.unscanned.is_empty()) {
+        let activated = self.rulesets[&key.1].report.as_ref().and_then(|report| report.active_since);
+        let was_shown = !live && self.result_row(key).map(|row| row.version) < activated;
+        if !specs.is_empty() && !was_shown && (findings.is_some() || !entry.unscanned.is_empty()) {
             let is_arrival = live && !self.corpora[&corpus].discovery.first_listed.contains(&segment);
             // Disabled rules and the live lane have the same log format.
             let lane = if is_arrival && self.skips_disabled_rules { Lane::Live } else { Lane::Retroactive };
@@ -71,7 +74,8 @@ impl Model {
 
     pub(super) fn remember_segment_exceptions(&mut self, key: SegmentKey) {
         let excepted = self.result_row(key).map(|row| hunts::unscanned(&row.done)).unwrap_or_default();
-        if !excepted.is_empty() && self.alerts.tenants.contains_key(&self.corpora[&key.0].key.tenant) {
+        let is_alerted = self.alerts.tenants.contains_key(&self.corpora[&key.0].key.tenant);
+        if !excepted.is_empty() && is_alerted && !self.is_inactive_report(key.1) {
             self.alerts.history.entry(key).or_default().discarded = excepted;
         }
     }
@@ -89,6 +93,7 @@ impl Model {
             let entry = self.with_unscanned(corpus, entry, unscanned);
             if self.corpora[&corpus].key.tenant == key.tenant
                 && !self.has_ended(corpus, ruleset)
+                && !self.is_inactive_report(ruleset)
                 && row.spec.filter.selects_hunt(&entry.ruleset, &entry.corpus)
                 && (findings.is_some() || !entry.unscanned.is_empty())
             {
@@ -97,14 +102,19 @@ impl Model {
         }
         let findings = entries.iter().map(|entry| entry.findings.map_or(0, |it| u64::from(it.findings))).sum();
         let has_started = row.replay_from.is_none_or(|first| (row.cursor.sequence, row.cursor.offset) > (first, 0));
-        if has_started && !entries.is_empty() {
+        let is_replayed = row.spec.triage && row.spec.format != types::AlertFormat::Slack;
+        let changes = self.triage.tenants.get(&key.tenant).filter(|_| is_replayed).map(TriageRows::current_changes);
+        let triage = TriageEntry::replay(changes.unwrap_or_default(), self.now, &key.name);
+        if has_started && entries.len() + triage.len() > 0 {
             let rows =
                 &mut self.alerts.tenants.entry(key.tenant.clone()).or_default().lanes[Lane::Retroactive as usize];
-            if entries.iter().map(OutboxEntry::weight).sum::<u64>() + rows.weight > MAX_OUTBOX_WEIGHT {
+            let weights = entries.iter().map(OutboxEntry::weight).chain(triage.iter().map(TriageEntry::weight));
+            if weights.sum::<u64>() + rows.weight > MAX_OUTBOX_WEIGHT {
                 return Err(Rejection::OutboxFull);
             }
             let first = rows.next;
             entries.into_iter().for_each(|entry| rows.push(entry));
+            triage.into_iter().for_each(|entry| rows.push_triage(entry));
             self.destination(key)?.replay_from = Some(first);
         }
         Ok(Event::ReplayQueued { findings })
@@ -155,19 +165,44 @@ impl LaneRows {
         self.entries.push_back(OutboxEntry { sequence: self.next, ..entry });
         self.next += 1;
     }
+
+    fn push_triage(&mut self, entry: TriageEntry) {
+        self.weight += entry.weight();
+        self.triage.insert(self.next, entry);
+        self.next += 1;
+    }
+
+    /// Returns the sequence number of the oldest entry.
+    pub(super) fn first(&self) -> Option<u64> {
+        self.entries.front().map(|entry| entry.sequence).into_iter().chain(self.triage.keys().next().copied()).min()
+    }
+
+    /// Removes the oldest entry, whose sequence number is `first`, and returns it as one of the two kinds.
+    pub(super) fn remove(&mut self, first: u64) -> (Option<OutboxEntry>, Option<TriageEntry>) {
+        let (result, triage) = (self.entries.pop_front_if(|it| it.sequence == first), self.triage.remove(&first));
+        self.weight -= result.as_ref().map_or(0, OutboxEntry::weight) + triage.as_ref().map_or(0, TriageEntry::weight);
+        (result, triage)
+    }
 }
 
 impl AlertRows {
+    pub(super) fn queue_triage(&mut self, entry: TriageEntry) {
+        self.lanes[Lane::Retroactive as usize].push_triage(entry);
+        self.drop_overflow(Lane::Retroactive);
+    }
+
     fn drop_overflow(&mut self, lane: Lane) {
         let queue = &mut self.lanes[lane as usize];
-        while let Some(dropped) = queue.entries.pop_front_if(|_| queue.weight > MAX_OUTBOX_WEIGHT) {
-            queue.weight -= dropped.weight();
+        while let Some(first) = queue.first().filter(|_| queue.weight > MAX_OUTBOX_WEIGHT) {
+            let (result, triage) = queue.remove(first);
             let rows = self.destinations.iter_mut();
-            for (name, row) in rows.filter(|(_, row)| row.cursor_in(lane).sequence <= dropped.sequence) {
-                let alerts = if dropped.is_for(name, &row.spec) { dropped.max_alerts(&row.spec) } else { 0 };
+            for (name, row) in rows.filter(|(_, row)| row.cursor_in(lane).sequence <= first) {
+                let found = result.iter().filter(|it| it.is_for(name, &row.spec)).map(|it| it.max_alerts(&row.spec));
+                let changed = triage.iter().filter(|it| it.is_for(name, &row.spec)).map(TriageEntry::max_alerts);
+                let alerts: u64 = found.chain(changed).sum();
                 let lost = alerts.saturating_sub(row.cursor_in(lane).offset.into());
                 (row.failed, row.overflowed) = (row.failed.saturating_add(lost), row.overflowed.saturating_add(lost));
-                let next = Cursor::at(dropped.sequence + 1);
+                let next = Cursor::at(first + 1);
                 match lane {
                     Lane::Retroactive => row.cursor = next,
                     Lane::Live => (row.live.cursor, row.live.handled) = (next, row.live.handled.saturating_add(lost)),

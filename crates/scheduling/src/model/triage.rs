@@ -10,8 +10,8 @@ use types::{Digest, Tenant, Timestamp};
 
 use super::{Model, commands::malformed};
 use crate::{
-    Decision, Event, Pin, PinFindings, Rejection, SetTriage, State, TRIAGE_FORMAT, Token, TokenCommand, TriageState,
-    UpdateTriage,
+    Decision, Event, Pin, PinFindings, Rejection, SetTriage, State, TRIAGE_FORMAT, Token, TokenCommand, TriageChange,
+    TriageEntry, TriageState, UpdateTriage,
     token::{MAX_TOKENS, MAX_TOKENS_PER_OWNER},
     triage::{
         MAX_TRIAGE_TEXT_BYTES, MAX_TRIAGED_FINDINGS,
@@ -78,6 +78,18 @@ impl TriageRows {
         (self.started_at, self.revision, self.purged_at)
     }
 
+    /// Returns the decisions that a replay sends.
+    pub(super) fn current_changes(&self) -> Vec<TriageChange> {
+        let mut rows: Vec<_> = self.findings.iter().filter(|(_, (_, decision))| !is_reset(decision)).collect();
+        rows.sort_by_key(|(_, (revision, _))| *revision);
+        let changes = rows.chunk_by(|(_, a), (_, b)| a.0 == b.0).map(|group| {
+            let (revision, decision) = group[0].1;
+            let findings = group.iter().map(|(finding, _)| **finding).collect();
+            TriageChange { revision: *revision, decision: Decision::clone(decision), findings }
+        });
+        changes.collect()
+    }
+
     fn unpin_ended(&mut self) {
         self.pins.retain(|finding, _| self.findings.get(finding).is_some_and(|(_, decision)| decision.is_started()));
     }
@@ -122,6 +134,10 @@ impl TriageRows {
     }
 }
 
+fn is_reset(decision: &Decision) -> bool {
+    decision.state == TriageState::New && decision.note.is_empty() && decision.assignee.is_empty()
+}
+
 fn text_bytes(decision: &Decision) -> usize {
     decision.note.len() + decision.user.len() + decision.assignee.len()
 }
@@ -156,12 +172,15 @@ impl Model {
         let empty = TriageRows { started_at: self.now, ..TriageRows::default() };
         let mut rows = self.triage.tenants.get(&tenant).cloned().unwrap_or(empty);
         let untriaged = (String::new(), TriageState::New, String::new());
-        let mut changes = BTreeSet::new();
+        let alerts = self.alerts.tenants.get(&tenant);
+        let is_reported = !forget && alerts.is_some_and(|it| it.destinations.values().any(|row| row.spec.triage));
+        let (mut changes, mut reported) = (BTreeSet::new(), Vec::new());
         for finding in findings {
             let old = rows.findings.get(&finding).map(|(_, it)| (it.note.clone(), it.state, it.assignee.clone()));
             let kept = old.clone().filter(|_| !forget).unwrap_or_else(|| untriaged.clone());
             let new = (note.clone().unwrap_or(kept.0), state.unwrap_or(kept.1), assignee.clone().unwrap_or(kept.2));
-            if old.is_some() || new != untriaged {
+            let is_repeat = old.as_ref() == Some(&new) && rows.findings[&finding].1.user == user;
+            if (old.is_some() || new != untriaged) && !(is_reported && is_repeat) {
                 changes.insert((new, finding));
             }
             if forget {
@@ -173,17 +192,22 @@ impl Model {
             let (note, state, assignee) = group[0].0.clone();
             let decision = Arc::new(Decision { state, note, user: user.clone(), at: self.now, assignee });
             group.iter().for_each(|(_, finding)| rows.replace(*finding, &decision, keeps_history && !forget));
+            if is_reported {
+                let findings = group.iter().map(|(_, finding)| *finding).collect();
+                reported.push(TriageChange { revision: rows.revision, decision: Decision::clone(&decision), findings });
+            }
         }
         rows.evict_history();
         rows.unpin_ended();
         if rows.is_too_large() {
-            rows.findings.retain(|_, (_, decision)| {
-                decision.state != TriageState::New || !decision.note.is_empty() || !decision.assignee.is_empty()
-            });
+            rows.findings.retain(|_, (_, decision)| !is_reset(decision));
             rows.purged_at = rows.revision;
         }
         if rows.is_too_large() {
             return Err(Rejection::TriageFull);
+        }
+        if let Some(alerts) = self.alerts.tenants.get_mut(&tenant).filter(|_| !reported.is_empty()) {
+            alerts.queue_triage(TriageEntry { at: self.now, changes: reported, replay_for: None });
         }
         if rows.revision > 0 {
             self.triage.tenants.insert(tenant, rows);

@@ -68,7 +68,8 @@ impl State {
             AlertCommand::Replay { key } => {
                 let entries = self.replay_entries(&key);
                 let findings = entries.iter().filter_map(|it| it.findings).map(|it| u64::from(it.findings)).sum();
-                self.alerts_with(&key)?.replay(&key.name, entries)?;
+                let triage = self.replay_triage(&key);
+                self.alerts_with(&key)?.replay(&key.name, entries, triage)?;
                 events.push(Event::ReplayQueued { findings });
             }
             AlertCommand::Progress(progress) => self.alerts_with(&progress.key)?.advance(progress, at)?,

@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use types::Tenant;
+use types::{AlertFormat, DestinationKey, Tenant};
 
 use super::{State, malformed};
-use crate::{ASSIGNEES_FORMAT, Pin, PinFindings, Rejection, ScanAttempt, SetTriage, Triage, UpdateTriage};
+use crate::{ASSIGNEES_FORMAT, Pin, PinFindings, Rejection, ScanAttempt, SetTriage, Triage, TriageEntry, UpdateTriage};
 
 impl State {
     /// Returns a tenant's triage decisions, or `None` if the tenant has never triaged a finding.
@@ -52,11 +52,25 @@ impl State {
     }
 
     fn change_triage(&mut self, command: &UpdateTriage, keeps_history: bool) -> Result<(), Rejection> {
+        // Pruning forgets the triage of findings that no longer exist. As an event, that would reopen their tickets.
+        let alerts = self.alerts.get_mut(&command.tenant).filter(|alerts| alerts.wants_triage() && !command.forget);
         let triage = self.triage.entry(command.tenant.clone()).or_insert_with(|| Arc::new(Triage::new(self.now)));
-        let result = Arc::make_mut(triage).set(command, self.now, keeps_history);
+        let result = Arc::make_mut(triage).set(command, self.now, keeps_history, alerts.is_some());
         if triage.revision() == 0 {
             self.triage.remove(&command.tenant);
         }
-        result
+        let changes = result?;
+        if let Some(alerts) = alerts.filter(|_| !changes.is_empty()) {
+            Arc::make_mut(alerts).append_triage(TriageEntry { at: self.now, changes, replay_for: None });
+        }
+        Ok(())
+    }
+
+    /// Returns the outbox entries that resend the current triage to a destination. Slack gets none, because a replay
+    /// sends it only a summary of the findings.
+    pub(super) fn replay_triage(&self, key: &DestinationKey) -> Vec<TriageEntry> {
+        let is_wanted = self.destination(key).is_some_and(|it| it.spec.triage && it.spec.format != AlertFormat::Slack);
+        let changes = self.triage(&key.tenant).filter(|_| is_wanted).map(Triage::current_changes);
+        TriageEntry::replay(changes.unwrap_or_default(), self.now, &key.name)
     }
 }

@@ -40,6 +40,18 @@ impl History {
         revisions.filter_map(|revision| Some(&self.decisions.get(*revision)?.decision))
     }
 
+    /// Returns the earlier decisions about `findings`, oldest first, each with the findings that had it.
+    pub(super) fn of_all(&self, findings: impl Iterator<Item = u128>) -> Vec<(&Decision, Vec<u128>)> {
+        let mut by_revision: BTreeMap<u64, Vec<u128>> = BTreeMap::new();
+        for finding in findings {
+            for revision in self.findings.get(finding).into_iter().flatten() {
+                by_revision.entry(*revision).or_default().push(finding);
+            }
+        }
+        let with_decision = |(revision, findings)| Some((&self.decisions.get(revision)?.decision, findings));
+        by_revision.into_iter().filter_map(with_decision).collect()
+    }
+
     /// Returns each `(finding, revision)` with its decision, in ascending order.
     pub(super) fn rows(&self) -> impl Iterator<Item = ((u128, u64), &Decision)> {
         let keys = self.findings.iter().flat_map(|(finding, revisions)| revisions.iter().map(move |at| (finding, *at)));

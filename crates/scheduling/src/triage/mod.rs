@@ -20,7 +20,7 @@ pub const TRIAGE_FORMAT: u32 = 9;
 /// The log format that introduced assignees and the history of notes.
 pub const ASSIGNEES_FORMAT: u32 = 12;
 /// Maximum number of findings in one command.
-const MAX_TRIAGE_BATCH: usize = 10_000;
+pub(crate) const MAX_TRIAGE_BATCH: usize = 10_000;
 /// Maximum length of a note.
 const MAX_NOTE_CHARS: usize = 2_000;
 /// Maximum length of a user's name.
@@ -74,6 +74,23 @@ pub struct Decision {
     /// The name of the person who handles the findings, or empty. Added in log format 12.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub assignee: String,
+}
+
+/// A decision with the findings that it was made for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TriageChange {
+    /// The decision's number. A tenant's later decisions have higher ones.
+    pub revision: u64,
+    pub decision: Decision,
+    /// The IDs of the findings, sorted.
+    pub findings: Vec<u128>,
+}
+
+impl TriageChange {
+    /// Estimates the encoded size in bytes.
+    pub(crate) fn estimated_size(&self) -> usize {
+        100 + self.decision.text_bytes() + self.findings.len() * 18
+    }
 }
 
 impl SetTriage {
@@ -134,9 +151,12 @@ impl Decision {
     /// Returns whether the decision enters the history when `next` replaces it. That preserves every note together with
     /// its author, but not the repetitions that retries cause.
     fn is_kept_before(&self, next: &Self) -> bool {
-        !self.note.is_empty()
-            && (self.state, &self.note, &self.assignee, &self.user)
-                != (next.state, &next.note, &next.assignee, &next.user)
+        !self.note.is_empty() && !self.is_repeated_by(next)
+    }
+
+    /// Returns whether `next` differs in nothing but its time.
+    fn is_repeated_by(&self, next: &Self) -> bool {
+        (self.state, &self.note, &self.assignee, &self.user) == (next.state, &next.note, &next.assignee, &next.user)
     }
 }
 

@@ -107,8 +107,8 @@ impl Pins {
         self.by_finding.len()
     }
 
-    pub(super) fn has_finding(&self, finding: u128) -> bool {
-        self.by_finding.get(finding).is_some()
+    pub(super) fn of(&self, finding: u128) -> Option<&Pin> {
+        self.by_finding.get(finding).map(AsRef::as_ref)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Pin, &BTreeSet<u128>)> {

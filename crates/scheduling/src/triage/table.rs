@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use types::Timestamp;
 
 use super::{
-    Decision, MAX_TRIAGE_TEXT_BYTES, MAX_TRIAGED_FINDINGS, Pin, TriageState, UpdateTriage, history::History, pins::Pins,
+    Decision, MAX_TRIAGE_TEXT_BYTES, MAX_TRIAGED_FINDINGS, Pin, TriageChange, TriageState, UpdateTriage,
+    history::History, pins::Pins,
 };
 use crate::{Rejection, paged::PagedMap};
 
@@ -81,6 +82,11 @@ impl Triage {
         self.history.of(finding)
     }
 
+    /// Returns the earlier decisions about `findings` that had a note, each with the findings that had it.
+    pub fn history_of_all(&self, findings: impl Iterator<Item = u128>) -> Vec<(&Decision, Vec<u128>)> {
+        self.history.of_all(findings)
+    }
+
     /// Returns whether a finding's current decision is [started](Decision::is_started).
     pub fn is_started(&self, finding: u128) -> bool {
         self.get(finding).is_some_and(Decision::is_started)
@@ -101,7 +107,12 @@ impl Triage {
     }
 
     pub fn is_pinned(&self, finding: u128) -> bool {
-        self.pins.has_finding(finding)
+        self.pin_of(finding).is_some()
+    }
+
+    /// Returns the pinned object that holds a finding.
+    pub fn pin_of(&self, finding: u128) -> Option<&Pin> {
+        self.pins.of(finding)
     }
 
     /// Returns whether a started finding has no pin. Takes one pass over the decisions, but none over the findings.
@@ -143,6 +154,16 @@ impl Triage {
         changes.into_values().collect()
     }
 
+    /// Returns the current decisions, oldest first. Omits resets, which include the findings that were forgotten.
+    pub(crate) fn current_changes(&self) -> Vec<TriageChange> {
+        let mut changes = BTreeMap::new();
+        for (finding, revision, decision) in self.rows().filter(|(.., decision)| !decision.is_reset()) {
+            let new = || TriageChange { revision, decision: decision.clone(), findings: Vec::new() };
+            changes.entry(revision).or_insert_with(new).findings.push(finding);
+        }
+        changes.into_values().collect()
+    }
+
     /// Returns a `(finding, revision, decision)` tuple for each triaged finding, sorted by finding.
     pub(crate) fn rows(&self) -> impl Iterator<Item = (u128, u64, &Decision)> {
         self.findings.iter().filter_map(|(finding, at)| Some((finding, *at, &self.decisions.get(*at)?.decision)))
@@ -155,8 +176,35 @@ impl Triage {
     }
 
     /// Applies a valid command, or changes nothing if the result would exceed a limit.
-    pub(crate) fn set(&mut self, command: &UpdateTriage, now: Timestamp, keeps_history: bool) -> Result<(), Rejection> {
-        let changes = self.plan(command, now);
+    ///
+    /// If destinations receive the changes (`is_reported`), returns them. A finding then keeps a decision that the
+    /// command only repeats, so that a retried request causes no second event.
+    pub(crate) fn set(
+        &mut self,
+        command: &UpdateTriage,
+        now: Timestamp,
+        keeps_history: bool,
+        is_reported: bool,
+    ) -> Result<Vec<TriageChange>, Rejection> {
+        let (mut changes, mut reported) = (self.plan(command, now), Vec::new());
+        if is_reported {
+            changes.retain_mut(|(decision, findings)| {
+                findings.retain(|finding| !self.get(*finding).is_some_and(|old| old.is_repeated_by(decision)));
+                !findings.is_empty()
+            });
+            reported.extend(changes.iter().zip(self.revision + 1..).map(|((decision, findings), revision)| {
+                TriageChange { revision, decision: decision.clone(), findings: findings.iter().copied().collect() }
+            }));
+        }
+        self.store_if_it_fits(changes, command, keeps_history).map(|()| reported)
+    }
+
+    fn store_if_it_fits(
+        &mut self,
+        changes: Changes,
+        command: &UpdateTriage,
+        keeps_history: bool,
+    ) -> Result<(), Rejection> {
         let text_bytes: usize = changes.iter().map(|(decision, _)| decision.text_bytes()).sum();
         if fits(self.findings.len() + command.findings.len(), self.text_bytes + text_bytes) {
             self.store(changes, command, keeps_history);

@@ -70,7 +70,7 @@ impl Alerted {
         let has_alerted = |it: Previous| self.get(it.id).unwrap_or(is_complete && it.is_newer_than(*updated_at));
         let previous = items.iter().filter_map(|item| match &item.content {
             Content::Alert(candidate) => candidate.previous,
-            Content::Lost { .. } => None,
+            Content::Triage { .. } | Content::Lost { .. } => None,
         });
         previous.map(|previous| (previous.id, has_alerted(previous))).collect()
     }

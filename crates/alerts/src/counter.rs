@@ -29,6 +29,7 @@ pub(crate) struct Count {
     pub(crate) next: Cursor,
     filter: AlertFilter,
     unscanned: bool,
+    triage: bool,
     overflowed: u64,
 }
 
@@ -42,6 +43,7 @@ impl Count {
             next: destination.cursor_in(lane),
             filter,
             unscanned,
+            triage: spec.triage,
             overflowed: *overflowed,
         }
     }
@@ -52,6 +54,7 @@ impl Count {
         let Destination { spec, overflowed, .. } = destination;
         destination.cursor_in(self.lane) <= self.next
             && (&spec.filter, spec.unscanned, *overflowed) == (&self.filter, self.unscanned, self.overflowed)
+            && spec.triage == self.triage
     }
 
     pub(crate) fn pending(&self, destination: &Destination) -> u64 {
@@ -100,7 +103,7 @@ async fn count_more(context: &Context, shared: &Shared) -> Result<bool, ReadErro
         let due = items.iter().filter(|item| !alerted.expects_repeat(item, created_at));
         count.due = count.due.saturating_add(due.map(Item::alerts).sum());
     };
-    context.counter_readers[shared.lane as usize].read(plan, &mut add).await?;
+    context.counter_readers[shared.lane as usize].read(&*context.host, plan, &mut add).await?;
     let mut observed = shared.observed();
     if observed.recounts == recounts {
         observed.count = Some(count);

@@ -1,9 +1,12 @@
 //! The interface to the replicated state.
 
+use std::collections::BTreeSet;
+
+use findings::Finding;
 use futures::future::BoxFuture;
 use scheduling::{Progress, State};
 use tokio::sync::watch;
-use types::{DestinationKey, Timestamp};
+use types::{DestinationKey, Tenant, Timestamp};
 
 use crate::Replacements;
 
@@ -18,6 +21,9 @@ pub trait Host: Send + Sync {
 
     /// Returns the earlier versions of the changed files that this member saw as the leader.
     fn replacements(&self) -> &Replacements;
+
+    /// Reads the tenant's findings with these IDs from storage. Omits those that no object has.
+    fn find_findings(&self, tenant: Tenant, ids: BTreeSet<u128>) -> BoxFuture<'_, Result<Vec<Finding>, String>>;
 
     /// Returns the cluster's time.
     fn now(&self) -> Timestamp;

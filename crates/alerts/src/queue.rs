@@ -2,7 +2,7 @@
 
 use scheduling::Cursor;
 
-use crate::reader::Item;
+use crate::reader::{Content, Item};
 
 /// Maximum number of alerts in one delivery round, enough for 4 requests of the largest batch size.
 ///
@@ -34,6 +34,11 @@ impl Queue {
 
     pub(crate) fn end(&self) -> Cursor {
         self.end
+    }
+
+    /// Returns whether any queued alert comes from a scan result.
+    pub(crate) fn has_results(&self) -> bool {
+        self.items.iter().any(|item| matches!(item.content, Content::Alert(_)))
     }
 
     pub(crate) fn is_full(&self) -> bool {

@@ -1,6 +1,6 @@
 //! The alert counts and delivery status of a destination.
 
-use scheduling::{Alerts, Destination, Lane};
+use scheduling::{Alerts, Destination, Lane, Queued};
 use types::Timestamp;
 
 use crate::shared::Observed;
@@ -18,7 +18,7 @@ pub struct Status {
     pub failed: u64,
     /// Outbox entries that the leader has not read yet. Their alerts are not included in `pending`.
     pub uncounted_entries: u64,
-    /// The time of the oldest scan result that still has pending alerts.
+    /// The time of the oldest outbox entry that still has pending alerts.
     pub oldest_pending: Option<Timestamp>,
     /// The time at which an alert was last delivered.
     pub last_success: Option<Timestamp>,
@@ -49,10 +49,10 @@ impl Status {
             let count = count.filter(|count| count.is_valid_for(destination));
             let (pending, counted_to) = count.map_or((0, cursor), |count| (count.pending(destination), count.next));
             let uncounted_entries = outbox.end().sequence.saturating_sub(counted_to.sequence);
-            let oldest = outbox.get(cursor.sequence).filter(|_| pending + uncounted_entries > 0);
+            let oldest = outbox.queued(cursor.sequence).filter(|_| pending + uncounted_entries > 0);
             status.pending = status.pending.saturating_add(pending);
             status.uncounted_entries += uncounted_entries;
-            status.oldest_pending = status.oldest_pending.into_iter().chain(oldest.map(|entry| entry.at)).min();
+            status.oldest_pending = status.oldest_pending.into_iter().chain(oldest.map(Queued::at)).min();
             let failures = status.failure.take().into_iter().chain(failure.filter(|_| destination.is_active()));
             status.failure = failures.max_by_key(|failure| failure.attempts);
         }

@@ -17,6 +17,8 @@ struct LaneTraffic {
     accepted: u64,
     /// Whether the lane is waiting for a rate limit, during which the other lane must not send.
     is_throttled: bool,
+    /// Whether the lane has a rejected alert, which can fail only after the receiver accepts another.
+    has_rejections: bool,
 }
 
 impl Traffic {
@@ -44,6 +46,16 @@ impl Traffic {
     pub(crate) fn set_throttled(&self, lane: Lane, is_throttled: bool) {
         self.0.send_if_modified(|lanes| {
             std::mem::replace(&mut lanes[lane as usize].is_throttled, is_throttled) != is_throttled
+        });
+    }
+
+    pub(crate) fn has_rejections(&self, lane: Lane) -> bool {
+        self.0.borrow()[lane as usize].has_rejections
+    }
+
+    pub(crate) fn set_rejections(&self, lane: Lane, has_rejections: bool) {
+        self.0.send_if_modified(|lanes| {
+            std::mem::replace(&mut lanes[lane as usize].has_rejections, has_rejections) != has_rejections
         });
     }
 

@@ -70,6 +70,9 @@ pub struct AlertDestinationSpec {
     /// Also sends an alert for each file that could not be scanned.
     #[serde(default)]
     pub unscanned: bool,
+    /// Also sends an event for each change to the state, note or assignee of a selected finding.
+    #[serde(default)]
+    pub triage: bool,
     /// Includes the matched bytes in alerts.
     #[serde(default)]
     pub include_matches: bool,

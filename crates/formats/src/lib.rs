@@ -26,4 +26,4 @@ pub use alert::{Alert, AlertId, CapNotice, Discovery, RetrohuntSummary, Subject,
 pub use report::{Report, ReportFormat, ReportOptions};
 pub use request::{Request, RequestOptions, max_batch_size};
 pub use sarif::Problem;
-pub use triage::{Decision, TriageState};
+pub use triage::{Decision, TriageChange, TriageState};

@@ -14,6 +14,7 @@ pub(crate) fn to(subject: &Subject, web_url: &str, tenant: &str, destination: &s
     let encode = |text: &str| utf8_percent_encode(text, COMPONENT).to_string();
     let (page, query) = match subject {
         Subject::Finding { finding, .. } => ("findings".to_owned(), format!("&finding={}", finding.id())),
+        Subject::Triage(change) => ("findings".to_owned(), format!("&finding={}", change.finding_id)),
         Subject::Unscanned { file, .. } => (
             format!("hunts/{}/{}", encode(&file.ruleset), encode(&file.corpus)),
             format!("&outcome={}", file.exception),

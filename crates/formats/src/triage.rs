@@ -1,5 +1,6 @@
-//! The triage decisions that reports include.
+//! The triage decisions that reports include, and the changes that alerts report.
 
+use findings::{Finding, FindingId};
 use types::Timestamp;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,7 +22,40 @@ pub struct Decision<'a> {
     pub at: Timestamp,
 }
 
+/// A new decision about one finding. Its time is that of its [`Alert`](crate::Alert).
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TriageChange {
+    pub finding_id: FindingId,
+    /// `None` if the finding is not in storage.
+    pub finding: Option<Finding>,
+    /// The decision's number. A tenant's later decisions have higher ones.
+    pub revision: u64,
+    pub state: TriageState,
+    pub note: String,
+    /// Empty if the finding is unassigned.
+    pub assignee: String,
+    pub user: String,
+    /// Number of further findings that the same request changed, and that get no message of their own.
+    pub others: u64,
+}
+
+impl TriageChange {
+    pub(crate) fn decision(&self, at: Timestamp) -> Decision<'_> {
+        Decision { state: self.state, note: &self.note, assignee: &self.assignee, user: &self.user, at }
+    }
+}
+
 impl TriageState {
+    /// Returns the state as it is written in a sentence.
+    pub(crate) const fn in_words(self) -> &'static str {
+        match self {
+            Self::New => "new",
+            Self::InProgress => "in progress",
+            Self::Resolved => "resolved",
+            Self::FalsePositive => "false positive",
+        }
+    }
+
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::New => "new",

@@ -1,19 +1,22 @@
 //! Connects the alert delivery engine to this member's Raft replica.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use ::alerts::{Engine, Host, Replacements, Status, TestError, TestOutcome};
+use findings::Finding;
 use futures::future::BoxFuture;
 use outbound::Keyring;
 use scheduling::{AlertCommand, AuditAction, Command, Progress, State};
 use tokio::sync::watch;
-use types::{DestinationKey, Timestamp};
+use types::{DestinationKey, Tenant, Timestamp};
 
-use crate::{cluster::Replica, config::Config, proposer::Proposer, storage::Storage};
+use crate::{cluster::Replica, config::Config, maintenance::pins::Locator, proposer::Proposer, storage::Storage};
 
 /// Delivers alerts while this node is the leader.
 pub(crate) struct Alerts {
     engine: Engine,
+    /// Reads the findings of triage events.
+    pub(crate) locator: Arc<Locator>,
 }
 
 impl Alerts {
@@ -25,8 +28,10 @@ impl Alerts {
         keyring: Keyring,
         config: &Config,
     ) -> Self {
-        let host = Arc::new(RaftHost { replica, proposer, replacements });
-        Self { engine: Engine::new(host, storage.store.clone(), keyring, config.web_url.clone(), config.proxy.clone()) }
+        let locator = Arc::new(Locator::new(Arc::clone(&replica), storage.store.clone()));
+        let host = Arc::new(RaftHost { replica, proposer, replacements, locator: Arc::clone(&locator) });
+        let engine = Engine::new(host, storage.store.clone(), keyring, config.web_url.clone(), config.proxy.clone());
+        Self { engine, locator }
     }
 
     /// Runs alert delivery until the returned future is dropped.
@@ -55,6 +60,7 @@ struct RaftHost {
     replica: Arc<Replica>,
     proposer: Arc<Proposer>,
     replacements: Arc<Replacements>,
+    locator: Arc<Locator>,
 }
 
 impl Host for RaftHost {
@@ -68,6 +74,10 @@ impl Host for RaftHost {
 
     fn replacements(&self) -> &Replacements {
         &self.replacements
+    }
+
+    fn find_findings(&self, tenant: Tenant, ids: BTreeSet<u128>) -> BoxFuture<'_, Result<Vec<Finding>, String>> {
+        Box::pin(async move { self.locator.find(&tenant, ids).await.map_err(|status| status.message().to_owned()) })
     }
 
     fn now(&self) -> Timestamp {

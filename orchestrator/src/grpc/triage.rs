@@ -54,6 +54,7 @@ impl triage_server::Triage for Service {
         let (tenant, findings) = (command.tenant.clone(), command.findings.clone());
         gate::ensure_writable(&self.0, &command.tenant).await?;
         let action = audit_action(&caller, "Triage/SetTriage", &command.tenant, &command.findings);
+        self.0.alerts.locator.add_hints(&tenant, &findings, &hints);
         // Only the newer command is sure to keep the history of notes.
         let is_upgraded = self.0.log_versions.is_readable(ASSIGNEES_FORMAT).await;
         let command = if is_upgraded { Command::UpdateTriage(command.into()) } else { Command::SetTriage(command) };
@@ -72,6 +73,7 @@ impl triage_server::Triage for Service {
         let (tenant, findings) = (command.tenant.clone(), command.findings.clone());
         gate::ensure_writable(&self.0, &command.tenant).await?;
         let action = audit_action(&caller, "Triage/UpdateTriage", &command.tenant, &command.findings);
+        self.0.alerts.locator.add_hints(&tenant, &findings, &hints);
         self.0.proposer.propose(Command::UpdateTriage(command), Some(action)).await?;
         self.0.pins.pin_now(&tenant, &findings, &hints).await;
         Ok(Response::new(v1::SetTriageResponse {}))
@@ -101,7 +103,7 @@ impl triage_server::Triage for Service {
         let known = known.filter(|revision| (oldest..=latest).contains(revision));
         let (cursor, is_full) = (format!("{history}-{latest}"), known.is_none());
         let kept_checksum = kept_findings::checksum(&state, &tenant);
-        let header = v1::ReadTriageResponse { cursor, is_full, decisions: Vec::new(), is_last: true, kept_checksum };
+        let header = v1::ReadTriageResponse { cursor, is_full, is_last: true, kept_checksum, ..Default::default() };
         let after = known.unwrap_or(0);
         if after == latest {
             return Ok(Response::new(stream::iter([Ok(header)]).boxed()));
@@ -195,17 +197,21 @@ fn history_id(cluster_id: &str, index: u64, state: &State, tenant: &Tenant) -> S
 
 /// Splits the triage changes after `revision` into response messages. Always returns at least one message.
 fn messages(triage: &Triage, revision: u64, header: &v1::ReadTriageResponse) -> Vec<v1::ReadTriageResponse> {
-    let (mut messages, mut decisions, mut bytes) = (Vec::new(), Vec::new(), 0);
-    for (decision, findings) in triage.changes_after(revision) {
+    let changes = triage.changes_after(revision);
+    let earlier = triage.history_of_all(changes.iter().flat_map(|(_, findings)| findings).copied());
+    let all = changes.into_iter().map(|it| (it, true)).chain(earlier.into_iter().map(|it| (it, false)));
+    let (mut messages, mut message, mut bytes) = (Vec::new(), header.clone(), 0);
+    for ((decision, findings), is_current) in all {
         bytes += 32 + decision.note.len() + decision.user.len() + decision.assignee.len() + findings.len() * 16;
-        decisions.push(to_wire(decision, &findings));
+        let list = if is_current { &mut message.decisions } else { &mut message.earlier };
+        list.push(to_wire(decision, &findings));
         if bytes >= MESSAGE_BYTES {
-            let decisions = std::mem::take(&mut decisions);
-            messages.push(v1::ReadTriageResponse { decisions, is_last: false, ..header.clone() });
+            let full = std::mem::replace(&mut message, header.clone());
+            messages.push(v1::ReadTriageResponse { is_last: false, ..full });
             bytes = 0;
         }
     }
-    messages.push(v1::ReadTriageResponse { decisions, ..header.clone() });
+    messages.push(message);
     messages
 }
 

@@ -89,7 +89,7 @@ Example:
     /// Send all current findings to a destination
     #[command(after_help = "\
 The alerts keep their IDs and are marked as retroactive. The destination's filter and cap apply, and false positives \
-and suppressed findings are held back.
+and suppressed findings are held back. A destination with --triage also gets the current triage of the findings.
 
 Example:
   dragnet alerts replay siem")]

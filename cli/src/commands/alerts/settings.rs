@@ -56,6 +56,9 @@ pub(super) struct SettingArgs {
     /// Also alert on files that could not be scanned
     #[arg(long, help_heading = "Filter")]
     unscanned: bool,
+    /// Also send each change to the state, note or assignee of a selected finding, so that tickets can close
+    #[arg(long, help_heading = "Filter")]
+    triage: bool,
 }
 
 /// A setting that `--clear` can reset, named after its option.
@@ -67,6 +70,7 @@ pub(super) enum Setting {
     Tag,
     MinSeverity,
     Unscanned,
+    Triage,
     IncludeMatches,
     MaxPerRulePerHour,
     BatchSize,
@@ -83,6 +87,7 @@ impl Setting {
             Self::Tag => settings.filter.tags.clear(),
             Self::MinSeverity => settings.filter.min_severity = None,
             Self::Unscanned => settings.unscanned = false,
+            Self::Triage => settings.triage = false,
             Self::IncludeMatches => settings.include_matches = false,
             Self::MaxPerRulePerHour => settings.max_per_rule_per_hour = None,
             Self::BatchSize => settings.batch_size = None,
@@ -107,6 +112,7 @@ impl SettingArgs {
             return Err(UsageError(format!("--batch-size can be at most {max} for {format}")).into());
         }
         settings.unscanned |= self.unscanned;
+        settings.triage |= self.triage;
         settings.include_matches |= self.include_matches;
         settings.max_per_rule_per_hour = self.max_per_rule_per_hour.or(settings.max_per_rule_per_hour);
         settings.batch_size = self.batch_size.or(settings.batch_size);
@@ -157,7 +163,7 @@ mod tests {
 
     fn configured() -> DestinationSettings {
         let line = "--ruleset a --corpus b --rule c* --tag d --min-severity high --unscanned --include-matches \
-                    --max-per-rule-per-hour 5 --batch-size 7 --web-url https://ui";
+                    --max-per-rule-per-hour 5 --batch-size 7 --web-url https://ui --triage";
         apply(line, DestinationSettings::new(AlertFormat::Json))
     }
 

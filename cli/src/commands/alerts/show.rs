@@ -60,6 +60,9 @@ fn details(destination: &Destination) -> Vec<(&'static str, String)> {
     }
     let also = if *unscanned { "; also files that could not be scanned" } else { "" };
     details.push(("filter", format!("{}{also}", filter_text(filter))));
+    if destination.settings.triage {
+        details.push(("triage", "changes of state, note and assignee are sent".to_owned()));
+    }
     let matches = if *include_matches { "with" } else { "without" };
     let batch = plural(batch_size.unwrap_or(1).into(), "alert");
     details.push(("requests", format!("at most {batch} each, {matches} matched bytes")));

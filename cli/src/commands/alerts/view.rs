@@ -18,7 +18,7 @@ pub(crate) fn to_json(destination: &Destination) -> Value {
             "rulesets": filter.rulesets, "corpora": filter.corpora, "rules": filter.rules, "tags": filter.tags,
             "min_severity": filter.min_severity.map(|severity| severity.to_string())
         },
-        "unscanned": settings.unscanned, "include_matches": settings.include_matches,
+        "unscanned": settings.unscanned, "triage": settings.triage, "include_matches": settings.include_matches,
         "max_per_rule_per_hour": settings.max_per_rule_per_hour, "batch_size": settings.batch_size,
         "ca_pem": settings.ca_pem, "web_url": settings.web_url, "paused": settings.paused,
         "state": status.state, "error": status.error, "failing_since_ms": ms(status.failing_since),

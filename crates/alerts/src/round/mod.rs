@@ -17,7 +17,7 @@ use crate::{
     ledger::{Key, Ledger, Outcome},
     notices::{Notice, OutboxProgress},
     policy::{self, Policy, Verdict},
-    reader::{Content, Item},
+    reader::{Candidate, Content, Item},
 };
 
 /// The inputs of a round, all read from the same version of the replicated state.
@@ -98,11 +98,11 @@ impl Round {
         let (mut keys, mut alerts): (Vec<_>, Vec<_>) = notices.unzip();
         let mut pass = self.start_pass();
         for (index, item) in window.iter().enumerate().take(self.silenced.len()) {
-            if let Content::Alert(candidate) = &item.content
+            if let Content::Alert(Candidate { alert, .. }) | Content::Triage { alert, .. } = &item.content
                 && self.decide(&mut pass, index, item, None) == Verdict::Send
             {
                 keys.push(Key::Alert(item.position));
-                alerts.push(Arc::clone(&candidate.alert));
+                alerts.push(Arc::clone(alert));
             }
         }
         Outgoing { keys, alerts }
@@ -121,6 +121,9 @@ impl Round {
                 (_, None, Verdict::HoldBack) => settled.held_back += 1,
                 (_, None, Verdict::Repeat) => {}
                 (_, None, Verdict::Send) => break,
+            }
+            if let Content::Triage { others, .. } = item.content {
+                settled.held_back += others;
             }
             settled.items += 1;
         }
@@ -145,7 +148,11 @@ impl Round {
 
     /// Decides the fate of an item. An alert without an `outcome` is expected to be delivered if it is sent.
     fn decide(&self, pass: &mut Pass, index: usize, item: &Item, outcome: Option<Outcome>) -> Verdict {
-        let Content::Alert(candidate) = &item.content else { return Verdict::HoldBack };
+        let candidate = match &item.content {
+            Content::Alert(candidate) => candidate,
+            Content::Triage { .. } => return Verdict::Send,
+            Content::Lost { .. } => return Verdict::HoldBack,
+        };
         let previous = candidate.previous.and_then(|it| pass.outcomes.get(&it.id).or(self.previous.get(&it.id)));
         let previous_has_alerted = previous.copied().unwrap_or_default();
         let (verdict, has_alerted) = if candidate.is_repeat(previous_has_alerted) {

@@ -1,15 +1,19 @@
 //! A cluster of one member without Raft.
 
-use std::sync::{
-    Mutex,
-    atomic::{AtomicBool, Ordering},
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use alerts::Host;
+use findings::Finding;
 use futures::future::BoxFuture;
 use scheduling::{AlertCommand, Command, Event, Progress, Stamp, State};
 use tokio::sync::watch;
-use types::{DestinationKey, Timestamp};
+use types::{DestinationKey, Tenant, Timestamp};
 
 #[derive(Default)]
 pub(crate) struct Member {
@@ -21,6 +25,8 @@ pub(crate) struct Member {
     /// Makes `mark_gone` fail, as a member of an older release does.
     pub(crate) has_old_peer: AtomicBool,
     pub(crate) replacements: alerts::Replacements,
+    /// The findings in storage.
+    pub(crate) findings: Mutex<Vec<Finding>>,
 }
 
 impl Member {
@@ -48,6 +54,12 @@ impl Host for Member {
 
     fn replacements(&self) -> &alerts::Replacements {
         &self.replacements
+    }
+
+    fn find_findings(&self, _: Tenant, ids: BTreeSet<u128>) -> BoxFuture<'_, Result<Vec<Finding>, String>> {
+        let is_wanted = |finding: &&Finding| ids.contains(&u128::from_be_bytes(*finding.id().as_bytes()));
+        let found: Vec<_> = self.findings.lock().unwrap().iter().filter(is_wanted).cloned().collect();
+        Box::pin(async { Ok(found) })
     }
 
     fn watch_state(&self) -> watch::Receiver<u64> {

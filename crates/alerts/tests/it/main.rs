@@ -11,3 +11,4 @@ mod policy;
 mod receiver;
 mod selection;
 mod splunk;
+mod triage;

@@ -15,6 +15,8 @@ pub struct DestinationSettings {
     pub filter: AlertFilter,
     /// Whether to also send alerts for files that could not be scanned.
     pub unscanned: bool,
+    /// Whether to also send the changes to the triage of the selected findings.
+    pub triage: bool,
     /// Whether alerts include the matched bytes.
     pub include_matches: bool,
     /// Maximum number of alerts per rule per hour. `Some(0)` means no limit, and `None` means the alert format's
@@ -96,6 +98,7 @@ impl DestinationSettings {
             format,
             filter: AlertFilter::default(),
             unscanned: false,
+            triage: false,
             include_matches: false,
             max_per_rule_per_hour: None,
             batch_size: None,
@@ -124,6 +127,7 @@ impl From<DestinationSettings> for v1::DestinationSettings {
             format: v1::AlertFormat::from(settings.format).into(),
             filter: Some((&settings.filter).into()),
             unscanned: settings.unscanned,
+            triage: Some(settings.triage),
             include_matches: settings.include_matches,
             max_per_rule_per_hour: settings.max_per_rule_per_hour,
             batch_size: settings.batch_size,
@@ -142,6 +146,7 @@ impl TryFrom<v1::DestinationSettings> for DestinationSettings {
             format: wire.alert_format()?,
             filter: wire.filter.unwrap_or_default().try_into()?,
             unscanned: wire.unscanned,
+            triage: wire.triage.unwrap_or(false),
             include_matches: wire.include_matches,
             max_per_rule_per_hour: wire.max_per_rule_per_hour,
             batch_size: wire.batch_size,

@@ -86,7 +86,8 @@ pub fn generate_signing_secret() -> Secret {
 impl Cluster {
     /// Creates a destination or replaces its settings.
     ///
-    /// Fails with [`Error::Unsupported`] if the leader's release has saved the destination but ignored its headers.
+    /// Fails with [`Error::Unsupported`] if the leader's release has saved the destination but ignored its headers or
+    /// its request for triage changes.
     pub fn put_destination<'a>(
         &'a self,
         name: &'a Name,
@@ -94,6 +95,7 @@ impl Cluster {
     ) -> BoxFuture<'a, Result<SavedDestination>> {
         Box::pin(async move {
             let has_headers = put.headers.as_ref().is_some_and(|headers| !headers.is_empty());
+            let wants_triage = put.settings.triage;
             let request = v1::PutDestinationRequest {
                 key: Some(self.key(name)),
                 settings: Some(put.settings.into()),
@@ -111,6 +113,10 @@ impl Cluster {
             let destination = required(destination)?;
             if has_headers && destination.header_names.is_empty() {
                 let operation = format!("set the headers of destination {name}, which was saved without them");
+                return Err(Error::Unsupported { operation });
+            }
+            if wants_triage && !destination.settings.triage {
+                let operation = format!("send triage changes to destination {name}, which was saved without them");
                 return Err(Error::Unsupported { operation });
             }
             Ok(SavedDestination { destination, created, changed, generated_secret })

@@ -38,7 +38,7 @@ fn assert_valid(validator: &str, mut documents: Vec<Value>, pointer: &str) {
 
 /// Returns every kind of alert, and the sample findings as a report with and without triage.
 fn documents(alert_format: AlertFormat, report_format: ReportFormat) -> Vec<Value> {
-    let alerts: Vec<_> = findings().into_iter().map(alert).chain(notices()).collect();
+    let alerts: Vec<_> = findings().into_iter().map(alert).chain(notices()).chain(crate::triage::changes()).collect();
     let batch = parse(&text(alert_format, &alerts, &RequestOptions { include_matches: true, ..OPTIONS }));
     let decisions = [None, Some(decision(TriageState::InProgress)), Some(decision(TriageState::FalsePositive))];
     let reports = decisions.map(|decision| report(report_format, &findings(), decision)).concat();

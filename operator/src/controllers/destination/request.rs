@@ -30,6 +30,7 @@ pub(super) fn request(
         format: format.into(),
         filter: Some(filter(&spec.filter)),
         unscanned: spec.unscanned,
+        triage: Some(spec.triage),
         include_matches: spec.include_matches,
         max_per_rule_per_hour: spec.max_per_rule_per_hour.map(i32::unsigned_abs),
         batch_size: spec.batch_size.map(i32::unsigned_abs),

@@ -22,7 +22,9 @@ pub(super) fn plan(
     request: v1::PutDestinationRequest,
     now: Timestamp,
 ) -> Result<Plan, Status> {
-    let settings = request.settings.ok_or_else(ConvertError::missing("settings"))?;
+    let mut settings = request.settings.ok_or_else(ConvertError::missing("settings"))?;
+    // An older client does not know this setting, and must not turn it off.
+    settings.triage = settings.triage.or(stored.map(|stored| stored.triage));
     let [url, secret, default_secret] =
         [&request.url, &request.secret, &request.default_secret].map(|it| it.as_ref().map(v1::Secret::expose));
     let headers = request.headers.as_ref().map(header_pairs);
@@ -134,6 +136,20 @@ mod tests {
         }
         let moved = put(&keyring, Some(&first), request(Some("https://example.net/hook"), None)).unwrap();
         assert_ne!(moved.generated_secret.unwrap().expose(), mine.expose());
+    }
+
+    #[test]
+    fn triage_setting_is_kept_unless_the_request_has_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let keyring = Keyring::create(dir.path()).unwrap();
+        let mut stored = None;
+        let results = [None, Some(true), None, Some(false)].map(|triage| {
+            let mut request = request(Some(URL), None);
+            request.settings.as_mut().unwrap().triage = triage;
+            let plan = put(&keyring, stored.as_ref(), request).unwrap();
+            stored.insert(plan).spec.triage
+        });
+        assert_eq!(results, [false, true, true, false]);
     }
 
     #[test]

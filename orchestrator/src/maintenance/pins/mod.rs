@@ -5,6 +5,7 @@
 //! collection waits for the job, so a rescan may end the finding at any moment. It also searches each object once more
 //! before deleting it.
 
+mod locator;
 mod search;
 
 use std::{
@@ -25,6 +26,7 @@ use tonic::Status;
 use types::Tenant;
 
 use crate::{cluster::Replica, proposer::Proposer};
+pub(crate) use locator::Locator;
 pub(crate) use search::key;
 
 /// Maximum time that a triage call waits for its pins.

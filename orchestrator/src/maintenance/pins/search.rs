@@ -65,14 +65,25 @@ pub(super) async fn other_objects(store: &Store, tenant: &Tenant, current: &[Pin
 
 /// Returns the IDs of an object's findings. A missing or corrupt object has none.
 pub(super) async fn read_ids(store: &Store, tenant: &Tenant, object: &Pin) -> Result<Vec<u128>, Status> {
+    read(store, tenant, object, |id, _| Some(id)).await
+}
+
+/// Passes each of an object's findings with its ID to `select`, and returns the results. A missing or corrupt object
+/// has none.
+pub(super) async fn read<T: Send + 'static>(
+    store: &Store,
+    tenant: &Tenant,
+    object: &Pin,
+    select: impl Fn(u128, Finding) -> Option<T> + Send + 'static,
+) -> Result<Vec<T>, Status> {
     let permit = READ_PERMITS.acquire().await; // the semaphore is never closed
     let bytes = store.get_optional(&key(tenant, object)).await.map_err(|error| failed(&error))?;
     let place = (object.version.0, object.segment.0);
-    let decode = move || -> Vec<u128> {
+    let decode = move || -> Vec<T> {
         let _permit = permit;
         let rows = bytes.and_then(|bytes| findings::decode(bytes).ok()).unwrap_or_default();
-        let ids = rows.iter().filter(|row| (row.version, row.segment) == place).map(Finding::id);
-        ids.map(|id| u128::from_be_bytes(*id.as_bytes())).collect()
+        let rows = rows.into_iter().filter(|row| (row.version, row.segment) == place);
+        rows.filter_map(|row| select(u128::from_be_bytes(*row.id().as_bytes()), row)).collect()
     };
     spawn_blocking(decode).await.map_err(|error| Status::internal(error.to_string()))
 }
@@ -87,7 +98,7 @@ pub(super) async fn rewrite(store: &Store, key: &str) -> Result<(), store::Error
 }
 
 fn failed(error: &store::Error) -> Status {
-    protocol::client::failing(format!("failed to look for open findings in the object storage: {}", error.summary()))
+    protocol::client::failing(format!("failed to look for triaged findings in the object storage: {}", error.summary()))
 }
 
 #[cfg(test)]

@@ -62,6 +62,8 @@ pub(super) struct Destination {
     #[schema(required)]
     pub(super) filter_problem: Option<String>,
     pub(super) unscanned: bool,
+    /// Whether changes to the triage of the selected findings are sent.
+    pub(super) triage: bool,
     pub(super) include_matches: bool,
     /// Maximum number of alerts per rule per hour, or 0 for no limit.
     #[schema(value_type = u64)]
@@ -152,6 +154,9 @@ pub(super) struct PutDestination {
     /// Also send alerts for files that could not be scanned.
     #[serde(default)]
     pub(super) unscanned: bool,
+    /// Also send an event for each change to the state, note or assignee of a selected finding.
+    #[serde(default)]
+    pub(super) triage: bool,
     /// Include the matched bytes in alerts.
     #[serde(default)]
     pub(super) include_matches: bool,

@@ -56,6 +56,7 @@ export function DestinationDialog({ destination, onClose }: { destination?: Dest
     <Dialog title={title} wide onClose={close} onSubmit={() => save.isPending || submit()} footer={footer}>
       <ReceiverFields form={form} destination={destination} />
       <Checkbox label="Alert on files that could not be scanned" {...form.flag("unscanned")} />
+      <Checkbox label="Send changes of state, note and assignee, so that tickets close" {...form.flag("triage")} />
       <Checkbox label="Include the matched bytes, which may be confidential" {...form.flag("includeMatches")} />
       <FilterFields form={form} />
       <HeaderFields form={form} storedNames={destination?.header_names ?? []} />

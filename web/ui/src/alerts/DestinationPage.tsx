@@ -101,7 +101,7 @@ function DeliveryCard({ destination }: { destination: Destination }) {
 }
 
 function FilterCard({ destination }: { destination: Destination }) {
-  const { filter, unscanned, include_matches, max_per_rule_per_hour: cap } = destination;
+  const { filter, unscanned, triage, include_matches, max_per_rule_per_hour: cap } = destination;
   const anyOf = (items: string[] | undefined) => (items?.length ? <Text value={items.join(", ")} /> : "Any");
   return (
     <Card title="Filter and content">
@@ -114,6 +114,7 @@ function FilterCard({ destination }: { destination: Destination }) {
           ["Severity", filter.min_severity ? `At least ${filter.min_severity}` : "Any"],
           ["Cap", cap > 0 ? `${formatCount(cap)} per rule per hour` : "None"],
           ["Unscanned files", unscanned ? "Sent" : "Not sent"],
+          ["Triage changes", triage ? "Sent" : "Not sent"],
           ["Matched bytes", include_matches ? "Sent" : "Not sent"],
         ]}
       />

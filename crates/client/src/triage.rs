@@ -84,6 +84,8 @@ pub struct TriageChanges {
     pub is_full: bool,
     /// Each decision with the findings that it applies to, oldest first. Each finding appears at most once.
     pub decisions: Vec<(Decision, Vec<FindingId>)>,
+    /// The replaced decisions with notes, for the findings in `decisions`. They replace those of earlier reads.
+    pub earlier: Vec<(Decision, Vec<FindingId>)>,
     /// A number that changes when the kept objects of a [`Listing`](crate::findings::Listing) do.
     pub kept_checksum: u64,
 }
@@ -188,8 +190,13 @@ impl Cluster {
     ///
     /// A cursor may be stored for any length of time. If the cluster's release predates triage, the result is empty.
     pub fn triage_changes<'a>(&'a self, cursor: &'a str) -> BoxFuture<'a, Result<TriageChanges>> {
+        self.triage_changes_of(self.tenant().0.as_str(), cursor)
+    }
+
+    /// Like [`Cluster::triage_changes`], for any tenant that the caller may read.
+    pub fn triage_changes_of<'a>(&'a self, tenant: &'a str, cursor: &'a str) -> BoxFuture<'a, Result<TriageChanges>> {
         Box::pin(async move {
-            let request = v1::ReadTriageRequest { tenant: self.tenant().to_string(), cursor: cursor.to_owned() };
+            let request = v1::ReadTriageRequest { tenant: tenant.to_owned(), cursor: cursor.to_owned() };
             let call = async |channel: Channel, request| {
                 TriageClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).read_triage(request).await
             };
@@ -199,15 +206,18 @@ impl Cluster {
                 }
                 messages => messages?,
             };
-            let mut decisions = Vec::new();
+            let (mut decisions, mut earlier) = (Vec::new(), Vec::new());
             loop {
                 let message = next_message(&mut messages).await?.ok_or(Error::Interrupted { source: None })?;
                 for decision in message.decisions {
                     decisions.push(parse_decision(decision)?);
                 }
+                for decision in message.earlier {
+                    earlier.push(parse_decision(decision)?);
+                }
                 if message.is_last {
                     let v1::ReadTriageResponse { cursor, is_full, kept_checksum, .. } = message;
-                    return Ok(TriageChanges { cursor, is_full, decisions, kept_checksum });
+                    return Ok(TriageChanges { cursor, is_full, decisions, earlier, kept_checksum });
                 }
             }
         })

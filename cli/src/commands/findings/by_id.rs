@@ -19,7 +19,7 @@ pub(super) async fn print(
     id: FindingId,
     args: &Args,
     cluster: &Cluster,
-    mut printer: Printer<'_>,
+    mut printer: Printer,
     out: &mut Out,
 ) -> Result<()> {
     printer.refresh(cluster).await?;
@@ -36,8 +36,8 @@ pub(super) async fn print(
         rows.extend(find_in_history(cluster, id).await?);
         standing.is_superseded = true;
     }
-    let matcher = printer.matcher();
-    rows.iter_mut().for_each(|row| matcher.override_severity(row));
+    rows.iter_mut().for_each(|row| printer.policy().matcher.override_severity(row));
+    rows.iter_mut().for_each(|row| printer.policy().hosts.set_host(row));
     let Some(finding) = rows.first() else { bail!(unknown(id)) };
     let status = RuleCatalog::read(cluster, &finding.ruleset.parse()?, None).await?.status(finding);
     // The rule did not end this finding, so retention or the removal of its corpus did.

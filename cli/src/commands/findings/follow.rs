@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 use client::{
     Cluster, ErrorKind,
-    findings::{Cursor, Filter, LastPass, ObjectReader, ReadSummary, UnseenBatch, UnseenReader, incomplete},
+    findings::{Cursor, Filter, LastPass, ObjectReader, ReadSummary, UnseenBatch, UnseenReader},
     text::error_chain,
 };
 use findings::Finding;
@@ -25,24 +25,24 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// unreadable earlier may have been repaired in the meantime.
 const IDLE_PASS_INTERVAL: Duration = Duration::from_secs(60);
 
-pub(super) struct IncrementalPrinter<'a, 'p> {
+pub(super) struct IncrementalPrinter<'a> {
     args: &'a Args,
     cluster: &'a Cluster,
     reader: ObjectReader<'a>,
     cursor: Cursor,
     last_pass: LastPass,
-    printer: &'a mut Printer<'p>,
+    printer: &'a mut Printer,
     out: &'a mut Out,
 }
 
-impl<'a, 'p> IncrementalPrinter<'a, 'p> {
+impl<'a> IncrementalPrinter<'a> {
     pub(super) fn new(
         args: &'a Args,
         cluster: &'a Cluster,
-        printer: &'a mut Printer<'p>,
+        printer: &'a mut Printer,
         out: &'a mut Out,
     ) -> Result<Self> {
-        let since = args.since.map(|since| since.at);
+        let since = args.filter.since.map(|since| since.at);
         let cursor = match &args.cursor {
             Some(path) => Cursor::open(path, since)?,
             None => Cursor::in_memory(since),
@@ -102,8 +102,7 @@ impl<'a, 'p> IncrementalPrinter<'a, 'p> {
         &mut self,
         last_check: &mut Option<(Vec<v1::Hunt>, Instant)>,
     ) -> Result<Option<ReadSummary>> {
-        let hunts = self.cluster.hunts(false).await?;
-        let hunts = incomplete::relevant_hunts(hunts, self.args.ruleset.as_ref(), self.args.corpus.as_ref());
+        let hunts = self.args.filter.hunts(self.cluster).await?;
         if last_check.as_ref().is_some_and(|(before, at)| *before == hunts && at.elapsed() < IDLE_PASS_INTERVAL) {
             return Ok(None);
         }
@@ -115,9 +114,9 @@ impl<'a, 'p> IncrementalPrinter<'a, 'p> {
     async fn pass(&mut self) -> Result<ReadSummary> {
         self.printer.refresh(self.cluster).await?;
         // A kept finding is never new.
-        let filter = Filter { since: self.cursor.since(), kept: false, ..self.args.filter(self.printer.matcher()) };
-        let states: Vec<_> = self.args.state.iter().map(|state| state.as_str()).collect();
-        let mut unseen = UnseenReader::start(&self.reader, &filter, &states.join(","), &self.last_pass).await?;
+        let filter =
+            Filter { since: self.cursor.since(), kept: false, ..self.args.filter.for_reading(self.printer.policy()) };
+        let mut unseen = UnseenReader::start(&self.reader, &filter, &self.last_pass).await?;
         while let Some(batch) = unseen.next(&mut self.reader, &self.cursor).await? {
             self.print(&batch)?;
             if self.printer.has_reached_limit() {
@@ -132,7 +131,7 @@ impl<'a, 'p> IncrementalPrinter<'a, 'p> {
     /// Prints a batch of findings, and then records them as printed. In this order, a crash can cause duplicates but
     /// cannot lose a finding.
     fn print(&mut self, batch: &UnseenBatch) -> Result<()> {
-        let rows = self.printer.select(&batch.findings);
+        let rows = self.printer.select(&batch.findings, batch.presence);
         self.printer.print(&rows, Standing { presence: batch.presence, ..Standing::default() }, self.out)?;
         self.out.flush()?;
         let ids: Vec<_> = rows.iter().map(Finding::id).collect();

@@ -1,6 +1,7 @@
 //! `dragnet findings`: prints findings with their files and matched bytes.
 
 mod by_id;
+mod filter;
 mod follow;
 mod print;
 mod since;
@@ -9,21 +10,20 @@ mod summary;
 mod triage;
 mod unscanned;
 
-use std::{collections::BTreeSet, num::NonZeroU64, ops::ControlFlow, path::PathBuf, sync::Arc};
+use std::{collections::BTreeSet, num::NonZeroU64, ops::ControlFlow, path::PathBuf};
 
 use anyhow::Result;
 use client::{
     Cluster,
     findings::{Filter, Glob, ObjectReader, Pass, ReadSummary, RuleNames, incomplete, read_indexed},
-    names,
-    triage::TriageState,
 };
-use findings::{Finding, FindingId, Matcher, Presence};
+use findings::{Finding, FindingId, Presence};
 use findings_index::RuleIndex;
 use protocol::v1;
-use types::{FindingPolicy, Name, Severity};
+use types::FindingPolicy;
 
 use self::{
+    filter::FilterArgs,
     follow::IncrementalPrinter,
     print::{Printer, Standing},
     since::Since,
@@ -61,45 +61,16 @@ Examples:
   dragnet findings --since 24h                         findings of the last 24 hours
   dragnet findings --state new                         findings that have not been triaged
   dragnet findings --open --sort severity --limit 20   the 20 most severe open findings
+  dragnet findings --note INC-42                       findings with this text in a note
+  dragnet findings --tag apt --path /tmp/
   dragnet findings --suppressed true                   findings that do not alert
   dragnet findings --format csv > findings.csv
   dragnet findings --follow --cursor siem.cursor --format ocsf >> findings.ndjson
   dragnet findings | head")]
 pub struct Args {
-    /// Show only findings of this ruleset
-    #[arg(long, value_name = "NAME")]
-    ruleset: Option<Name>,
-    /// Show only rules whose name matches; * matches any characters, ? matches one
-    #[arg(long, value_name = "GLOB", value_parser = parse_rule)]
-    rule: Option<Glob>,
-    /// Show only findings in this corpus
-    #[arg(long, value_name = "NAME")]
-    corpus: Option<Name>,
-    /// Show only findings first seen at or after this time: an age such as 2h, or a time such as 2026-11-22T13:44:00Z
-    /// (UTC unless it has an offset)
-    #[arg(long, value_name = "TIME")]
-    since: Option<Since>,
-    /// Show only findings in these triage states: new, in_progress, resolved or false_positive
-    #[arg(long, value_name = "STATE", value_delimiter = ',')]
-    state: Vec<TriageState>,
-    /// Show the inbox: findings that are new or in progress and not suppressed, even if their files are gone
-    #[arg(long, conflicts_with_all = ["state", "suppressed"])]
-    open: bool,
-    /// Show only suppressed findings, or only the others. The findings of a disabled rule are suppressed
-    #[arg(long, value_name = "BOOL")]
-    suppressed: Option<bool>,
-    /// Show only findings that are assigned to this user, or with '' those that are unassigned
-    #[arg(long, value_name = "USER", conflicts_with_all = ["follow", "cursor"])]
-    assignee: Option<String>,
-    /// Show only rules with this severity level or a higher one
-    #[arg(long, value_name = "LEVEL", value_parser = parse::severity(), ignore_case = true)]
-    min_severity: Option<Severity>,
     /// Show only the finding with this ID, even if its file is gone or its rule was changed or removed
     #[arg(long, value_name = "ID")]
-    #[arg(conflicts_with_all = [
-        "ruleset", "rule", "corpus", "since", "state", "open", "suppressed", "assignee", "min_severity", "sort",
-        "limit", "follow", "cursor",
-    ])]
+    #[arg(conflicts_with_all = ["sort", "limit", "follow", "cursor"])]
     id: Option<FindingId>,
     /// Read all findings first, and print them in this order [default: by corpus and file]
     #[arg(long, value_name = "ORDER", conflicts_with_all = ["follow", "cursor"])]
@@ -120,32 +91,17 @@ pub struct Args {
     /// Show every match of a finding. In CSV, OCSF, ECS and SARIF, include the matched bytes
     #[arg(long)]
     matches: bool,
-    /// Include findings in files that have since been deleted or changed
-    #[arg(long)]
-    gone: bool,
     /// Read findings through the leader even if the object storage is a local directory
     #[arg(long)]
     through_leader: bool,
     /// Do not read or update the local index that speeds up --rule
     #[arg(long)]
     no_cache: bool,
-}
-
-fn parse_rule(text: &str) -> Result<Glob, String> {
-    types::check_rule_pattern(text)?;
-    let Ok(glob) = text.parse::<Glob>();
-    Ok(glob)
+    #[command(flatten)]
+    filter: FilterArgs,
 }
 
 impl Args {
-    fn filter(&self, matcher: Arc<Matcher>) -> Filter {
-        let (ruleset, corpus, rule) = (self.ruleset.clone(), self.corpus.clone(), self.rule.clone());
-        let since = self.since.map(|since| since.at);
-        let Self { min_severity, suppressed, .. } = *self;
-        let (gone, kept) = (self.gone || self.open, self.open);
-        Filter { ruleset, corpus, rule, since, gone, kept, min_severity, id: None, suppressed, matcher }
-    }
-
     fn reader<'a>(&self, cluster: &'a Cluster) -> ObjectReader<'a> {
         if self.through_leader { ObjectReader::through_leader(cluster) } else { ObjectReader::new(cluster) }
     }
@@ -154,10 +110,11 @@ impl Args {
     /// if there are no such findings.
     fn gone_note(&self, read: &ReadSummary) -> Option<String> {
         let findings = plural(read.gone, "finding");
-        let any_state = match (self.state.is_empty(), &self.assignee) {
-            (true, None) => "",
-            (false, None) => " of any state",
-            (_, Some(_)) => " of any state and assignee",
+        let any_state = match (self.filter.state.is_empty(), self.filter.assignee.is_empty()) {
+            _ if self.filter.searches_notes() => ", which were not searched,",
+            (true, true) => "",
+            (false, true) => " of any state",
+            (_, false) => " of any state and assignee",
         };
         (read.gone > 0).then(|| format!("{findings}{any_state} in deleted or changed files; --gone shows them"))
     }
@@ -174,9 +131,6 @@ impl Args {
 pub async fn run(mut args: Args, ctx: &mut Context) -> Result<()> {
     let Context { cluster, out } = ctx;
     let format = Format::resolve(args.format, out)?;
-    if args.open {
-        (args.state, args.suppressed) = (TriageState::OPEN.to_vec(), Some(false));
-    }
     let is_incremental = args.follow || args.cursor.is_some();
     if is_incremental && format == Format::Sarif {
         let text = "a SARIF log is one complete document; with --follow or --cursor, use json, csv, ocsf or ecs";
@@ -185,18 +139,11 @@ pub async fn run(mut args: Args, ctx: &mut Context) -> Result<()> {
     if let Some(id) = args.id {
         return Box::pin(by_id::print(id, &args, cluster, Printer::new(&args, format), out)).await;
     }
-    if let Some(since) = &mut args.since {
-        since.resolve(cluster).await?;
-    }
-    let (ruleset, corpus) = (args.ruleset.as_ref(), args.corpus.as_ref());
-    if args.open && !is_incremental {
-        names::ensure_exists_or_kept(cluster, ruleset, corpus).await?;
-    } else {
-        names::ensure_exists(cluster, ruleset, corpus).await?;
-    }
+    args.filter.resolve(cluster, !is_incremental).await?;
     // Fetch the hunts before the findings, so that incomplete output never looks complete. If a job finishes in
     // between, its findings are shown although its files are still counted as pending.
-    let hunts = incomplete::relevant_hunts(cluster.hunts(false).await?, ruleset, corpus);
+    let hunts = args.filter.hunts(cluster).await?;
+    let host_warnings = cluster.host_warnings(&args.filter.host, false).await?;
     let mut printer = Printer::new(&args, format);
     let read = if is_incremental {
         Box::pin(IncrementalPrinter::new(&args, cluster, &mut printer, out)?.run()).await?
@@ -204,7 +151,8 @@ pub async fn run(mut args: Args, ctx: &mut Context) -> Result<()> {
         Box::pin(print_all(&args, cluster, &mut printer, out)).await?
     };
     let mut reasons = incomplete::reasons(&hunts);
-    reasons.extend(args.rule.as_ref().and_then(|rule| disabled_note(rule, &hunts, printer.matcher().policy())));
+    reasons.extend(disabled_note(&args.filter.rule, &hunts, printer.policy().matcher.policy()));
+    reasons.extend(host_warnings);
     let unfinished = reasons.join("; ");
     if format == Format::Text && !is_incremental {
         notify_undated(&read);
@@ -224,32 +172,33 @@ pub async fn run(mut args: Args, ctx: &mut Context) -> Result<()> {
     Ok(read.skipped.check()?)
 }
 
-/// Returns a note if `rule` selects disabled rules, which `hunts` do not run.
-fn disabled_note(rule: &Glob, hunts: &[v1::Hunt], policy: &FindingPolicy) -> Option<String> {
+/// Returns a note if `rules` select disabled rules, which `hunts` do not run.
+fn disabled_note(rules: &[Glob], hunts: &[v1::Hunt], policy: &FindingPolicy) -> Option<String> {
     let skipping = hunts.iter().filter(|hunt| hunt.version.as_ref().is_some_and(|it| it.disabled_rules > 0));
     let rulesets: BTreeSet<_> = skipping.filter_map(|hunt| hunt.ruleset.as_ref()).map(|it| it.name.as_str()).collect();
     let mut disabled = BTreeSet::new();
     for (ruleset, overrides) in policy.overrides.iter().filter(|(name, _)| rulesets.contains(name.as_str())) {
-        let selected = overrides.iter().filter(|(target, it)| it.spec.disabled && rule.matches(&target.rule));
+        let is_named = |name: &str| rules.iter().any(|rule| rule.matches(name));
+        let selected = overrides.iter().filter(|(target, it)| it.spec.disabled && is_named(&target.rule));
         disabled.extend(selected.map(|(target, _)| (ruleset, &target.rule)));
     }
     let rules = plural(disabled.len() as u64, "disabled rule");
     (!disabled.is_empty()).then(|| format!("{rules} not run (dragnet rules overrides)"))
 }
 
-async fn print_all(args: &Args, cluster: &Cluster, printer: &mut Printer<'_>, out: &mut Out) -> Result<ReadSummary> {
+async fn print_all(args: &Args, cluster: &Cluster, printer: &mut Printer, out: &mut Out) -> Result<ReadSummary> {
     printer.refresh(cluster).await?;
-    let filter = args.filter(printer.matcher());
+    let filter = args.filter.for_reading(printer.policy());
     let mut sorted = args.sort.map(|Order::Severity| BySeverity::new(args.limit));
     let cache_dir = dirs::cache_dir().ok().filter(|_| filter.rule.is_some() && !args.no_cache);
     let mut index = cache_dir.map(|dir| RuleIndex::open(&dir.join("findings"), cluster.addresses(), cluster.tenant()));
     let rule_names = index.as_mut().map(|index| index as &mut dyn RuleNames);
     let result = read_indexed(args.reader(cluster), &filter, rule_names, |rows, presence| {
         if let Some(sorted) = &mut sorted {
-            rows.iter().filter(|row| printer.is_selected(row)).for_each(|row| sorted.add(row, presence));
+            rows.iter().filter(|row| printer.is_selected(row, presence)).for_each(|row| sorted.add(row, presence));
             return Ok(ControlFlow::Continue(()));
         }
-        let rows = printer.select(rows);
+        let rows = printer.select(rows, presence);
         printer.print(&rows, Standing { presence, ..Standing::default() }, out)?;
         anyhow::Ok(if printer.has_reached_limit() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     })

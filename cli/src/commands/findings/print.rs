@@ -1,11 +1,11 @@
 //! Prints findings with their triage and suppressions in the chosen output format, up to `--limit`.
 
-use std::{borrow::Cow, num::NonZeroU64, sync::Arc};
+use std::{borrow::Cow, num::NonZeroU64};
 
 use anyhow::Result;
-use client::{Cluster, findings::RuleStatus, policy::Policy, triage::TriageState};
-use findings::{Finding, Matcher, Presence};
-use findings_index::Triage;
+use client::{Cluster, findings::RuleStatus, policy::Policy};
+use findings::{Finding, Presence};
+use findings_index::{Filter, Triage};
 
 use super::{Args, triage};
 use crate::render::{
@@ -24,15 +24,14 @@ pub(super) struct Standing {
     pub(super) is_superseded: bool,
 }
 
-pub(super) struct Printer<'a> {
+pub(super) struct Printer {
     /// The writer for CSV, OCSF, ECS or SARIF output. `None` for text and JSON.
     pub(super) export: Option<Export>,
     /// Per-rule counts of the findings that were printed as text.
     pub(super) summary: RuleSummary,
     /// Number of suppressed findings that were printed as text.
     pub(super) suppressed: u64,
-    states: &'a [TriageState],
-    assignee: Option<&'a str>,
+    filter: Filter,
     all_matches: bool,
     remaining: u64,
     decisions: Triage,
@@ -40,14 +39,13 @@ pub(super) struct Printer<'a> {
     policy: Policy,
 }
 
-impl<'a> Printer<'a> {
-    pub(super) fn new(args: &'a Args, format: Format) -> Self {
+impl Printer {
+    pub(super) fn new(args: &Args, format: Format) -> Self {
         Self {
             export: Export::new(format, args.matches),
             summary: RuleSummary::default(),
             suppressed: 0,
-            states: &args.state,
-            assignee: args.assignee.as_deref().map(str::trim),
+            filter: args.filter.filter(),
             all_matches: args.matches,
             remaining: args.limit.map_or(u64::MAX, NonZeroU64::get),
             decisions: Triage::default(),
@@ -65,29 +63,26 @@ impl<'a> Printer<'a> {
         Ok(())
     }
 
-    pub(super) fn matcher(&self) -> Arc<Matcher> {
-        Arc::clone(&self.policy.matcher)
+    pub(super) fn policy(&self) -> &Policy {
+        &self.policy
     }
 
-    /// Returns whether a finding passes `--state` and `--assignee`.
-    pub(super) fn is_selected(&self, finding: &Finding) -> bool {
-        let decision = self.decisions.decision(&finding.id());
-        let (state, assignee) = decision.map_or((TriageState::New, ""), |it| (it.state, it.assignee.as_str()));
-        (self.states.is_empty() || self.states.contains(&state))
-            && self.assignee.is_none_or(|wanted| wanted == assignee)
+    /// Returns whether a finding passes the filters that depend on its triage.
+    pub(super) fn is_selected(&self, finding: &Finding, presence: Presence) -> bool {
+        self.filter.matches_triage(finding, presence, &self.decisions)
     }
 
     pub(super) fn has_reached_limit(&self) -> bool {
         self.remaining == 0
     }
 
-    /// Returns the findings that pass `--state`, `--assignee` and `--limit`, and counts them towards the limit.
-    pub(super) fn select<'r>(&mut self, rows: &'r [Finding]) -> Cow<'r, [Finding]> {
+    /// Returns the findings that are selected and within `--limit`, and counts them towards the limit.
+    pub(super) fn select<'r>(&mut self, rows: &'r [Finding], presence: Presence) -> Cow<'r, [Finding]> {
         let limit = usize::try_from(self.remaining).unwrap_or(usize::MAX);
-        let selected: Cow<'r, [Finding]> = if self.states.is_empty() && self.assignee.is_none() {
+        let selected: Cow<'r, [Finding]> = if rows.iter().all(|row| self.is_selected(row, presence)) {
             rows[..limit.min(rows.len())].into()
         } else {
-            rows.iter().filter(|row| self.is_selected(row)).take(limit).cloned().collect()
+            rows.iter().filter(|row| self.is_selected(row, presence)).take(limit).cloned().collect()
         };
         self.remaining -= selected.len() as u64;
         selected

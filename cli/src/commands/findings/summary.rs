@@ -3,7 +3,7 @@
 use anyhow::Result;
 use client::findings::ReadSummary;
 
-use super::{Args, Printer, Since};
+use super::{Args, FilterArgs, Printer, Since};
 use crate::render::{Out, count, one_line, plural, utc};
 
 /// Prints the table of rules, or the reason why there are no findings. Fails if some findings could not be read.
@@ -11,7 +11,7 @@ use crate::render::{Out, count, one_line, plural, utc};
 /// `unfinished` describes the hunts' remaining work. It is `None` if no hunt matches the filters.
 pub(super) fn print(
     args: &Args,
-    printer: &Printer<'_>,
+    printer: &Printer,
     read: &ReadSummary,
     unfinished: Option<&str>,
     out: &mut Out,
@@ -20,7 +20,10 @@ pub(super) fn print(
     let gone_line = args.gone_note(read).map(|note| format!("omitted: {note}"));
     if summary.is_empty() && !read.stopped_early {
         read.skipped.check()?;
-        return gone_line.into_iter().chain([no_findings(args, unfinished)]).try_for_each(|line| out.line(line));
+        return gone_line
+            .into_iter()
+            .chain([no_findings(&args.filter, unfinished)])
+            .try_for_each(|line| out.line(line));
     }
     let note = match args.limit.filter(|_| read.stopped_early) {
         Some(limit) => format!(", stopped at --limit {}", count(limit.get())),
@@ -38,13 +41,15 @@ pub(super) fn print(
     Ok(read.skipped.check()?)
 }
 
-fn no_findings(args: &Args, unfinished: Option<&str>) -> String {
+fn no_findings(args: &FilterArgs, unfinished: Option<&str>) -> String {
     let pending = match unfinished {
         None => return "no findings, because no hunt matches; `dragnet hunt list` shows all hunts".to_owned(),
         Some("") => String::new(),
         Some(unfinished) => format!(" so far; {unfinished}"),
     };
-    if let Some(name) = args.assignee.as_deref().map(str::trim) {
+    if args.is_search() || args.assignee.len() > 1 {
+        format!("no matching findings{pending}")
+    } else if let Some(name) = args.assignee.first().map(|name| name.trim()) {
         let assignee = if name.is_empty() { "without an assignee".to_owned() } else { format!("assigned to {name}") };
         format!("no matching findings {}{pending}", one_line(&assignee))
     } else if args.open {

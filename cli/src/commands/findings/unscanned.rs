@@ -11,7 +11,7 @@ use client::{
 use protocol::v1;
 use types::{Exception, Name};
 
-use super::Args;
+use super::{Args, FilterArgs, filter::only};
 use crate::render::export::Export;
 
 /// Maximum number of distinct errors in the SARIF log about segments whose file names cannot be read.
@@ -20,14 +20,17 @@ const MAX_ERRORS: usize = 10;
 pub(super) async fn add(export: &mut Export, args: &Args, cluster: &Cluster) -> Result<()> {
     let corpora = cluster.corpora().await?;
     let urls: BTreeMap<_, _> = corpora.iter().map(|corpus| (key_name(corpus.key.as_ref()), &corpus.url)).collect();
-    let name = |name: &Option<Name>| name.as_ref().map(ToString::to_string).unwrap_or_default();
-    let (tenant, ruleset, corpus) = (cluster.tenant().to_string(), name(&args.ruleset), name(&args.corpus));
+    let FilterArgs { ruleset: rulesets, corpus: selected_corpora, gone, .. } = &args.filter;
+    let name = |names: &[Name]| only(names).map(|name| name.to_string()).unwrap_or_default();
+    let allows = |names: &[Name], name: &str| names.is_empty() || names.iter().any(|it| it.as_str() == name);
+    let (tenant, ruleset, corpus) = (cluster.tenant().to_string(), name(rulesets), name(selected_corpora));
     let request = v1::ReadExceptionsRequest { tenant, ruleset, corpus, with_gaps: true };
     let mut segments = Exceptions::read(cluster, request).await?;
     let mut errors = BTreeSet::new();
     while let Some(details) = segments.next().await? {
-        let files = exceptions::files(&details)?;
-        for file in files.iter().filter(|file| args.gone || file.exception != Some(Exception::Gone)) {
+        let mut files = exceptions::files(&details)?;
+        files.retain(|file| allows(rulesets, file.ruleset) && allows(selected_corpora, file.corpus));
+        for file in files.iter().filter(|file| *gone || file.exception != Some(Exception::Gone)) {
             let path = urls.get(file.corpus).zip(file.key).map(|(url, key)| path_of(url, key));
             export.error(file.exception.map_or("partly_scanned", Exception::as_str), path.as_deref(), &describe(file));
         }

@@ -20,6 +20,12 @@ pub fn relevant_hunts(hunts: Vec<v1::Hunt>, ruleset: Option<&Name>, corpus: Opti
     relevant.collect()
 }
 
+/// Returns whether a hunt is of one of `rulesets` and in one of `corpora`. An empty list selects all.
+pub fn is_selected(hunt: &v1::Hunt, rulesets: &[String], corpora: &[String]) -> bool {
+    let allows = |names: &[String], key| names.is_empty() || names.iter().any(|name| has_name(key, name));
+    allows(rulesets, hunt.ruleset.as_ref()) && allows(corpora, hunt.corpus.as_ref())
+}
+
 /// Returns the reasons why findings may be incomplete. Empty if every file has a result.
 pub fn reasons(hunts: &[v1::Hunt]) -> Vec<String> {
     let mut reasons = Vec::new();

@@ -21,7 +21,7 @@ pub use history::{RuleCatalog, RuleStatus, find_in_history};
 pub use listing::Listing;
 pub use objects::ObjectReader;
 pub use pass::{Batch, Pass};
-pub use read::{Filter, ReadSummary, RuleNames, read, read_indexed};
+pub use read::{Condition, Filter, ReadSummary, RuleNames, read, read_indexed};
 pub use skipped::{SkippedObjects, is_lost_object, report_lost_object};
 pub use superseded::remove_found_in_history;
 pub use unseen::{LastPass, UnseenBatch, UnseenReader};

@@ -1,10 +1,10 @@
 //! Reads findings. The leader lists the committed objects, and this module fetches and decodes them.
 
-use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc};
+use std::{collections::BTreeSet, fmt, ops::ControlFlow, sync::Arc};
 
-use findings::{Finding, FindingId, Matcher, Presence};
+use findings::{Finding, FindingId, HostPatterns, Matcher, Presence};
 use protocol::v1;
-use types::{Digest, Name, RuleOverride, Severity, Timestamp};
+use types::{Digest, Name, Timestamp};
 
 use super::{Glob, ObjectReader, Pass, SkippedObjects};
 use crate::{Error, Result};
@@ -21,38 +21,31 @@ pub struct Filter {
     pub gone: bool,
     /// Together with `gone`, includes the findings that are kept only because work on them has started.
     pub kept: bool,
-    /// Excludes findings with a lower severity level or with none.
-    pub min_severity: Option<Severity>,
     pub id: Option<FindingId>,
-    /// Selects only the findings that `matcher` suppresses, or only the others.
-    pub suppressed: Option<bool>,
+    /// Further conditions. Unlike `ruleset`, `corpus` and `rule`, they save no reads.
+    pub condition: Option<Arc<dyn Condition>>,
     /// The tenant's policy, from [`Cluster::policy`](crate::Cluster::policy). Its severity overrides are applied to
     /// each finding before the filter.
     pub matcher: Arc<Matcher>,
+    /// The tenant's host patterns, which give each finding its host before the filter.
+    pub host_patterns: Arc<HostPatterns>,
+}
+
+/// A condition on findings that may depend on the tenant's policy.
+pub trait Condition: fmt::Debug + Send + Sync {
+    /// Returns whether a finding meets the condition under the policy `matcher`.
+    fn matches(&self, finding: &Finding, matcher: &Matcher) -> bool;
+
+    /// Returns a digest that changes whenever other findings may match.
+    fn fingerprint(&self, matcher: &Matcher) -> Digest;
 }
 
 impl Filter {
-    /// Returns whether a finding with the ID `id` meets the conditions on time, severity, suppression and ID.
+    /// Returns whether a finding with the ID `id` meets the conditions that apply after decoding.
     pub(super) fn matches(&self, finding: &Finding, id: FindingId) -> bool {
         self.id.is_none_or(|wanted| wanted == id)
             && self.since.is_none_or(|since| finding.first_found.is_some_and(|time| time >= since))
-            && self.min_severity.is_none_or(|min| findings::severity_level(finding) >= Some(min))
-            && self.suppressed.is_none_or(|wanted| wanted == self.matcher.verdict(finding).suppression.is_some())
-    }
-
-    /// Describes the parts of the policy that decide which findings match. Empty if there are none.
-    pub(super) fn describe_policy(&self) -> String {
-        let mut parts = Vec::new();
-        if let Some(wanted) = self.suppressed {
-            parts.push(format!(" suppressed={wanted} {}", self.matcher.key()));
-        }
-        if self.min_severity.is_some() {
-            for (ruleset, rules) in &self.matcher.policy().overrides {
-                let level = |stored: &RuleOverride| stored.spec.severity.map_or("", Severity::as_str);
-                parts.extend(rules.iter().map(|(rule, stored)| format!(" {ruleset}/{rule}={}", level(stored))));
-            }
-        }
-        if parts.is_empty() { String::new() } else { format!(" {}", Digest::of(parts.concat().as_bytes())) }
+            && self.condition.as_ref().is_none_or(|condition| condition.matches(finding, &self.matcher))
     }
 }
 
@@ -140,47 +133,4 @@ pub(super) fn sort(rows: &mut [Finding]) {
             &b.rule,
         ))
     });
-}
-
-#[cfg(test)]
-mod tests {
-    use types::{FindingPolicy, OverrideSpec, RuleRef};
-
-    use super::*;
-
-    fn finding() -> Finding {
-        let bytes = include_bytes!("../../../findings/testdata/findings-67ba489.parquet");
-        Finding { ruleset: "rules".to_owned(), ..findings::decode(bytes.as_slice().into()).unwrap().remove(0) }
-    }
-
-    fn matcher(rule: &str, disabled: bool, severity: Option<Severity>) -> Arc<Matcher> {
-        let spec = OverrideSpec { disabled, severity, reason: "noisy".to_owned() };
-        let stored = RuleOverride { spec, managed: false, by: "ada".to_owned(), at: Timestamp(1) };
-        let mut policy = FindingPolicy::default();
-        let rules = policy.overrides.entry("rules".parse().unwrap()).or_default();
-        rules.insert(RuleRef { rule: rule.to_owned(), namespace: None }, stored);
-        Arc::new(Matcher::new(Arc::new(policy), Timestamp(1)))
-    }
-
-    #[test]
-    fn suppressed_findings_are_selected_only_on_request() {
-        let finding = finding();
-        let matches = |suppressed: Option<bool>| {
-            let filter = Filter { suppressed, matcher: matcher(&finding.rule, true, None), ..Filter::default() };
-            filter.matches(&finding, finding.id())
-        };
-        assert_eq!([None, Some(true), Some(false)].map(matches), [true, true, false]);
-    }
-
-    #[test]
-    fn policy_is_described_only_if_it_affects_the_selection() {
-        let describe = |min_severity, suppressed, matcher| {
-            Filter { min_severity, suppressed, matcher, ..Filter::default() }.describe_policy()
-        };
-        let (low, high) = (Some(Severity::Low), Some(Severity::High));
-        assert_eq!(describe(None, None, matcher("a", true, high)), "");
-        assert_eq!(describe(high, None, Arc::default()), "");
-        assert_ne!(describe(high, None, matcher("a", false, low)), describe(high, None, matcher("a", false, high)));
-        assert_ne!(describe(None, Some(false), matcher("a", true, None)), describe(None, Some(false), Arc::default()));
-    }
 }

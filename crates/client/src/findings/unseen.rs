@@ -43,21 +43,18 @@ pub struct UnseenBatch {
 impl<'a> UnseenReader<'a> {
     /// Starts a pass over the findings objects that have changed since `last`.
     ///
-    /// If the caller filters the findings further, it must describe that filter in `extra_filter`. Changing the text
-    /// causes all objects to be read again, since a new filter may select other findings.
+    /// After a change of the filter, all objects are read again, because it may select other findings.
     pub fn start<'b>(
         reader: &'b ObjectReader<'_>,
         filter: &'a Filter,
-        extra_filter: &'b str,
         last: &'b LastPass,
     ) -> BoxFuture<'b, Result<Self>>
     where
         'a: 'b,
     {
         Box::pin(async move {
-            let severity = filter.min_severity.map(|min| format!(" {min}")).unwrap_or_default();
-            let policy = filter.describe_policy();
-            let selection = format!("{:?} {} {extra_filter}{severity}{policy}", filter.rule, filter.gone);
+            let condition = filter.condition.as_ref().map(|condition| condition.fingerprint(&filter.matcher));
+            let selection = format!("{:?} {} {condition:?} {:?}", filter.rule, filter.gone, filter.host_patterns);
             let (cluster, tenant) = (reader.cluster(), reader.cluster().tenant().to_string());
             let continues = last.selection == selection && last.remaining_changes > 0;
             let cursor = if continues { last.listing_cursor.clone() } else { String::new() };

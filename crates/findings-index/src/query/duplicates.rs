@@ -72,12 +72,7 @@ impl Duplicates {
     /// Returns whether a query shows the row.
     #[inline]
     pub(super) fn shows(&self, id: &FindingId, rank: Rank, filter: &Filter, triage: &Triage) -> bool {
-        let is_included = || match rank.presence {
-            Presence::Current => true,
-            Presence::Gone if filter.gone => true,
-            Presence::Gone | Presence::Kept => filter.inbox && triage.state(id).is_open(),
-        };
-        rank.is_current() || (is_included() && self.best.get(id) == Some(&rank))
+        rank.is_current() || (filter.includes(rank.presence, id, triage) && self.best.get(id) == Some(&rank))
     }
 }
 

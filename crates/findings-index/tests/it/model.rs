@@ -197,6 +197,13 @@ fn all_pages<T>(total: usize, page: impl Fn(Option<Cursor>) -> Page<T>) -> Vec<T
 
 fn check_pages(snapshot: &Snapshot, triage: &Triage, model: &Model, Query(filter, prefix): &Query) {
     let mut expected = model.select(filter, prefix.as_deref());
+    // The CLI applies the same filter to findings that it reads from their objects.
+    let mut unindexed = model.select(&Filter { gone: filter.gone, ..Filter::default() }, None);
+    unindexed.retain(|it| {
+        client::findings::Condition::matches(filter, it, &model.matcher)
+            && filter.matches_triage(it, findings::Presence::Current, triage)
+    });
+    assert_eq!(unindexed, expected);
     if filter.sort == SortBy::Severity {
         expected.sort_by_cached_key(|finding| Reverse(model.level(finding)));
     }

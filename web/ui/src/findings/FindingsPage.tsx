@@ -80,7 +80,7 @@ export function FindingsPage() {
               onClick={() => setFacetsChoice(!showFacets)}
             />
             <SearchInput
-              label="Search by path or SHA-256"
+              label="Search by path, note or SHA-256"
               value={searchText(filter)}
               onChange={(text) => update(parseSearch(text), { replace: true })}
             />

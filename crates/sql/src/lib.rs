@@ -18,6 +18,7 @@ mod names;
 mod partly_scanned;
 mod policies;
 mod query;
+mod triage;
 
 pub use database::create_table;
 pub use error::{Error, QueryError, Result};

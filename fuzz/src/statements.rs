@@ -14,6 +14,7 @@ pub(crate) fn check(text: &str) {
         yara_x_feature(statement.text, "syntax error");
     }
     oversized_sets(text);
+    rules::headers(text).for_each(drop);
     let dropped: Vec<_> = found.iter().map(|statement| Dropped::with_reason(&source, statement, "dropped")).collect();
     assert_eq!(source.without(&dropped, str::to_owned).rules().count(), 0, "a rule is outside every statement");
 }

@@ -168,7 +168,7 @@ fn definitions(artifact: &RulesetArtifact, costs: &[v1::UnitCost], name: &str) -
 }
 
 /// Returns, for each source, the unit of each of its rules. The inactive copies of an included rule have none.
-fn units_by_source(artifact: &RulesetArtifact) -> Vec<HashMap<&str, Digest>> {
+pub(crate) fn units_by_source(artifact: &RulesetArtifact) -> Vec<HashMap<&str, Digest>> {
     let mut by_source = vec![HashMap::new(); artifact.sources.len()];
     for unit in &artifact.units {
         if let Some(units) = by_source.get_mut(unit.source as usize) {

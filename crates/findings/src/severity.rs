@@ -38,7 +38,7 @@ const NAMES: [(&str, Scale); 11] = [
 /// Returns the severity from the rule's metadata. The severity can be any text. Metadata names are matched
 /// case-insensitively.
 pub fn severity(finding: &Finding) -> Option<String> {
-    stated(finding).into_iter().next().map(|(text, _)| text)
+    stated(&metadata(finding)).into_iter().next().map(|(text, _)| text)
 }
 
 /// Returns the finding's severity level: its [override](Finding::severity_override), or else the rule's own level.
@@ -50,12 +50,17 @@ pub fn severity_level(finding: &Finding) -> Option<Severity> {
 ///
 /// The level comes from the first metadata entry with a recognized value, or else from the highest tag.
 pub fn stated_severity_level(finding: &Finding) -> Option<Severity> {
-    let stated = stated(finding);
+    severity_of_rule(&metadata(finding), &finding.tags)
+}
+
+/// Returns the severity level that a rule with this metadata and these tags states.
+pub fn severity_of_rule(metadata: &[(String, Value)], tags: &[String]) -> Option<Severity> {
+    let stated = stated(metadata);
     let from_metadata = |is_hint: bool| {
         let mut entries = stated.iter().filter(|(_, scale)| (*scale == Scale::Hint) == is_hint);
         entries.find_map(|(text, scale)| severity_of_word(text).or_else(|| level_of_number(text, *scale)))
     };
-    let from_tags = || finding.tags.iter().filter_map(|tag| level_of_tag(tag)).max();
+    let from_tags = || tags.iter().filter_map(|tag| level_of_tag(tag)).max();
     from_metadata(false).or_else(from_tags).or_else(|| from_metadata(true))
 }
 
@@ -76,9 +81,12 @@ pub fn severity_of_word(word: &str) -> Option<Severity> {
     })
 }
 
+fn metadata(finding: &Finding) -> Vec<(String, Value)> {
+    serde_json::from_str(&finding.metadata).unwrap_or_default()
+}
+
 /// Returns the values of the metadata entries that state a severity, in order of preference.
-fn stated(finding: &Finding) -> Vec<(String, Scale)> {
-    let metadata: Vec<(String, Value)> = serde_json::from_str(&finding.metadata).unwrap_or_default();
+fn stated(metadata: &[(String, Value)]) -> Vec<(String, Scale)> {
     let mut stated = Vec::new();
     for (candidate, scale) in NAMES {
         let entries = metadata.iter().filter(|(name, _)| name.eq_ignore_ascii_case(candidate));

@@ -70,7 +70,12 @@ impl AlertFilter {
     /// Returns whether the filter selects this ruleset and corpus. For an alert about unscanned files, the filter's
     /// other fields do not apply.
     pub fn selects_hunt(&self, ruleset: &Name, corpus: &Name) -> bool {
-        any_or_empty(&self.rulesets, |name| name == ruleset) && any_or_empty(&self.corpora, |name| name == corpus)
+        self.selects_ruleset(ruleset) && any_or_empty(&self.corpora, |name| name == corpus)
+    }
+
+    /// Returns whether the filter selects this ruleset in any corpus.
+    pub fn selects_ruleset(&self, ruleset: &Name) -> bool {
+        any_or_empty(&self.rulesets, |name| name == ruleset)
     }
 
     /// Returns whether the filter selects a finding of a [selected hunt](Self::selects_hunt).

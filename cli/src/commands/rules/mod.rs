@@ -7,6 +7,7 @@ pub(super) mod overrides;
 pub(super) mod reads;
 mod selective;
 mod test;
+mod unrouted;
 mod weak;
 
 use std::{
@@ -380,6 +381,7 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
     let version = pushed.version.clone().unwrap_or_default();
     let digest = version.digest().context("the leader sent an invalid response")?;
     let estimates = reads::brief(&ctx.cluster, &name).await;
+    let unrouted = unrouted::check(&ctx.cluster, &name, &corpora, &artifact).await;
     if ctx.out.is_json() {
         return ctx.out.value(&serde_json::json!({
             "name": name,
@@ -396,7 +398,11 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
             "engine": artifact.engine,
             "engine_before": engine_before,
             "reads": estimates.map(|it| it.corpora),
+            "unrouted": unrouted,
         }));
+    }
+    if let Some(unrouted) = &unrouted {
+        unrouted::print(unrouted, pushed.created);
     }
     let version_ref = format!("version {} ({})", version.number, digest.short());
     let mut corpora: Vec<String> = corpora.iter().map(ToString::to_string).collect();

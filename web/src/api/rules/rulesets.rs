@@ -1,6 +1,10 @@
 //! Reads, saves, pauses and retires rulesets.
 
-use authoring::{push, submission::Purpose};
+use authoring::{
+    push,
+    submission::Purpose,
+    unrouted::{Routes, Unrouted},
+};
 use client::{Cluster, names};
 use protocol::v1;
 use serde::Deserialize;
@@ -113,13 +117,25 @@ pub(super) async fn save(
         None => None,
     };
     let compiled = scope.state().features.rule_compiler.compile(sources, Purpose::Save { base }, engine).await?;
+    let unrouted = Box::pin(unrouted(cluster, &name, &names, &compiled.artifact)).await?;
     let (key, artifact, priority) =
         (Some(cluster.key(&name)), compiled.artifact.into_bytes(), wire_priority(priority).into());
     let request = v1::SaveRulesetRequest { key, artifact, corpora, priority, base_version, allow_engine_change };
     let saved = cluster.save_ruleset(request).await?;
     let missing_corpora = push::missing_corpora(cluster, &names).await?.into_iter().map(Name::to_string).collect();
     let warnings = compiled.warnings.into_iter().map(problem).collect();
-    Ok(Json(SavedRuleset { ruleset: fetch(cluster, &name).await?, created: saved.created, missing_corpora, warnings }))
+    let ruleset = fetch(cluster, &name).await?;
+    Ok(Json(SavedRuleset { ruleset, created: saved.created, missing_corpora, warnings, unrouted }))
+}
+
+/// Returns the warning about the rules in an artifact, given as JSON, whose findings would reach no destination.
+async fn unrouted(cluster: &Cluster, name: &Name, corpora: &[Name], json: &str) -> Result<Option<Unrouted>, ApiError> {
+    let Some(routes) = Routes::read(cluster, name, corpora).await? else {
+        return Ok(Some(Unrouted::without_destinations()));
+    };
+    let json = json.to_owned();
+    let check = move || serde_json::from_str(&json).map(|artifact: RulesetArtifact| routes.unrouted(&artifact));
+    tokio::task::spawn_blocking(check).await?.map_err(|error| ApiError::internal(&error))
 }
 
 /// Pause, resume or retire a ruleset

@@ -136,6 +136,9 @@ pub(super) struct SavedRuleset {
     pub(super) missing_corpora: Vec<String>,
     /// Warnings from the compiler, and about lines of hash lists that were skipped.
     pub(super) warnings: Vec<RuleProblem>,
+    /// Null unless no alert destination would receive the findings of some rules.
+    #[schema(required)]
+    pub(super) unrouted: Option<authoring::unrouted::Unrouted>,
 }
 
 #[derive(Debug, Deserialize, ToSchema)]

@@ -39,8 +39,10 @@ export function RulesetNotices({ ruleset, workspace, saved }: RulesetNoticesProp
         <Notice tone={saved.missing_corpora.length > 0 ? "warning" : "success"} action={next}>
           Version {saved.ruleset.version} is deployed.
           {saved.missing_corpora.length > 0 && ` These corpora do not exist yet: ${saved.missing_corpora.join(", ")}.`}
+          {saved.unrouted?.has_destinations === false && " There is no alert destination yet."}
         </Notice>
       )}
+      {fresh && saved.unrouted?.has_destinations && <UnroutedNotice message={saved.unrouted.message} />}
       {fresh && <SkippedLines problems={saved.warnings} sources={deployed.sources} />}
       {outdated && (
         <Notice
@@ -60,6 +62,19 @@ export function RulesetNotices({ ruleset, workspace, saved }: RulesetNoticesProp
       <FeedNotice ruleset={name} />
       {deployed.skipped.length > 0 && <Skipped skipped={deployed.skipped} />}
     </div>
+  );
+}
+
+function UnroutedNotice({ message }: { message: string }) {
+  const action = (
+    <LinkButton size="small" to="/alerts">
+      Show destinations
+    </LinkButton>
+  );
+  return (
+    <Notice tone="warning" action={action}>
+      {message.charAt(0).toUpperCase() + message.slice(1)}.
+    </Notice>
   );
 }
 

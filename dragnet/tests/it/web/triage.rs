@@ -1,0 +1,123 @@
+//! Tests that the HTTP API, the CLI and SQL agree about findings and their triage.
+
+use std::{collections::BTreeSet, fs};
+
+use serde_json::{Value, json};
+use types::Digest;
+
+use super::{Client, Web};
+use crate::cluster::eventually;
+
+const FINDINGS: &str = "/tenants/default/findings";
+const RULES: &str = r#"
+rule needle : sharp { meta: score = 75 strings: $a = "needle" condition: $a }
+rule hay { strings: $a = "hay" condition: $a }
+"#;
+
+/// Starts a cluster with 4 findings: both rules in `box/One.txt`, and `hay` in `box/two.txt` and the deleted
+/// `barn/old`. The finding of `needle` is in progress, and has had two notes.
+fn start() -> (Web, Client) {
+    let web = Web::start();
+    let (cluster, admin) = (&web.cluster, web.admin());
+    let barn = cluster.write_dir("barn", &[("old", "old hay"), ("clean", "straw")]);
+    let files = cluster.write_dir("box", &[("One.txt", "a needle in hay"), ("two.txt", "hay")]);
+    for (name, dir) in [("barn", &barn), ("box", &files)] {
+        cluster.ok(&["corpus", "add", name, dir.to_str().unwrap(), "--list-every", "200ms"]);
+    }
+    cluster.ok(&["rules", "push", cluster.write_dir("words", &[("words.yar", RULES)]).to_str().unwrap()]);
+    cluster.ok(&["hunt", "watch", "--until-caught-up"]);
+    fs::remove_file(barn.join("old")).unwrap();
+    eventually("the deletion is noticed", || items(&admin, "").len() == 3 && items(&admin, "gone=true").len() == 4);
+    for note in ["Ticket INC-42", "Überprüft, see two.txt"] {
+        let change = json!({"filter": {"rule": ["needle"]}, "state": "in_progress", "assignee": "ada", "note": note});
+        admin.post(&format!("{FINDINGS}/triage"), &change).ok();
+    }
+    (web, admin)
+}
+
+fn items(client: &Client, query: &str) -> Vec<Value> {
+    client.get(&format!("{FINDINGS}?{query}")).ok()["items"].as_array().unwrap().clone()
+}
+
+fn ids<'a>(findings: impl IntoIterator<Item = &'a Value>) -> BTreeSet<String> {
+    findings.into_iter().map(|finding| finding["id"].as_str().unwrap().to_owned()).collect()
+}
+
+#[test]
+fn cli_and_sql_agree_with_the_api() {
+    let (web, admin) = start();
+    check_filters(&web, &admin);
+    check_sql(&web, &admin);
+}
+
+fn check_filters(web: &Web, admin: &Client) {
+    let hash = Digest::of(b"a needle in hay").to_string();
+    let (sha256, file_sha256) = (format!("sha256={hash}"), format!("file_sha256={}", &hash[..6]));
+    for (query, expected) in [
+        ("tag=sharp", 1),
+        ("severity=75", 1),
+        ("severity=none&severity=low", 2),
+        ("min_severity=high", 1),
+        ("rule=n*&rule=hay", 3),
+        ("corpus=barn&corpus=box&gone=true", 4),
+        ("ruleset=words&corpus=barn&inbox=true", 1),
+        ("path=ONE.TXT", 2),
+        (sha256.as_str(), 2),
+        (file_sha256.as_str(), 2),
+        ("until=2001-01-01T00:00:00Z", 0),
+        ("since=2001-01-01T00:00:00Z&until=2999-01-01T00:00:00Z", 3),
+        ("assignee=ada&assignee=bob", 1),
+        ("assignee=&state=new&suppressed=false&inbox=true", 3),
+        ("note=überprüft", 1),
+        ("note=inc-42", 1),
+        ("note=One.txt", 0),
+        ("text=two.txt", 2),
+    ] {
+        let option = |pair: &str| {
+            let (name, value) = pair.split_once('=').unwrap();
+            format!("--{}={value}", name.replace('_', "-")).trim_end_matches("=true").to_owned()
+        };
+        let options: Vec<_> = query.split('&').map(option).collect();
+        let args: Vec<_> = ["findings"].into_iter().chain(options.iter().map(String::as_str)).collect();
+        let files = web.cluster.objects(&args);
+        let listed = ids(files.iter().flat_map(|file| file["rules"].as_array().unwrap()));
+        assert_eq!((listed.len(), &listed), (expected, &ids(&items(admin, query))), "{query}");
+    }
+    assert!(web.cluster.ok(&["findings", "--note", "nowhere"]).contains("no matching findings"));
+}
+
+fn check_sql(web: &Web, admin: &Client) {
+    let query =
+        "select finding_id, triage_state, triage_assignee, triage_note, triage_user, triage_at_ms from findings";
+    let rows = web.cluster.objects(&["sql", query]);
+    assert_eq!(rows.len(), 4);
+    for finding in items(admin, "gone=true") {
+        let id = finding["id"].as_str().unwrap();
+        let triage = web.cluster.objects(&["findings", "--id", id]).remove(0)["rules"][0]["triage"].take();
+        let expected = json!({
+            "finding_id": id, "triage_state": finding["triage"]["state"], "triage_user": triage["user"],
+            "triage_assignee": (finding["rule"] == "needle").then_some("ada"), "triage_at_ms": triage["at_ms"],
+            "triage_note": (finding["rule"] == "needle").then_some("Überprüft, see two.txt"),
+        });
+        assert!(rows.contains(&expected), "{expected} is not in {rows:?}");
+    }
+    let join = "select state, count(*) as n from findings join rulesets using (ruleset) group by state";
+    assert_eq!(web.cluster.objects(&["sql", join]), [json!({"state": "active", "n": 4})]);
+}
+
+#[test]
+fn saving_a_ruleset_warns_about_rules_without_a_destination() {
+    let web = Web::start();
+    let admin = web.admin();
+    let save = |base_version: u32| {
+        let request = json!({"sources": [{"path": "words.yar", "text": RULES}], "base_version": base_version});
+        admin.put("/tenants/default/rulesets/words", &request).ok()["unrouted"].take()
+    };
+    assert_eq!(save(0)["has_destinations"], false);
+    let receiver = crate::alerts::receiver::Receiver::start();
+    for (filter, expected) in [(json!({"min_severity": "high"}), json!(["hay"])), (json!({}), Value::Null)] {
+        let request = json!({"format": "json", "url": receiver.origin(), "filter": filter});
+        admin.put("/tenants/default/destinations/hook", &request).ok();
+        assert_eq!(save(1)["rules"], expected);
+    }
+}

@@ -8,8 +8,10 @@ use crate::{FetchError, Request};
 
 /// All bytes but the unreserved characters of RFC 3986.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-/// Minimum length of a token that is looked for in responses. A shorter one could occur in them by chance.
-const MIN_SOUGHT_BYTES: usize = 16;
+/// Minimum length of a token that cannot occur in a response by chance. A shorter one counts only as a whole word.
+const MIN_UNIQUE_BYTES: usize = 16;
+/// The text that replaces a token. Asterisks before a slash would end a YARA comment.
+const MASK: &str = "REDACTED";
 
 /// Checks that `credentials` can be sent in `header`, and in the placeholder of `source` if it has one.
 ///
@@ -41,7 +43,7 @@ pub fn check_placement(
 
 /// Masks the token in a message about a download. The message may quote a part that was compressed when it arrived.
 pub fn mask_token(message: String, credentials: Option<&FeedCredentials>) -> String {
-    credentials.and_then(|credentials| PlacedToken(credentials.secret.expose()).masked(&message)).unwrap_or(message)
+    credentials.map(|credentials| PlacedToken(credentials.secret.expose()).masked(&message)).unwrap_or(message)
 }
 
 /// A token that is sent in a header or in the URL, instead of as basic or bearer authentication.
@@ -64,20 +66,44 @@ impl<'a> PlacedToken<'a> {
 
     pub(crate) fn occurs_in(&self, url: &Url) -> bool {
         let decoded = percent_decode_str(url.as_str()).decode_utf8_lossy().to_ascii_lowercase();
-        self.0.len() >= MIN_SOUGHT_BYTES && decoded.contains(&self.0.to_ascii_lowercase())
+        self.offsets(&decoded, &self.0.to_ascii_lowercase()).next().is_some()
     }
 
     /// Masks the token in a text that quotes the request, from where it would reach rules and error messages.
+    ///
+    /// A short token is masked only in comment lines, because elsewhere it may be a part of a rule.
     pub(crate) fn mask_in(&self, body: Vec<u8>) -> Vec<u8> {
-        let masked = str::from_utf8(&body).ok().filter(|text| !text.contains('\0')).and_then(|text| self.masked(text));
-        masked.map_or(body, String::into_bytes)
+        let quotes_token = |text: &&str| text.contains(self.0) || text.contains(&self.encoded());
+        let Some(text) = str::from_utf8(&body).ok().filter(|text| !text.contains('\0')).filter(quotes_token) else {
+            return body;
+        };
+        if self.0.len() >= MIN_UNIQUE_BYTES {
+            return self.masked(text).into_bytes();
+        }
+        let is_comment = |line: &str| ["//", "# "].iter().any(|start| line.trim_start().starts_with(start));
+        let mask = |line: &str| if is_comment(line) { self.masked(line) } else { line.to_owned() };
+        text.split_inclusive(['\n', '\r']).map(mask).collect::<String>().into_bytes()
     }
 
-    /// Returns `text` without the token, or `None` if it does not quote it.
-    fn masked(&self, text: &str) -> Option<String> {
-        let encoded = self.encoded();
-        let quotes_token = self.0.len() >= MIN_SOUGHT_BYTES && (text.contains(self.0) || text.contains(&encoded));
-        quotes_token.then(|| text.replace(self.0, "***").replace(&encoded, "***"))
+    /// Returns `text` with [`MASK`] in place of the plain and the encoded token.
+    fn masked(&self, text: &str) -> String {
+        [self.0, &self.encoded()].into_iter().fold(text.to_owned(), |text, form| {
+            let (mut masked, mut end) = (String::new(), 0);
+            for start in self.offsets(&text, form) {
+                masked.extend([&text[end..start], MASK]);
+                end = start + form.len();
+            }
+            masked + &text[end..]
+        })
+    }
+
+    /// Returns the offsets at which `text` quotes a `form` of the token.
+    fn offsets(&self, text: &str, form: &str) -> impl Iterator<Item = usize> {
+        let is_unique = self.0.len() >= MIN_UNIQUE_BYTES;
+        let is_letter = |c: char| c.is_ascii_alphanumeric();
+        let is_word =
+            move |at: usize| !text[..at].ends_with(is_letter) && !text[at + form.len()..].starts_with(is_letter);
+        text.match_indices(form).map(|(at, _)| at).filter(move |&at| is_unique || is_word(at))
     }
 }
 
@@ -95,10 +121,18 @@ mod tests {
         let occurs_in = |url: &str| TOKEN.occurs_in(&parse_url(url).unwrap());
         assert!(occurs_in(url.as_str()) && occurs_in("https://cdn.example/0123456789/a+b&c=d"));
         assert!(!occurs_in("https://cdn.example/0123456789"));
-        assert_eq!(TOKEN.mask_in(format!("# {encoded} {}", TOKEN.0).into_bytes()), b"# *** ***");
-        assert_eq!(PlacedToken("rule").mask_in(b"rule a".to_vec()), b"rule a");
+        assert_eq!(TOKEN.mask_in(format!("/* {encoded}/a{} */", TOKEN.0).into_bytes()), b"/* REDACTED/aREDACTED */");
         let credentials = FeedCredentials::new(None, TOKEN.0).unwrap();
-        assert_eq!(mask_token(format!("unknown {}", TOKEN.0), Some(&credentials)), "unknown ***");
+        assert_eq!(mask_token(format!("unknown {}", TOKEN.0), Some(&credentials)), "unknown REDACTED");
+    }
+
+    #[test]
+    fn short_token_counts_as_a_whole_word_and_never_changes_a_rule() {
+        let token = PlacedToken("rule");
+        let occurs_in = |url: &str| token.occurs_in(&parse_url(url).unwrap());
+        assert_eq!(["https://cdn.example/a?key=RULE", "https://cdn.example/rules"].map(occurs_in), [true, false]);
+        assert_eq!(token.mask_in(b"// rules?key=rule\nrule a".to_vec()), b"// rules?key=REDACTED\nrule a");
+        assert_eq!(token.masked("unknown key rule in rules"), "unknown key REDACTED in rules");
     }
 
     #[test]

@@ -111,7 +111,8 @@ impl<'a> Poll<'a> {
         {
             return self.hold(revision, hold, artifact).boxed().await;
         }
-        let report = report.map(|it| FeedReport { skipped: it.skipped.into_iter().map(mask).collect(), ..it });
+        let report =
+            report.map(|it| FeedReport { skipped: it.skipped.into_iter().map(mask).collect(), ..it }.bounded());
         self.apply(revision, artifact, report).boxed().await
     }
 

@@ -90,7 +90,7 @@ pub use preconditions::{
     Comparison, Literal, Operator, Piece, Precondition, PreconditionDisplay, Requirement, Test, TextVariable, Value,
 };
 pub use sets::{MAX_SET_MEMBERS, oversized_sets};
-pub use skipped_links::{skipped_documents_file, skipped_extensions_file, skipped_links_file};
+pub use skipped_links::{skipped_documents_file, skipped_extensions_file, skipped_links_file, skipped_lists_file};
 pub use split::{split, split_for};
 pub use statement::{Statement, StatementKind, statements};
 pub use stream::is_stream;

@@ -17,6 +17,18 @@ pub fn skipped_extensions_file<'a>(paths: impl Iterator<Item = &'a str>) -> Opti
     Some(("dragnet-skipped-files.yar", records(paths, WRONG_EXTENSION)?))
 }
 
+/// Like [`skipped_links_file`], but for documents beside hash lists that cannot be read or have no hashes.
+pub fn skipped_documents_file<'a>(paths: impl Iterator<Item = &'a str>) -> Option<(&'static str, Vec<u8>)> {
+    let reason = "it cannot be read or has no hashes; `dragnet rules check` on the file gives the reason";
+    Some(("dragnet-skipped-documents.yar", records(paths, reason)?))
+}
+
+/// Like [`skipped_links_file`], but for files beside rules that are named like hash lists, and too large to examine.
+pub fn skipped_lists_file<'a>(paths: impl Iterator<Item = &'a str>) -> Option<(&'static str, Vec<u8>)> {
+    let reason = "a file beside rule files is not loaded; if it is a hash list, give it its own feed";
+    Some(("dragnet-skipped-lists.yar", records(paths, reason)?))
+}
+
 fn records<'a>(paths: impl Iterator<Item = &'a str>, reason: &str) -> Option<Vec<u8>> {
     let record = |path: &str| Problem::for_file(path, Severity::Warning, reason).to_skipped(path).to_comment();
     let text: String = paths.take(MAX_PATHS).map(record).collect();

@@ -95,7 +95,7 @@ impl<'r> Repository<'r> {
         Ok(Some(String::from_utf8_lossy(&commit).trim().to_owned()))
     }
 
-    /// Reads the rule files below `path`, and the files that they include.
+    /// Reads the rule files below `path`, the files that they include, and the possible hash lists beside them.
     async fn read(&self, commit: &str, path: &str) -> Result<Content, FetchError> {
         let (tree, path) = (self.run("ls-tree", &["-r", "-l", "-z", commit], b"").await?, path.to_owned());
         let entries = blocking(move || output::entries(&tree)).await?;
@@ -121,8 +121,17 @@ impl<'r> Repository<'r> {
                 Err(reason) => return Ok(Content::Unusable(reason)),
             }
         }
-        let skipped_links = rules::skipped_links_file(skipped_links.iter().map(String::as_str));
-        for (path, records) in skipped_links.into_iter().chain(rules::skipped_extensions_file(selection.misnamed())) {
+        // The worker reports the hash lists among the files that nothing includes.
+        let (lists, unread_lists) = selection.take_lists();
+        if !lists.is_empty() {
+            self.read_blobs(lists, &mut includes).await?;
+        }
+        let skipped = [
+            rules::skipped_links_file(skipped_links.iter().map(String::as_str)),
+            rules::skipped_extensions_file(selection.misnamed()),
+            rules::skipped_lists_file(unread_lists.iter().map(String::as_str)),
+        ];
+        for (path, records) in skipped.into_iter().flatten() {
             rules.entry(path.to_owned()).or_insert(records);
         }
         Ok(Content::Files { rules, includes })

@@ -8,6 +8,10 @@ use types::MAX_RULESET_BYTES;
 use super::output::Blob;
 
 const MAX_FILES: usize = 20_000;
+/// The extensions of files that may be hash lists.
+const LIST_EXTENSIONS: [&str; 7] = ["csv", "tsv", "txt", "json", "md5", "sha1", "sha256"];
+/// Maximum total size of the possible hash lists that are read only to report them.
+const MAX_LIST_BYTES: usize = 8 << 20;
 
 /// The files to read from a commit, with running totals for the size limits. Paths are relative to the feed's
 /// configured directory.
@@ -58,6 +62,22 @@ impl Selection {
         let taken: Vec<_> = self.others.extract_if(.., |blob| names.contains(base_name(&blob.path))).collect();
         self.count(&taken)?;
         Ok(taken)
+    }
+
+    /// Takes the remaining files that are named like hash lists. Returns the smallest ones that fit the limits, and the
+    /// paths of the others.
+    pub(super) fn take_lists(&mut self) -> (Vec<Blob>, Vec<String>) {
+        let is_list = |path: &str| {
+            let extension = path.rsplit_once('.').map_or("", |(_, extension)| extension);
+            LIST_EXTENSIONS.iter().any(|it| extension.eq_ignore_ascii_case(it)) && rules::is_visible_path(path)
+        };
+        let mut lists: Vec<_> = self.others.extract_if(.., |blob| !self.is_file && is_list(&blob.path)).collect();
+        lists.sort_by_key(|blob| blob.bytes);
+        let mut room = MAX_LIST_BYTES.min(MAX_RULESET_BYTES.saturating_sub(self.bytes));
+        let fits = |blob: &&Blob| room.checked_sub(blob.bytes).map(|left| room = left).is_some();
+        let count = lists.iter().take(MAX_FILES.saturating_sub(self.files)).take_while(fits).count();
+        let unread = lists.split_off(count).into_iter().map(|blob| blob.path).collect();
+        (lists, unread)
     }
 
     /// Returns the files that have the extension of another tool's rules, and that no file has included so far.
@@ -117,6 +137,15 @@ mod tests {
             "the commit has no file or directory \"yar\"; submodules and links out of it are not followed"
         );
         assert_eq!(select("doc", 1).err().unwrap(), "the commit has no .yar or .yara files in \"doc\"");
+    }
+
+    #[test]
+    fn lists_beside_rules_are_read_or_named_but_never_exceed_a_limit() {
+        let blobs = [("a.yar", 1), ("big.csv", MAX_LIST_BYTES), ("iocs/b.TXT", 1), (".ci/c.txt", 1), ("README", 1)];
+        let blobs = blobs.map(|(path, bytes)| Blob { path: path.to_owned(), id: String::new(), bytes });
+        let (read, unread) = Selection::new(blobs.to_vec(), "").unwrap().take_lists();
+        assert_eq!((paths(&read), unread), (vec!["iocs/b.TXT"], vec!["big.csv".to_owned()]));
+        assert_eq!(Selection::new(blobs.to_vec(), "a.yar").unwrap().take_lists(), (Vec::new(), Vec::new()));
     }
 
     #[test]

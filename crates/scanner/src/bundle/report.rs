@@ -34,7 +34,7 @@ pub(super) fn of(loader: &RuleLoader, artifact: &RulesetArtifact, unloaded: Vec<
         files: count(files.len()),
         hashes: count(loader.hash_count()),
         rules: count(rules.saturating_sub(loader.hash_count())),
-        skipped: of_lists.chain(unloaded).chain(of_rules).collect(),
+        skipped: of_lists.chain(of_rules).chain(unloaded).collect(),
         skipped_omitted: 0,
     };
     report.bounded()

@@ -55,7 +55,7 @@ fn report_counts_what_was_read_and_names_what_was_skipped() {
     let (_, report) =
         Bundle { files, definitions: Vec::new(), skip_invalid: true, engine: Engine::Libyara }.compile().unwrap();
     assert_eq!((report.files, report.hashes, report.rules), (2, 2, 1));
-    let [of_list, unloaded, of_rule] = report.skipped.try_into().unwrap();
+    let [of_list, of_rule, unloaded] = report.skipped.try_into().unwrap();
     assert!(of_list.contains("iocs.yar") && of_list.contains("line 3"), "{of_list}");
     assert!(unloaded.starts_with("more.txt: a hash list beside rule files is not loaded"), "{unloaded}");
     assert!(of_rule.starts_with("main.yar:2:") && of_rule.ends_with("(rule broken)"), "{of_rule}");

@@ -69,6 +69,7 @@ fn git_reads_the_rules_and_includes_of_a_branch_or_tag() {
         ("yara/lib/one.inc", one),
         ("yara/lib/two.rule", RULE),
         ("yara/c.yr", RULE),
+        ("yara/iocs.csv", "md5"),
     ]);
 
     let (links_file, links) = rules::skipped_links_file(["link.yar"].into_iter()).unwrap();
@@ -76,7 +77,7 @@ fn git_reads_the_rules_and_includes_of_a_branch_or_tag() {
     let (links, others) = (str::from_utf8(&links).unwrap(), str::from_utf8(&others).unwrap());
     let newest = files(
         &[("a.yar", RULE), ("b.yara", b), ("linked/bad.yar", "bad"), (links_file, links), (others_file, others)],
-        &[("lib/one.inc", one), ("lib/two.rule", RULE)],
+        &[("iocs.csv", "md5"), ("lib/one.inc", one), ("lib/two.rule", RULE)],
     );
     assert_eq!(fetch(&server, &git(&server, "", "yara")), Ok((head.clone(), newest)));
     assert_eq!(fetch(&server, &git(&server, "v1", "yara/")), Ok((tagged.clone(), files(&[("a.yar", RULE)], &[]))));
@@ -120,7 +121,7 @@ fn token_goes_only_to_its_header_or_placeholder() {
     let in_header =
         |source: FeedSource| run_with_token(Request { token_header: Some("auth-key"), ..request(&server, &source) });
     assert_eq!(in_header(git(&server, "", "")).unwrap().content, files(&[("a.yar", RULE)], &[]));
-    let masked = files(&[("a.yar", &format!("// for ***\n{RULE}"))], &[]);
+    let masked = files(&[("a.yar", &format!("// for REDACTED\n{RULE}"))], &[]);
     assert_eq!(in_header(url(&server, "files/a.yar")).unwrap().content, masked);
     assert_eq!(fetch(&server, &url(&server, "files/a.yar?key={token}")).unwrap().1, masked);
 

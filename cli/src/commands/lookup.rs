@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, path::PathBuf};
 use anyhow::Result;
 use clap::ArgGroup;
 use client::{
-    coverage::{Coverage, Verdict},
+    coverage::{Coverage, GapKind, Verdict},
     look_up::{FilePlace, HashCoverage, HashReport, HashResult, LookUpOptions, PathReport},
 };
 use protocol::look_up::MAX_HASHES;
@@ -39,7 +39,8 @@ encrypted archives, are counted beside \"not seen\".
 Takes up to 1,500,000 hashes from text, CSV or JSON of up to 128 MiB, or from a PDF, XLSX, HTML, e-mail or compressed \
 file of up to 64 MiB. A warning names what is left out; `dragnet report` also searches for domains and other indicators.
 
-Exits with 4 if any answer is unknown, or if --path could not search some stored files, and otherwise with 0.
+Exits with 4 if the answer for any hash is unknown, or if --path could not search some stored files, and otherwise \
+with 0. Files that are not opened yet, and so may have matching members, only cause a warning.
 
 Examples:
   dragnet lookup 44d88612fea8a8f36de82e1278abb02f
@@ -233,7 +234,20 @@ fn print_paths(report: &PathReport, no_members: bool, out: &mut Out) -> Result<(
         notify(gaps.summarize(headline, None));
     }
     warn(gaps);
-    check_list(*verdict, gaps)
+    check_paths(*verdict, gaps)
+}
+
+/// Fails if a look-up by path may have missed a stored file.
+///
+/// Unknown members do not count. Any corpus that receives files has some, and scripts rely on the exit code of release
+/// 0.4, which did not search members.
+fn check_paths(verdict: Verdict, gaps: &Coverage) -> Result<()> {
+    let hides_only_members =
+        |kind| matches!(kind, GapKind::NotHashed | GapKind::NotUnpacked | GapKind::UnreadableFiles);
+    if gaps.iter().all(|gap| gap.permanent || hides_only_members(gap.kind)) {
+        return Ok(());
+    }
+    check_list(verdict, gaps)
 }
 
 #[cfg(test)]
@@ -287,6 +301,18 @@ mod tests {
             count_places(&HashResult { copies_capped: true, ..result }),
             "at least 3 places and 2 copies (capped)"
         );
+    }
+
+    #[test]
+    fn unknown_members_do_not_fail_a_look_up_by_path() {
+        let passes = |kind| {
+            let mut gaps = protocol::v1::AnswerCoverage::default();
+            gaps.add(protocol::v1::CoverageGap::new(GapKind::NotHashed, "mail", 1));
+            gaps.add(protocol::v1::CoverageGap::new(kind, "mail", 1));
+            check_paths(Verdict::Unknown, &gaps.into()).is_ok()
+        };
+        let kinds = [GapKind::NotUnpacked, GapKind::TooLarge, GapKind::ListingFailed, GapKind::NotSearched];
+        assert_eq!(kinds.map(passes), [true, true, false, false]);
     }
 
     #[test]

@@ -54,7 +54,8 @@ pub struct WithheldRule {
     pub namesakes: Option<Vec<String>>,
 }
 
-/// A change to the read plans of a ruleset. It is rejected unless the ruleset is active at `version`.
+/// A change to the read plans of a ruleset. It is rejected unless the ruleset is active at `version`. An approval is
+/// also accepted for a report whose search is finished.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BudgetCommand {
     pub key: RulesetKey,

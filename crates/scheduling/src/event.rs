@@ -6,7 +6,7 @@ use types::{
 };
 
 use crate::{
-    MAX_DESTINATIONS, MAX_FEEDS, MAX_OVERRIDES, MAX_SUPPRESSIONS,
+    MAX_DESTINATIONS, MAX_FEEDS, MAX_OVERRIDES, MAX_REPORTS, MAX_SUPPRESSIONS,
     token::{MAX_TOKENS, MAX_TOKENS_PER_OWNER},
     triage::{MAX_TRIAGE_TEXT_BYTES, MAX_TRIAGED_FINDINGS},
 };
@@ -230,6 +230,12 @@ pub enum Rejection {
     StaleVersion,
     #[error("no rules are waiting for approval; `dragnet rules estimate` shows the ruleset's corpora")]
     NothingHeld,
+    #[error("there is no such report; `dragnet report list` shows them")]
+    UnknownReport,
+    #[error("a tenant can have at most {MAX_REPORTS} reports; remove one first")]
+    TooManyReports,
+    #[error("ruleset {name} belongs to a report; change it with `dragnet report`")]
+    IsReport { name: Name },
 }
 
 fn not_here_message(moved_to: Option<&Name>) -> String {

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use roaring::RoaringBitmap;
 use types::{CorpusId, Digest, RulesetId, SegmentOrdinal, Tenant};
 
-use crate::{FindingsObject, State, paged::PagedMap};
+use crate::{FindingsObject, Ruleset, State, paged::PagedMap};
 
 /// Identifies the result of one ruleset for one segment.
 pub(crate) type ResultId = (CorpusId, SegmentOrdinal, RulesetId);
@@ -30,7 +30,9 @@ struct CorpusList {
 impl FindingsList {
     pub(crate) fn new(state: &State, tenant: &Tenant) -> Self {
         let corpora = state.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant).map(|(id, corpus)| {
-            let hunts = state.coverage_of(id).map(|(ruleset, it)| (ruleset, it.findings_map().clone())).collect();
+            // A report's objects are added when it is first activated.
+            let listed = state.coverage_of(id).filter(|(id, _)| !state.ruleset(*id).is_some_and(Ruleset::is_hidden));
+            let hunts = listed.map(|(ruleset, it)| (ruleset, it.findings_map().clone())).collect();
             (id, CorpusList { hunts, gone: corpus.gone_map().clone(), replaced: corpus.predecessors.shared.clone() })
         });
         Self { corpora: corpora.collect() }

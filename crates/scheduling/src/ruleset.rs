@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use types::{CorpusSelection, Digest, DisabledRules, Engine, FeedRevision, RulesetKey, RulesetVersion, Timestamp};
 
-use crate::disabled::DisabledHistory;
+use crate::{Report, disabled::DisabledHistory};
 
 /// The log format that introduced the authors of ruleset versions.
 pub const AUTHORS_FORMAT: u32 = 12;
@@ -64,6 +64,9 @@ pub struct Ruleset {
     /// The rules that each version does not run. Added in log format 13.
     #[serde(default, skip_serializing_if = "DisabledHistory::is_empty")]
     pub(crate) disabled: DisabledHistory,
+    /// Set if the ruleset is a report. Added in log format 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub report: Option<Report>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,6 +113,7 @@ impl Ruleset {
             units: Vec::new(),
             priority: Priority::default(),
             disabled: DisabledHistory::default(),
+            report: None,
         }
     }
 

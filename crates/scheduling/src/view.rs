@@ -212,6 +212,11 @@ impl State {
         self.hunts_where(|_| true)
     }
 
+    /// Like [`Self::hunts_where`], but leaves out the hunts of inactive reports, as lists for users do.
+    pub fn listed_hunts(&self, is_wanted: impl Fn(&Tenant) -> bool) -> impl Iterator<Item = HuntView> {
+        self.hunts_where(is_wanted).filter(|it| !self.ruleset(it.ruleset_id).is_some_and(Ruleset::is_inactive_report))
+    }
+
     /// Like [`Self::hunts`], but includes a tenant's hunts only if `is_wanted` returns `true` for the tenant.
     pub fn hunts_where(&self, is_wanted: impl Fn(&Tenant) -> bool) -> impl Iterator<Item = HuntView> {
         self.corpora().filter(move |(_, corpus)| is_wanted(&corpus.key.tenant)).flat_map(move |(corpus_id, corpus)| {
@@ -268,8 +273,8 @@ impl State {
         let mut rule_failures = RuleFailures::default();
         for (corpus, _) in self.corpora().filter(|(_, corpus)| tenant.is_none_or(|own| corpus.key.tenant == *own)) {
             for (ruleset, coverage) in self.coverage_of(corpus) {
-                let hunt = self.ruleset(ruleset).and_then(|ruleset| coverage.hunt(ruleset.current().number));
-                if let Some(hunt) = hunt {
+                let ruleset = self.ruleset(ruleset).filter(|ruleset| !ruleset.is_inactive_report());
+                if let Some(hunt) = ruleset.and_then(|ruleset| coverage.hunt(ruleset.current().number)) {
                     rule_failures.add(&hunt.rule_failures);
                 }
             }

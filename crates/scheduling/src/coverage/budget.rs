@@ -70,6 +70,11 @@ impl Coverage {
         self.lacking_rules.contains(segment.0)
     }
 
+    /// Returns the segments for which [`Self::lacks_rules`] is true.
+    pub(crate) fn segments_lacking_rules(&self) -> &RoaringBitmap {
+        &self.lacking_rules
+    }
+
     /// Returns whether a scan of the segment at `version` skips the withheld rules. The answer cannot change while that
     /// scan is running.
     pub(super) fn withholds(&self, segment: SegmentOrdinal, version: RulesetVersion) -> bool {

@@ -363,6 +363,11 @@ impl Coverage {
         self.rule_failures.get(&segment).copied().unwrap_or_default()
     }
 
+    /// Returns how many files had a rule failure in their latest result.
+    pub(crate) fn files_with_rule_failures(&self) -> u64 {
+        self.rule_failures.values().sum()
+    }
+
     pub(crate) fn automatic_retries(&self) -> u32 {
         self.automatic_retries
     }

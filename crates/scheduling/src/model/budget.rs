@@ -41,10 +41,11 @@ impl Model {
         command.check().map_err(|what| malformed(&what))?;
         let BudgetCommand { key, version, change } = command;
         let (&id, row) = self.rulesets.iter().find(|(_, row)| row.key == key).ok_or(Rejection::UnknownRuleset)?;
-        if (row.state, self.current(id)) != (RulesetState::Active, version) {
+        let may_be_paused = row.report.is_some() && matches!(change, BudgetChange::Approve { .. });
+        if self.current(id) != version || !(may_be_paused || row.state == RulesetState::Active) {
             return Err(Rejection::StaleVersion);
         }
-        let hunted = self.corpora.iter().filter(|(corpus, _)| self.hunts_in(id, **corpus));
+        let hunted = self.corpora.iter().filter(|(it, _)| self.selects(id, **it) && self.has_hunted(**it, id));
         let hunts: Vec<_> = hunted.map(|(corpus, row)| ((*corpus, id, version), row.key.name.clone())).collect();
         if let BudgetChange::Decide { corpus, plan } = change {
             let hunt = hunts.iter().find(|(_, name)| *name == corpus).and_then(|(key, _)| self.hunts.get_mut(key));
@@ -58,6 +59,7 @@ impl Model {
             return Err(Rejection::NothingHeld);
         }
         let next = self.repeat_version(id, if let BudgetChange::Approve { by, .. } = change { Some(by) } else { None });
+        self.rulesets.get_mut(&id).expect("the ruleset exists").state = RulesetState::Active;
         self.open_hunts();
         for ((old, _), released) in hunts.into_iter().zip(released) {
             let plan = released.map(Arc::new).or_else(|| self.hunts[&old].read_plan.clone());

@@ -84,6 +84,7 @@ impl Model {
             Command::Alerts(command) => fence(&command.key().tenant),
             Command::Feeds(command) => fence(&command.key().tenant),
             Command::Budget(command) => fence(&command.key.tenant),
+            Command::Report(command) => fence(&command.key.tenant),
             Command::Repair { corpus, .. }
             | Command::RescanArchives { corpus, .. }
             | Command::Relist { corpus }

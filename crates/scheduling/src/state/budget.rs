@@ -4,17 +4,19 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use types::{CorpusId, RulesetId, RulesetKey, RulesetVersion, Timestamp};
 
-use super::{State, malformed};
+use super::{State, malformed, selects};
 use crate::{BudgetChange, BudgetCommand, Corpus, Coverage, Event, ReadStage, Rejection, RulesetState};
 
 /// Time after which deferred rules start even if the others have not finished.
 const MAX_DEFERRAL_MS: u64 = 3_600_000;
 
 impl State {
-    /// Returns the corpora in which a ruleset is active, each with the ruleset's coverage.
+    /// Returns the corpora in which a ruleset is active, each with the ruleset's coverage. For a report, that includes
+    /// the corpora of a finished search, whose held rules can still be approved.
     pub fn hunted_corpora(&self, id: RulesetId) -> impl Iterator<Item = (CorpusId, &Corpus, &Coverage)> {
         let ruleset = self.ruleset(id);
-        let hunted = self.corpora().filter(move |(_, corpus)| ruleset.is_some_and(|it| self.hunts_in(it, corpus)));
+        let ruleset = ruleset.filter(|it| it.state == RulesetState::Active || it.report.is_some());
+        let hunted = self.corpora().filter(move |(_, corpus)| ruleset.is_some_and(|it| selects(it, corpus)));
         hunted.filter_map(move |(corpus_id, corpus)| Some((corpus_id, corpus, self.coverage(corpus_id, id)?)))
     }
 
@@ -59,7 +61,8 @@ impl State {
         let BudgetCommand { key, version, change } = command;
         let id = self.ruleset_id(&key).ok_or(Rejection::UnknownRuleset)?;
         let ruleset = self.ruleset(id).ok_or(Rejection::UnknownRuleset)?;
-        if ruleset.current().number != version || ruleset.state != RulesetState::Active {
+        let approves_report = ruleset.report.is_some() && matches!(change, BudgetChange::Approve { .. });
+        if ruleset.current().number != version || (ruleset.state != RulesetState::Active && !approves_report) {
             return Err(Rejection::StaleVersion);
         }
         let BudgetChange::Decide { corpus, plan } = change else {
@@ -95,6 +98,7 @@ impl State {
         let by = if let BudgetChange::Approve { by, .. } = change { Some(by) } else { None };
         let ruleset = self.rulesets.get_mut(&id).map(Arc::make_mut).ok_or(Rejection::UnknownRuleset)?;
         let version = ruleset.repeat_version(by, self.now);
+        ruleset.state = RulesetState::Active; // an approval restarts the search of a report
         self.reset_attempts(id);
         self.open_coverage();
         for (corpus, plan) in plans {

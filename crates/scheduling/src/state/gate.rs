@@ -90,6 +90,7 @@ impl State {
             Command::Alerts(command) => Some(&command.key().tenant),
             Command::Feeds(command) => Some(&command.key().tenant),
             Command::Budget(command) => Some(&command.key.tenant),
+            Command::Report(command) => Some(&command.key.tenant),
             Command::Repair { corpus, .. }
             | Command::RescanArchives { corpus, .. }
             | Command::Relist { corpus }

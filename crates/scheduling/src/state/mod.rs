@@ -25,6 +25,7 @@ mod policy;
 mod predecessors;
 mod prefixes;
 mod repair;
+mod reports;
 mod rescan;
 mod restore;
 mod retention;
@@ -137,6 +138,9 @@ impl State {
         self.now = self.now.max(stamp.at); // a new leader with a slow clock must not move time back
         let mut events = Vec::new();
         let Some(command) = self.admit(command, &mut events) else { return events };
+        if let Err(rejection) = self.check_not_report(&command) {
+            return vec![Event::Rejected { rejection }];
+        }
         let format = command.format();
         let may_switch_archives = matches!(
             command,
@@ -146,6 +150,8 @@ impl State {
                 | Command::PutRuleset { .. }
                 | Command::SetRulesetState { .. }
                 | Command::Feeds(_)
+                | Command::Budget(_)
+                | Command::Report(_)
         );
         let result = match command {
             Command::PutCorpus { key, spec } => self.put_corpus(key, spec, &mut events),
@@ -170,6 +176,7 @@ impl State {
                 self.skip_disabled_rules(&key, &mut events)
             }
             Command::Budget(command) => self.apply_budget(command, &mut events),
+            Command::Report(command) => self.apply_report(*command, &mut events),
             Command::Tokens(command) => self.apply_token(command),
             Command::Access(command) => self.apply_access(command),
             Command::Alerts(command) => self.apply_alert(stamp, command, &mut events),

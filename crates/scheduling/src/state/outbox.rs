@@ -14,7 +14,7 @@ use crate::{
     alerts::SegmentHistory,
 };
 
-/// A hunt whose tenant has at least one alert destination.
+/// A hunt whose tenant has at least one alert destination, and whose ruleset is not an inactive report.
 struct AlertedHunt<'a> {
     key: HuntKey,
     corpus: &'a Corpus,
@@ -45,6 +45,8 @@ impl State {
         let previous = history.objects().chain(replaced).filter(|_| findings.is_some()).collect();
         let entry = hunt.entry(segment, target.to, findings, unscanned).map(|it| OutboxEntry { previous, live, ..it });
         let entry = entry.filter(|entry| hunt.alerts.destinations().any(|(name, it)| entry.is_for(name, &it.spec)));
+        let report = self.ruleset(target.ruleset).and_then(|ruleset| ruleset.report.as_ref());
+        let entry = entry.filter(|_| report.is_none_or(|report| report.alerts(live, target)));
 
         let existing = done.excepted.iter().filter(|(file, _)| !hunt.corpus.is_gone(segment, *file));
         let excepted: RoaringBitmap = existing.map(|(file, _)| file.0).collect();
@@ -131,7 +133,8 @@ impl State {
         }
         let (coverage, corpus) = (self.coverage(corpus, ruleset)?, self.corpus(corpus)?);
         let alerts = self.alerts(&corpus.key.tenant)?;
-        let key = HuntKey { ruleset: self.ruleset(ruleset)?.key.name.clone(), corpus: corpus.key.name.clone() };
+        let ruleset = self.ruleset(ruleset).filter(|ruleset| !ruleset.is_inactive_report())?;
+        let key = HuntKey { ruleset: ruleset.key.name.clone(), corpus: corpus.key.name.clone() };
         Some(AlertedHunt { key, corpus, coverage, alerts, now: self.now })
     }
 

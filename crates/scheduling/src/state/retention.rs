@@ -68,11 +68,7 @@ impl State {
         let running = self.running_hunts();
         for (corpus, ruleset) in hunts.iter().copied() {
             if !running.contains(&(corpus, ruleset)) && self.ended.remove(&(corpus, ruleset)).is_some() {
-                if let Some(deleted) = self.coverage.remove(&(corpus, ruleset)) {
-                    self.uncover_after_deletion(corpus, &deleted);
-                }
-                self.forget_alert_history(corpus, Some(ruleset));
-                events.push(Event::HuntDeleted { corpus, ruleset });
+                self.delete_hunt(corpus, ruleset, events);
             }
         }
         let referenced = self.referenced_versions();
@@ -95,6 +91,15 @@ impl State {
                 }
             }
         }
+    }
+
+    /// Deletes all of a ruleset's results in a corpus. The hunt must have no running scan.
+    pub(super) fn delete_hunt(&mut self, corpus: CorpusId, ruleset: RulesetId, events: &mut Vec<Event>) {
+        if let Some(deleted) = self.coverage.remove(&(corpus, ruleset)) {
+            self.uncover_after_deletion(corpus, &deleted);
+        }
+        self.forget_alert_history(corpus, Some(ruleset));
+        events.push(Event::HuntDeleted { corpus, ruleset });
     }
 
     /// Returns the recorded end times of hunts.

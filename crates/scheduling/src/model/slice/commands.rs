@@ -102,6 +102,7 @@ impl Slice {
             | Command::Policy(_)
             | Command::SkipDisabledRules { .. }
             | Command::Budget(_)
+            | Command::Report(_)
             | Command::Tokens(_)
             | Command::Access(_)
             | Command::EnableTriage

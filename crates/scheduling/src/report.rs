@@ -1,0 +1,136 @@
+//! Reports: rulesets that search the stored files once, and alert only while a user keeps them active.
+//!
+//! The indicators of a report are part of its artifact. The state holds only what a list of reports shows, and what
+//! decides about alerts and visibility. An inactive report's ruleset runs until the leader [finishes](ReportChange::Finish)
+//! its search, and is paused otherwise.
+
+use serde::{Deserialize, Serialize};
+use types::{CorpusSelection, Digest, RulesetKey, RulesetVersion, Timestamp};
+
+use crate::{Command, FeedCommand, Ruleset, RulesetState, Target, ruleset::Push, triage::check_user};
+
+/// The log format that introduced reports.
+pub const REPORTS_FORMAT: u32 = 13;
+/// Maximum number of reports per tenant. Each keeps a result for every segment. This crate's tests use a small value.
+pub const MAX_REPORTS: usize = if cfg!(test) { 3 } else { 1_000 };
+/// Maximum size of a title: 200 characters of 4 bytes.
+const MAX_TITLE_BYTES: usize = 800;
+
+/// The part of a ruleset's state that makes it a report.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Report {
+    pub title: String,
+    /// Number of indicators that are hunted.
+    pub indicators: u32,
+    /// Whether some indicators need a scan. Look-ups answer all others.
+    pub needs_scan: bool,
+    pub created_at: Timestamp,
+    pub created_by: String,
+    /// The version that activated the report, or `None` while it is inactive.
+    pub active_since: Option<RulesetVersion>,
+    /// Whether the report has ever been active. Its findings then stay listed, because alerts link to them.
+    pub is_published: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportCommand {
+    pub key: RulesetKey,
+    pub change: ReportChange,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReportChange {
+    /// Creates an inactive report, or refreshes the one of this name.
+    Put {
+        title: String,
+        indicators: u32,
+        needs_scan: bool,
+        corpora: CorpusSelection,
+        rules: ReportRules,
+    },
+    /// Replaces the rules, and keeps them running on new files.
+    Activate {
+        rules: ReportRules,
+    },
+    Deactivate,
+    /// Searches the files that arrived since the last search, and those that it could not read.
+    Refresh,
+    /// Pauses the report unless it is active.
+    Finish,
+    /// Removes the report with its results.
+    Delete,
+}
+
+/// A stored artifact, and the user who sent it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportRules {
+    pub digest: Digest,
+    /// Sorted and without duplicates.
+    pub units: Vec<Digest>,
+    pub source_bytes: u64,
+    pub by: String,
+}
+
+impl Report {
+    /// Returns whether the result of a scan is alerted. The scan of existing files that follows an activation is not,
+    /// because the report has already shown those files.
+    pub(crate) fn alerts(&self, is_fresh: bool, target: Target) -> bool {
+        self.active_since.is_some_and(|since| is_fresh || target.from >= Some(since))
+    }
+}
+
+impl Ruleset {
+    /// Returns whether this is a report that has never been active, and whose findings are listed only on request.
+    pub fn is_hidden(&self) -> bool {
+        self.report.as_ref().is_some_and(|report| !report.is_published)
+    }
+
+    /// Returns whether this is a report that does not check new files.
+    pub fn is_inactive_report(&self) -> bool {
+        self.report.as_ref().is_some_and(|report| report.active_since.is_none())
+    }
+}
+
+impl ReportRules {
+    pub(crate) fn into_push(self, corpora: CorpusSelection, state: RulesetState) -> Push {
+        let Self { digest, units, source_bytes, by } = self;
+        Push { digest, units, corpora, source_bytes, state, feed: None, engine: Default::default(), by: Some(by) }
+    }
+}
+
+impl ReportCommand {
+    pub(crate) fn check(&self) -> Result<(), String> {
+        match &self.change {
+            ReportChange::Put { title, .. } if !(1..=MAX_TITLE_BYTES).contains(&title.len()) => {
+                Err(format!("the title of a report has 1 to {MAX_TITLE_BYTES} bytes"))
+            }
+            ReportChange::Put { rules, .. } | ReportChange::Activate { rules } => check_user(&rules.by),
+            ReportChange::Deactivate | ReportChange::Refresh | ReportChange::Finish | ReportChange::Delete => Ok(()),
+        }
+    }
+
+    pub(crate) fn estimated_size(&self) -> usize {
+        let size = |rules: &ReportRules| 128 + rules.units.len() * 34 + rules.by.len();
+        match &self.change {
+            ReportChange::Put { title, corpora: CorpusSelection::All, rules, .. } => 64 + title.len() + size(rules),
+            ReportChange::Put { title, corpora: CorpusSelection::Named(names), rules, .. } => {
+                64 + title.len() + names.len() * 66 + size(rules)
+            }
+            ReportChange::Activate { rules } => size(rules),
+            ReportChange::Deactivate | ReportChange::Refresh | ReportChange::Finish | ReportChange::Delete => 0,
+        }
+    }
+}
+
+impl Command {
+    /// Returns the ruleset that the command would change in a way that a report does not allow.
+    pub(crate) fn plain_ruleset(&self) -> Option<&RulesetKey> {
+        let (Self::PutRuleset { key, .. }
+        | Self::SetRulesetState { key, .. }
+        | Self::Feeds(FeedCommand::Put { key, .. })) = self
+        else {
+            return None;
+        };
+        Some(key)
+    }
+}

@@ -1,0 +1,109 @@
+//! Applies the commands for reports.
+
+use std::sync::Arc;
+
+use types::{CorpusId, RulesetId, RulesetKey, Tenant};
+
+use super::{State, malformed};
+use crate::{
+    Command, Event, MAX_REPORTS, Rejection, Report, ReportChange, ReportCommand, RescanScope, Ruleset, RulesetState,
+};
+
+impl State {
+    /// Returns a tenant's reports, oldest first.
+    pub fn reports<'s>(&'s self, tenant: &'s Tenant) -> impl Iterator<Item = (&'s Ruleset, &'s Report)> {
+        let own = self.rulesets().filter(move |(_, ruleset)| ruleset.key.tenant == *tenant);
+        own.filter_map(|(_, ruleset)| Some((ruleset, ruleset.report.as_ref()?)))
+    }
+
+    pub fn report(&self, key: &RulesetKey) -> Option<(RulesetId, &Ruleset, &Report)> {
+        let id = self.ruleset_id(key)?;
+        let ruleset = self.ruleset(id)?;
+        Some((id, ruleset, ruleset.report.as_ref()?))
+    }
+
+    /// Rejects a command that treats a report as an ordinary ruleset.
+    pub(super) fn check_not_report(&self, command: &Command) -> Result<(), Rejection> {
+        match command.plain_ruleset().filter(|key| self.report(key).is_some()) {
+            Some(key) => Err(Rejection::IsReport { name: key.name.clone() }),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn apply_report(&mut self, command: ReportCommand, events: &mut Vec<Event>) -> Result<(), Rejection> {
+        command.check().map_err(malformed)?;
+        let ReportCommand { key, change } = command;
+        let Some((id, ruleset, report)) = self.report(&key) else { return self.create_report(&key, change, events) };
+        let (is_active, needs_scan, corpora) =
+            (report.active_since.is_some(), report.needs_scan, ruleset.corpora.clone());
+        match change {
+            ReportChange::Activate { rules } if !is_active => {
+                self.put_ruleset(&key, rules.into_push(corpora, RulesetState::Active), events)?;
+                let version = self.ruleset(id).map(|ruleset| ruleset.current().number);
+                self.update_report(id, |report| (report.active_since, report.is_published) = (version, true));
+            }
+            ReportChange::Put { .. } | ReportChange::Refresh if needs_scan || is_active => {
+                self.set_ruleset_state(&key, RulesetState::Active, events)?;
+                let hunts: Vec<_> = self.hunted_corpora(id).map(|(corpus, ..)| (corpus, id)).collect();
+                self.rescan(&hunts, &RescanScope::Incomplete, events);
+            }
+            ReportChange::Deactivate if is_active => {
+                self.update_report(id, |report| report.active_since = None);
+                self.set_ruleset_state(&key, RulesetState::Paused, events)?;
+            }
+            ReportChange::Finish if !is_active => self.set_ruleset_state(&key, RulesetState::Paused, events)?,
+            ReportChange::Delete => self.delete_report(id, &key, events),
+            ReportChange::Put { .. }
+            | ReportChange::Activate { .. }
+            | ReportChange::Deactivate
+            | ReportChange::Refresh
+            | ReportChange::Finish => {}
+        }
+        Ok(())
+    }
+
+    fn create_report(
+        &mut self,
+        key: &RulesetKey,
+        change: ReportChange,
+        events: &mut Vec<Event>,
+    ) -> Result<(), Rejection> {
+        let ReportChange::Put { title, indicators, needs_scan, corpora, rules } = change else {
+            return Err(Rejection::UnknownReport);
+        };
+        if self.ruleset_id(key).is_some() || self.feed(key).is_some() {
+            return Err(malformed(format!("a ruleset is already named {}; choose another title", key.name)));
+        }
+        if self.reports(&key.tenant).count() >= MAX_REPORTS {
+            return Err(Rejection::TooManyReports);
+        }
+        let (created_at, created_by) = (self.now, rules.by.clone());
+        let state = if needs_scan { RulesetState::Active } else { RulesetState::Paused };
+        let id = self.put_ruleset(key, rules.into_push(corpora, state), events)?;
+        if let Some(ruleset) = self.rulesets.get_mut(&id).map(Arc::make_mut) {
+            let (active_since, is_published) = (None, false);
+            ruleset.report =
+                Some(Report { title, indicators, needs_scan, created_at, created_by, active_since, is_published });
+        }
+        Ok(())
+    }
+
+    fn update_report(&mut self, id: RulesetId, update: impl FnOnce(&mut Report)) {
+        if let Some(report) = self.rulesets.get_mut(&id).and_then(|ruleset| Arc::make_mut(ruleset).report.as_mut()) {
+            update(report);
+        }
+    }
+
+    /// Removes a report. Its ID is never reused, because workers use IDs as cache keys.
+    fn delete_report(&mut self, id: RulesetId, key: &RulesetKey, events: &mut Vec<Event>) {
+        let corpora: Vec<CorpusId> = self.coverage.keys().filter(|hunt| hunt.1 == id).map(|hunt| hunt.0).collect();
+        for corpus in corpora {
+            self.end_scans(corpus, id, events);
+            self.ended.remove(&(corpus, id));
+            self.delete_hunt(corpus, id, events);
+        }
+        self.rulesets.remove(&id);
+        self.ruleset_ids.remove(key);
+        self.last_deleted_ruleset = self.last_deleted_ruleset.max(id.0);
+    }
+}

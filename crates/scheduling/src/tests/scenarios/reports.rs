@@ -1,0 +1,180 @@
+//! Reports: they search once, stay out of lists and alerts until they are activated, and count what they miss.
+
+use types::{CorpusId, CorpusSelection, Digest, Exception, ReadBudget, RulesetId, RulesetVersion, Tenant};
+
+use super::disabled_rules::commit;
+use crate::{
+    AttemptResult, BudgetChange, BudgetCommand, Command, Event, FindingsJournal, MAX_REPORTS, ReadPlan, ReadStage,
+    Rejection, ReportChange, ReportCommand, ReportRules, ReportSearches, RescanScope, RulesetState, SearchGaps,
+    tests::harness::{Scenario, clean, corpus_key, destination_spec, found, push, put_destination, ruleset_key},
+};
+
+const REPORT: RulesetId = RulesetId(1);
+
+fn rules(unit: &str, by: &str) -> ReportRules {
+    let digest = Digest::of(unit.as_bytes());
+    ReportRules { digest, units: vec![digest], source_bytes: 1, by: by.to_owned() }
+}
+
+fn change(name: &str, change: ReportChange) -> Command {
+    Command::Report(Box::new(ReportCommand { key: ruleset_key(name), change }))
+}
+
+fn put(name: &str, needs_scan: bool, by: &str) -> Command {
+    let (title, indicators, corpora) = (name.to_owned(), 1 + u32::from(needs_scan), CorpusSelection::All);
+    change(name, ReportChange::Put { title, indicators, needs_scan, corpora, rules: rules("text", by) })
+}
+
+impl Scenario {
+    pub(in crate::tests) fn add_report(&mut self, name: &str, needs_scan: bool, by: &str) {
+        commit(self, put(name, needs_scan, by));
+    }
+
+    pub(in crate::tests) fn activate_report(&mut self, name: &str) {
+        commit(self, change(name, ReportChange::Activate { rules: rules("text and hashes", "ada") }));
+    }
+
+    /// Sets up a destination, and a report that has yet to search 2 segments of 10 files.
+    fn with_report() -> (Self, CorpusId) {
+        let mut scenario = Self::new();
+        let corpus = scenario.put_corpus("files");
+        scenario.list(corpus, &[10, 10]);
+        scenario.accept(put_destination("hook", destination_spec(), true));
+        scenario.add_report("report", true, "ada");
+        (scenario, corpus)
+    }
+
+    /// Like [`Scenario::scan_next`], but checks that the reference model agrees.
+    fn search_next(&mut self, outcome: &AttemptResult) {
+        let job = self.grant_to("scanner").expect("a segment is pending");
+        commit(self, Command::SettleAttempt { lease: job.lease, results: job.results(outcome) });
+    }
+
+    /// Finishes the searches that are due, and returns their number.
+    fn finish_searches(&mut self, searches: &mut ReportSearches) -> usize {
+        let due = searches.due(&self.state);
+        for command in &due {
+            commit(self, Command::Report(Box::new(command.clone())));
+        }
+        due.len()
+    }
+}
+
+#[test]
+fn finished_search_ignores_later_files_until_it_is_refreshed() {
+    let ((mut scenario, corpus), searches) = (Scenario::with_report(), &mut ReportSearches::default());
+    scenario.search_next(&clean());
+    assert_eq!((scenario.finish_searches(searches), scenario.state.is_searching(REPORT)), (0, true));
+    scenario.search_next(&found(0, 0, &[(1, Exception::Unreadable), (2, Exception::TooLarge)]));
+    scenario.list(corpus, &[7]);
+    assert_eq!(scenario.finish_searches(searches), 1, "a search does not wait for files that arrive meanwhile");
+    assert_eq!((scenario.grant_to("scanner"), scenario.state.is_searching(REPORT)), (None, false));
+    let gaps = SearchGaps { pending: 7, unreadable: 1, too_large: 1, ..SearchGaps::default() };
+    assert_eq!(scenario.state.search_gaps(corpus, REPORT), gaps);
+
+    scenario.add_report("report", true, "bob");
+    assert_eq!((scenario.finish_searches(searches), scenario.finish_all()), (0, 2));
+    assert_eq!(scenario.finish_searches(searches), 1);
+    assert_eq!(scenario.state.search_gaps(corpus, REPORT), SearchGaps::default());
+}
+
+#[test]
+fn search_waits_for_a_first_listing() {
+    let (mut scenario, searches) = (Scenario::new(), &mut ReportSearches::default());
+    let corpus = scenario.put_corpus("files");
+    scenario.add_report("report", true, "ada");
+    assert_eq!(scenario.finish_searches(searches), 0);
+    scenario.list(corpus, &[10]);
+    assert_eq!((scenario.finish_searches(searches), scenario.finish_all()), (0, 1));
+    assert_eq!(scenario.finish_searches(searches), 1);
+}
+
+#[test]
+fn report_of_hashes_scans_nothing_until_it_is_activated() {
+    let mut scenario = Scenario::new();
+    let corpus = scenario.put_corpus("files");
+    scenario.list(corpus, &[10]);
+    scenario.add_report("report", false, "ada");
+    assert_eq!(commit(&mut scenario, change("report", ReportChange::Refresh)), []);
+    assert_eq!(scenario.grant_to("scanner"), None);
+    scenario.activate_report("report");
+    assert_eq!(scenario.finish_all(), 1);
+}
+
+#[test]
+fn only_an_active_report_alerts_and_only_for_files_that_it_has_not_shown() {
+    let (mut scenario, corpus) = Scenario::with_report();
+    let mut journal = FindingsJournal::new(&scenario.state, Tenant::default());
+    let alerted = |scenario: &Scenario| scenario.entries().iter().map(|it| it.segment.0).collect::<Vec<_>>();
+    scenario.list(corpus, &[10]);
+    (0..3).for_each(|_| scenario.search_next(&found(1, 1, &[])));
+    assert_eq!((journal.update(&scenario.state), scenario.state.listed_hunts(|_| true).count()), (0, 0));
+
+    scenario.activate_report("report");
+    assert_eq!(commit(&mut scenario, change("report", ReportChange::Finish)), []);
+    assert_eq!(journal.update(&scenario.state), 3);
+    assert_eq!(scenario.state.search_gaps(corpus, REPORT), SearchGaps::default(), "the text was searched");
+    (0..3).for_each(|_| scenario.search_next(&found(1, 2, &[])));
+    assert_eq!(scenario.entries(), []);
+
+    scenario.list(corpus, &[10]);
+    scenario.search_next(&found(1, 1, &[(5, Exception::Unreadable)]));
+    scenario.accept(Command::Rescan { hunts: vec![(corpus, REPORT)], scope: RescanScope::Incomplete });
+    scenario.search_next(&found(2, 2, &[]));
+    assert_eq!(alerted(&scenario), [3, 3]);
+
+    commit(&mut scenario, change("report", ReportChange::Deactivate));
+    scenario.list(corpus, &[10]);
+    assert_eq!(scenario.grant_to("scanner"), None);
+    commit(&mut scenario, change("report", ReportChange::Refresh));
+    scenario.search_next(&found(1, 1, &[]));
+    assert_eq!(alerted(&scenario), [3, 3]);
+    assert!(!scenario.state.ruleset(REPORT).unwrap().is_hidden(), "alerts link to its findings");
+}
+
+#[test]
+fn approval_restarts_a_search_that_the_budget_has_held() {
+    let (mut scenario, searches) = (Scenario::new(), &mut ReportSearches::default());
+    let corpus = scenario.put_corpus("files");
+    scenario.list(corpus, &[10, 10]);
+    scenario.respecify(corpus, |spec| spec.read_budget = Some(ReadBudget::Bytes(1)));
+    scenario.add_report("report", true, "ada");
+    assert_eq!(scenario.finish_searches(searches), 0, "the estimate is missing");
+    let budget =
+        |change| Command::Budget(BudgetCommand { key: ruleset_key("report"), version: RulesetVersion(1), change });
+    let plan = Box::new(ReadPlan { stage: ReadStage::Held, ..ReadPlan::default() });
+    commit(&mut scenario, budget(BudgetChange::Decide { corpus: corpus_key("files").name, plan }));
+    assert_eq!(scenario.finish_searches(searches), 1);
+    assert_eq!(scenario.state.search_gaps(corpus, REPORT), SearchGaps { held: 20, ..SearchGaps::default() });
+
+    commit(&mut scenario, budget(BudgetChange::Approve { corpus: None, by: "cy".to_owned() }));
+    assert_eq!((scenario.finish_searches(searches), scenario.finish_all()), (0, 2));
+    assert_eq!(scenario.state.search_gaps(corpus, REPORT), SearchGaps::default());
+}
+
+#[test]
+fn deleting_a_report_ends_its_scans_and_frees_its_name_but_not_its_id() {
+    let (mut scenario, corpus) = Scenario::with_report();
+    scenario.search_next(&found(1, 1, &[]));
+    let job = scenario.grant_to("scanner").unwrap();
+    let ended = Event::LeaseEnded { lease: job.lease, session: job.session };
+    let events = commit(&mut scenario, change("report", ReportChange::Delete));
+    assert_eq!(events, [ended, Event::HuntDeleted { corpus, ruleset: REPORT }]);
+    assert_eq!((scenario.state.rulesets().count(), scenario.grant_to("scanner")), (0, None));
+    assert_eq!(scenario.rejection(change("report", ReportChange::Delete)), Rejection::UnknownReport);
+    assert_eq!(scenario.push("report", &["a"]), RulesetId(2));
+}
+
+#[test]
+fn reports_and_rulesets_cannot_replace_each_other() {
+    let (mut scenario, _) = Scenario::with_report();
+    let retire = Command::SetRulesetState { key: ruleset_key("report"), state: RulesetState::Retired };
+    for command in [push("report", &["a"], CorpusSelection::All), retire] {
+        assert_eq!(scenario.rejection(command), Rejection::IsReport { name: ruleset_key("report").name });
+    }
+    scenario.push("rules", &["a"]);
+    assert!(matches!(scenario.rejection(put("rules", true, "ada")), Rejection::Malformed { .. }));
+    assert_eq!(scenario.rejection(change("rules", ReportChange::Delete)), Rejection::UnknownReport);
+    (1..MAX_REPORTS).for_each(|number| scenario.add_report(&number.to_string(), false, "ada"));
+    assert_eq!(scenario.rejection(put("more", false, "ada")), Rejection::TooManyReports);
+}

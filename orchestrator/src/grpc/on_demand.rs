@@ -13,7 +13,7 @@ use scheduling::{Corpus, RulesetState, State};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
-use types::{ArchiveLimits, CorpusId, Digest, Engine, Name, RulesetId, Tenant};
+use types::{ArchiveLimits, CorpusId, Digest, Engine, RulesetId, Tenant};
 
 use super::{candidates, files::file_action, first_message, gate, search, worker::identify};
 use crate::{
@@ -343,11 +343,10 @@ fn targets(state: &State, tenant: &Tenant, requested: Vec<String>) -> Result<Vec
             Some(RulesetState::Active | RulesetState::Paused) => {}
         }
     }
-    let is_selected = |state: RulesetState, name: &Name| match requested.is_empty() {
-        true => state == RulesetState::Active,
-        false => requested.contains(name),
-    };
-    let selected = own().filter(|(_, ruleset)| is_selected(ruleset.state, &ruleset.key.name));
+    let selected = own().filter(|(_, ruleset)| match requested.is_empty() {
+        true => ruleset.state == RulesetState::Active && !ruleset.is_inactive_report(),
+        false => requested.contains(&ruleset.key.name),
+    });
     let targets: Vec<_> = selected
         .map(|(id, ruleset)| v1::ScanTarget {
             ruleset_id: id.0,

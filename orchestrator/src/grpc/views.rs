@@ -272,7 +272,7 @@ fn version(ruleset: Option<&Ruleset>, version: &Version) -> v1::RulesetVersion {
 const MAX_LISTED_RULES: usize = 20;
 
 pub(crate) fn hunts(index: u64, state: &State, tenant: &str, include_superseded: bool) -> v1::ListHuntsResponse {
-    let hunts = state.hunts_where(|owner| is_listed(state, tenant, owner));
+    let hunts = state.listed_hunts(|owner| is_listed(state, tenant, owner));
     let hunts = hunts.filter(|hunt| include_superseded || hunt.state != HuntState::Superseded);
     let hunts = hunts
         .map(|view| v1::Hunt { held_files: held_files(state, &view), ..hunt(state.ruleset(view.ruleset_id), view) });
@@ -411,7 +411,7 @@ fn rule_failures(failures: RuleFailures) -> Option<v1::Gaps> {
     (!failures.is_empty()).then(|| failures.into())
 }
 
-/// A filter for hunts by tenant, ruleset and corpus. An empty name matches all.
+/// A filter for hunts by tenant, ruleset and corpus. An empty name matches all, except reports that were never active.
 pub(crate) struct HuntFilter<'a> {
     pub(crate) tenant: &'a str,
     pub(crate) ruleset: &'a str,
@@ -434,7 +434,8 @@ impl HuntFilter<'_> {
         });
         let all = corpora.flat_map(move |(corpus, _)| state.coverage_of(corpus).map(move |(id, it)| (corpus, id, it)));
         all.filter(move |(_, id, _)| {
-            state.ruleset(*id).is_some_and(|ruleset| is_match(self.ruleset, &ruleset.key.name))
+            let is_shown = |ruleset: &&Ruleset| !self.ruleset.is_empty() || !ruleset.is_hidden();
+            state.ruleset(*id).filter(is_shown).is_some_and(|ruleset| is_match(self.ruleset, &ruleset.key.name))
         })
     }
 

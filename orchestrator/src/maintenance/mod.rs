@@ -1,5 +1,5 @@
 //! Jobs that run on a schedule or on request: snapshots, backups, retention, scrubs, rescans, consistency checks, and
-//! the upkeep of pins, of hash indexes and of the access ledger.
+//! the upkeep of pins, of hash indexes, of reports and of the access ledger.
 
 pub(crate) mod access;
 pub(crate) mod backup;
@@ -7,6 +7,7 @@ pub(crate) mod consistency_check;
 pub(crate) mod hash_index;
 pub(crate) mod pins;
 pub(crate) mod prefilter_misses;
+pub(crate) mod reports;
 pub(crate) mod rescan;
 pub(crate) mod retention;
 pub(crate) mod scrub;

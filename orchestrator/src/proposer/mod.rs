@@ -102,7 +102,7 @@ pub(crate) fn rejection_status(rejection: &Rejection) -> Status {
         Rejection::UnknownCorpus | Rejection::UnknownRuleset => Status::not_found(text),
         Rejection::UnknownApproval { .. } | Rejection::UnknownToken => Status::not_found(text),
         Rejection::UnknownDestination | Rejection::UnknownFeed => Status::not_found(text),
-        Rejection::UnknownSuppression { .. } => Status::not_found(text),
+        Rejection::UnknownSuppression { .. } | Rejection::UnknownReport => Status::not_found(text),
         Rejection::NotApproved { .. } | Rejection::Curated { .. } | Rejection::OutsideAllowedPrefixes { .. } => {
             Status::permission_denied(text)
         }
@@ -113,6 +113,8 @@ pub(crate) fn rejection_status(rejection: &Rejection) -> Status {
         Rejection::NotACell | Rejection::TriageFull | Rejection::TooManyTokens => Status::failed_precondition(text),
         Rejection::TooManyDestinations
         | Rejection::TooManyFeeds
+        | Rejection::TooManyReports
+        | Rejection::IsReport { .. }
         | Rejection::TooManySuppressions
         | Rejection::TooManyOverrides
         | Rejection::OverrideManaged { .. }

@@ -12,7 +12,7 @@ use crate::{
     cluster::{Replica, monitor::Monitor},
     config::Config,
     leader::watches::tenants_needing_workers,
-    maintenance::{hash_index, retention, scrub, shared_segments, snapshot_policy, too_large},
+    maintenance::{hash_index, reports, retention, scrub, shared_segments, snapshot_policy, too_large},
     node::Node,
     raft::Raft,
     storage,
@@ -103,6 +103,7 @@ impl Tasks {
             self.spawn_job(node, move |node| async move { node.consistency_check.check_loop(interval).await });
         }
         self.spawn_job(node, |node| async move { node.pins.poll_loop().await });
+        self.spawn_job(node, |node| async move { Box::pin(reports::poll_loop(&node.replica, &node.proposer)).await });
         if let Some(period) = config.retention {
             self.spawn_job(node, move |node| async move { node.retention.gc_loop(period).await });
         }

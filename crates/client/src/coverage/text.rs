@@ -29,6 +29,13 @@ pub(super) fn describe(kind: GapKind, number: u64, hash: Option<HashKind>, corpo
         GapKind::HashNotStored => without_hash(&files),
         GapKind::NotUnpacked => format!("{} not opened yet", plural(number, "possible archive")),
         GapKind::Unfinished => format!("{files} not searched yet"),
+        GapKind::Pending => format!("{files} not searched for text yet"),
+        GapKind::LaterFiles => format!("{files} not searched for text since the search ended"),
+        GapKind::Held => format!("{files} held by the read budget"),
+        GapKind::Unscanned => format!("{files} not fully searched for text"),
+        GapKind::RuleFailed => format!("a rule failed on {files}"),
+        GapKind::RuleDisabled => "a rule is disabled".to_owned(),
+        GapKind::DeletedContents => format!("{} not searched for text", plural(number, "deleted file")),
         GapKind::IncompleteArchives => format!("{} not fully opened", plural(number, "archive")),
         GapKind::UnopenedArchives | GapKind::ArchivesOff => {
             format!("{} not opened", plural(number, "possible archive"))
@@ -50,7 +57,7 @@ pub(super) fn describe(kind: GapKind, number: u64, hash: Option<HashKind>, corpo
     }
 }
 
-/// Returns the action that closes a gap in `corpus`, if there is one.
+/// Returns the action that closes a gap in `corpus`, if there is one. `REPORT` stands for the name of a report.
 pub(super) fn action(kind: GapKind, corpus: &str) -> Option<String> {
     let (show, set) = (format!("`dragnet corpus show {corpus}`"), format!("dragnet corpus set {corpus}"));
     let exceptions = format!("`dragnet receipt --exceptions --corpus {corpus}`");
@@ -91,12 +98,21 @@ pub(super) fn action(kind: GapKind, corpus: &str) -> Option<String> {
             "request the remaining pages, or run `dragnet lookup` or `dragnet search` without a limit".to_owned()
         }
         GapKind::IncompleteArchives | GapKind::ScanFailed => format!("see {exceptions} for the reasons"),
+        GapKind::Pending => "wait, and run `dragnet report show REPORT`".to_owned(),
+        GapKind::LaterFiles => "run `dragnet report refresh REPORT`".to_owned(),
+        GapKind::Held => "ask a curator to run `dragnet rules approve REPORT`".to_owned(),
+        GapKind::Unscanned | GapKind::RuleFailed => {
+            "fix the files that `dragnet receipt REPORT --exceptions` lists, and run `dragnet report refresh REPORT`"
+                .to_owned()
+        }
+        GapKind::RuleDisabled => "enable the rule, and run `dragnet report refresh REPORT`".to_owned(),
         GapKind::ArchivesOff => format!("run `{set} --archives`"),
         GapKind::TooLarge => format!("run `{set} --max-file-size SIZE`"),
         GapKind::Excluded => format!("run `{set} --no-include --no-exclude`"),
         GapKind::Empty => format!("check that the location in {show} is right, and that its volume is mounted"),
         GapKind::UnopenedArchives
         | GapKind::DeletedFiles
+        | GapKind::DeletedContents
         | GapKind::LostRecords
         | GapKind::Symlinks
         | GapKind::SpecialFiles

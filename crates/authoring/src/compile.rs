@@ -15,6 +15,8 @@ pub enum Mode {
     /// Skips files that cannot be loaded and rules that do not compile. Also skips the rules that depend on a skipped
     /// rule.
     SkipInvalid,
+    /// Like `SkipInvalid`, but runs the compiler in this process, which must already be sandboxed.
+    SkipInvalidInSandbox,
 }
 
 /// A successfully compiled ruleset.
@@ -85,7 +87,12 @@ pub fn compile(
     let Checked { sources, warnings } = match mode {
         Mode::Strict => check_all(loader, |sources| check::check_each(analyzer, engine, sources, definitions))?,
         Mode::InSandbox => check_all(loader, |sources| Ok(engine::check_each(engine, sources, definitions)))?,
-        Mode::SkipInvalid => check_skipping_invalid(analyzer, engine, loader, definitions)?,
+        Mode::SkipInvalid => {
+            check_skipping_invalid(loader, |sources| check::skip_invalid(analyzer, engine, sources, definitions))?
+        }
+        Mode::SkipInvalidInSandbox => {
+            check_skipping_invalid(loader, |sources| Ok(engine::skip_invalid(engine, sources, definitions)))?
+        }
     };
     let (artifact, unused) = analyzer.split_loaded(engine, &sources, definitions);
     let unused = unused.into_iter().map(ToOwned::to_owned).collect();
@@ -125,14 +132,12 @@ fn check_all(
 }
 
 fn check_skipping_invalid(
-    analyzer: &Analyzer<'_>,
-    engine: Engine,
     loader: &mut RuleLoader,
-    definitions: &[Definition],
+    skip_invalid: impl FnOnce(&[LoadedSource]) -> Result<Vec<rules::Skipped>, compiler::Error>,
 ) -> Result<Checked, Error> {
     let (loaded, mut errors) = loader.valid_sources()?;
     let (mut sources, mut warnings) = (Vec::new(), Vec::new());
-    for (source, skipped) in loaded.iter().zip(check::skip_invalid(analyzer, engine, &loaded, definitions)?) {
+    for (source, skipped) in loaded.iter().zip(skip_invalid(&loaded)?) {
         sources.push(source.without(&skipped.dropped, |file| loader.relative(file)));
         errors.extend(skipped.dropped.into_iter().map(|dropped| dropped.problem));
         warnings.push(skipped.warnings);

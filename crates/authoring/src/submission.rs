@@ -21,13 +21,15 @@ pub enum Purpose {
     Save {
         base: Option<RulesetArtifact>,
     },
+    /// Like a save, but leaves out the rules that do not compile. The artifact records them.
+    SkipInvalid,
 }
 
 impl Purpose {
     fn default_engine(&self) -> Engine {
         match self {
             Self::Save { base: Some(base) } => base.engine,
-            Self::Check | Self::Test | Self::Save { base: None } => Engine::default(),
+            Self::Check | Self::Test | Self::Save { base: None } | Self::SkipInvalid => Engine::default(),
         }
     }
 }
@@ -76,7 +78,8 @@ pub fn submit(
 /// Runs this process as the sandboxed process of [`submit`] if it was started as one. Otherwise returns `None`.
 pub fn run_if_child() -> Option<ExitCode> {
     compiler::serve_if_child(OPERATION, |(files, purpose, engine): (Files, Purpose, Engine)| {
-        let compiled = compile(&Analyzer::default(), &mut files.into_loader(), &[], Mode::InSandbox, engine);
+        let mode = if matches!(purpose, Purpose::SkipInvalid) { Mode::SkipInvalidInSandbox } else { Mode::InSandbox };
+        let compiled = compile(&Analyzer::default(), &mut files.into_loader(), &[], mode, engine);
         compiled.map(|compiled| accept(compiled, purpose)).map_err(reject)
     })
 }
@@ -89,7 +92,9 @@ fn accept(mut compiled: Compiled, purpose: Purpose) -> Accepted {
         Purpose::Test => {
             Accepted { artifact: push::to_json(&compiled.artifact), units: compiled.program.units, ..accepted }
         }
-        Purpose::Save { base: None } => Accepted { artifact: push::to_json(&compiled.artifact), ..accepted },
+        Purpose::Save { base: None } | Purpose::SkipInvalid => {
+            Accepted { artifact: push::to_json(&compiled.artifact), ..accepted }
+        }
         Purpose::Save { base: Some(base) } => {
             Accepted { artifact: push::to_json(&push::keep_shared_rules_merged(compiled.artifact, &base)), ..accepted }
         }

@@ -27,6 +27,23 @@ pub fn ensure_exists<'a>(
     })
 }
 
+/// Like [`ensure_exists`], but also accepts a report that is not listed as a ruleset.
+pub fn ensure_exists_or_report<'a>(
+    cluster: &'a Cluster,
+    ruleset: Option<&'a Name>,
+    corpus: Option<&'a Name>,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let result = ensure_exists(cluster, ruleset, corpus).await;
+        if let Err(Error::NoSuchRuleset(name)) = &result
+            && cluster.report(name).await.is_ok()
+        {
+            return ensure_exists(cluster, None, corpus).await;
+        }
+        result
+    })
+}
+
 /// Like [`ensure_exists`], but also accepts a removed corpus that has kept findings.
 pub fn ensure_exists_or_kept<'a>(
     cluster: &'a Cluster,

@@ -24,6 +24,7 @@ const FORBIDDEN: &[(&str, &[&str], &str)] = &[
     ("shard", &["tokio", "tonic", "store", "dataset"], "its calls block, so callers choose the thread"),
     ("dataset", &["tonic", "redis"], "kv-server serves datasets"),
     ("authoring", &["clap", "indicatif"], "it returns values and prints nothing"),
+    ("reports", &["clap", "indicatif"], "it returns values and prints nothing"),
     ("client", &["clap", "indicatif"], "it returns values and prints nothing"),
     ("sql", &["clap", "indicatif", "rustyline"], "it returns values and prints nothing"),
     ("local-scan", &["clap", "indicatif"], "it returns values and prints nothing"),

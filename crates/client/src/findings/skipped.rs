@@ -33,6 +33,11 @@ impl SkippedObjects {
         }
     }
 
+    /// Returns the number of findings in the skipped objects.
+    pub fn findings(self) -> u64 {
+        self.findings
+    }
+
     pub fn is_empty(self) -> bool {
         self.objects == 0
     }

@@ -1,0 +1,74 @@
+//! Creates, lists and changes reports.
+
+use std::time::Duration;
+
+use client::{Cluster, names};
+use protocol::v1::{self, ReportAction};
+use tokio::task::spawn_blocking;
+use types::Name;
+
+use crate::{Error, Prepared, ReportProgress, ReportSummary, definition::Definition, generate, prepare};
+
+/// Stores a report and starts its search. If the same report exists, refreshes that one.
+pub async fn create(cluster: &Cluster, prepared: Prepared) -> Result<ReportSummary, Error> {
+    let Prepared { name, corpora, request } = prepared;
+    for corpus in &corpora {
+        names::ensure_exists(cluster, None, Some(corpus)).await?;
+    }
+    summary(Some(cluster.put_report(v1::PutReportRequest { key: Some(cluster.key(&name)), ..request }).await?))
+}
+
+/// Lists the tenant's reports, newest first.
+pub async fn list(cluster: &Cluster) -> Result<Vec<ReportSummary>, Error> {
+    cluster.reports().await?.into_iter().map(Some).map(summary).collect()
+}
+
+/// Returns the progress of a report's search. This reads no object, so it is cheap to repeat.
+pub async fn progress(cluster: &Cluster, name: &Name) -> Result<ReportProgress, Error> {
+    progress_of(cluster, name, &cluster.report(name).await?).await
+}
+
+pub(crate) async fn progress_of(
+    cluster: &Cluster,
+    name: &Name,
+    status: &v1::GetReportResponse,
+) -> Result<ReportProgress, Error> {
+    let needs_scan = status.report.as_ref().is_some_and(|report| report.needs_scan);
+    let reads = if needs_scan { cluster.estimate_reads(name, Duration::ZERO).await?.corpora } else { Vec::new() };
+    let &v1::GetReportResponse { searching, total_files, pending_files, findings, .. } = status;
+    Ok(ReportProgress { searching, total_files, pending_files, findings, reads })
+}
+
+/// Searches the files that arrived since the last search, and those that it could not read.
+pub async fn refresh(cluster: &Cluster, name: &Name) -> Result<ReportSummary, Error> {
+    summary(cluster.change_report(name, ReportAction::Refresh, Vec::new()).await?)
+}
+
+/// Stops checking new files. The findings so far stay in the inbox.
+pub async fn deactivate(cluster: &Cluster, name: &Name) -> Result<ReportSummary, Error> {
+    summary(cluster.change_report(name, ReportAction::Deactivate, Vec::new()).await?)
+}
+
+/// Removes a report with its findings, except those on which work has started.
+pub async fn delete(cluster: &Cluster, name: &Name) -> Result<(), Error> {
+    cluster.change_report(name, ReportAction::Delete, Vec::new()).await?;
+    Ok(())
+}
+
+/// Keeps a report active for new files. This adds the rules for its hashes and file names.
+pub async fn activate(cluster: &Cluster, name: &Name) -> Result<ReportSummary, Error> {
+    let title = summary(cluster.report(name).await?.report)?.title;
+    let (mut artifact, definition) = Definition::read(cluster, name).await?;
+    let complete = move || {
+        let has_them = artifact.sources.iter().any(|source| source.namespace == generate::IDENTITY_NAMESPACE);
+        if !has_them && let Some(source) = generate::identity_rules(&definition, &title) {
+            prepare::append(&mut artifact, rules::split(vec![source]));
+        }
+        authoring::push::encode(&artifact)
+    };
+    summary(cluster.change_report(name, ReportAction::Activate, spawn_blocking(complete).await?).await?)
+}
+
+pub(crate) fn summary(report: Option<v1::Report>) -> Result<ReportSummary, Error> {
+    ReportSummary::from_wire(report).map_err(|error| client::Error::from(error).into())
+}

@@ -1,0 +1,72 @@
+//! Stores a report's indicators as comments in a source of its ruleset.
+//!
+//! The version's digest then covers them, and backups, moves and garbage collection treat them like any other source.
+
+use std::fmt::Write as _;
+
+use client::Cluster;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use types::{Name, RulesetArtifact, RulesetSource};
+
+use crate::{Error, ReportIndicator};
+
+const NAMESPACE: &str = "report";
+const ENTRY_PREFIX: &str = "// indicator ";
+const NOTE_PREFIX: &str = "// note ";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Definition {
+    pub(crate) entries: Vec<Entry>,
+    pub(crate) notes: Vec<String>,
+}
+
+/// An indicator, and the way in which files are searched for it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Entry {
+    #[serde(flatten)]
+    pub(crate) indicator: ReportIndicator,
+    /// The name of the rule that searches the contents of files, if one does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) rule: Option<String>,
+    /// The reason why a YARA rule can have no answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) problem: Option<String>,
+}
+
+impl Definition {
+    /// Reads the current artifact of a report, and its definition.
+    pub(crate) async fn read(cluster: &Cluster, report: &Name) -> Result<(RulesetArtifact, Self), Error> {
+        let (_, artifact) = cluster.read_artifact(report, None).await?;
+        let definition = Self::parse(&artifact).map_err(|source| Error::Decode { report: report.clone(), source })?;
+        Ok((artifact, definition))
+    }
+
+    pub(crate) fn parse(artifact: &RulesetArtifact) -> serde_json::Result<Self> {
+        let source = artifact.sources.iter().find(|source| source.namespace == NAMESPACE);
+        let text = &source.ok_or_else(|| <serde_json::Error as serde::de::Error>::missing_field(NAMESPACE))?.text;
+        Ok(Self { entries: decode(text, ENTRY_PREFIX)?, notes: decode(text, NOTE_PREFIX)? })
+    }
+
+    pub(crate) fn to_source(&self) -> RulesetSource {
+        let mut text = "// The indicators of this report, as they were reviewed.\n".to_owned();
+        encode(&mut text, ENTRY_PREFIX, &self.entries);
+        encode(&mut text, NOTE_PREFIX, &self.notes);
+        RulesetSource { namespace: NAMESPACE.to_owned(), text }
+    }
+
+    pub(crate) fn hunted(&self) -> impl Iterator<Item = &Entry> {
+        self.entries.iter().filter(|entry| entry.indicator.is_hunted())
+    }
+}
+
+fn encode(text: &mut String, prefix: &str, items: &[impl Serialize]) {
+    for item in items {
+        let json = serde_json::to_string(item).expect("strings always serialize to JSON");
+        // `rules::unsafe_syntax` examines the text after every `import`, even in a comment.
+        writeln!(text, "{prefix}{}", json.replace("import", r"\u0069mport")).expect("writing to a String cannot fail");
+    }
+}
+
+fn decode<T: DeserializeOwned>(text: &str, prefix: &str) -> serde_json::Result<Vec<T>> {
+    text.lines().filter_map(|line| line.strip_prefix(prefix)).map(serde_json::from_str).collect()
+}

@@ -1,0 +1,214 @@
+//! Turns a document into the indicators that a user reviews, and suggests which to leave out.
+
+use std::collections::BTreeSet;
+
+use indicators::{Indicator, IndicatorKind, IndicatorRole, Limits, SkippedReason};
+use scanner::document::Document;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::{
+    Error, MAX_INDICATORS, ReportIndicator,
+    exclusions::{commonness, host_of, is_within},
+    indicator::{MAX_TITLE_CHARS, one_line},
+    yara,
+};
+
+/// The limits for reading a report. 16 MiB of text are read within 2 s.
+pub const LIMITS: Limits = Limits { bytes: 16 << 20, indicators: MAX_INDICATORS, ..Limits::DEFAULT };
+/// Words beside a domain that name it as the report's source.
+const PUBLISHER_MARKS: [&str; 5] = ["©", "copyright", "published by", "all rights reserved", "contact us"];
+
+/// The indicators of a document, before a user's review.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+pub struct ReportDraft {
+    /// A suggested title.
+    pub title: String,
+    /// The format of the document, such as `PDF`.
+    pub format: String,
+    /// The indicators in the order of the document. Those that would match everywhere are excluded.
+    pub indicators: Vec<ReportIndicator>,
+    /// Sentences about the parts of the document that were skipped.
+    pub notes: Vec<String>,
+}
+
+impl ReportDraft {
+    /// Reviews a document that was read with [`LIMITS`]. `file_name` is the title if the document has none.
+    pub fn new(document: &Document, file_name: Option<&str>) -> Result<Self, Error> {
+        let reading = &document.reading;
+        // Most lines of a report are prose.
+        let skipped = reading.skipped.iter().filter(|it| it.reason != SkippedReason::NoIndicator);
+        let notes = reading.warnings.iter().cloned().chain(skipped.map(|it| format!("Skipped {it}.")));
+        let notes: Vec<_> = notes.collect();
+        if reading.indicators.is_empty() {
+            let what = "no indicator was found: no hash, domain, IP address, URL, file name or YARA rule";
+            return Err(Error::Invalid(notes.iter().fold(what.to_owned(), |text, note| format!("{text}\n{note}"))));
+        }
+        let context = Context::new(document);
+        let review = |(position, found): (usize, &Indicator)| {
+            let Indicator { kind, value, label, .. } = found.clone();
+            let alias_of = stronger_hash(&reading.indicators, position);
+            let indicator = ReportIndicator { kind, value, label, excluded: None, alias_of };
+            let excluded = indicator.problem().or_else(|| context.exclusion(found).map(str::to_owned));
+            ReportIndicator { excluded, ..indicator }
+        };
+        let indicators: Vec<_> = reading.indicators.iter().enumerate().map(review).collect();
+        let stem = file_name.map(|name| name.rsplit_once('.').map_or(name, |(stem, _)| stem));
+        let first = indicators.iter().find(|it| it.is_hunted()).map(ReportIndicator::name);
+        let titles = [document.title.as_deref(), stem, first].into_iter().flatten();
+        let title = titles.map(|title| one_line(title, MAX_TITLE_CHARS)).find(|title| !title.is_empty());
+        Ok(Self {
+            title: title.unwrap_or_else(|| "Report".to_owned()),
+            format: reading.format.clone(),
+            indicators,
+            notes,
+        })
+    }
+}
+
+/// Returns the hash beside an alias that the reader has preferred to it.
+fn stronger_hash(all: &[Indicator], position: usize) -> Option<String> {
+    let alias = all.get(position).filter(|it| it.role == IndicatorRole::Alias)?;
+    let near = all.iter().take(position + 3).skip(position.saturating_sub(2));
+    let mut same_row = near.filter(|it| (it.line, &it.label) == (alias.line, &alias.label));
+    same_row.find(|it| it.kind.is_hash() && it.value.len() > alias.value.len()).map(|it| it.value.clone())
+}
+
+/// The facts about a whole document that decide about its single indicators.
+struct Context<'a> {
+    publishers: Vec<&'a str>,
+    /// Whether most domains, addresses and URLs are defanged. The other URLs are then references.
+    defangs: bool,
+    /// The hosts of the URLs that are hunted.
+    hunted_hosts: BTreeSet<&'a str>,
+}
+
+impl<'a> Context<'a> {
+    fn new(document: &'a Document) -> Self {
+        let all = &document.reading.indicators;
+        let written = all.iter().filter(|it| it.role != IndicatorRole::Embedded);
+        let network: Vec<_> = written.filter_map(|it| Some((it, host_of(it)?.0))).collect();
+        // References can outnumber the indicators, so URLs count only if they are defanged.
+        let defanged = network.iter().filter(|(it, _)| it.defanged).count();
+        let defangs = defanged > network.iter().filter(|(it, _)| !it.defanged && it.kind != IndicatorKind::Url).count();
+        let is_publisher = |position: usize, found: &Indicator| {
+            let label = found.label.to_lowercase();
+            let is_in_heading = defangs && (position == 0 || found.value.starts_with("www."));
+            let is_name = matches!(found.kind, IndicatorKind::Domain | IndicatorKind::Url);
+            is_name && !found.defanged && (is_in_heading || PUBLISHER_MARKS.iter().any(|mark| label.contains(mark)))
+        };
+        let named = network.iter().enumerate().filter(|(position, (found, _))| is_publisher(*position, found));
+        let named = named.map(|(_, (_, host))| host.strip_prefix("www.").unwrap_or(host));
+        let publishers = document.publisher_domains.iter().map(String::as_str).chain(named).take(32).collect();
+        let mut context = Self { publishers, defangs, hunted_hosts: BTreeSet::new() };
+        let urls = network.iter().filter(|(it, _)| it.kind == IndicatorKind::Url && context.exclusion(it).is_none());
+        context.hunted_hosts = urls.map(|(_, host)| *host).collect();
+        context
+    }
+
+    /// Returns the reason to leave an indicator out.
+    fn exclusion(&self, indicator: &Indicator) -> Option<&'static str> {
+        match indicator.role {
+            IndicatorRole::Allowed => return Some("marked as allowed"),
+            IndicatorRole::Revoked => return Some("revoked"),
+            IndicatorRole::Listed
+            | IndicatorRole::Informational
+            | IndicatorRole::Alias
+            | IndicatorRole::Mentioned
+            | IndicatorRole::Embedded => {}
+        }
+        if indicator.kind == IndicatorKind::YaraRule && yara::is_private(&indicator.value) {
+            return Some("a private rule, which only other rules use");
+        }
+        let host = host_of(indicator).map(|(host, _)| host);
+        // Nobody defangs their own address.
+        let is_own = |host| !indicator.defanged && self.publishers.iter().any(|domain| is_within(host, domain));
+        if host.is_some_and(is_own) {
+            return Some("the publisher's own domain");
+        }
+        commonness(indicator).or(match indicator.role {
+            _ if indicator.kind.is_hash() || indicator.kind == IndicatorKind::YaraRule => None,
+            IndicatorRole::Informational => Some("not marked for detection"),
+            IndicatorRole::Mentioned if !indicator.defanged => Some("only mentioned in a description or a reference"),
+            IndicatorRole::Embedded if host.is_some_and(|host| !self.hunted_hosts.contains(host)) => {
+                Some("the host of a URL that is left out")
+            }
+            _ if indicator.kind == IndicatorKind::Url && self.defangs && !indicator.defanged => {
+                Some("probably a reference, because the report defangs its indicators")
+            }
+            _ => None,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn document(text: &str) -> Document {
+        Document { reading: indicators::read(text.as_bytes(), LIMITS).unwrap(), ..Document::default() }
+    }
+
+    #[track_caller]
+    fn assert_reasons(document: &Document, expected: &[(&str, Option<&str>)]) {
+        let draft = ReportDraft::new(document, None).unwrap();
+        for (value, reason) in expected {
+            let found = draft.indicators.iter().find(|it| it.value == *value);
+            assert_eq!(found.map(|it| it.excluded.as_deref()), Some(*reason), "{value} in {draft:#?}");
+        }
+    }
+
+    #[test]
+    fn values_that_match_everywhere_are_left_out() {
+        let expected = [
+            ("d41d8cd98f00b204e9800998ecf8427e", Some("the hash of an empty file")),
+            ("192.168.1.20", Some("a private or reserved address")),
+            ("100.64.0.9", Some("a private or reserved address")),
+            ("8.8.8.8", Some("a public DNS resolver")),
+            ("203.0.113.77", None),
+            ("www.example.com", Some("a well-known domain")),
+            ("moth.example.com", None),
+            ("https://example.org/moth/stage2", None),
+            ("example.org", Some("a well-known domain")),
+            ("CMD.exe", Some("a common file name")),
+            ("mothloader.exe", None),
+        ];
+        assert_reasons(&document(&expected.map(|(value, _)| value).join("\n")), &expected);
+    }
+
+    #[test]
+    fn publisher_and_references_are_left_out_of_a_report_that_defangs() {
+        let text = "Lantern Labs, https://www.labs.example.net/\nC2 moth[.]example[.]com\nC2 203.0.113[.]7\n\
+                    C2 hxxps://cdn[.]example[.]org/a\nC2 plain.example.com\nSee https://news.example.org/story\n\
+                    More at blog.labs.example.net\n";
+        assert_reasons(
+            &document(text),
+            &[
+                ("https://www.labs.example.net/", Some("the publisher's own domain")),
+                ("blog.labs.example.net", Some("the publisher's own domain")),
+                (
+                    "https://news.example.org/story",
+                    Some("probably a reference, because the report defangs its indicators"),
+                ),
+                ("news.example.org", Some("the host of a URL that is left out")),
+                ("cdn.example.org", None),
+                ("plain.example.com", None),
+            ],
+        );
+    }
+
+    #[test]
+    fn plain_list_keeps_its_first_domain_unless_the_document_names_it_as_the_publisher() {
+        let list = document("a.example.net\nhttps://b.example.net/x\n");
+        assert_reasons(&list, &[("a.example.net", None), ("https://b.example.net/x", None)]);
+        let published = Document { publisher_domains: vec!["a.example.net".to_owned()], ..list };
+        assert_reasons(&published, &[("a.example.net", Some("the publisher's own domain"))]);
+        assert_eq!(ReportDraft::new(&published, Some("moth.v2.pdf")).unwrap().title, "moth.v2");
+    }
+
+    #[test]
+    fn text_without_indicators_is_refused() {
+        let error = ReportDraft::new(&document("nothing to see"), None).unwrap_err();
+        assert!(error.to_string().starts_with("no indicator was found"), "{error}");
+    }
+}

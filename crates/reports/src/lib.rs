@@ -1,0 +1,36 @@
+//! Answers whether, where and since when the indicators of a threat report were seen. The CLI and the web server share
+//! this crate, which prints nothing.
+//!
+//! ```text
+//!  document ──► ReportDraft ──review──► NewReport ──prepare──► ruleset ──► one pass: text and YARA rules ──┐
+//!                                                                 └──────► look-ups: hashes and names ─────┴──► answer
+//! ```
+//!
+//! A report is a marked ruleset, whose sources also hold the reviewed indicators. Nothing else is stored: each
+//! [`answer()`] is computed from the ruleset's findings and from look-ups.
+
+mod actions;
+mod answer;
+mod definition;
+mod draft;
+mod error;
+mod evidence;
+mod exclusions;
+mod export;
+mod generate;
+mod indicator;
+mod prepare;
+mod schema;
+mod token;
+mod yara;
+
+pub use actions::{activate, create, deactivate, delete, list, progress, refresh};
+pub use answer::{Extent, answer};
+pub use draft::{LIMITS, ReportDraft};
+pub use error::Error;
+pub use export::ReportExportFormat;
+pub use indicator::{MAX_INDICATORS, NewReport, ReportIndicator};
+pub use prepare::{Prepared, prepare};
+pub use schema::{
+    IndicatorResult, ReportAnswer, ReportCounts, ReportHost, ReportMatch, ReportPlace, ReportProgress, ReportSummary,
+};

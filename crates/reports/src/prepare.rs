@@ -1,0 +1,151 @@
+//! Builds the ruleset of a report.
+
+use indicators::IndicatorKind;
+use protocol::v1;
+use types::{Digest, Name, RulesetArtifact, UnitSource};
+
+use crate::{
+    Error, NewReport, ReportIndicator,
+    definition::{Definition, Entry},
+    generate, yara,
+};
+
+/// A valid report with its rules, for [`create`](crate::create).
+#[derive(Debug)]
+pub struct Prepared {
+    pub(crate) name: Name,
+    pub(crate) corpora: Vec<Name>,
+    /// The request without its key.
+    pub(crate) request: v1::PutReportRequest,
+}
+
+/// Validates a report and generates its rules. Blocks, and compiles any YARA rules in the sandbox.
+///
+/// Hashes and file names get no rules yet, unless there would be no others. Such rules would keep the content index
+/// from excluding files, and look-ups answer them without reading any.
+pub fn prepare(report: NewReport) -> Result<Prepared, Error> {
+    let report = report.validated()?;
+    let name = name_of(&report);
+    let NewReport { title, indicators, notes, corpora } = report;
+    let (entries, own_rules) = compile_entries(indicators)?;
+    let definition = Definition { entries, notes };
+    let needs_scan = definition.hunted().any(|entry| entry.rule.is_some());
+    let generated = if needs_scan {
+        generate::text_rules(&definition, &title)
+    } else {
+        generate::identity_rules(&definition, &title)
+    };
+    if generated.is_none() && !needs_scan {
+        let problem = definition.hunted().find_map(|entry| Some((entry.indicator.name(), entry.problem.as_ref()?)));
+        let problem = problem.map(|(name, problem)| format!(": {name}: {problem}")).unwrap_or_default();
+        return Err(Error::Invalid(format!("the report has only YARA rules, and none can run{problem}")));
+    }
+    let mut artifact = rules::split(generated.into_iter().chain([definition.to_source()]).collect());
+    if let Some(own_rules) = own_rules.filter(|_| needs_scan) {
+        append(&mut artifact, own_rules);
+    }
+    let request = v1::PutReportRequest {
+        key: None,
+        title,
+        indicators: u32::try_from(definition.hunted().count()).unwrap_or(u32::MAX),
+        corpora: corpora.iter().map(Name::to_string).collect(),
+        artifact: authoring::push::encode(&artifact),
+        needs_scan,
+    };
+    Ok(Prepared { name, corpora, request })
+}
+
+/// Derives the name from the content, so that a repeated request finds the same report.
+fn name_of(report: &NewReport) -> Name {
+    let json = serde_json::to_vec(report).expect("strings always serialize to JSON");
+    let (title, digest) = (generate::words(&report.title, "-", 32), Digest::of(&json).to_string());
+    let separator = if title.is_empty() { "" } else { "-" };
+    Name::new(format!("report-{title}{separator}{}", &digest[..8])).expect("the name has only words and hyphens")
+}
+
+/// Assigns each indicator its rule. Also returns the report's own YARA rules that compile.
+fn compile_entries(indicators: Vec<ReportIndicator>) -> Result<(Vec<Entry>, Option<RulesetArtifact>), Error> {
+    // Other rules may need a private rule, even though it is no indicator.
+    let is_compiled =
+        |it: &ReportIndicator| it.kind == IndicatorKind::YaraRule && (it.is_hunted() || yara::is_private(&it.value));
+    let sources: Vec<_> = indicators.iter().filter(|it| is_compiled(it)).map(|it| it.value.as_str()).collect();
+    let yara::Compiled { artifact, problems } = yara::compile(&sources)?;
+    let mut problems = problems.into_iter();
+    let entry = |indicator: ReportIndicator| {
+        let error = if is_compiled(&indicator) { problems.next().flatten() } else { None };
+        let (rule, problem) = match (indicator.kind, error) {
+            (kind, _) if kind.is_hash() || !indicator.is_hunted() => (None, None),
+            (IndicatorKind::YaraRule, Some(error)) => (None, Some(format!("the rule does not compile: {error}"))),
+            (IndicatorKind::YaraRule, None) if yara::is_private(&indicator.value) => {
+                (None, Some("the rule is private, so it reports no matches".to_owned()))
+            }
+            (IndicatorKind::YaraRule, None) => (Some(yara::rule_name(&indicator.value)), None),
+            _ => (Some(generate::text_rule_name(&indicator)), None),
+        };
+        Entry { indicator, rule, problem }
+    };
+    Ok((indicators.into_iter().map(entry).collect(), artifact))
+}
+
+/// Adds the sources and units of `other`, whose namespaces must be new. This parses no rule.
+pub(crate) fn append(artifact: &mut RulesetArtifact, other: RulesetArtifact) {
+    let offset = u32::try_from(artifact.sources.len()).unwrap_or(u32::MAX);
+    artifact.sources.extend(other.sources);
+    artifact.units.extend(other.units.into_iter().map(|unit| UnitSource { source: unit.source + offset, ..unit }));
+    artifact.units.sort_by_key(|unit| unit.digest);
+    artifact.units.dedup_by_key(|unit| unit.digest);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::indicator::tests::{indicator, report};
+
+    /// Returns whether the report needs a scan, its artifact, and the sorted names of its rules.
+    fn built(report: NewReport) -> (bool, RulesetArtifact, Vec<String>) {
+        let request = prepare(report).unwrap().request;
+        let artifact: RulesetArtifact = serde_json::from_slice(&request.artifact).unwrap();
+        artifact.validate().unwrap();
+        let mut names: Vec<_> = artifact.units.iter().flat_map(|unit| unit.rules.clone()).collect();
+        names.sort();
+        (request.needs_scan, artifact, names)
+    }
+
+    #[test]
+    fn hostile_text_stays_text_in_rules_and_survives_storage() {
+        let label = "\" } rule injected { condition: true } import /* \\ счёт";
+        let url = ReportIndicator { label: label.to_owned(), ..indicator(IndicatorKind::Url, "a.example/\"/*(x|.)$") };
+        let notes = vec!["one\n// indicator {}".to_owned()];
+        let indicators = vec![url, indicator(IndicatorKind::Md5, &"a".repeat(32))];
+        let (needs_scan, artifact, names) = built(NewReport { notes: notes.clone(), ..report(indicators.clone()) });
+        assert!(needs_scan && matches!(&names[..], [name] if name.starts_with("url_a_example_x_")), "{names:?}");
+        assert!(artifact.sources.iter().all(|source| rules::unsafe_syntax(&source.text.repeat(10)).is_empty()));
+        let stored = Definition::parse(&artifact).unwrap();
+        assert_eq!(stored.entries.into_iter().map(|entry| entry.indicator).collect::<Vec<_>>(), indicators);
+        assert_eq!(stored.notes, notes);
+    }
+
+    #[test]
+    fn alias_has_a_rule_only_if_its_stronger_hash_is_left_out() {
+        let (md5, sha1) = ("a".repeat(32), "b".repeat(40));
+        let alias = ReportIndicator { alias_of: Some(sha1.clone()), ..indicator(IndicatorKind::Md5, &md5) };
+        for (excluded, expected) in [(None, format!("sha1_{sha1}")), (Some("no".to_owned()), format!("md5_{md5}"))] {
+            let stronger = ReportIndicator { excluded, ..indicator(IndicatorKind::Sha1, &sha1) };
+            let (needs_scan, _, names) = built(report(vec![alias.clone(), stronger]));
+            assert_eq!((needs_scan, names), (false, vec![expected]));
+        }
+    }
+
+    #[test]
+    fn name_is_valid_for_any_title_and_depends_on_the_indicators() {
+        let name = |title: &str, domain: &str| {
+            let report =
+                NewReport { title: title.to_owned(), ..report(vec![indicator(IndicatorKind::Domain, domain)]) };
+            name_of(&report).to_string()
+        };
+        assert!(name("Lantern Moth: 2026!", "a.example").starts_with("report-lantern-moth-2026-"));
+        assert_eq!(name("счёт", "a.example").len(), "report-".len() + 8);
+        assert_eq!(name(&"abc ".repeat(50), "a.example").len(), "report-".len() + 31 + 9);
+        assert_ne!(name("a", "a.example"), name("a", "b.example"));
+    }
+}

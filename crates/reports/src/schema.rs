@@ -1,0 +1,210 @@
+//! The descriptions of reports, as `dragnet report --json` and the HTTP API return them.
+
+use client::{
+    coverage::{Gap, Verdict},
+    reads::CorpusReads,
+    text::serialize_time,
+};
+use indicators::IndicatorKind;
+use protocol::{ConvertError, v1};
+use serde::{Serialize, Serializer};
+use types::{Digest, Name, RulesetKey, Timestamp};
+use utoipa::ToSchema;
+
+use crate::{ReportIndicator, indicator::display_name};
+
+/// A stored report.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+pub struct ReportSummary {
+    /// The name of the report, and of its ruleset.
+    #[schema(value_type = String)]
+    pub name: Name,
+    pub title: String,
+    #[serde(serialize_with = "serialize_known_time")]
+    #[schema(value_type = String, format = DateTime)]
+    pub created_at: Timestamp,
+    pub created_by: String,
+    /// Number of indicators that are hunted.
+    pub indicators: u32,
+    /// The corpora to search. Empty means all.
+    pub corpora: Vec<String>,
+    /// Whether the report checks new files and sends alerts.
+    pub active: bool,
+    /// Whether the report has ever been active, so that its findings are listed with all others.
+    pub in_inbox: bool,
+}
+
+/// The progress of a report's pass over the files.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+pub struct ReportProgress {
+    /// Whether files are being searched, or are about to be.
+    pub searching: bool,
+    /// Number of stored files. 0 if look-ups answer every indicator.
+    pub total_files: u64,
+    /// Number of those files that have not been searched.
+    pub pending_files: u64,
+    /// Number of findings. The answer may have changed if this has.
+    pub findings: u64,
+    /// The estimate, the budget and the held rules for each corpus.
+    pub reads: Vec<CorpusReads>,
+}
+
+/// The verdict for each indicator of a report, and the affected hosts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+pub struct ReportAnswer {
+    pub report: ReportSummary,
+    pub progress: ReportProgress,
+    /// `seen` if any indicator is, and `not_seen` only if all are.
+    pub verdict: Verdict,
+    pub counts: ReportCounts,
+    /// The earliest time at which a file with an indicator was first seen.
+    #[serde(serialize_with = "serialize_time")]
+    #[schema(value_type = Option<String>, format = DateTime, required)]
+    pub first_seen: Option<Timestamp>,
+    /// The affected hosts, earliest first.
+    pub hosts: Vec<ReportHost>,
+    /// Number of places whose path names no host.
+    pub places_without_host: u64,
+    /// The indicators that are seen, then those that are unknown, then the others.
+    pub indicators: Vec<IndicatorResult>,
+    /// The indicators that are left out.
+    pub excluded: Vec<ReportIndicator>,
+    /// The files that the look-ups or the pass do not account for. Permanent gaps come last.
+    pub gaps: Vec<Gap>,
+    /// Sentences about the limits of the answer.
+    pub notes: Vec<String>,
+    /// Whether a refresh would search files that lack a result.
+    pub can_refresh: bool,
+}
+
+/// The number of indicators with each verdict.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+pub struct ReportCounts {
+    pub seen: u64,
+    pub not_seen: u64,
+    pub unknown: u64,
+    pub excluded: u64,
+}
+
+/// A host that has or had a file with an indicator.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
+pub struct ReportHost {
+    pub name: String,
+    /// Number of indicators that were seen on the host.
+    pub indicators: u64,
+    /// Number of files and archive members with any of them.
+    pub places: u64,
+    /// The earliest time at which one of those files was first seen.
+    #[serde(serialize_with = "serialize_time")]
+    #[schema(value_type = Option<String>, format = DateTime, required)]
+    pub first_seen: Option<Timestamp>,
+    /// The earliest modification time of those files.
+    #[serde(serialize_with = "serialize_time")]
+    #[schema(value_type = Option<String>, format = DateTime, required)]
+    pub first_modified: Option<Timestamp>,
+}
+
+/// The answer for one indicator.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+pub struct IndicatorResult {
+    pub kind: IndicatorKind,
+    pub value: String,
+    pub label: String,
+    pub verdict: Verdict,
+    /// The reason why the verdict is `unknown`. Null for other verdicts.
+    #[schema(required)]
+    pub reason: Option<String>,
+    /// The earliest time at which a file with the indicator was first seen.
+    #[serde(serialize_with = "serialize_time")]
+    #[schema(value_type = Option<String>, format = DateTime, required)]
+    pub first_seen: Option<Timestamp>,
+    /// The earliest modification time of those files.
+    #[serde(serialize_with = "serialize_time")]
+    #[schema(value_type = Option<String>, format = DateTime, required)]
+    pub first_modified: Option<Timestamp>,
+    /// Number of places, including those that are not listed.
+    pub place_count: u64,
+    /// Whether there are so many places that the counts and times cover only some of them.
+    pub place_count_capped: bool,
+    /// Existing files come before gone ones.
+    pub places: Vec<ReportPlace>,
+    /// Number of hosts, including those that are not listed.
+    pub host_count: u64,
+    /// The names of the hosts, sorted.
+    pub hosts: Vec<String>,
+}
+
+/// A stored file or an archive member that has an indicator. Paths and member names are escaped for display.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+pub struct ReportPlace {
+    pub corpus: String,
+    /// Path of the stored file.
+    pub path: String,
+    /// The member's name in each nested archive, outermost first. Empty for the stored file itself.
+    pub member: Vec<String>,
+    #[schema(required)]
+    pub host: Option<String>,
+    /// SHA-256 of the file or member. Null if the file has not been hashed.
+    #[schema(value_type = Option<String>, required)]
+    pub sha256: Option<Digest>,
+    /// Size of the file or member in bytes.
+    pub size: u64,
+    pub matched: ReportMatch,
+    /// Whether the stored file has since been deleted or changed.
+    pub gone: bool,
+    /// The time of the scan that first hashed the stored file.
+    #[serde(serialize_with = "serialize_time")]
+    #[schema(value_type = Option<String>, format = DateTime, required)]
+    pub first_seen: Option<Timestamp>,
+    /// The file's modification time. Null for objects in buckets, and for archive members.
+    #[serde(serialize_with = "serialize_time")]
+    #[schema(value_type = Option<String>, format = DateTime, required)]
+    pub modified_at: Option<Timestamp>,
+    /// The time at which the stored file was found to be deleted or changed.
+    #[serde(serialize_with = "serialize_time")]
+    #[schema(value_type = Option<String>, format = DateTime, required)]
+    pub deleted_at: Option<Timestamp>,
+    /// SHA-256 of the stored file.
+    #[serde(skip)]
+    pub(crate) file_sha256: Option<Digest>,
+}
+
+/// The part of a file that has an indicator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ReportMatch {
+    Hash,
+    Name,
+    Content,
+}
+
+fn serialize_known_time<S: Serializer>(time: &Timestamp, serializer: S) -> Result<S::Ok, S::Error> {
+    serialize_time(&Some(*time), serializer)
+}
+
+impl ReportSummary {
+    pub(crate) fn from_wire(report: Option<v1::Report>) -> Result<Self, ConvertError> {
+        let report = report.ok_or_else(ConvertError::missing("report"))?;
+        let v1::Report { key, title, indicators, corpora, created_at_ms, created_by, active, published, .. } = report;
+        let name = RulesetKey::try_from(key.ok_or_else(ConvertError::missing("key"))?)?.name;
+        let created_at = Timestamp(created_at_ms);
+        Ok(Self { name, title, created_at, created_by, indicators, corpora, active, in_inbox: published })
+    }
+}
+
+impl IndicatorResult {
+    /// Returns the text that identifies the indicator to a user: its value, or the name of a YARA rule.
+    pub fn name(&self) -> &str {
+        display_name(self.kind, &self.value, &self.label)
+    }
+}
+
+impl ReportMatch {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Hash => "hash",
+            Self::Name => "name",
+            Self::Content => "content",
+        }
+    }
+}

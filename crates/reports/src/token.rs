@@ -1,0 +1,179 @@
+//! Builds the YARA patterns that match a text indicator as a whole token, in any case, in UTF-8 and UTF-16.
+//!
+//! The patterns are regular expressions around one literal, which the prefilter and the content index search for.
+//! YARA's `fullword` would match `evil.example` in `not-evil.example`, and its `wide` would require the bytes before and
+//! after a UTF-16 string to be text as well.
+//!
+//! Each boundary has an optional byte, so that its length varies. The prefilter would otherwise join every choice on
+//! both sides with the text, and search for up to 24 literals instead of one.
+
+use std::{fmt::Write as _, net::Ipv6Addr};
+
+use indicators::IndicatorKind;
+
+/// Maximum length of the text that is searched for. libyara matches at most 1,024 bytes around an atom, and UTF-16
+/// doubles the length.
+const MAX_TEXT_BYTES: usize = 400;
+const ALPHANUMERIC: &str = "A-Za-z0-9";
+
+/// The characters that make a token longer on one side. Each field is the content of a character class.
+#[derive(Clone, Copy)]
+struct Boundary {
+    /// The characters that continue the token.
+    word: &'static str,
+    /// A separator, and the characters after which it continues the token.
+    link: Option<(&'static str, &'static str)>,
+}
+
+impl Boundary {
+    const fn of(word: &'static str) -> Self {
+        Self { word, link: None }
+    }
+
+    const fn linked(word: &'static str, separator: &'static str, beyond: &'static str) -> Self {
+        Self { word, link: Some((separator, beyond)) }
+    }
+}
+
+/// A subdomain matches, but a longer label or another parent domain does not.
+const DOMAIN: (Boundary, Boundary) =
+    (Boundary::of(r"A-Za-z0-9\-"), Boundary::linked(r"A-Za-z0-9\-", ".", ALPHANUMERIC));
+const IPV4: Boundary = Boundary::linked(ALPHANUMERIC, ".", "0-9");
+const IPV6: (Boundary, Boundary) = (Boundary::of(ALPHANUMERIC), Boundary::linked(ALPHANUMERIC, ":", "0-9A-Fa-f:"));
+const PATH: Boundary = Boundary::linked(r"A-Za-z0-9_\-", ".", ALPHANUMERIC);
+/// A hyphen may follow, as in the names of Windows prefetch files.
+const FILE_NAME: (Boundary, Boundary) = (PATH, Boundary::linked("A-Za-z0-9_", ".", ALPHANUMERIC));
+
+#[derive(Clone, Copy)]
+enum Encoding {
+    Utf8,
+    Utf16,
+}
+
+/// Returns the part of a value that is searched for. Logs often omit a URL's scheme, or have another one.
+pub(crate) fn searched_text(kind: IndicatorKind, value: &str) -> &str {
+    if kind != IndicatorKind::Url {
+        return value;
+    }
+    let is_scheme = |scheme: &str| scheme.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    value
+        .split_once("://")
+        .filter(|(scheme, _)| is_scheme(scheme))
+        .map_or(value, |(_, rest)| rest)
+        .trim_end_matches('/')
+}
+
+/// Returns `text`, and its spellings in upper, title and lower case that differ in other than ASCII letters.
+pub(crate) fn spellings(text: &str) -> Vec<String> {
+    let lower = text.to_lowercase();
+    let mut letters = lower.chars();
+    let capitalized = letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect();
+    let mut all = vec![text.to_owned()];
+    for spelling in [text.to_uppercase(), capitalized, lower.clone()] {
+        if !all.iter().any(|known| known.eq_ignore_ascii_case(&spelling)) {
+            all.push(spelling);
+        }
+    }
+    all
+}
+
+/// Returns the pattern definitions for a text indicator, each with its identifier and modifiers.
+pub(crate) fn patterns(kind: IndicatorKind, value: &str) -> Vec<String> {
+    let whole = searched_text(kind, value);
+    let text = &whole[..whole.floor_char_boundary(MAX_TEXT_BYTES)];
+    let (left, right) = match kind {
+        IndicatorKind::Ipv4 => (IPV4, IPV4),
+        IndicatorKind::Ipv6 => IPV6,
+        IndicatorKind::FileName => FILE_NAME,
+        IndicatorKind::Url if text.contains('/') => (DOMAIN.0, PATH),
+        IndicatorKind::Url
+        | IndicatorKind::Domain
+        | IndicatorKind::Md5
+        | IndicatorKind::Sha1
+        | IndicatorKind::Sha256
+        | IndicatorKind::YaraRule => DOMAIN,
+    };
+    // Anything may follow a URL that ends in `=` or `?`, or that was cut off.
+    let has_end = text.len() == whole.len() && !(kind == IndicatorKind::Url && text.ends_with(['=', '?', '&']));
+    let mut texts = spellings(text);
+    texts.extend(text.parse().ok().filter(|_| kind == IndicatorKind::Ipv6).into_iter().flat_map(expanded));
+    texts.dedup();
+    let mut patterns = Vec::new();
+    for (number, text) in texts.iter().enumerate() {
+        let suffix = if number == 0 { String::new() } else { format!("_{}", number + 1) };
+        // With the flag `i`, the prefilter treats every byte above 0x7f as unknown.
+        let flags = if text.is_ascii() { "is" } else { "s" };
+        for (name, encoding) in [("text", Encoding::Utf8), ("utf16", Encoding::Utf16)] {
+            let before = encoding.before(left, kind != IndicatorKind::FileName);
+            let after = if has_end { encoding.after(right) } else { String::new() };
+            patterns.push(format!("${name}{suffix} = /{before}{}{after}/{flags}", encoding.literal(text)));
+        }
+    }
+    patterns
+}
+
+/// Returns an address with all of its groups, without and with leading zeros.
+fn expanded(address: Ipv6Addr) -> [String; 2] {
+    let groups = address.segments();
+    [groups.map(|group| format!("{group:x}")).join(":"), groups.map(|group| format!("{group:04x}")).join(":")]
+}
+
+impl Encoding {
+    /// Matches `text`. Unless that is ASCII, its ASCII letters match in both cases even without the flag `i`.
+    fn literal(self, text: &str) -> String {
+        let (mut literal, is_ascii) = (String::new(), text.is_ascii());
+        for character in text.chars() {
+            if character.is_ascii_alphabetic() && !is_ascii {
+                literal +=
+                    &self.one_of(&format!("{}{}", character.to_ascii_uppercase(), character.to_ascii_lowercase()));
+                continue;
+            }
+            let bytes: Vec<u8> = match self {
+                Self::Utf8 => character.encode_utf8(&mut [0; 4]).bytes().collect(),
+                Self::Utf16 => character.encode_utf16(&mut [0; 2]).iter().flat_map(|unit| unit.to_le_bytes()).collect(),
+            };
+            for byte in bytes {
+                match byte {
+                    b'.' | b'-' => literal.extend(['\\', char::from(byte)]),
+                    _ if byte.is_ascii_alphanumeric() => literal.push(char::from(byte)),
+                    _ => write!(literal, "\\x{byte:02x}").expect("writing to a String cannot fail"),
+                }
+            }
+        }
+        literal
+    }
+
+    /// Matches one character of a class.
+    fn one_of(self, class: &str) -> String {
+        match self {
+            Self::Utf8 => format!("[{class}]"),
+            Self::Utf16 => format!(r"[{class}]\x00"),
+        }
+    }
+
+    /// Matches what may precede a token. With `allows_escapes`, that includes `%2F` in a URL and `\n` in JSON.
+    fn before(self, Boundary { word, link }: Boundary, allows_escapes: bool) -> String {
+        let none_of = |class: &str| match self {
+            Self::Utf8 => format!(r"^\x00?|[^{class}]"),
+            Self::Utf16 => format!(r"^.?|[^{class}]\x00|[^\x00]"),
+        };
+        let mut choices = vec![none_of(&format!("{word}{}", link.map_or("", |(separator, _)| separator)))];
+        choices.extend(link.map(|(separator, beyond)| format!("({}){}", none_of(beyond), self.one_of(separator))));
+        if allows_escapes {
+            choices.push(["%", "2-5", "0-9A-Fa-f"].map(|class| self.one_of(class)).concat());
+            choices.push([r"\x5c", "nrt"].map(|class| self.one_of(class)).concat());
+        }
+        format!("({})", choices.join("|"))
+    }
+
+    /// Matches what may follow a token.
+    fn after(self, Boundary { word, link }: Boundary) -> String {
+        let none_of = |class: &str| match self {
+            Self::Utf8 => format!(r"\x00?$|[^{class}]"),
+            Self::Utf16 => format!(r"\x00?$|[^{class}]|.[^\x00]"),
+        };
+        let mut choices = vec![none_of(&format!("{word}{}", link.map_or("", |(separator, _)| separator)))];
+        choices.extend(link.map(|(separator, beyond)| format!("{}({})", self.one_of(separator), none_of(beyond))));
+        format!("({})", choices.join("|"))
+    }
+}

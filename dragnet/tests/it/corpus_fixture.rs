@@ -75,16 +75,20 @@ impl CorpusFixture {
         worker
     }
 
+    pub(crate) fn run(&self, args: &[&str]) -> std::process::Output {
+        dragnet(args).args(["--cluster", &self.address]).current_dir(self.dir.path()).output().unwrap()
+    }
+
     /// Runs a command that must succeed, and returns its output.
     pub(crate) fn ok(&self, args: &[&str]) -> String {
-        let output = dragnet(args).args(["--cluster", &self.address]).current_dir(self.dir.path()).output().unwrap();
+        let output = self.run(args);
         assert!(output.status.success(), "{args:?}: {}", stderr(&output));
         stdout(&output)
     }
 
     /// Runs a command that must fail with exit code 1, and returns its error output.
     pub(crate) fn fails(&self, args: &[&str]) -> String {
-        let output = dragnet(args).args(["--cluster", &self.address]).current_dir(self.dir.path()).output().unwrap();
+        let output = self.run(args);
         assert_eq!(output.status.code(), Some(1), "{args:?}: {}", stdout(&output));
         stderr(&output)
     }

@@ -112,9 +112,11 @@ fn complete(path: &str, operation: &mut Value) {
     }
 }
 
-/// Sets the schema of a path parameter that names a tenant, a corpus, a ruleset or a destination.
+/// Sets the schema of a path parameter that names a tenant, a corpus, a ruleset, a report or a destination.
 fn restrict_name(mut parameter: Value) -> Value {
-    if parameter["in"] == "path" && ["tenant", "name", "corpus", "ruleset"].iter().any(|it| parameter["name"] == *it) {
+    if parameter["in"] == "path"
+        && ["tenant", "name", "corpus", "ruleset", "report"].iter().any(|it| parameter["name"] == *it)
+    {
         parameter["schema"] = json!({"type": "string", "maxLength": types::Name::MAX_LEN, "pattern": NAME_PATTERN});
     }
     parameter

@@ -60,7 +60,7 @@ struct Totals {
 }
 
 pub(super) async fn list(name: Option<&Name>, corpus: Option<&Name>, ctx: &mut Context) -> Result<()> {
-    names::ensure_exists(&ctx.cluster, name, corpus).await?;
+    names::ensure_exists_or_report(&ctx.cluster, name, corpus).await?;
     let text = |name: Option<&Name>| name.map(ToString::to_string).unwrap_or_default();
     let tenant = ctx.cluster.tenant().to_string();
     let request = v1::ReadExceptionsRequest { tenant, ruleset: text(name), corpus: text(corpus), with_gaps: true };

@@ -39,7 +39,7 @@ pub struct Approve {
 }
 
 pub(super) async fn approve(Approve { name, version, corpus }: Approve, ctx: &mut Context) -> Result<()> {
-    names::ensure_exists(&ctx.cluster, Some(&name), corpus.as_ref()).await?;
+    names::ensure_exists_or_report(&ctx.cluster, Some(&name), corpus.as_ref()).await?;
     let mut reads = ctx.cluster.estimate_reads(&name, BRIEF_WAIT).await?;
     // Approve exactly what is reported below.
     let added = ctx.cluster.approve_reads(&name, version.or(Some(reads.version)), corpus.as_ref()).await?;
@@ -54,11 +54,12 @@ pub(super) async fn approve(Approve { name, version, corpus }: Approve, ctx: &mu
         };
         ctx.out.line(format!("approved in {}: {what}", approved.corpus))?;
     }
-    ctx.out.line(format!("{name} version {added} runs them; to watch: dragnet hunt watch {name}"))
+    let watch = if ctx.cluster.report(&name).await.is_ok() { "report show" } else { "hunt watch" };
+    ctx.out.line(format!("{name} version {added} runs them; to watch: dragnet {watch} {name}"))
 }
 
 pub(super) async fn estimate(name: &Name, ctx: &mut Context) -> Result<()> {
-    names::ensure_exists(&ctx.cluster, Some(name), None).await?;
+    names::ensure_exists_or_report(&ctx.cluster, Some(name), None).await?;
     let reads = ctx.cluster.estimate_reads(name, WAIT).await?;
     if ctx.out.is_json() {
         return ctx.out.object(&reads);

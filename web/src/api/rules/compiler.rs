@@ -27,6 +27,21 @@ impl Default for Compiler {
 }
 
 impl Compiler {
+    /// Waits for a turn, and then calls `compile` on a blocking thread.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        compile: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let Ok(Ok(permit)) = timeout(QUEUE_TIMEOUT, Arc::clone(&self.permits).acquire_owned()).await else {
+            return Err(ApiError::unavailable("the rule compiler is busy with other requests; try again"));
+        };
+        let compiled = spawn_blocking(move || {
+            let _permit = permit; // the thread continues even if the client disconnects
+            compile()
+        });
+        Ok(compiled.await?)
+    }
+
     /// Compiles the sources. Errors in the rules do not fail the request. An error without a location is attributed to
     /// the first source.
     pub(super) async fn check(
@@ -41,18 +56,14 @@ impl Compiler {
             draft::Error::TooLarge => ApiError::too_large(error),
             error => ApiError::invalid(error),
         })?;
-        let Ok(Ok(permit)) = timeout(QUEUE_TIMEOUT, Arc::clone(&self.permits).acquire_owned()).await else {
-            return Err(ApiError::unavailable("the rule compiler is busy with other requests; try again"));
-        };
         let compile = move || {
-            let _permit = permit; // the thread continues even if the client disconnects
             let mut compiled = submission::submit(files, purpose, engine.map(Into::into));
             if let Ok(Ok(accepted)) = &mut compiled {
                 accepted.warnings.extend(sources.iter().filter_map(skipped_lines));
             }
             compiled
         };
-        let compiled = spawn_blocking(compile).await?.map_err(|error| ApiError::internal(&error))?;
+        let compiled = self.run(compile).await?.map_err(|error| ApiError::internal(&error))?;
         Ok(compiled.map_err(|rejected| {
             let problems = match rejected {
                 Rejected::Problems(problems) => problems,

@@ -1,0 +1,137 @@
+//! `dragnet report`: answers whether, where and since when the indicators of a threat report were seen.
+
+mod add;
+mod show;
+
+use anyhow::Result;
+use reports::{Extent, ReportExportFormat, ReportSummary};
+use serde_json::json;
+use types::Name;
+
+use super::Context;
+use crate::render::{Align, Table, count, one_line, utc};
+
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// Hunt for the indicators in a report, and print the affected hosts
+    #[command(alias = "check")]
+    Add(add::Args),
+    /// List the reports
+    List,
+    /// Print a report's current answer
+    #[command(after_help = "Exits with 4 if the answer is unknown for any indicator, and otherwise with 0.")]
+    Show {
+        /// Name of the report
+        name: Name,
+        #[command(flatten)]
+        output: show::Args,
+    },
+    /// Search the files that arrived since a report's last search, and print the answer
+    Refresh {
+        /// Name of the report
+        name: Name,
+        #[command(flatten)]
+        output: show::Args,
+    },
+    /// Write a report's answer with all places as CSV or JSON
+    Export {
+        /// Name of the report
+        name: Name,
+        /// File format [default: csv, or json with --json]
+        #[arg(long, value_enum)]
+        format: Option<Format>,
+    },
+    /// Keep a report active: check new files, send alerts, and list its findings with all others
+    Activate {
+        /// Name of the report
+        name: Name,
+    },
+    /// Stop checking new files. The report and its findings stay
+    Deactivate {
+        /// Name of the report
+        name: Name,
+    },
+    /// Delete a report with its findings
+    #[command(alias = "delete")]
+    Remove {
+        /// Name of the report
+        name: Name,
+    },
+}
+
+impl Command {
+    pub fn needs_cluster(&self) -> bool {
+        !matches!(self, Self::Add(args) if args.dry_run)
+    }
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+pub enum Format {
+    Csv,
+    Json,
+}
+
+pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
+    match command {
+        Command::Add(args) => Box::pin(add::run(args, ctx)).await,
+        Command::List => list(ctx).await,
+        Command::Show { name, output } => Box::pin(show::run(&name, output, ctx)).await,
+        Command::Refresh { name, output } => {
+            reports::refresh(&ctx.cluster, &name).await?;
+            Box::pin(show::run(&name, output, ctx)).await
+        }
+        Command::Export { name, format } => Box::pin(export(&name, format, ctx)).await,
+        Command::Activate { name } => {
+            let report = Box::pin(reports::activate(&ctx.cluster, &name)).await?;
+            print_change(&report, "is active: it checks new files and sends alerts", ctx)
+        }
+        Command::Deactivate { name } => {
+            let report = reports::deactivate(&ctx.cluster, &name).await?;
+            print_change(&report, "is inactive: it checks no new files", ctx)
+        }
+        Command::Remove { name } => {
+            reports::delete(&ctx.cluster, &name).await?;
+            match ctx.out.is_json() {
+                true => ctx.out.value(&json!({ "name": name, "removed": true })),
+                false => ctx.out.line(format!("removed {name}")),
+            }
+        }
+    }
+}
+
+fn print_change(report: &ReportSummary, state: &str, ctx: &mut Context) -> Result<()> {
+    if ctx.out.is_json() { ctx.out.object(report) } else { ctx.out.line(format!("{} {state}", report.name)) }
+}
+
+async fn list(ctx: &mut Context) -> Result<()> {
+    let all = reports::list(&ctx.cluster).await?;
+    if ctx.out.is_json() {
+        return all.iter().try_for_each(|report| ctx.out.object(report));
+    }
+    if all.is_empty() {
+        return ctx.out.line("no reports; to add one: dragnet report add FILE");
+    }
+    let left = Align::Left;
+    let mut table = Table::new(&[
+        ("name", left),
+        ("state", left),
+        ("indicators", Align::Right),
+        ("created", left),
+        ("by", left),
+        ("title", left),
+    ]);
+    for ReportSummary { name, title, created_at, created_by, indicators, active, .. } in all {
+        let state = if active { "active" } else { "inactive" }.to_owned();
+        let (indicators, created) = (count(indicators.into()), utc(created_at.0));
+        table.row([name.to_string(), state, indicators, created, one_line(&created_by), one_line(&title)]);
+    }
+    ctx.out.line(table)
+}
+
+async fn export(name: &Name, format: Option<Format>, ctx: &mut Context) -> Result<()> {
+    let answer = reports::answer(&ctx.cluster, name, Extent { max_places: 0, is_bounded: false }).await?;
+    match format.unwrap_or(if ctx.out.is_json() { Format::Json } else { Format::Csv }) {
+        Format::Csv => ctx.out.raw(ReportExportFormat::Csv.render(&answer).as_bytes()),
+        Format::Json => ctx.out.json(ReportExportFormat::Json.render(&answer).trim_end()),
+    }
+}

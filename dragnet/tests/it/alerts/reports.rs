@@ -1,0 +1,43 @@
+//! Tests the alerts of reports.
+
+use std::{collections::BTreeSet, fs};
+
+use serde_json::Value;
+use types::Digest;
+
+use super::{Fixture, NEEDLE, receiver::Receiver};
+use crate::cluster::eventually;
+
+#[test]
+fn report_alerts_with_its_labels_only_for_new_files_once_it_is_active() {
+    let (fixture, receiver) = (Fixture::start(), Receiver::start());
+    fixture.push("words", &[NEEDLE]);
+    fixture.ok(&format!("alerts add hook --url {}/hook", receiver.origin()));
+    fixture.add_files("old", 1, "moth.example.com");
+    fixture.wait_scanned(1);
+    let [old, new] = ["moth.example.com old 0", "payload new 0"].map(|text| Digest::of(text.as_bytes()));
+    let rows =
+        format!("{old},old dropper\n{new},new dropper\nmoth.example.com,command server\nmothloader.exe,loader\n");
+    fixture.write("iocs.csv", &format!("indicator,description\n{rows}"));
+    let summary = fixture.objects("report add iocs.csv").pop().unwrap()["summary"].clone();
+    let name = summary["report"]["name"].as_str().unwrap();
+    assert_eq!((summary["counts"]["seen"].as_u64(), fixture.finding_ids("").len()), (Some(2), 0));
+
+    fixture.ok(&format!("report activate {name}"));
+    eventually("the inbox has the findings in the old file", || fixture.finding_ids("").len() == 2);
+    fixture.add_files("new", 1, "payload");
+    fixture.add_files("newer", 1, "moth.example.com");
+    fixture.write("program", "a program");
+    let dir = fixture.cluster.dir.path();
+    fs::rename(dir.join("program"), dir.join("files/MothLoader.exe")).unwrap();
+    fixture.wait_receipt("hook", [3, 0, 0, 0]);
+    let label = |alert: &Value| alert["data"]["meta"][0]["value"].as_str().unwrap().to_owned();
+    let labels: BTreeSet<_> = receiver.alerts("/hook").iter().map(label).collect();
+    assert_eq!(Vec::from_iter(labels), ["command server", "loader", "new dropper"]);
+
+    fixture.fails(&format!("rules retire {name}"), "belongs to a report");
+    fixture.ok(&format!("report deactivate {name}"));
+    fixture.add_files("last", 1, "needle moth.example.com");
+    fixture.wait_receipt("hook", [4, 0, 0, 0]);
+    assert_eq!(fixture.finding_ids("").len(), 6);
+}

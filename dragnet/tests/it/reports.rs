@@ -1,0 +1,212 @@
+//! Tests `dragnet report`, from a file to the affected hosts.
+
+use std::{collections::BTreeSet, fs, process::Command};
+
+use serde_json::{Value, json};
+use testkit::Process;
+use types::Digest;
+
+use crate::{
+    cluster::{eventually, stderr, stdout},
+    corpus_fixture::CorpusFixture,
+};
+
+/// The JSON lines and the exit code of a command that prints an answer.
+struct Answer {
+    lines: Vec<Value>,
+    code: Option<i32>,
+}
+
+impl Answer {
+    fn of(fixture: &CorpusFixture, args: &[&str]) -> Self {
+        let output = fixture.run(&[&["report"], args, &["--json", "--max-places", "0"]].concat());
+        let lines: Vec<Value> = stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+        assert!(!lines.is_empty(), "{}", stderr(&output));
+        Self { lines, code: output.status.code() }
+    }
+
+    fn summary(&self) -> &Value {
+        &self.lines.last().unwrap()["summary"]
+    }
+
+    fn name(&self) -> &str {
+        self.summary()["report"]["name"].as_str().unwrap()
+    }
+
+    /// Returns the result of the indicator with this value or label.
+    #[track_caller]
+    fn result(&self, name: &str) -> &Value {
+        let found = self.lines.iter().map(|line| &line["result"]).find(|it| it["value"] == name || it["label"] == name);
+        found.unwrap_or_else(|| panic!("no result for {name}: {:#?}", self.lines))
+    }
+
+    /// Returns the paths of an indicator's places, relative to the corpus.
+    fn paths(&self, name: &str) -> BTreeSet<String> {
+        let path = |place: &Value| {
+            let stored = place["path"].as_str().unwrap().rsplit_once("/files/").unwrap().1.to_owned();
+            place["member"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .fold(stored, |it, name| format!("{it}!{}", name.as_str().unwrap()))
+        };
+        self.result(name)["places"].as_array().unwrap().iter().map(path).collect()
+    }
+
+    /// Returns the reason why an indicator is unknown.
+    #[track_caller]
+    fn reason(&self, name: &str) -> &str {
+        assert_eq!((&self.result(name)["verdict"], self.code), (&json!("unknown"), Some(4)));
+        self.result(name)["reason"].as_str().unwrap()
+    }
+}
+
+/// Adds the corpus with one directory per host, and waits until its files are hashed.
+fn start(fixture: &CorpusFixture, flags: &[&str]) -> Process {
+    let worker = fixture.worker("worker-a");
+    fixture
+        .ok(&[&["corpus", "add", "files", "files", "--list-every", "100ms", "--host-pattern", "{host}/"], flags]
+            .concat());
+    fixture.hunt("other");
+    worker
+}
+
+fn set<const N: usize>(paths: [&str; N]) -> BTreeSet<String> {
+    paths.map(str::to_owned).into()
+}
+
+#[test]
+fn one_command_finds_hashes_names_text_and_rules_with_their_hosts() {
+    let fixture = CorpusFixture::start();
+    fixture.write("files/ws-1/dropper", "deleted later");
+    fixture.write("files/ws-1/MothLoader.EXE", "a program");
+    fixture.write("files/ws-2/beacon.cfg", "server=c2.moth.example.com");
+    fixture.write("files/ws-3/notes.txt", "lantern cmd.exe 10.0.0.5");
+    let mut zip = Command::new("zip");
+    assert!(
+        zip.args(["-qm", "a.zip", "beacon.cfg"]).current_dir(fixture.path("files/ws-2")).status().unwrap().success()
+    );
+    let _worker = start(&fixture, &[]);
+    fs::remove_file(fixture.path("files/ws-1/dropper")).unwrap();
+    fixture.next_listing();
+    let (dropper, absent) = (Digest::of(b"deleted later").to_string(), Digest::of(b"absent").to_string());
+    let rules = "rule broken { condition: missing }\n\
+                 private rule helper { strings: $a = \"lantern\" condition: $a }\n\
+                 rule lantern_notes { condition: helper }\n";
+    let text = "moth[.]example[.]com\n203.0.113[.]7\nmothloader.exe\ncmd.exe\n10.0.0.5\n";
+    fixture.write("moth.txt", &format!("{dropper}\n{absent}\n{text}\n{rules}"));
+
+    let answer = Answer::of(&fixture, &["add", "moth.txt", "--include", "10.0.0[.]5"]);
+    assert_eq!(answer.summary()["counts"], json!({"seen": 5, "not_seen": 2, "unknown": 1, "excluded": 2}));
+    assert_eq!(answer.paths(&dropper), set(["ws-1/dropper"]));
+    assert_eq!(answer.result(&dropper)["places"][0]["gone"], true);
+    assert_eq!(answer.paths("mothloader.exe"), set(["ws-1/MothLoader.EXE"]));
+    assert!(answer.paths("moth.example.com").contains("ws-2/a.zip!beacon.cfg"));
+    assert!(answer.result("moth.example.com")["first_seen"].is_string());
+    assert_eq!(
+        [answer.paths("10.0.0.5"), answer.paths("lantern_notes")],
+        [set(["ws-3/notes.txt"]), set(["ws-3/notes.txt"])]
+    );
+    assert!(answer.reason("broken").contains("does not compile"));
+    let hosts: BTreeSet<_> = answer.lines.iter().filter_map(|line| line["host"]["name"].as_str()).collect();
+    assert_eq!(hosts, ["ws-1", "ws-2", "ws-3"].into());
+
+    let name = answer.name();
+    let shown = stderr(&fixture.run(&["report", "show", name]));
+    for part in ["5 of 8 indicators seen on 3 hosts", "left out cmd.exe", "Deleted files were not searched for text"] {
+        assert!(shown.contains(part), "{shown}");
+    }
+    let csv = fixture.ok(&["report", "export", name]);
+    assert!(
+        csv.lines().any(|row| row.starts_with(r#""domain","moth.example.com""#) && row.contains(r#""ws-2""#)),
+        "{csv}"
+    );
+    assert!(csv.contains(r#""excluded","a common file name""#), "{csv}");
+
+    for list in [&["findings"][..], &["rules", "list"], &["hunt", "list"], &["sql", "select * from findings"]] {
+        assert!(!fixture.ok(list).contains(name), "{list:?}");
+    }
+    let zip = Digest::of(&fs::read(fixture.path("files/ws-2/a.zip")).unwrap()).to_string();
+    fixture.ok(&["suppression", "add", "--sha256", &zip, "--reason", "known"]);
+    assert_eq!(Answer::of(&fixture, &["show", name]).result("moth.example.com")["verdict"], "seen");
+
+    fixture.ok(&["report", "remove", name]);
+    assert!(fixture.objects(&["report", "list"]).is_empty());
+    assert!(fixture.fails(&["report", "show", name]).contains("there is no report"));
+}
+
+#[test]
+fn text_matches_whole_tokens_in_any_case_and_in_utf16() {
+    let cases: [(&str, &[&str], &[&str]); 6] = [
+        (
+            "moth.example.com",
+            &["moth.example.com", "a.MOTH.example.com:443", "ask u@moth.example.com.", "%2F%2Fmoth.example.com%2F"],
+            &["not-moth.example.com", "mammoth.example.com", "moth.example.community", "moth.example.com.example"],
+        ),
+        ("203.0.113.1", &["203.0.113.1:80", "to 203.0.113.1."], &["203.0.113.12", "1203.0.113.1", "1.203.0.113.1"]),
+        ("2001:db8::1", &["[2001:DB8::1]:443", "2001:db8:0:0:0:0:0:1"], &["2001:db8::12", "2001:db8::1:2"]),
+        (
+            "https://example.org/gate",
+            &["GET http://example.org/GATE?id=1"],
+            &["example.org/gateway", "example.org/gate.js"],
+        ),
+        ("mothloader.exe", &[r"C:\T\MOTHLOADER.EXE-1A2B.pf"], &["mammothloader.exe", "mothloader.exe.bak"]),
+        ("счёт2026.exe", &[r"C:\СЧЁТ2026.EXE", "Счёт2026.Exe"], &["счёт2026.exe2"]),
+    ];
+    let (fixture, mut expected) = (CorpusFixture::start(), Vec::new());
+    for (case, (_, hits, misses)) in cases.iter().enumerate() {
+        let mut paths = BTreeSet::new();
+        for (number, text) in hits.iter().chain(*misses).enumerate() {
+            let utf16 = "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(u16::to_le_bytes).collect();
+            for (encoding, bytes) in [("utf8", text.as_bytes().to_vec()), ("utf16", utf16)] {
+                let name = format!("{case}-{number}-{encoding}");
+                fs::write(fixture.path("files").join(&name), bytes).unwrap();
+                paths.extend((number < hits.len()).then_some(name));
+            }
+        }
+        expected.push(paths);
+    }
+    let _worker = start(&fixture, &["--index"]);
+    fixture.write("iocs.txt", &cases.map(|(value, ..)| value).join("\n"));
+    let answer = Answer::of(&fixture, &["add", "iocs.txt"]);
+    assert_eq!(cases.map(|(value, ..)| answer.paths(value)), expected[..]);
+    assert_eq!(answer.code, Some(0));
+}
+
+#[test]
+fn text_is_unknown_while_files_are_held_by_the_budget_or_arrived_later() {
+    let fixture = CorpusFixture::start();
+    fixture.write("files/ws-1/log", "nothing of interest");
+    let _worker = start(&fixture, &[]);
+    fixture.ok(&["corpus", "set", "files", "--read-budget", "1%"]);
+    let absent = Digest::of(b"absent").to_string();
+    fixture.write("iocs.txt", &format!("{absent}\nmoth.example.com\n"));
+
+    let held = Answer::of(&fixture, &["add", "iocs.txt"]);
+    assert_eq!(held.reason("moth.example.com"), "1 file held by the read budget in corpus files");
+    assert_eq!(held.result(&absent)["verdict"], "not_seen");
+    assert_eq!(held.summary()["progress"]["reads"][0]["held_estimate"]["bytes"], 19);
+    let name = held.name();
+    fixture.ok(&["rules", "approve", name]);
+    let approved = Answer::of(&fixture, &["show", name]);
+    assert_eq!((&approved.summary()["verdict"], approved.code), (&json!("not_seen"), Some(0)));
+
+    // Files that arrive before the leader has paused the report are still searched.
+    let mut arrivals = 0;
+    let stale = eventually("the report no longer scans new files", || {
+        arrivals += 1;
+        fixture.write("staged", "harmless");
+        fixture.rename("staged", &format!("files/ws-1/{arrivals}"));
+        fixture.next_listing();
+        let answer = Answer::of(&fixture, &["show", name]);
+        (answer.summary()["can_refresh"] == true).then_some(answer)
+    });
+    assert!(stale.reason("moth.example.com").contains("since the search ended"));
+    fixture.write("staged", "moth.example.com");
+    fixture.rename("staged", "files/ws-1/late");
+    fixture.next_listing();
+    fixture.catch_up();
+    assert_eq!(Answer::of(&fixture, &["show", name]).result("moth.example.com")["verdict"], "unknown");
+    let again = Answer::of(&fixture, &["add", "iocs.txt"]);
+    assert_eq!((again.name(), again.paths("moth.example.com"), again.code), (name, set(["ws-1/late"]), Some(0)));
+}

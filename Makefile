@@ -83,6 +83,7 @@ else
 	@"$(BIN)/bench" scan
 	@"$(BIN)/bench" findings
 	@"$(BIN)/bench" lookup
+	@"$(BIN)/bench" report
 	@"$(BIN)/bench" hash-hunt
 	@"$(BIN)/bench" alerts
 	@"$(BIN)/bench" listing

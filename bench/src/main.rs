@@ -9,6 +9,7 @@
 //! findings ──► cluster, web server, SQLite (the peer) ──► measure ────► report ──► table, target/bench/findings.json
 //! lookup ──► cluster with a synthetic corpus, SQLite and grep (peers) ► report ──► table, target/bench/lookup.json
 //! hash-hunt ──► cluster with a synthetic corpus, sha256sum (the peer) ► report ──► table, target/bench/hash-hunt.json
+//! report ──► cluster, one rule with the same strings (the peer) ──────► report ──► table, target/bench/report.json
 //! alerts ──► cluster, an HTTP client (the peer) ──► receiver ─────────► report ──► table, target/bench/alerts.json
 //! events ──► cluster with inotify ──► receiver ───────────────────────► report ──► table, target/bench/events.json
 //! index ──► cluster, S3 server, with and without the content index ───► report ──► table, target/bench/index.json
@@ -49,6 +50,7 @@ mod scheduler;
 mod statsd;
 mod sweep;
 mod synthetic;
+mod threat_report;
 
 use std::process::ExitCode;
 
@@ -75,6 +77,8 @@ enum Bench {
     Lookup(lookup::Args),
     /// Compare a hunt for 100,000 hashes in 5,000,000 files with sha256sum, and measure the bytes that it reads
     HashHunt(hash_hunt::Args),
+    /// Compare a report of 200 mixed indicators with one rule that has the same strings
+    Report(threat_report::Args),
     /// Compare the delivery of alerts with a plain HTTP client, and measure the memory use of a backlog
     Alerts(alerts::Args),
     /// Measure hunts over files that arrived one by one, before and after compaction, against bulk-loaded files
@@ -112,6 +116,7 @@ fn main() -> ExitCode {
         Bench::Findings(args) => findings::run(&args),
         Bench::Lookup(args) => lookup::run(&args),
         Bench::HashHunt(args) => hash_hunt::run(&args),
+        Bench::Report(args) => threat_report::run(&args),
         Bench::Alerts(args) => alerts::run(&args),
         Bench::Compaction(args) => compaction::run(&args),
         Bench::Events(args) => events::run(&args),

@@ -1,6 +1,8 @@
 //! Finds the long hexadecimal words in a line or a cell.
 
-use std::{borrow::Cow, iter, ops::Range};
+use std::{borrow::Cow, collections::HashSet, hash::BuildHasher as _, iter, ops::Range};
+
+use foldhash::fast::RandomState;
 
 use crate::{
     IndicatorKind, IndicatorRole, SkippedReason,
@@ -51,6 +53,23 @@ pub(crate) fn hash(digits: &str, role: IndicatorRole) -> Option<Item> {
 /// Returns whether `text` has a word that is a hash, whatever the words before it say.
 pub(crate) fn has_any(text: &str) -> bool {
     words(text).filter_map(|range| hex_digits(&text[range])).any(|it| IndicatorKind::of_digits(it.len()).is_some())
+}
+
+/// Returns whether more than `limit` lines differ in their first hash, whatever its role.
+///
+/// This ignores labels and other values, so that an overlong list is refused without parsing it.
+pub(crate) fn exceed_lines(text: &str, limit: usize) -> bool {
+    if text.len() / 32 <= limit || text.lines().nth(limit).is_none() {
+        return false;
+    }
+    // A collision lowers the count, which only leaves the decision to the parser.
+    let (hasher, mut seen) = (RandomState::default(), HashSet::<u64, RandomState>::default());
+    text.lines().filter_map(first_hash).any(|hash| seen.insert(hasher.hash_one(hash)) && seen.len() > limit)
+}
+
+fn first_hash(line: &str) -> Option<&[u8]> {
+    let mut runs = line.as_bytes().split(|byte| !byte.is_ascii_hexdigit());
+    runs.find(|run| IndicatorKind::of_digits(run.len()).is_some())
 }
 
 pub(crate) fn is_hex(text: &str) -> bool {

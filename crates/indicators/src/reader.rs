@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Reading, collector::Collector, decode, json, reading::thousands, table, text};
+use crate::{Reading, collector::Collector, decode, hashes, json, reading::thousands, table, text};
 
 /// The limits above which input is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,6 +83,10 @@ impl Reader {
     }
 
     fn parse(&mut self, text: &str) -> Result<(), ReadError> {
+        // A lower limit is left to the parser, which reaches it quickly and counts only the hashes that are listed.
+        if hashes::exceed_lines(text, self.limits.hashes.max(Limits::DEFAULT.hashes)) {
+            return Err(ReadError::TooManyHashes { limit: self.limits.hashes });
+        }
         let text = decode::normalize(text);
         if json::read(&text, &mut self.collector)? { Ok(()) } else { text::read(&text, &mut self.collector) }
     }

@@ -1,7 +1,7 @@
 //! Tests encodings, limits, merging, and the account of what is left out.
 
 use super::{MD5, describe, fill, labels, reading};
-use crate::{Limits, ReadError, Reader, read};
+use crate::{Limits, ReadError, Reader, hashes, read};
 
 #[test]
 fn encoding_and_line_endings_do_not_matter() {
@@ -46,6 +46,12 @@ fn limits_count_distinct_values() {
         ReadError::TooManyHashes { limit: 1_500_000 }.to_string(),
         "it has more than 1,500,000 hashes; split it"
     );
+}
+
+#[test]
+fn quick_count_takes_one_distinct_hash_per_line() {
+    let text = fill("md5,sha1\r\n{md5},{sha1}\r\n{md5},copy\r\n{other}0,cut\r\n2024-01-02,\"{sha256}\",loader");
+    assert_eq!([1, 2].map(|limit| hashes::exceed_lines(&text, limit)), [true, false]);
 }
 
 /// Quadratic time would take hours.

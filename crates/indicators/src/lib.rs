@@ -23,6 +23,7 @@ mod indicator;
 mod json;
 mod line;
 mod names;
+mod plain;
 mod reader;
 mod reading;
 mod refang;
@@ -36,6 +37,7 @@ mod yara;
 
 pub use decode::normalize;
 pub use indicator::{Indicator, IndicatorKind, IndicatorRole};
+pub use plain::is_plain_list;
 pub use reader::{Limits, ReadError, Reader, read};
 pub use reading::{LeftOut, Reading, SkippedExample, SkippedReason, SkippedValues};
 pub use refang::refang;

@@ -74,6 +74,10 @@ impl Layout {
         self.columns.len()
     }
 
+    pub(crate) fn has_hash_columns(&self) -> bool {
+        !self.hash_columns.is_empty()
+    }
+
     /// Returns whether the header says where the hashes are. Only then are the hashes in descriptions mere mentions,
     /// and the weaker hashes of a row aliases. A hash list's rules depend on this, and with them its findings.
     pub(crate) fn locates_hashes(&self) -> bool {

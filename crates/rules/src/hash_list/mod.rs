@@ -110,6 +110,13 @@ impl HashList {
         }
     }
 
+    /// Returns whether `bytes` is a [plain list](indicators::is_plain_list), and neither markup nor rules.
+    pub fn is_plain(bytes: &[u8]) -> bool {
+        let text = types::text::from_utf16(bytes).map_or_else(|| String::from_utf8_lossy(bytes), Cow::Owned);
+        let text = indicators::normalize(&text);
+        !starts_like_rules(&text) && !is_markup(&text) && indicators::is_plain_list(&text) && !has_rule_section(&text)
+    }
+
     /// Takes the hashes that a reading lists in their own right. Fails if it has none, or too many.
     ///
     /// In a list of links to samples, it takes the hashes in the links instead.

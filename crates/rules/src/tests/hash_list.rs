@@ -120,6 +120,26 @@ fn lists_keep_their_rules_if_their_header_is_now_understood() {
 }
 
 #[test]
+fn plain_lists_are_those_that_release_0_4_read() {
+    let among_domains = |hashes: usize| "a.example\n".repeat(20) + &"{md5}\n".repeat(hashes);
+    for (text, expected) in [
+        ("# Daily\nMD5:\n{md5}\na.example", true),
+        ("hash,action\n{md5},Allowed", true),
+        ("[\"{md5}\"]", true),
+        ("type,value\ndomain,a.example\ndomain,b.example\nfilename|md5,a|{md5}", true),
+        (among_domains(10).as_str(), true),
+        (among_domains(9).as_str(), false),
+        ("md5,name\n", false),
+        ("type,value\nMalware hash,{md5}", false),
+        ("type,value\nmd5,{md5}\nyara,\"rule a { condition: true }\"", false),
+        ("https://example.com/{md5}", false),
+        ("{\"md5\": \"{md5}\"}", false),
+    ] {
+        assert_eq!(HashList::is_plain(fill(text).as_bytes()), expected, "{text}");
+    }
+}
+
+#[test]
 fn hash_that_is_left_out_is_reported() {
     for (text, expected, skipped) in [
         ("{md5}, {other}0, {sha1}", "md5=, sha1=", vec![(SkipReason::WrongLength, vec![1])]),

@@ -112,6 +112,22 @@ fn hash_lists_in_a_zip_are_loaded_unless_it_has_rules() {
 }
 
 #[test]
+fn lists_in_newer_formats_keep_the_namespaces_of_plain_lists() {
+    let (md5, sha1) = ("0123456789abcdef".repeat(2), "0123456789".repeat(4));
+    for (name, text, namespace) in [
+        ("b.html", format!("<html><ul><li>{sha1}</ul>"), "b.html"),
+        ("stix/b.json", format!("{{\"sha1\": \"{sha1}\"}}"), "stix/b.json"),
+        ("b.txt", format!("a.example\nb.example\n{sha1}"), "b.txt"),
+        ("a.csv", format!("https://example.com/{sha1}"), "_a.csv"),
+    ] {
+        let files = Files::Zip(zip(&[("v1/a.csv", md5.as_str()), (name, text.as_str())], &[]));
+        let names = rule_names(&compile(files, &[], false).unwrap());
+        let expected = [format!("a.csv:md5_{md5}"), format!("{namespace}:sha1_{sha1}")];
+        assert!(names.len() == 2 && expected.iter().all(|name| names.contains(name)), "{names:?}");
+    }
+}
+
+#[test]
 fn documents_in_a_zip_are_loaded_or_listed_as_skipped() {
     let md5 = "0123456789abcdef".repeat(2);
     let page = format!("<html><ul><li>{md5}</ul>");

@@ -6,64 +6,125 @@ use std::{
     path::PathBuf,
 };
 
-use rules::{HashList, HashListError};
+use rules::{HashList, HashListError, Opened};
 use types::{ArchiveLimits, ArchiveProblem, MAX_RULESET_BYTES};
 
-use super::Contents;
+use super::{Contents, open_list};
 
 const LIMITS: ArchiveLimits = ArchiveLimits { max_depth: 1, max_members: 100_000, max_total_bytes: 256 << 20 };
 /// The directory of metadata that macOS adds to archives.
 const MACOS_METADATA: &str = "__MACOSX/";
+/// The name under which a download is loaded that is itself an Office document.
+const DOCUMENT: &str = "document.yar";
 
 /// Unpacks a ZIP archive, and returns its rule files and its other files separately. Fails if any member is unreadable,
 /// so that no rule is lost silently.
 pub(super) fn unpack(bytes: &[u8]) -> Result<(Contents, Contents), String> {
     let (links, members): (BTreeMap<_, _>, BTreeMap<_, _>) =
         members(bytes)?.into_iter().partition(|(_, content)| is_link(content));
-    let members = name_hash_lists(members);
-    let prefix =
-        common_directory(members.keys().map(String::as_str).filter(|name| rules::is_rule_path(name))).to_owned();
+    if documents::is_office_package(members.keys().map(String::as_str)) {
+        return Ok((Contents::from([(PathBuf::from(DOCUMENT), bytes.to_vec())]), Contents::new()));
+    }
+    // Beside rules, a hash list is more likely to hold their checksums or test data, so it is left as it is.
+    let has_rules = members.keys().any(|name| rules::is_rule_path(name) || rules::is_other_rule_path(name));
+    let prefix = if has_rules { None } else { directory_of_plain_lists(&members) };
+    let (members, unread) = if has_rules { (members, Vec::new()) } else { name_hash_lists(members) };
+    let prefix = prefix.unwrap_or_else(|| {
+        common_directory(members.keys().map(String::as_str).filter(|name| rules::is_rule_path(name))).to_owned()
+    });
     let relative = |name: &String| name.strip_prefix(&prefix).unwrap_or(name).to_owned();
     let links = links.keys().filter(|name| rules::is_rule_path(name)).chain(unread_directory_links(&members));
     let links: Vec<_> = links.map(relative).collect();
     let misnamed: Vec<_> = misnamed(&members).into_iter().map(relative).collect();
+    let unread: Vec<_> = unread.iter().map(relative).collect();
     let (mut rules, mut includes) = (Contents::new(), Contents::new());
-    for (name, content) in members {
-        let Some(path) = name.strip_prefix(&prefix) else { continue };
-        if rules::is_rule_path(path) {
+    for (path, content) in strip_directory(members, &prefix, !has_rules) {
+        if rules::is_rule_path(&path) {
             rules.insert(PathBuf::from(path), content);
         } else if content.len() <= MAX_RULESET_BYTES {
             includes.insert(PathBuf::from(path), content);
         }
     }
     let links = rules::skipped_links_file(links.iter().map(String::as_str));
-    for (path, records) in links.into_iter().chain(rules::skipped_extensions_file(misnamed.iter().map(String::as_str)))
-    {
+    let misnamed = rules::skipped_extensions_file(misnamed.iter().map(String::as_str));
+    let unread = rules::skipped_documents_file(unread.iter().map(String::as_str));
+    for (path, records) in [links, misnamed, unread].into_iter().flatten() {
         rules.entry(PathBuf::from(path)).or_insert(records);
     }
     Ok((rules, includes))
 }
 
+/// Returns the [`common_directory`] of the plain hash lists, or `None` if there are none.
+///
+/// Other lists do not count, because release 0.4 ignored them, and namespaces are part of the IDs of findings.
+fn directory_of_plain_lists(members: &BTreeMap<String, Vec<u8>>) -> Option<String> {
+    let plain = members.iter().filter(|(name, content)| rules::is_visible_path(name) && HashList::is_plain(content));
+    let names: Vec<_> = plain.map(|(name, _)| name.as_str()).collect();
+    (!names.is_empty()).then(|| common_directory(names.into_iter()).to_owned())
+}
+
+/// Removes `directory` from the names of its members. If `keeps_others` is true, the other members keep their names,
+/// with a leading `_` if those are taken.
+fn strip_directory(
+    members: BTreeMap<String, Vec<u8>>,
+    directory: &str,
+    keeps_others: bool,
+) -> BTreeMap<String, Vec<u8>> {
+    let (inside, outside): (Vec<_>, Vec<_>) = members.into_iter().partition(|(name, _)| name.starts_with(directory));
+    let mut stripped: BTreeMap<_, _> =
+        inside.into_iter().map(|(name, content)| (name[directory.len()..].to_owned(), content)).collect();
+    for (mut name, content) in outside.into_iter().filter(|(name, _)| keeps_others && rules::is_visible_path(name)) {
+        while stripped.contains_key(&name) {
+            name.insert(0, '_');
+        }
+        stripped.insert(name, content);
+    }
+    stripped
+}
+
 /// Makes the hash lists of an archive without rules load as rule files, by adding `.yar` to their names. Keeping their
 /// own extension gives `a.csv` and `a.txt` different namespaces.
 ///
-/// Beside rules, such a file is more likely to hold their checksums or test data, so it is left as it is.
-fn name_hash_lists(members: BTreeMap<String, Vec<u8>>) -> BTreeMap<String, Vec<u8>> {
-    if members.keys().any(|name| rules::is_rule_path(name) || rules::is_other_rule_path(name)) {
-        return members;
-    }
-    let (mut lists, mut unusable) = (BTreeSet::new(), BTreeSet::new());
+/// Also returns the documents that are skipped, because they cannot be used and other lists can.
+fn name_hash_lists(mut members: BTreeMap<String, Vec<u8>>) -> (BTreeMap<String, Vec<u8>>, Vec<String>) {
+    let (mut lists, mut unusable, mut unread) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+    let (mut json_lists, mut known) = (Vec::new(), BTreeSet::new());
     for (name, content) in members.iter().filter(|(name, _)| rules::is_visible_path(name)) {
-        match HashList::parse(content) {
+        let parsed = match open_list(&format!("{name}.yar"), content) {
+            Ok(None) => Some(HashList::parse(content)),
+            Ok(Some(Opened::Text(text))) => Some(HashList::parse(&text)),
+            Ok(Some(Opened::Document(reading))) => HashList::from_reading(&reading).ok().map(|list| Ok(Some(list))),
+            Err(_) => None,
+        };
+        let Some(parsed) = parsed else {
+            unread.push(name.clone());
+            continue;
+        };
+        match parsed {
             Ok(None) => {}
-            Ok(Some(_)) | Err(HashListError::TooManyHashes) => _ = lists.insert(name.clone()),
+            Ok(Some(list)) if list.is_json && !HashList::is_plain(content) => {
+                json_lists.push((name.clone(), list.hashes))
+            }
+            Ok(Some(list)) => {
+                known.extend(list.hashes.into_keys());
+                lists.insert(name.clone());
+            }
+            Err(HashListError::TooManyHashes) => _ = lists.insert(name.clone()),
             Err(_) => _ = unusable.insert(name.clone()),
         }
     }
+    for (name, hashes) in json_lists {
+        // JSON often only repeats the other lists, which would double their findings.
+        if hashes.keys().all(|hash| known.contains(hash)) {
+            members.remove(&name);
+        } else {
+            lists.insert(name);
+        }
+    }
     // A README that quotes a hash must not fail the lists. Without any list, loading it explains what is wrong.
-    let loaded = if lists.is_empty() { unusable } else { lists };
+    let loaded = if lists.is_empty() { unusable.into_iter().chain(unread.drain(..)).collect() } else { lists };
     let rename = |name: String| if loaded.contains(&name) { format!("{name}.yar") } else { name };
-    members.into_iter().map(|(name, content)| (rename(name), content)).collect()
+    (members.into_iter().map(|(name, content)| (rename(name), content)).collect(), unread)
 }
 
 /// Guesses whether a member is a symbolic link to a rule file. ZIP stores a link's target as its content, so this

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::text::{file_name, severity};
-use findings::{Finding, Matcher, ndjson};
+use findings::{Finding, Matcher, Presence, ndjson};
 use protocol::v1::{self, cell};
 use rusqlite::{
     Connection, Statement,
@@ -93,6 +93,7 @@ pub(crate) fn tables(mut tables: Vec<v1::Table>) -> Vec<v1::Table> {
         ("suppression_reason", text),
         ("host", text),
         ("finding_id", text),
+        ("kept", integer),
     ];
     tables.push(v1::Table {
         name: "findings".to_owned(),
@@ -210,18 +211,18 @@ impl Database {
         self.insert_into(&table, rows.into_iter().map(|row| row.cells.into_iter().map(cell).collect()))
     }
 
-    /// Inserts findings of one tenant, whose policy is `matcher`. `is_gone` is whether their files have since been
-    /// deleted or changed.
+    /// Inserts findings of one tenant, whose policy is `matcher`.
     pub(crate) fn insert_findings(
         &mut self,
         findings: &[Finding],
-        is_gone: bool,
+        presence: Presence,
         matcher: &Matcher,
         decisions: &Decisions,
         reads: &Reads,
     ) -> Result<()> {
         let text = |text: &str| Value::Text(text.to_owned());
         let integer = |number: u64| Value::Integer(i64::try_from(number).unwrap_or(i64::MAX));
+        let is_kept = presence == Presence::Kept;
         let matches_wanted = reads.has_column("findings", "matches");
         let row = |finding: &Finding| {
             let (member, verdict) = (finding.member.as_ref(), matcher.verdict(finding));
@@ -245,7 +246,7 @@ impl Database {
                 text(&finding.metadata),
                 if matches_wanted { Value::Text(ndjson::strings(finding)) } else { Value::Null },
                 integer(finding.found_in.into()),
-                integer(is_gone.into()),
+                if is_kept { Value::Null } else { integer((presence == Presence::Gone).into()) },
                 finding.first_found.map_or(Value::Null, |time| integer(time.0)),
                 member.map_or(Value::Null, |member| Value::Text(serde_json::json!(member.path).to_string())),
                 text(&file_name(&finding.full_path()).0),
@@ -257,6 +258,7 @@ impl Database {
                 verdict.suppression.map_or(Value::Null, |it| text(it.reason)),
                 finding.host.as_deref().map_or(Value::Null, text),
                 Value::Text(id.to_string()),
+                integer(is_kept.into()),
             ];
             cells.extend(decisions.cells(id));
             cells
@@ -442,7 +444,13 @@ mod tests {
         let mut database = database();
         let findings = [stored.clone(), Finding { member, ..stored }];
         database
-            .insert_findings(&findings, false, &Matcher::default(), &Decisions::default(), &Reads::default())
+            .insert_findings(
+                &findings,
+                Presence::Current,
+                &Matcher::default(),
+                &Decisions::default(),
+                &Reads::default(),
+            )
             .unwrap();
         let query = "select json_array(path, full_path, json(member_path), member_bytes, member_sha256) from findings";
         let mut statement = database.prepare(query).unwrap();

@@ -86,7 +86,7 @@ mod tests {
         database
             .insert_findings(
                 &rows,
-                false,
+                findings::Presence::Current,
                 &Matcher::new(Arc::new(policy), at),
                 &Decisions::default(),
                 &Reads::default(),

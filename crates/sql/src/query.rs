@@ -41,6 +41,7 @@ fn schema_request(cluster: &Cluster, members: &Members, scope: Scope) -> v1::Rea
         tenant,
         from_index: members.log_index,
         knows_stored_version: true,
+        kept: true,
         ..v1::ReadTablesRequest::default()
     }
 }
@@ -106,7 +107,7 @@ impl Query {
             }
         }
         let mut reader = ObjectReader::new(cluster);
-        let filter = Filter { gone: true, ..Filter::default() };
+        let filter = Filter { gone: true, kept: true, ..Filter::default() };
         let mut pass = Pass::over(findings_objects, tenant.clone(), &filter)?;
         let mut policies = Policies::new(reads);
         let mut triage = Triage::new(reads);
@@ -115,8 +116,7 @@ impl Query {
             let matcher = policies.of(cluster, &first.tenant).await?;
             let decisions = triage.of(cluster, &first.tenant).await?;
             batch.findings.iter_mut().for_each(|finding| policies.set_host(finding));
-            let is_gone = batch.presence == findings::Presence::Gone;
-            self.database.insert_findings(&batch.findings, is_gone, &matcher, decisions, reads)?;
+            self.database.insert_findings(&batch.findings, batch.presence, &matcher, decisions, reads)?;
         }
         self.skipped = pass.finish(false).skipped;
         if reads.has_column("exceptions", "name") {

@@ -38,13 +38,19 @@ fn inbox(cluster: &Cluster) -> Vec<String> {
     rows
 }
 
+/// Returns the ID, `gone` and `kept` of each row of the SQL table.
+fn sql_rows(cluster: &Cluster) -> Vec<Value> {
+    let rows = cluster.objects(&["sql", "select finding_id, gone, kept from findings order by path"]);
+    rows.iter().map(|row| json!([row["finding_id"], row["gone"], row["kept"]])).collect()
+}
+
 fn collect_garbage(cluster: &Cluster) {
     cluster.ok(&["cluster", "gc", "--older-than", "1ms"]);
 }
 
 #[test]
 fn started_finding_outlives_its_rule_until_it_is_closed() {
-    let (cluster, [a, b, _]) = start();
+    let (cluster, [a, b, c]) = start();
     cluster.ok(&["triage", "set", "in_progress", &a]);
     push(&cluster, "other");
     // Work can also start after the rescan.
@@ -53,12 +59,14 @@ fn started_finding_outlives_its_rule_until_it_is_closed() {
         collect_garbage(&cluster);
     }
     assert_eq!(inbox(&cluster), ["a kept", "b kept"]);
+    assert_eq!(sql_rows(&cluster), [&a, &b].map(|id| json!([id, null, 1])));
     assert!(cluster.objects(&["findings", "--gone"]).is_empty());
     assert_eq!(cluster.objects(&["rules", "show", "words", "needle"])[0]["findings"]["open"], 2);
     assert_eq!(cluster.objects(&["triage", "prune", "--superseded"]), [json!({"removed": 0, "kept": 0, "open": 2})]);
 
     push(&cluster, "needle");
     assert_eq!(inbox(&cluster), ["a", "b", "c"]);
+    assert_eq!(sql_rows(&cluster), [&a, &b, &c].map(|id| json!([id, 0, 0])));
 
     push(&cluster, "other");
     cluster.ok(&["triage", "set", "resolved", &a]);

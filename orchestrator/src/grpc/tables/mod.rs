@@ -17,7 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::{
-    gate,
+    gate, kept_findings,
     views::{self, HuntFilter},
 };
 use crate::{auth::admit, node::Node};
@@ -46,7 +46,7 @@ impl tables_server::Tables for Service {
         &self,
         request: Request<v1::ReadTablesRequest>,
     ) -> Result<Response<Self::ReadTablesStream>, Status> {
-        let (caller, v1::ReadTablesRequest { tenant, tables, findings, from_index, knows_stored_version }) =
+        let (caller, v1::ReadTablesRequest { tenant, tables, findings, from_index, knows_stored_version, kept }) =
             admit(request)?;
         if let Some(unknown) = tables.iter().find(|name| !TABLES.iter().any(|table| table.name == **name)) {
             return Err(Status::not_found(format!("there is no table {unknown}")));
@@ -86,8 +86,10 @@ impl tables_server::Tables for Service {
             let source = Source { tenant: &tenant, state: &state, members: node.replica.members(), leader };
             let all = HuntFilter { tenant: &tenant, ruleset: "", corpus: "" };
             let findings_in = findings.then(|| all.storage_url(&state, node.storage.store.url(), knows_stored_version));
+            let kept =
+                if findings && kept { kept_findings::list(&state, node.storage.store.url(), &all) } else { Vec::new() };
             // Stops early if the client has disconnected.
-            let _ = writer.write_all(head, &source, &tables, findings_in);
+            let _ = writer.write_all(head, &source, &tables, findings_in, kept);
         });
         let stop = self.0.stop.clone();
         Ok(Response::new(ReceiverStream::new(messages).map(Ok).take_until(stop.cancelled_owned()).boxed()))
@@ -106,6 +108,7 @@ impl ResponseWriter {
         source: &Source<'_>,
         requested: &[String],
         findings_in: Option<&str>,
+        kept: Vec<v1::FindingsObject>,
     ) -> ControlFlow<()> {
         self.send(Part::Tables(head))?;
         for table in TABLES.iter().filter(|table| requested.iter().any(|name| table.name == *name)) {
@@ -128,6 +131,7 @@ impl ResponseWriter {
                 }
             }
         }
+        kept.into_iter().try_for_each(|object| self.send(Part::Findings(object)))?;
         self.send(Part::End(v1::TablesEnd {}))
     }
 

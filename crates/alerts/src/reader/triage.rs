@@ -11,7 +11,7 @@ use std::{
 use findings::{Finding, FindingId};
 use formats::{Alert, Subject};
 use scheduling::{Cursor, TriageChange, TriageEntry, TriageState};
-use types::Tenant;
+use types::{AlertFilter, Tenant};
 
 use super::{Content, Item, ReadError, ReadPlan};
 use crate::{Host, blocking};
@@ -58,7 +58,10 @@ fn select(plan: &ReadPlan, mut finding: Finding) -> Option<Finding> {
     is_selected.then_some(finding)
 }
 
-/// Returns the events of one entry. A finding that is not in `found` passes every filter, because its alert may have.
+/// Returns the events of one entry.
+///
+/// A filter cannot be applied to a finding that is not in `found`. Its event is still sent, because it may close a
+/// ticket, but without the note, which may describe a finding that the filter excludes. Chat has no tickets to close.
 fn of_entry(
     plan: &ReadPlan,
     sequence: u64,
@@ -68,19 +71,22 @@ fn of_entry(
     let all = entry.changes.iter().flat_map(|change| {
         change.findings.iter().map(move |finding| (change, FindingId::from_bytes(finding.to_be_bytes())))
     });
-    let mut selected: Vec<_> =
-        all.zip(0_u32..).filter(|((_, id), _)| found.get(id).is_none_or(Option::is_some)).collect();
+    let has_filter = *plan.filter != AlertFilter::default();
+    let is_selected = |id: &FindingId| found.get(id).map_or(!(has_filter && plan.summarizes), Option::is_some);
+    let mut selected: Vec<_> = all.zip(0_u32..).filter(|((_, id), _)| is_selected(id)).collect();
     let others = if plan.summarizes && selected.len() > MAX_CHAT_CHANGES { selected.len() - 1 } else { 0 };
     selected.truncate(selected.len() - others);
     let others = others as u64;
     let items = selected.into_iter().map(|((change, id), offset)| {
-        let alert = Arc::new(event(change, id, found.get(&id).cloned().flatten(), others));
+        let finding = found.get(&id).cloned().flatten();
+        let has_note = finding.is_some() || !has_filter;
+        let alert = Arc::new(event(change, id, finding, others, has_note));
         Item { position: Cursor { sequence, offset }, content: Content::Triage { alert, others } }
     });
     items.collect()
 }
 
-fn event(change: &TriageChange, finding_id: FindingId, finding: Option<Finding>, others: u64) -> Alert {
+fn event(change: &TriageChange, finding_id: FindingId, finding: Option<Finding>, others: u64, has_note: bool) -> Alert {
     let scheduling::Decision { state, note, user, at, assignee } = change.decision.clone();
     let state = match state {
         TriageState::New => formats::TriageState::New,
@@ -88,7 +94,7 @@ fn event(change: &TriageChange, finding_id: FindingId, finding: Option<Finding>,
         TriageState::Resolved => formats::TriageState::Resolved,
         TriageState::FalsePositive => formats::TriageState::FalsePositive,
     };
-    let revision = change.revision;
+    let (revision, note) = (change.revision, if has_note { note } else { String::new() });
     let change = formats::TriageChange { finding_id, finding, revision, state, note, assignee, user, others };
     Alert { at, subject: Subject::Triage(Box::new(change)) }
 }

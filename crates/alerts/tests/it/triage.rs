@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use findings::Finding;
 use scheduling::{
-    AlertCommand, Command, SetTriage,
+    AlertCommand, Command, ReportChange, ReportCommand, ReportRules, SetTriage,
     TriageState::{self, FalsePositive, InProgress, Resolved},
 };
 use serde_json::{Value, json};
 use testkit::asynchronous::eventually;
-use types::{AlertFilter, AlertFormat, DestinationSpec, Severity, Tenant};
+use types::{AlertFilter, AlertFormat, CorpusSelection, DestinationSpec, Digest, RulesetKey, Severity, Tenant};
 
 use crate::{
     cluster::{Cluster, key},
@@ -87,6 +88,53 @@ async fn filter_applies_unless_the_finding_is_not_in_storage() {
     let named = |it: &Value| json!([it["data"]["finding_id"], it["data"]["rule"]]).to_string();
     let expected = [json!([ids[0], "high_a"]), json!([ids[3], null])].map(|it| it.to_string());
     assert_eq!(events(&receiver).iter().map(named).collect::<BTreeSet<_>>(), expected.into());
+}
+
+#[tokio::test]
+async fn filtered_destination_gets_no_note_about_an_unknown_finding() {
+    let (cluster, filtered) = start(Behavior::Accept).await;
+    let (all, chat) = (Receiver::start(Behavior::Accept).await, Receiver::start(Behavior::Accept).await);
+    let known = u128::from_str_radix(&cluster.scan(0, &["a"], &[]).await.ids[0], 16).unwrap();
+    let filter = AlertFilter { rules: vec!["a".to_owned()], ..AlertFilter::default() };
+    cluster.put("all", tickets(&cluster, AlertFormat::Json, &all), true);
+    for (name, format, receiver) in [("filtered", AlertFormat::Json, &filtered), ("chat", AlertFormat::Slack, &chat)] {
+        cluster.put(name, DestinationSpec { filter: filter.clone(), ..tickets(&cluster, format, receiver) }, true);
+    }
+    let (findings, note) = (vec![7, known], Some("payroll server".to_owned()));
+    let set = SetTriage { tenant: Tenant::default(), findings, state: Resolved, note, user: "ada".to_owned() };
+    cluster.member.apply(Command::UpdateTriage(set.into()));
+    for (name, delivered) in [("all", 2), ("filtered", 2), ("chat", 1)] {
+        cluster.receipt(name, [delivered, 0, 0, 0]).await;
+    }
+    let notes = |receiver: &Receiver| events(receiver).iter().filter(|it| it.to_string().contains("payroll")).count();
+    assert_eq!([notes(&all), notes(&filtered)], [2, 1]);
+}
+
+#[tokio::test]
+async fn report_sends_no_changes_until_it_is_activated() {
+    let (cluster, receiver) = start(Behavior::Accept).await;
+    let in_report = |row: Finding| if row.rule == "a" { Finding { ruleset: "report".to_owned(), ..row } } else { row };
+    let ids = cluster.scan_with(0, &["a", "b"], &[], in_report).await.ids;
+    let change_report = |change| {
+        let key = RulesetKey { tenant: Tenant::default(), name: "report".parse().unwrap() };
+        cluster.member.apply(Command::Report(Box::new(ReportCommand { key, change })));
+    };
+    let rules = |source: &str| {
+        let digest = Digest::of(source.as_bytes());
+        ReportRules { digest, units: vec![digest], source_bytes: 1, by: "ada".to_owned() }
+    };
+    let (title, corpora) = ("report".to_owned(), CorpusSelection::All);
+    change_report(ReportChange::Put { title, indicators: 1, needs_scan: false, corpora, rules: rules("text") });
+    cluster.put("tickets", tickets(&cluster, AlertFormat::Json, &receiver), true);
+    set(&cluster, &ids, InProgress);
+    cluster.receipt("tickets", [1, 0, 0, 0]).await;
+
+    change_report(ReportChange::Activate { rules: rules("text and hashes") });
+    set(&cluster, &ids[..1], Resolved);
+    cluster.receipt("tickets", [2, 0, 0, 0]).await;
+    let facts = |it: &Value| json!([it["data"]["finding_id"], it["data"]["triage"]["state"]]);
+    let expected = [json!([ids[1], "in_progress"]), json!([ids[0], "resolved"])];
+    assert_eq!(events(&receiver).iter().map(facts).collect::<Vec<_>>(), expected);
 }
 
 #[tokio::test]

@@ -149,6 +149,10 @@ test("each number of findings opens a list of that length", async ({ page, clust
     await expect(page.getByRole("navigation", { name: "Pages" })).toContainText(`1–${count} of ${count}`);
     await page.goBack();
   }
+  await page.getByRole("group", { name: "Files" }).getByRole("link", { name: "6" }).click();
+  await expect(page.getByRole("table", { name: "Corpora" })).toBeInViewport();
+  await page.getByRole("group", { name: "Hunts" }).getByRole("link", { name: "1" }).click();
+  await expect(page.getByRole("heading", { name: "Hunts", level: 1 })).toBeVisible();
 });
 
 test("says that no open findings is incomplete if a file was not scanned", async ({ page, cluster, signIn }) => {

@@ -11,6 +11,7 @@ import { LiveStatus } from "./Status";
 
 const VIEWS = [
   { value: "", label: "All", shows: () => true },
+  { value: "current", label: "Current", shows: (hunt: Hunt) => hunt.state !== "retired" },
   { value: "running", label: "Running", shows: (hunt: Hunt) => hunt.state === "running" },
   { value: "caught_up", label: "Caught up", shows: (hunt: Hunt) => hunt.state === "caught_up" },
   {

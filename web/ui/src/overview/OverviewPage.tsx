@@ -14,7 +14,7 @@ import { formatBytes, formatCount, plural } from "../lib/format";
 import { useUrlParams } from "../lib/url";
 import { type Ruleset, rulesetsQuery } from "../rules/queries";
 import { useTenant } from "../session/tenant";
-import { Notice, Page, Query, Stat, Text } from "../ui";
+import { Link, Notice, Page, Query, Stat, Text } from "../ui";
 import { AddCorpusDialog } from "./AddCorpusDialog";
 import { AttentionCard } from "./AttentionCard";
 import { ClusterCards } from "./ClusterCards";
@@ -96,27 +96,41 @@ function Tenant({ hunts, corpora, rulesets, backlog }: TenantProps) {
           {canList ? (
             <InboxStats summary={inbox.data} hint={hint} />
           ) : (
-            <Stat label="Findings" value={formatCount(findings)} hint={hint} />
+            <Stat label="Findings" value={<Link to="/hunts">{formatCount(findings)}</Link>} hint={hint} />
           )}
           <Stat
             label="Files"
-            value={formatCount(sum(corpora, ({ files }) => files))}
+            value={<a href="#corpora">{formatCount(sum(corpora, ({ files }) => files))}</a>}
             hint={`${formatBytes(sum(corpora, ({ bytes }) => bytes))} in ${plural(corpora.length, "corpus", "corpora")}`}
           />
           <Stat
             label="Hunts"
-            value={formatCount(current.length)}
+            value={<Link to="/hunts?view=current">{formatCount(current.length)}</Link>}
             hint={`${running > 0 ? formatCount(running) : "None"} running · ${plural(unscanned, "exception")}`}
           />
           <Stat
             label="Backlog"
-            value={backlog ? (backlog.files > 0 ? formatBytes(backlog.bytes) : "None") : "–"}
+            value={
+              backlog ? (
+                backlog.files > 0 ? (
+                  <Link to="/hunts?view=running">{formatBytes(backlog.bytes)}</Link>
+                ) : (
+                  "None"
+                )
+              ) : (
+                "–"
+              )
+            }
             hint={backlog && `${backlog.files > 0 ? plural(backlog.files, "file") : "No files"} waiting for a worker`}
           />
         </div>
       )}
       {hasResults && canList && <Query query={inbox}>{(summary) => <InboxCards summary={summary} />}</Query>}
-      {(corpora.length > 0 || !guided) && <CorporaCard corpora={corpora} hunts={current} />}
+      {(corpora.length > 0 || !guided) && (
+        <div id="corpora">
+          <CorporaCard corpora={corpora} hunts={current} />
+        </div>
+      )}
     </>
   );
 }

@@ -48,6 +48,8 @@ pub struct Survey {
     hosts: BTreeMap<String, (HostFiles, BTreeSet<String>)>,
     /// The segments that have files of `host`, by corpus.
     segments: BTreeMap<String, BTreeSet<u32>>,
+    /// The hosts that have files in a segment in which a rule failed.
+    rule_failures: BTreeSet<String>,
     unscanned: Vec<HostUnscannedFile>,
     gaps: v1::AnswerCoverage,
 }
@@ -57,7 +59,10 @@ impl Survey {
         self.corpora.extend(message.corpora);
         self.gaps.include(message.gaps.unwrap_or_default());
         self.unscanned.extend(message.unscanned.into_iter().map(HostUnscannedFile::from));
-        for v1::HostFileCounts { corpus, segment, host, scanned, pending, unscanned } in message.counts {
+        for v1::HostFileCounts { corpus, segment, host, scanned, pending, unscanned, has_rule_failures } in
+            message.counts
+        {
+            self.rule_failures.extend(has_rule_failures.then(|| display_key(&host)));
             if self.host.is_some() {
                 self.segments.entry(corpus.clone()).or_default().insert(segment);
             }

@@ -16,6 +16,8 @@ use crate::{
     text::{plural, serialize_time},
 };
 
+const RULE_FAILED: &str = "a rule failed on a file that may belong to this host (see `dragnet receipt --exceptions`)";
+
 /// The summary of a host, from the most urgent to the least.
 ///
 /// `incomplete` means that there is no open finding, but that some files may lack a result. `unknown` means that no
@@ -208,6 +210,7 @@ impl Survey {
         let (files, corpora) = self.hosts.get(name).cloned().unwrap_or_default();
         let findings = all.hosts.get(name).copied().unwrap_or_default();
         let mut reasons = self.reasons(files, &corpora, gaps);
+        reasons.extend(self.rule_failures.contains(name).then(|| RULE_FAILED.to_owned()));
         reasons.extend(all.missing.iter().cloned());
         let status = if findings.open > 0 {
             HostStatus::OpenFindings

@@ -20,6 +20,7 @@ fn survey(hosts: &[(&str, [u32; 3])], gaps: &[v1::CoverageGap], only: Option<&st
         scanned,
         pending,
         unscanned,
+        has_rule_failures: false,
     });
     let mut survey = Survey { host: only.map(str::to_owned), ..Survey::default() };
     let (corpora, gaps) =
@@ -83,6 +84,16 @@ fn scanned_host_is_not_clean_while_files_or_findings_may_be_missing() {
     }
     assert_eq!(status(&[], &["2 findings not indexed yet"]), HostStatus::Incomplete);
     assert_eq!(survey(&[], &[], Some("typo")).detail(&FindingsByHost::default()).host.status, HostStatus::Unknown);
+}
+
+#[test]
+fn host_is_not_clean_if_a_rule_may_have_failed_on_its_files() {
+    let mut survey = survey(&[("ok", [1, 0, 0])], &[], None);
+    let failed = v1::HostFileCounts { host: "ws".into(), scanned: 1, has_rule_failures: true, ..Default::default() };
+    survey.add(v1::ListHostsResponse { counts: vec![failed], ..Default::default() }).unwrap();
+    let hosts = survey.list(&FindingsByHost::default(), "", 100).items;
+    let rows: Vec<_> = hosts.iter().map(|host| (host.name.as_str(), host.status)).collect();
+    assert_eq!(rows, [("ws", HostStatus::Incomplete), ("ok", HostStatus::Clean)]);
 }
 
 #[test]

@@ -170,10 +170,11 @@ impl Survey {
         hosts: &SegmentHosts,
         counts: &mut Vec<v1::HostFileCounts>,
     ) -> Vec<(FileOrdinal, Exception)> {
-        let mut exceptions = BTreeMap::new();
+        let (mut exceptions, mut has_rule_failures) = (BTreeMap::new(), false);
         for (version, hunt) in hunts(&self.state, part.id, &part.corpus) {
             if hunt.done_version(segment) == Some(version) {
                 exceptions.extend(hunt.excepted_of(segment).chain(hunt.partly_scanned_of(segment)));
+                has_rule_failures |= hunt.rule_failures_of(segment) > 0;
             }
         }
         let (mut by_host, mut unscanned) = (BTreeMap::<&[u8], (usize, usize)>::new(), Vec::new());
@@ -190,8 +191,8 @@ impl Survey {
         for (host, (existing, failed)) in by_host.into_iter().filter(|(_, (existing, _))| *existing > 0) {
             let [others, unscanned] = [existing - failed, failed].map(|files| u32::try_from(files).unwrap_or(u32::MAX));
             let (scanned, pending) = if part.pending.contains(&segment.0) { (0, others) } else { (others, 0) };
-            let (corpus, host) = (part.corpus.key.name.to_string(), host.to_vec());
-            counts.push(v1::HostFileCounts { corpus, segment: segment.0, host, scanned, pending, unscanned });
+            let (corpus, segment, host) = (part.corpus.key.name.to_string(), segment.0, host.to_vec());
+            counts.push(v1::HostFileCounts { corpus, segment, host, scanned, pending, unscanned, has_rule_failures });
         }
         unscanned
     }

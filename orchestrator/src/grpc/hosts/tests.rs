@@ -67,11 +67,15 @@ impl Fleet {
     }
 
     fn scan(&mut self, segment: u32, unreadable: &[u32]) {
+        let excepted = unreadable.iter().map(|file| (FileOrdinal(*file), Exception::Unreadable)).collect();
+        self.settle(segment, ScanDone { excepted, ..ScanDone::default() });
+    }
+
+    fn settle(&mut self, segment: u32, done: ScanDone) {
         let (segment, rulesets) = (SegmentOrdinal(segment), vec![RulesetId(1)]);
         let grants = vec![SegmentGrant { session: SESSION, corpus: CORPUS, segment, rulesets }];
         self.commit(Command::GrantSegments { grants });
-        let excepted = unreadable.iter().map(|file| (FileOrdinal(*file), Exception::Unreadable)).collect();
-        let outcome = AttemptResult::Done(ScanDone { excepted, ..ScanDone::default() });
+        let outcome = AttemptResult::Done(done);
         let lease = LeaseId { index: self.index, slot: 0 };
         self.commit(Command::SettleCompact { lease, outcome, others: Vec::new() });
     }
@@ -84,8 +88,11 @@ impl Fleet {
         assert!(messages.last().unwrap().is_last);
         let mut lines = Vec::new();
         for message in messages {
-            for v1::HostFileCounts { host, segment, scanned, pending, unscanned, .. } in message.counts {
+            for v1::HostFileCounts { host, segment, scanned, pending, unscanned, has_rule_failures, .. } in
+                message.counts
+            {
                 lines.push(format!("{} {segment}: {scanned} {pending} {unscanned}", host.escape_ascii()));
+                lines.extend(has_rule_failures.then(|| "a rule failed".to_owned()));
             }
             lines.extend(message.unscanned.iter().map(|file| file.path.escape_ascii().to_string()));
             let gaps = message.gaps.unwrap_or_default().gaps;
@@ -104,6 +111,16 @@ async fn existing_files_are_counted_by_host_and_outcome() {
     assert_eq!(fleet.survey("").await, [" 0: 1 0 0", "a 0: 1 0 1", "b 0: 1 0 0", "b 1: 0 1 0", "d 1: 0 1 0"]);
     assert_eq!(fleet.survey("a").await, ["a 0: 1 0 1", "/red/a/2"]);
     assert_eq!(fleet.survey("c").await, [""; 0]);
+}
+
+#[tokio::test]
+async fn rule_failure_is_reported_for_the_hosts_of_its_segment() {
+    let mut fleet = Fleet::new();
+    fleet.list(&[&["a/1"], &["b/1"]], &[]).await;
+    let rule_failures = types::RuleFailures { files: 1, rules: [("moth".to_owned(), "too slow".to_owned())].into() };
+    fleet.settle(0, ScanDone { rule_failures, ..ScanDone::default() });
+    fleet.scan(1, &[]);
+    assert_eq!(fleet.survey("").await, ["a 0: 1 0 0", "a rule failed", "b 1: 1 0 0"]);
 }
 
 #[tokio::test]

@@ -5,9 +5,9 @@
 //! its search, and is paused otherwise.
 
 use serde::{Deserialize, Serialize};
-use types::{CorpusSelection, Digest, RulesetKey, RulesetVersion, Timestamp};
+use types::{CorpusSelection, Digest, RulesetKey, RulesetVersion, SegmentOrdinal, Timestamp};
 
-use crate::{Command, FeedCommand, Ruleset, RulesetState, Target, ruleset::Push, triage::check_user};
+use crate::{Command, Coverage, FeedCommand, Ruleset, RulesetState, ruleset::Push, triage::check_user};
 
 /// The log format that introduced reports.
 pub const REPORTS_FORMAT: u32 = 13;
@@ -71,15 +71,17 @@ pub struct ReportRules {
     pub by: String,
 }
 
-impl Report {
-    /// Returns whether the result of a scan is alerted. The scan of existing files that follows an activation is not,
-    /// because the report has already shown those files.
-    pub(crate) fn alerts(&self, is_fresh: bool, target: Target) -> bool {
-        self.active_since.is_some_and(|since| is_fresh || target.from >= Some(since))
-    }
-}
-
 impl Ruleset {
+    /// Returns whether this is an active report whose next result for `segment` covers only files that existed at the
+    /// activation. The report has already shown those files, so they cause no alert.
+    pub(crate) fn has_shown(&self, coverage: &Coverage, segment: SegmentOrdinal) -> bool {
+        let Some(since) = self.report.as_ref().and_then(|report| report.active_since) else { return false };
+        // A full rescan forgets which files are new. Findings that it only repeats cause no alert anyway.
+        let was_reset = self.version(since).is_none_or(|version| version.put_at < coverage.reset_at());
+        let is_behind = coverage.done_version(segment) < Some(since) || coverage.lacks_rules(segment);
+        is_behind && !was_reset && !coverage.is_fresh(segment)
+    }
+
     /// Returns whether this is a report that has never been active, and whose findings are listed only on request.
     pub fn is_hidden(&self) -> bool {
         self.report.as_ref().is_some_and(|report| !report.is_published)

@@ -3,9 +3,13 @@
 use std::collections::BTreeMap;
 
 use roaring::RoaringBitmap;
-use types::{CorpusId, Exception, RuleFailures, RulesetId, SegmentOrdinal};
+use types::{ArchiveProblem, CorpusId, Exception, RuleFailures, RulesetId, SegmentOrdinal};
 
 use crate::{Corpus, Coverage, ReadStage, ReportChange, ReportCommand, Ruleset, RulesetState, State};
+
+/// The problems that make an archive count as unreadable, because members that could be opened lack their findings.
+const SCAN_PROBLEMS: [ArchiveProblem; 3] =
+    [ArchiveProblem::TimeLimit, ArchiveProblem::FindingsLimit, ArchiveProblem::ScanFailed];
 
 /// The files of one corpus that a report's search does not account for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,7 +20,7 @@ pub struct SearchGaps {
     pub held: u64,
     /// Files whose result lacks the rules that the current read plan withholds.
     pub lacking_rules: u64,
-    /// Files that could not be read, timed out or crashed the scanner.
+    /// Files that could not be read, timed out, crashed the scanner or had findings dropped.
     pub unreadable: u64,
     pub too_large: u64,
     /// Files that were deleted or changed before they were fully searched.
@@ -132,8 +136,15 @@ impl State {
                 }
             }
         }
-        let searched = coverage.archives().filter(|(segment, _)| !unsearched.contains(segment.0));
-        gaps.incomplete_archives = searched.map(|(_, archives)| archives.incomplete().count() as u64).sum();
+        for (segment, archives) in coverage.archives().filter(|(segment, _)| !unsearched.contains(segment.0)) {
+            for (file, archive) in archives.incomplete() {
+                if SCAN_PROBLEMS.iter().any(|it| archive.problems.contains(it)) && !corpus.is_gone(segment, file) {
+                    gaps.unreadable += 1;
+                } else {
+                    gaps.incomplete_archives += 1;
+                }
+            }
+        }
         gaps
     }
 }

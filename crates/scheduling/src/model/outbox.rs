@@ -53,7 +53,12 @@ impl Model {
             entry = self.with_unscanned(corpus, entry, unscanned);
         }
         let activated = self.rulesets[&key.1].report.as_ref().and_then(|report| report.active_since);
-        let was_shown = !live && self.result_row(key).map(|row| row.version) < activated;
+        let reset_at = self.reset_at.get(&(corpus, key.1)).copied().unwrap_or_default();
+        let was_shown = activated.is_some_and(|since| {
+            !live
+                && self.versions.get(&(key.1, since)).is_some_and(|row| row.version.put_at >= reset_at)
+                && self.result_row(key).is_none_or(|row| row.version < since || row.lacks_rules)
+        });
         if !specs.is_empty() && !was_shown && (findings.is_some() || !entry.unscanned.is_empty()) {
             let is_arrival = live && !self.corpora[&corpus].discovery.first_listed.contains(&segment);
             // Disabled rules and the live lane have the same log format.

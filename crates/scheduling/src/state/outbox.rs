@@ -45,8 +45,8 @@ impl State {
         let previous = history.objects().chain(replaced).filter(|_| findings.is_some()).collect();
         let entry = hunt.entry(segment, target.to, findings, unscanned).map(|it| OutboxEntry { previous, live, ..it });
         let entry = entry.filter(|entry| hunt.alerts.destinations().any(|(name, it)| entry.is_for(name, &it.spec)));
-        let report = self.ruleset(target.ruleset).and_then(|ruleset| ruleset.report.as_ref());
-        let entry = entry.filter(|_| report.is_none_or(|report| report.alerts(live, target)));
+        let entry =
+            entry.filter(|_| !self.ruleset(target.ruleset).is_some_and(|it| it.has_shown(hunt.coverage, segment)));
 
         let existing = done.excepted.iter().filter(|(file, _)| !hunt.corpus.is_gone(segment, *file));
         let excepted: RoaringBitmap = existing.map(|(file, _)| file.0).collect();

@@ -1,12 +1,18 @@
 //! Reports: they search once, stay out of lists and alerts until they are activated, and count what they miss.
 
-use types::{CorpusId, CorpusSelection, Digest, Exception, ReadBudget, RulesetId, RulesetVersion, Tenant};
+use types::{
+    ArchiveLimits, ArchiveProblem, CorpusId, CorpusSelection, Digest, Exception, FileOrdinal, ReadBudget, RulesetId,
+    RulesetVersion, SegmentArchives, Tenant, Timestamp, Unpacker,
+};
 
 use super::disabled_rules::commit;
 use crate::{
     AttemptResult, BudgetChange, BudgetCommand, Command, Event, FindingsJournal, MAX_REPORTS, ReadPlan, ReadStage,
-    Rejection, ReportChange, ReportCommand, ReportRules, ReportSearches, RescanScope, RulesetState, SearchGaps,
-    tests::harness::{Scenario, clean, corpus_key, destination_spec, found, push, put_destination, ruleset_key},
+    Rejection, ReportChange, ReportCommand, ReportRules, ReportSearches, RescanScope, RulesetState, ScanDone,
+    SearchGaps,
+    tests::harness::{
+        Scenario, clean, corpus_key, destination_spec, found, listed_archive, push, put_destination, ruleset_key,
+    },
 };
 
 const REPORT: RulesetId = RulesetId(1);
@@ -79,6 +85,21 @@ fn finished_search_ignores_later_files_until_it_is_refreshed() {
 }
 
 #[test]
+fn archive_whose_scan_was_cut_short_is_not_a_permanent_gap() {
+    let (mut scenario, corpus) = Scenario::with_report();
+    scenario.open_archives(corpus);
+    let problems = [ArchiveProblem::Encrypted, ArchiveProblem::TimeLimit, ArchiveProblem::FindingsLimit];
+    let files = || (0..).map(FileOrdinal).zip(problems);
+    let unpacker = Unpacker { formats_version: 1, passwords_id: 1 };
+    let listed = files().map(|(file, it)| (file, listed_archive(&[it], ArchiveLimits::DEFAULT, unpacker))).collect();
+    let archives = Some(SegmentArchives { listed, ..SegmentArchives::default() });
+    let excepted = files().map(|(file, it)| (file, it.exception())).collect();
+    scenario.scan_next(&AttemptResult::Done(ScanDone { excepted, archives, ..ScanDone::default() }));
+    let gaps = SearchGaps { pending: 10, unreadable: 2, incomplete_archives: 1, ..SearchGaps::default() };
+    assert_eq!(scenario.state.search_gaps(corpus, REPORT), gaps);
+}
+
+#[test]
 fn search_waits_for_a_first_listing() {
     let (mut scenario, searches) = (Scenario::new(), &mut ReportSearches::default());
     let corpus = scenario.put_corpus("files");
@@ -130,6 +151,19 @@ fn only_an_active_report_alerts_and_only_for_files_that_it_has_not_shown() {
     scenario.search_next(&found(1, 1, &[]));
     assert_eq!(alerted(&scenario), [3, 3]);
     assert!(!scenario.state.ruleset(REPORT).unwrap().is_hidden(), "alerts link to its findings");
+}
+
+#[test]
+fn full_rescan_does_not_silence_a_new_file_of_an_active_report() {
+    let (mut scenario, corpus) = Scenario::with_report();
+    scenario.activate_report("report");
+    (0..2).for_each(|_| scenario.search_next(&clean()));
+    scenario.list(corpus, &[10]);
+    scenario.wait_ms(1);
+    let scope = RescanScope::Everything { before: Timestamp(u64::MAX) };
+    scenario.accept(Command::Rescan { hunts: vec![(corpus, REPORT)], scope });
+    (0..3).for_each(|_| scenario.search_next(&found(1, 1, &[])));
+    assert!(scenario.entries().iter().any(|entry| entry.segment.0 == 2));
 }
 
 #[test]

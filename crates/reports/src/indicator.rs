@@ -98,8 +98,16 @@ impl ReportIndicator {
         if self.kind != IndicatorKind::YaraRule {
             self.value = self.value.trim().to_owned();
         }
-        if self.kind.is_hash() || self.kind == IndicatorKind::Domain {
-            self.value = self.value.to_lowercase();
+        // A client may send values as a report prints them. No file would contain those.
+        if matches!(self.kind, IndicatorKind::Domain | IndicatorKind::Ipv4 | IndicatorKind::Ipv6 | IndicatorKind::Url) {
+            self.value = indicators::refang(&self.value).into_owned();
+        }
+        if self.kind == IndicatorKind::Domain {
+            self.value = self.value.trim_start_matches("*.").trim_matches('.').to_lowercase();
+        } else if self.kind.is_hash() {
+            self.value.make_ascii_lowercase();
+        } else if let (IndicatorKind::Ipv6, Ok(address)) = (self.kind, self.value.parse::<Ipv6Addr>()) {
+            self.value = address.to_string();
         }
         self.label = one_line(&self.label, MAX_LABEL_CHARS);
     }
@@ -193,6 +201,17 @@ pub(crate) mod tests {
         let excluded = ReportIndicator { excluded: Some("no".to_owned()), ..domain.clone() };
         let validated = report(vec![excluded, indicator(IndicatorKind::Domain, " A.Example\n")]).validated();
         assert_eq!(validated.unwrap().indicators, [domain]);
+    }
+
+    #[test]
+    fn values_are_hunted_as_files_spell_them() {
+        for (kind, sent, hunted) in [
+            (IndicatorKind::Domain, "*.Moth[.]example.", "moth.example"),
+            (IndicatorKind::Url, "hxxps://a[.]example/Gate", "https://a.example/Gate"),
+            (IndicatorKind::Ipv6, "2001:0DB8:0::1", "2001:db8::1"),
+        ] {
+            assert_eq!(report(vec![indicator(kind, sent)]).validated().unwrap().indicators[0].value, hunted);
+        }
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! Builds the ruleset of a report.
 
+use std::collections::HashSet;
+
 use indicators::IndicatorKind;
 use protocol::v1;
 use types::{Digest, Name, RulesetArtifact, UnitSource};
@@ -69,8 +71,15 @@ fn compile_entries(indicators: Vec<ReportIndicator>) -> Result<(Vec<Entry>, Opti
     let is_compiled =
         |it: &ReportIndicator| it.kind == IndicatorKind::YaraRule && (it.is_hunted() || yara::is_private(&it.value));
     let sources: Vec<_> = indicators.iter().filter(|it| is_compiled(it)).map(|it| it.value.as_str()).collect();
+    // Findings are attributed by the rule's name, so only the first rule of each name runs.
+    let mut names = HashSet::new();
+    let is_first: Vec<_> = sources.iter().map(|source| names.insert(yara::rule_name(source))).collect();
+    let sources: Vec<_> = sources.into_iter().zip(&is_first).filter(|(_, first)| **first).map(|(it, _)| it).collect();
     let yara::Compiled { artifact, problems } = yara::compile(&sources)?;
-    let mut problems = problems.into_iter();
+    let mut compiled = problems.into_iter();
+    let mut problems = is_first.into_iter().map(|is_first| {
+        if is_first { compiled.next().flatten() } else { Some("an earlier rule has the same name".to_owned()) }
+    });
     let entry = |indicator: ReportIndicator| {
         let error = if is_compiled(&indicator) { problems.next().flatten() } else { None };
         let (rule, problem) = match (indicator.kind, error) {

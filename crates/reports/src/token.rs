@@ -151,7 +151,7 @@ impl Encoding {
         }
     }
 
-    /// Matches what may precede a token. With `allows_escapes`, that includes `%2F` in a URL and `\n` in JSON.
+    /// Matches what may precede a token. That includes `%2F` in a URL, and with `allows_escapes`, `\n` in JSON.
     fn before(self, Boundary { word, link }: Boundary, allows_escapes: bool) -> String {
         let none_of = |class: &str| match self {
             Self::Utf8 => format!(r"^\x00?|[^{class}]"),
@@ -159,8 +159,8 @@ impl Encoding {
         };
         let mut choices = vec![none_of(&format!("{word}{}", link.map_or("", |(separator, _)| separator)))];
         choices.extend(link.map(|(separator, beyond)| format!("({}){}", none_of(beyond), self.one_of(separator))));
+        choices.push(["%", "2-5", "0-9A-Fa-f"].map(|class| self.one_of(class)).concat());
         if allows_escapes {
-            choices.push(["%", "2-5", "0-9A-Fa-f"].map(|class| self.one_of(class)).concat());
             choices.push([r"\x5c", "nrt"].map(|class| self.one_of(class)).concat());
         }
         format!("({})", choices.join("|"))

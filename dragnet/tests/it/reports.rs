@@ -150,7 +150,11 @@ fn text_matches_whole_tokens_in_any_case_and_in_utf16() {
             &["GET http://example.org/GATE?id=1"],
             &["example.org/gateway", "example.org/gate.js"],
         ),
-        ("mothloader.exe", &[r"C:\T\MOTHLOADER.EXE-1A2B.pf"], &["mammothloader.exe", "mothloader.exe.bak"]),
+        (
+            "mothloader.exe",
+            &[r"C:\T\MOTHLOADER.EXE-1A2B.pf", "get=%2Fmothloader.exe"],
+            &["mammothloader.exe", "mothloader.exe.bak"],
+        ),
         ("счёт2026.exe", &[r"C:\СЧЁТ2026.EXE", "Счёт2026.Exe"], &["счёт2026.exe2"]),
     ];
     let (fixture, mut expected) = (CorpusFixture::start(), Vec::new());

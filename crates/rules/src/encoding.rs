@@ -33,7 +33,7 @@ pub(crate) fn detect_non_text(bytes: &[u8]) -> Option<NotRuleText> {
     ];
     if bytes.starts_with(b"PK\x03\x04") && bytes.get(30..).is_some_and(|name| name.starts_with(b"[Content_Types].xml"))
     {
-        let hint = "save a list of hashes as CSV, or rules as plain text";
+        let hint = "to load its hashes, pass its own path; save rules as plain text";
         return Some(NotRuleText { description: "it is an Office document", hint });
     }
     if bytes.starts_with(b"version https://git-lfs.") {

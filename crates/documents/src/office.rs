@@ -1,0 +1,123 @@
+//! Reads Office Open XML and OpenDocument files: their text, tables, notes and embedded files.
+
+use quick_xml::{Reader, escape::resolve_predefined_entity, events::Event};
+
+use crate::{
+    Error, Result,
+    archives::{Archive, Member},
+    collector::Collector,
+    detect::has_extension,
+    flow::{Block, Flow, Span},
+    sheets,
+};
+
+/// The main part of an OpenDocument file.
+const OPEN_DOCUMENT: &str = "content.xml";
+/// The prefixes of the Office Open XML parts that hold text, apart from the cells of a workbook.
+const TEXT_PARTS: [&str; 11] = [
+    "word/document",
+    "word/footnotes",
+    "word/endnotes",
+    "word/comments",
+    "word/header",
+    "word/footer",
+    "word/diagrams/data",
+    "ppt/slides/",
+    "ppt/notesSlides/",
+    "xl/comments",
+    "xl/drawings/",
+];
+
+/// Returns whether the members of a ZIP file form an Office document.
+pub fn is_office_package<'a>(names: impl Iterator<Item = &'a str>) -> bool {
+    let names: Vec<_> = names.collect();
+    let has_main_part = names.iter().any(|name| ["word/", "ppt/", "xl/"].iter().any(|dir| name.starts_with(dir)));
+    (names.contains(&"[Content_Types].xml") && has_main_part)
+        || (names.contains(&"mimetype") && names.contains(&OPEN_DOCUMENT))
+}
+
+/// Reads a document whose ZIP file is `bytes`, and returns the name of its format.
+pub(crate) fn read(collector: &mut Collector, bytes: &[u8], mut archive: Archive) -> Result<&'static str> {
+    let format = format(&archive);
+    let mut has_text = false;
+    if matches!(format, "XLSX" | "ODS") {
+        let has_formulas = archive.members.iter().any(|it| memchr::memmem::find(&it.bytes, b"</f>").is_some());
+        archive.members.retain(|member| !member.name.starts_with("xl/worksheets/") && member.name != OPEN_DOCUMENT);
+        has_text = sheets::read(collector, bytes, has_formulas)?;
+    }
+    // The order of the prefixes puts the body first, and the length puts slide 2 before slide 10.
+    let rank = |name: &str| TEXT_PARTS.iter().position(|prefix| name.starts_with(prefix));
+    archive.members.sort_by_cached_key(|Member { name, .. }| (rank(name), name.len(), name.clone()));
+    for Member { name, bytes } in &archive.members {
+        if name == OPEN_DOCUMENT || (rank(name).is_some() && has_extension(name, &["xml"])) {
+            let blocks = parse(bytes, name == OPEN_DOCUMENT).map_err(Error::damaged)?;
+            has_text |= !blocks.is_empty();
+            collector.add_blocks(blocks)?;
+        } else if name.contains("/embeddings/") || has_extension(name, &["htm", "html", "mht"]) {
+            has_text |= collector.add_part(name, bytes)?;
+        }
+    }
+    if has_text { Ok(format) } else { Err(Error::no_text()) }
+}
+
+fn format(archive: &Archive) -> &'static str {
+    let has = |prefix: &str| archive.names().any(|name| name.starts_with(prefix));
+    match archive.members.iter().find(|member| member.name == "mimetype") {
+        Some(member) if String::from_utf8_lossy(&member.bytes).contains("spreadsheet") => "ODS",
+        Some(_) => "OpenDocument",
+        None if has("xl/") => "XLSX",
+        None if has("ppt/") => "PPTX",
+        None => "DOCX",
+    }
+}
+
+/// Returns the text and the tables of a part. Office Open XML has text only in `t` elements, and OpenDocument anywhere
+/// in a paragraph.
+fn parse(xml: &[u8], is_open_document: bool) -> Result<Vec<Block>, quick_xml::Error> {
+    let mut reader = Reader::from_reader(xml);
+    reader.config_mut().expand_empty_elements = true;
+    let holds_text = |name: &[u8]| if is_open_document { matches!(name, b"p" | b"h") } else { name == b"t" };
+    let (mut flow, mut depth) = (Flow::default(), 0_usize);
+    loop {
+        match reader.read_event()? {
+            Event::Start(tag) => {
+                depth += usize::from(holds_text(tag.local_name().as_ref()));
+                start(&mut flow, tag.local_name().as_ref());
+            }
+            Event::End(tag) => {
+                depth = depth.saturating_sub(usize::from(holds_text(tag.local_name().as_ref())));
+                end(&mut flow, tag.local_name().as_ref());
+            }
+            Event::Text(text) if depth > 0 => flow.push(&text.decode()?),
+            Event::CData(text) if depth > 0 => flow.push(&text.decode()?),
+            Event::GeneralRef(entity) if depth > 0 => match entity.resolve_char_ref()? {
+                Some(character) => flow.push(character.encode_utf8(&mut [0; 4])),
+                None => flow.push(resolve_predefined_entity(&entity.decode()?).unwrap_or(" ")),
+            },
+            Event::Eof => return Ok(flow.finish()),
+            _ => {}
+        }
+    }
+}
+
+fn start(flow: &mut Flow, name: &[u8]) {
+    match name {
+        b"p" | b"h" | b"br" | b"cr" | b"line-break" => flow.end_line(),
+        b"tab" => flow.push("\t"),
+        b"s" | b"note-citation" => flow.push(" "),
+        b"noBreakHyphen" => flow.push("-"),
+        b"tbl" | b"table" => flow.start_table(),
+        b"tr" | b"table-row" => flow.start_row(),
+        b"tc" | b"table-cell" | b"covered-table-cell" => flow.start_cell(Span { columns: 1, rows: 1 }),
+        _ => {}
+    }
+}
+
+fn end(flow: &mut Flow, name: &[u8]) {
+    match name {
+        b"p" | b"h" | b"comment" => flow.end_line(),
+        b"tbl" | b"table" => flow.end_table(),
+        b"tc" | b"table-cell" | b"covered-table-cell" => flow.end_cell(),
+        _ => {}
+    }
+}

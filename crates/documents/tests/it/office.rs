@@ -1,0 +1,66 @@
+//! Workbooks and text documents.
+
+use crate::{fixture, hashes, label, md5, pack, read, refusal, sha256, values, zip};
+
+const TYPES: (&str, &[u8]) = ("[Content_Types].xml", b"<Types/>");
+
+#[test]
+fn every_sheet_of_a_workbook_is_read() {
+    let document = read("iocs.xlsx", fixture("iocs.xlsx"));
+    assert_eq!(values(&document), [&sha256("a"), &sha256("b"), &sha256("c"), "203.0.113.7"]);
+    assert_eq!((label(&document, &sha256("b")), document.reading.indicators[1].line), ("stealer", 4));
+    assert_eq!(document.reading.format, "XLSX");
+    assert_eq!(hashes(&read("iocs.xls", fixture("iocs.xls"))), [sha256("a")]);
+}
+
+#[test]
+fn shared_strings_are_read_and_a_broken_sheet_is_named() {
+    let hash = sha256("a");
+    let strings = format!("<sst><si><r><t>{}</t></r><r><t>{}</t></r></si></sst>", &hash[..9], &hash[9..]);
+    let sheet = r#"<worksheet><sheetData><row r="1"><c r="A1" t="s"><v>0</v></c></row></sheetData></worksheet>"#;
+    let files = [
+        ("a.xlsx", &fixture("iocs.xlsx")[..]),
+        ("xl/sharedStrings.xml", strings.as_bytes()),
+        ("xl/worksheets/sheet1.xml", sheet.as_bytes()),
+        ("xl/worksheets/sheet2.xml", &sheet.as_bytes()[..40]),
+    ];
+    let document = read("a.xlsx", pack("zip -qrD a.xlsx xl && cat a.xlsx", &files));
+    assert_eq!(hashes(&document), [hash]);
+    assert!(document.reading.warnings[0].starts_with("sheet Network: not read"), "{document:?}");
+}
+
+#[test]
+fn word_document_has_its_runs_joined() {
+    let (a, b) = (sha256("a"), md5("b"));
+    let cell = |text: &str| format!("<w:tc><w:p><w:r><w:t>{text}</w:t></w:r></w:p></w:tc>");
+    let body = format!(
+        "<w:document><w:p><w:r><w:t>{}</w:t></w:r><w:r><w:instrText>HYPERLINK link.example</w:instrText></w:r>\
+         <w:r><w:t>{}</w:t></w:r></w:p><w:tbl><w:tr>{}{}</w:tr><w:tr>{}{}</w:tr></w:tbl></w:document>",
+        &a[..32],
+        &a[32..],
+        cell("MD5"),
+        cell("Description"),
+        cell(&b),
+        cell("Drop &amp; run"),
+    );
+    let note = "<w:footnotes><w:p><w:t>203.0.113.7</w:t></w:p></w:footnotes>";
+    let document =
+        read("a.docx", zip(&[TYPES, ("word/document.xml", body.as_bytes()), ("word/footnotes.xml", note.as_bytes())]));
+    assert_eq!(values(&document), [&a, &b, "203.0.113.7"]);
+    assert_eq!((label(&document, &b), document.reading.format.as_str()), ("Drop & run", "DOCX"));
+}
+
+#[test]
+fn open_document_text_is_read() {
+    let content = format!("<office:text><text:h>Files</text:h><text:p>a<text:s/>{}</text:p></office:text>", md5("a"));
+    let files = [("mimetype", &b"application/vnd.oasis.opendocument.text"[..]), ("content.xml", content.as_bytes())];
+    assert_eq!(hashes(&read("a.odt", zip(&files))), [md5("a")]);
+}
+
+#[test]
+fn documents_without_readable_text_are_refused() {
+    let pictures = zip(&[TYPES, ("word/document.xml", b"<w:document><w:p><w:drawing/></w:p></w:document>")]);
+    assert!(refusal("a.docx", pictures).starts_with("it has no text"));
+    let legacy = pack("gsf createole out WordDocument >&2 && cat out", &[("WordDocument", &[0; 32])]);
+    assert!(refusal("a.doc", legacy).ends_with("save it as DOCX or PDF"));
+}

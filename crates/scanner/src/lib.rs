@@ -4,6 +4,7 @@
 //!  caller with files to scan ── Driver ──► Process ──fds──────► serve, sandboxed ──► libyara or YARA-X
 //!  caller with rules to check ── compiler ────────────────────► serve, sandboxed ──► libyara or YARA-X
 //!  caller with rules to split ── analysis ────────────────────► serve, sandboxed
+//!  caller with a report ──────── document ────────────────────► serve, sandboxed
 //!  caller with a file to view ── inspector ───────────────────► serve, sandboxed
 //! ```
 //!
@@ -14,6 +15,7 @@ mod budget;
 pub mod bundle;
 pub mod compiler;
 pub mod content;
+pub mod document;
 pub mod driver;
 pub mod inspector;
 mod namespaces;

@@ -53,7 +53,7 @@ pub(super) fn compile(path: &Path, options: &Options, json: bool) -> Result<Comp
     let links = if *follow_links { SymlinkPolicy::Follow } else { SymlinkPolicy::Report };
     engine::check_definitions(definitions).map_err(|error| UsageError(format!("--define: {error}")))?;
     engine::keep_freed_memory();
-    let mut loader = RuleLoader::open(path, links)?;
+    let mut loader = RuleLoader::open(path, links)?.with_opener(scanner::document::open_list);
     let cache = rule_cache(*no_cache);
     let mode = if *skip_invalid { Mode::SkipInvalid } else { Mode::Strict };
     let analyzer = Analyzer::with_cache(&cache).with_engine(engine);

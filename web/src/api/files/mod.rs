@@ -18,11 +18,12 @@ mod upload;
 use std::{error::Error, path::Path};
 
 use ::types::{Digest, parse};
+use axum::body::Body;
 use client::scan::MAX_UPLOAD_BYTES;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-use self::{spool::Spool, types::FilePath, upload::Uploads};
-use crate::{ApiError, AppState};
+use self::{spool::{Received, Spool}, types::FilePath, upload::Uploads};
+use crate::{ApiError, AppState, Scope};
 
 #[derive(Debug, clap::Args)]
 #[group(id = "files")]
@@ -61,6 +62,11 @@ impl Files {
             uploads: args.uploads.as_deref().map(|url| Uploads::new(url, &args.upload_quota)).transpose()?,
             max_upload_bytes: args.max_upload_size,
         })
+    }
+
+    /// Writes a request body to a temporary file. `limit` applies in addition to the server's limit on uploads.
+    pub(super) async fn receive(&self, scope: &Scope, body: Body, limit: u64) -> Result<Received, ApiError> {
+        self.spool.receive(scope, body, limit.min(self.max_upload_bytes)).await
     }
 }
 

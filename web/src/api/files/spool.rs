@@ -62,8 +62,8 @@ pub(super) struct Permit {
 }
 
 /// A request body on disk.
-pub(super) struct Received {
-    pub(super) file: Arc<File>,
+pub(crate) struct Received {
+    pub(crate) file: Arc<File>,
     pub(super) size: u64,
     pub(super) sha256: Digest,
     _permit: Permit,

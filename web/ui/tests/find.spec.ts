@@ -1,6 +1,7 @@
 import { createHash } from "node:crypto";
 import { rmSync } from "node:fs";
 import { join } from "node:path";
+import { gzipSync } from "node:zlib";
 
 import type { Schemas } from "../src/api/client";
 import { combineHashes } from "../src/find/combine";
@@ -131,14 +132,25 @@ test("looks up a list that is chosen or dropped", async ({ page, signIn }) => {
   }, list.join("\n"));
   await page.getByRole("search").dispatchEvent("drop", { dataTransfer });
   await expect(hashes).toHaveText(list);
+
+  const report = `<html><script>id = "${md5("c")}"</script><p>${md5(IMPLANT).replace(/.{16}/, "$&<wbr>")} 203.0.113[.]7`;
+  const upload = { name: "report.html.gz", mimeType: "application/gzip", buffer: gzipSync(report) };
+  await page.getByRole("search").locator("input[type=file]").setInputFiles(upload);
+  await expect(hashes).toHaveText([md5(IMPLANT)]);
+  await expect(page.getByRole("status").filter({ hasText: "report.html.gz: left out 1 IPv4 address" })).toBeVisible();
 });
 
-test("a list may have any encoding, but must be text", async () => {
-  const read = (...contents: number[][]) => readLists(contents.map((bytes) => new File([new Uint8Array(bytes)], "a")));
-  expect(await read([0x61, 0xe9], [0xff, 0xfe, 0x62, 0])).toBe("a\uFFFD\nb");
+test("a list may have any encoding, and the server reads what is not text", async () => {
+  const document = { format: "XLSX", hashes: ["c", "d"], left_out: [], warnings: ["sheet 2: not read"] };
+  const read = (...contents: (number[] | number)[]) =>
+    readLists(
+      contents.map((bytes) => new File([typeof bytes === "number" ? "a".repeat(bytes) : new Uint8Array(bytes)], "a")),
+      () => Promise.resolve(document),
+    );
+  expect(await read([0x61, 0xe9], [0xff, 0xfe, 0x62, 0])).toEqual({ text: "a\uFFFD\nb", notes: [] });
   await expect(read([0x0a])).rejects.toThrow('"a" is empty');
-  await expect(read([0x50, 0x4b, 3, 4, 0])).rejects.toThrow('"a" is not text');
-  await expect(readLists([new File([new Uint8Array(9 << 20)], "a")])).rejects.toThrow("Split the list");
+  expect(await read([0x61], [0x50, 0x4b, 3, 4, 0])).toEqual({ text: "a\nc\nd", notes: ["a: sheet 2: not read"] });
+  await expect(read(9 << 20)).rejects.toThrow("Split the list");
 });
 
 test("the text decides which searches run", () => {

@@ -6,8 +6,12 @@ import { useMutation, useQuery } from "@tanstack/react-query";
 import { FileUp, Search, TextSearch } from "lucide-react";
 import { useRef, useState } from "react";
 
+import { api, unwrap } from "../api/client";
+import { fileRequest } from "../lib/upload";
 import { joinUrl, withParams } from "../lib/url";
+import { ReportOffer } from "../reports/ReportOffer";
 import { useFileDrop } from "../rules/drop";
+import { FileNotes } from "../rules/FileNotes";
 import { ruleSearchQuery } from "../rules/queries";
 import { FIRST_RULES, RuleResults } from "../rules/RuleResults";
 import { useTenant } from "../session/tenant";
@@ -15,13 +19,16 @@ import { Button, Card, EmptyState, ErrorNotice, Field, LinkButton, Notice, Page 
 import { HashResults } from "./HashResults";
 import { PathResults } from "./PathResults";
 import { useFind, useFindQuery } from "./query";
-import { fitsInUrl, searchesFor } from "./text";
+import { fitsInUrl, hasMoreThanHashes, searchesFor } from "./text";
 import { readLists } from "./upload";
 
 export function FindPage() {
   const { text, run, isMissing } = useFindQuery();
   const find = useFind();
-  const upload = useMutation({ mutationFn: readLists });
+  const { tenant } = useTenant();
+  const readDocument = (file: File) =>
+    unwrap(api.POST("/tenants/{tenant}/lookup/documents", fileRequest(tenant, file)));
+  const upload = useMutation({ mutationFn: (files: File[]) => readLists(files, readDocument) });
 
   function submit(text: string) {
     upload.reset();
@@ -29,15 +36,18 @@ export function FindPage() {
   }
 
   function load(files: File[]) {
-    if (files.length > 0) upload.mutate(files, { onSuccess: (text) => find(text) });
+    if (files.length > 0) upload.mutate(files, { onSuccess: ({ text }) => find(text) });
   }
 
   const drop = useFileDrop(load);
+  const report = upload.variables ?? (searchesFor(text).hashes && hasMoreThanHashes(text) ? text : undefined);
   return (
     <Page title="Find">
       <div className="find-page stack" {...drop}>
         <FindForm applied={text} onSubmit={submit} onLoad={load} />
         <ErrorNotice error={upload.error} />
+        {upload.data?.text === text && <FileNotes notes={upload.data.notes} />}
+        {report && <ReportOffer key={run} source={report} />}
         {isMissing && <Notice tone="warning">A link cannot hold a pasted list or report. Paste it again.</Notice>}
         {text ? (
           <Results key={`${run} ${text}`} text={text} run={run} />

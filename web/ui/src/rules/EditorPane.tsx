@@ -14,7 +14,9 @@ import { isLargeList } from "./hashList";
 import { HashListSummary } from "./HashListSummary";
 import { lineOfRule } from "./lines";
 import { CheckStatus, Problems } from "./Problems";
-import { addSources, applyChanges, byPath, readSources, type Source, withoutExtension } from "./sources";
+import { FileNotes } from "./FileNotes";
+import { useSourceFiles } from "./sourceFiles";
+import { addSources, applyChanges, byPath, type Source, withoutExtension } from "./sources";
 import type { Workspace } from "./workspace";
 
 export function EditorPane({ workspace, check }: { workspace: Workspace; check: Check }) {
@@ -31,8 +33,9 @@ export function EditorPane({ workspace, check }: { workspace: Workspace; check: 
     update({ file: path, line: null, rule: null }, { replace: true });
   }
 
+  const sourceFiles = useSourceFiles();
   const load = useMutation({
-    mutationFn: readSources,
+    mutationFn: sourceFiles.read,
     onSuccess: (loaded: Source[]) => {
       const edited = new Set(workspace.changes.filter(({ text }) => text).map(({ path }) => withoutExtension(path)));
       const clash = loaded.find(({ path }) => edited.has(withoutExtension(path)));
@@ -61,6 +64,7 @@ export function EditorPane({ workspace, check }: { workspace: Workspace; check: 
         onLoad={load.mutate}
       />
       <ErrorNotice error={load.error} />
+      <FileNotes notes={sourceFiles.warnings} />
       {missingFile && (
         <Notice tone="warning">
           <Text value={missingFile} mono /> was renamed or removed, so another file is shown.

@@ -14,9 +14,11 @@ import { Button, Dialog, ErrorNotice, Field, Query, Segmented, Text } from "../u
 import { useDrafts } from "./drafts";
 import { useFileDrop } from "./drop";
 import { DEFAULT_ENGINE, ENGINE_HINT, EngineSelect } from "./engine";
+import { FileNotes } from "./FileNotes";
 import { HashListInput } from "./HashListInput";
 import { examplesQuery, rulesetsQuery } from "./queries";
-import { readSources, type Source, template, withoutExtension } from "./sources";
+import { useSourceFiles } from "./sourceFiles";
+import { type Source, template, withoutExtension } from "./sources";
 
 const ORIGINS = [
   { value: "template", label: "Template" },
@@ -45,7 +47,8 @@ export function NewRulesetDialog({ from = "template", onClose }: { from?: Origin
   const [example, setExample] = useState<{ name: string; sources: Source[] }>();
   const [hashes, setHashes] = useState("");
   const [error, setError] = useState<string>();
-  const files = useMutation({ mutationFn: readSources, onMutate: () => setOrigin("files") });
+  const sourceFiles = useSourceFiles();
+  const files = useMutation({ mutationFn: sourceFiles.read, onMutate: () => setOrigin("files") });
   const drop = useFileDrop(files.mutate);
 
   const suggested = {
@@ -93,6 +96,7 @@ export function NewRulesetDialog({ from = "template", onClose }: { from?: Origin
         {origin === "template" && <pre className="rules-template">{template(name || "my-rules").text}</pre>}
         {origin === "example" && <Examples selected={example?.name} onSelect={setExample} />}
         {origin === "files" && <FilePicker sources={files.data} onPick={files.mutate} />}
+        {origin === "files" && <FileNotes notes={sourceFiles.warnings} />}
         {origin === "hashes" && <HashListInput value={hashes} onChange={setHashes} />}
         <ErrorNotice error={(origin === "files" && files.error) || error} />
       </div>

@@ -2,6 +2,18 @@
 
 import { isPlainList } from "./hashList";
 
+/** Formats that may be text, but that only the server can read. */
+const DOCUMENT_NAME = /\.(pdf|x?html?|eml|mbox|mht(ml)?)$/i;
+const DOCUMENT_START = /^\s*(%PDF-|<|(Received|Return-Path|Delivered-To|MIME-Version):)/i;
+/** The number of bytes that identify a document. */
+const START_BYTES = 4096;
+
+/** Returns whether a file is compressed or a document, and so must be sent to the server. */
+export async function isDocument(file: File): Promise<boolean> {
+  const start = decodeText(await readBytes(new File([file.slice(0, START_BYTES)], file.name)));
+  return start === undefined || DOCUMENT_START.test(start) || DOCUMENT_NAME.test(file.name);
+}
+
 export async function readBytes(file: File): Promise<Uint8Array> {
   const content = await file.arrayBuffer().catch(() => {
     throw new Error(`"${file.name}" cannot be read. If it is a folder, choose the files in it.`);

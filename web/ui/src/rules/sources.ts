@@ -3,7 +3,7 @@
 import type { Schemas } from "../api/client";
 import { formatBytes } from "../lib/format";
 import { unusedName } from "../lib/names";
-import { decodeSource, readBytes } from "./decode";
+import { decodeSource, isDocument, readBytes } from "./decode";
 
 export type Source = Schemas["RuleSource"];
 
@@ -71,17 +71,22 @@ export function withoutExtension(path: string): string {
   return path.replace(/\.[^./]*$/, "");
 }
 
-/** Reads the rule files and hash lists that the user chose or dropped. Fails if one of them cannot be decoded. */
-export async function readSources(files: File[]): Promise<Source[]> {
+/**
+ * Reads the rule files and hash lists that the user chose or dropped. Fails if one of them cannot be decoded.
+ * `importFile` returns the text of a compressed file or a document.
+ */
+export async function readSources(files: File[], importFile: (file: File) => Promise<string>): Promise<Source[]> {
   const bytes = files.reduce((sum, file) => sum + file.size, 0);
   if (bytes > MAX_BYTES) {
     throw new Error(
       `These files have ${formatBytes(bytes)}, but a ruleset can have at most ${formatBytes(MAX_BYTES)}.`,
     );
   }
-  const sources = await Promise.all(
-    files.map(async (file) => ({ path: sourcePath(file.name), text: await read(file) })),
-  );
+  const sources: Source[] = [];
+  // The server limits a user's concurrent uploads.
+  for (const file of files) {
+    sources.push({ path: sourcePath(file.name), text: await ((await isDocument(file)) ? importFile : read)(file) });
+  }
   if (new Set(sources.map(({ path }) => withoutExtension(path))).size < sources.length) {
     throw new Error("Two of these files have the same name. Rename one.");
   }
@@ -91,9 +96,7 @@ export async function readSources(files: File[]): Promise<Source[]> {
 async function read(file: File): Promise<string> {
   const text = decodeSource(await readBytes(file));
   if (text !== undefined) return text;
-  throw new Error(
-    `"${file.name}" is not UTF-8 text. Convert it, or add it with "dragnet rules push". Export a spreadsheet as CSV.`,
-  );
+  throw new Error(`"${file.name}" is not UTF-8 text. Convert it, or add it with "dragnet rules push".`);
 }
 
 /** Returns a first rule for a new ruleset. */

@@ -65,8 +65,13 @@ fn is_archive(bytes: &[u8]) -> bool {
 fn is_html(name: &str, head: &[u8]) -> bool {
     let has_any = |tags: &[&str]| tags.iter().any(|tag| contains(head, tag));
     let is_markup = head.starts_with(b"<");
+    // Other XML may quote HTML, and has indicators in attributes and CDATA sections, which a web page does not show.
+    if (head.starts_with(b"<?xml") || has_extension(name, &["xml"])) && !has_html_extension(name) {
+        let root = head.split(|byte| *byte == b'<').skip(1).find(|tag| !matches!(tag.first(), Some(b'?' | b'!')));
+        return root.is_some_and(|tag| tag.starts_with(b"html"));
+    }
     // Markdown may start with a tag.
-    let may_be_fragment = has_html_extension(name) || (is_markup && !has_extension(name, &["md", "txt", "xml"]));
+    let may_be_fragment = has_html_extension(name) || (is_markup && !has_extension(name, &["md", "txt"]));
     (is_markup && has_any(&["<!doctype html", "<html"]))
         || (may_be_fragment && has_any(&["<body", "<div", "<table", "<p>", "<p ", "<pre", "<li>", "<br", "<meta "]))
 }

@@ -4,12 +4,12 @@
 
 use std::mem;
 
-use mailparse::{DispositionType, MailHeaderMap as _, ParsedMail};
+use mailparse::{DispositionType, MailHeader, MailHeaderMap as _, ParsedMail};
 
 use crate::{
     Error, Result,
     collector::{Collector, plain_domains},
-    html,
+    hex, html,
 };
 
 /// Words that mark a header as a line of a report, which only starts like an e-mail.
@@ -60,16 +60,31 @@ fn read_message(collector: &mut Collector, bytes: &[u8]) -> Result {
     if !collector.is_in_mail {
         describe(collector, &message);
     }
-    for header in &message.headers {
-        let name = header.get_key().to_ascii_lowercase();
-        if INDICATOR_FIELDS.iter().any(|field| name.starts_with(field)) {
-            collector.add_text(&format!("{}: {}", header.get_key(), header.get_value()))?;
-        }
-    }
+    message.headers.iter().filter_map(report_line).try_for_each(|line| collector.add_text(&line))?;
     let was_in_mail = mem::replace(&mut collector.is_in_mail, true);
     let result = read_part(collector, &message);
     collector.is_in_mail = was_in_mail;
     if result? { Ok(()) } else { Err(collector.nothing_read()) }
+}
+
+/// Returns a header as a line of text, unless it describes the delivery. The parser takes every line before the first
+/// empty one for a header, even if it has no colon.
+fn report_line(header: &MailHeader<'_>) -> Option<String> {
+    let (key, value) = (header.get_key(), header.get_value());
+    let name = key.to_ascii_lowercase();
+    if name.starts_with("x-") || name.ends_with("-id") || name.ends_with("-signature") {
+        return None;
+    }
+    if value.is_empty() {
+        return Some(key);
+    }
+    if value.starts_with("//") {
+        return Some(format!("{key}:{value}"));
+    }
+    let is_text = name.contains(|c: char| !c.is_ascii_alphanumeric() && !matches!(c, '-' | '_'))
+        || INDICATOR_FIELDS.iter().any(|field| name.starts_with(field))
+        || value.split_whitespace().any(hex::is_hash);
+    is_text.then(|| format!("{key}: {value}"))
 }
 
 fn describe(collector: &mut Collector, message: &ParsedMail<'_>) {
@@ -87,10 +102,8 @@ fn describe(collector: &mut Collector, message: &ParsedMail<'_>) {
 fn read_part(collector: &mut Collector, part: &ParsedMail<'_>) -> Result<bool> {
     let mimetype = part.ctype.mimetype.as_str();
     if !part.subparts.is_empty() {
-        let is_rich =
-            |part: &ParsedMail<'_>| part.ctype.mimetype == "text/html" || part.ctype.mimetype.starts_with("multipart/");
         // The plain alternative loses the tables, and spells out every link.
-        let skips_plain = mimetype == "multipart/alternative" && part.subparts.iter().any(is_rich);
+        let skips_plain = mimetype == "multipart/alternative" && has_html_text(part);
         let mut is_any_read = false;
         for part in part.subparts.iter().filter(|part| !skips_plain || part.ctype.mimetype != "text/plain") {
             is_any_read |= read_part(collector, part)?;
@@ -116,6 +129,14 @@ fn read_part(collector: &mut Collector, part: &ParsedMail<'_>) -> Result<bool> {
             collector.add_file(if mimetype == "message/rfc822" { "message.eml" } else { &name }, &bytes).map(drop)
         }
     })
+}
+
+/// Returns whether a part is or contains HTML with visible text.
+fn has_html_text(part: &ParsedMail<'_>) -> bool {
+    if part.ctype.mimetype == "text/html" {
+        return decode_html(part).is_ok_and(|text| !html::parse(&text).blocks.is_empty());
+    }
+    part.subparts.iter().any(has_html_text)
 }
 
 fn decode_html(part: &ParsedMail<'_>) -> Result<String> {

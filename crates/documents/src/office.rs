@@ -14,7 +14,7 @@ use crate::{
 /// The main part of an OpenDocument file.
 const OPEN_DOCUMENT: &str = "content.xml";
 /// The prefixes of the Office Open XML parts that hold text, apart from the cells of a workbook.
-const TEXT_PARTS: [&str; 11] = [
+const TEXT_PARTS: [&str; 14] = [
     "word/document",
     "word/footnotes",
     "word/endnotes",
@@ -24,8 +24,11 @@ const TEXT_PARTS: [&str; 11] = [
     "word/diagrams/data",
     "ppt/slides/",
     "ppt/notesSlides/",
+    "ppt/comments/",
+    "ppt/diagrams/data",
     "xl/comments",
     "xl/drawings/",
+    "xl/diagrams/data",
 ];
 
 /// Returns whether the members of a ZIP file form an Office document.
@@ -71,12 +74,13 @@ fn format(archive: &Archive) -> &'static str {
     }
 }
 
-/// Returns the text and the tables of a part. Office Open XML has text only in `t` elements, and OpenDocument anywhere
-/// in a paragraph.
+/// Returns the text and the tables of a part. Office Open XML has text only in `t` and `text` elements, and
+/// OpenDocument anywhere in a paragraph.
 fn parse(xml: &[u8], is_open_document: bool) -> Result<Vec<Block>, quick_xml::Error> {
     let mut reader = Reader::from_reader(xml);
     reader.config_mut().expand_empty_elements = true;
-    let holds_text = |name: &[u8]| if is_open_document { matches!(name, b"p" | b"h") } else { name == b"t" };
+    let holds_text =
+        |name: &[u8]| if is_open_document { matches!(name, b"p" | b"h") } else { matches!(name, b"t" | b"text") };
     let (mut flow, mut depth) = (Flow::default(), 0_usize);
     loop {
         match reader.read_event()? {
@@ -115,7 +119,7 @@ fn start(flow: &mut Flow, name: &[u8]) {
 
 fn end(flow: &mut Flow, name: &[u8]) {
     match name {
-        b"p" | b"h" | b"comment" => flow.end_line(),
+        b"p" | b"h" | b"comment" | b"cm" => flow.end_line(),
         b"tbl" | b"table" => flow.end_table(),
         b"tc" | b"table-cell" | b"covered-table-cell" => flow.end_cell(),
         _ => {}

@@ -66,6 +66,14 @@ fn page_may_have_any_encoding() {
 }
 
 #[test]
+fn xml_that_quotes_html_is_not_a_web_page() {
+    let xml = format!("<?xml version='1.0'?>\n<iocs><![CDATA[<html><p>Moth]]>\n<file md5=\"{}\"/></iocs>", md5("a"));
+    assert_eq!(hashes(&read("-", xml)), [md5("a")]);
+    let xhtml = "<?xml version='1.0'?><!DOCTYPE html><html><p>203.0.113.7</p></html>";
+    assert_eq!(read("-", xhtml).reading.format, "HTML");
+}
+
+#[test]
 fn page_that_needs_scripts_is_refused() {
     let page = "<html><div id=app></div><noscript>Enable scripts</noscript><script>start()</script>";
     assert!(refusal("a.html", page).starts_with("it has no text, and scripts are not run"));

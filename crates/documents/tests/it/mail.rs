@@ -49,6 +49,20 @@ fn report_that_starts_like_a_message_keeps_its_hashes() {
 }
 
 #[test]
+fn lines_that_follow_quoted_headers_are_read() {
+    let [a, b, id] = ["a", "b", "id"].map(md5);
+    let text = format!("{HEADERS}X-Trace: {id}\nPayload: {a}\nSender IP: 203.0.113.7\n{b}\n\nRegards\n");
+    assert_eq!(values(&read("a.txt", text)), [a.as_str(), "203.0.113.7", b.as_str()]);
+}
+
+#[test]
+fn plain_alternative_is_read_if_the_html_has_no_text() {
+    let plain = format!("Content-Type: text/plain\r\n\r\n{}", md5("a"));
+    let body = multipart("alternative", &[&plain, "Content-Type: text/html\r\n\r\n<img src=cid:1>"]);
+    assert_eq!(hashes(&read("a.eml", HEADERS.to_owned() + &body)), [md5("a")]);
+}
+
+#[test]
 fn encrypted_message_is_refused() {
     let pgp = multipart("encrypted", &["Content-Type: application/pgp-encrypted\r\n\r\nVersion: 1"]);
     assert!(refusal("a.eml", HEADERS.to_owned() + &pgp).starts_with("it is encrypted"));

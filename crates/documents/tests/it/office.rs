@@ -51,6 +51,14 @@ fn word_document_has_its_runs_joined() {
 }
 
 #[test]
+fn comments_and_diagrams_of_slides_are_read() {
+    let comments = ["a", "b"].map(|it| format!("<p:cm><p:text>{}</p:text></p:cm>", md5(it))).concat();
+    let diagram = format!("<a:p><a:t>{}</a:t></a:p>", md5("c"));
+    let files = [TYPES, ("ppt/comments/1.xml", comments.as_bytes()), ("ppt/diagrams/data1.xml", diagram.as_bytes())];
+    assert_eq!(hashes(&read("a.pptx", zip(&files))), ["a", "b", "c"].map(md5));
+}
+
+#[test]
 fn open_document_text_is_read() {
     let content = format!("<office:text><text:h>Files</text:h><text:p>a<text:s/>{}</text:p></office:text>", md5("a"));
     let files = [("mimetype", &b"application/vnd.oasis.opendocument.text"[..]), ("content.xml", content.as_bytes())];

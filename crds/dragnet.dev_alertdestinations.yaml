@@ -247,6 +247,10 @@ spec:
                 required:
                 - name
                 type: object
+              triage:
+                default: false
+                description: Also sends an event for each change to the state, note or assignee of a selected finding.
+                type: boolean
               unscanned:
                 default: false
                 description: Also sends an alert for each file that could not be scanned.

@@ -148,6 +148,16 @@ spec:
                   type: string
                 maxItems: 64
                 type: array
+              hostPattern:
+                description: |-
+                  The part of a file's path that names its host, relative to the URL, such as `collections/*/{host}/`. A change
+                  needs no rescan. Default: files have no host.
+                maxLength: 256
+                nullable: true
+                type: string
+                x-kubernetes-validations:
+                - message: hostPattern must contain {host}, as in collections/*/{host}/
+                  rule: self.contains('{host}')
               include:
                 description: 'Glob patterns of the files to scan, relative to the URL, such as `**/*.exe`. Default: all files.'
                 items:

@@ -186,18 +186,32 @@ spec:
                     description: 'Whether new rules that read little run before the others. Default: false.'
                     nullable: true
                     type: boolean
+                  tokenHeader:
+                    description: |-
+                      Header whose whole value is the `password` in `credentialsSecret`, such as `Auth-Key`. Default: the password is
+                      sent in place of `{token}` in the URL, or else with basic or bearer authentication.
+                    maxLength: 64
+                    minLength: 1
+                    nullable: true
+                    type: string
                   url:
-                    description: URL of a rule file, or of a ZIP archive of rule files.
+                    description: |-
+                      URL of a rule file, a hash list or an archive of them. `{token}` in its path or query stands for the `password`
+                      in `credentialsSecret`.
                     maxLength: 1024
                     nullable: true
                     type: string
                     x-kubernetes-validations:
-                    - message: feed.url must be https://host/path, without credentials or a query; put credentials in feed.credentialsSecret
-                      rule: self.matches('^https?://[^/?#@ ]+(/[^?# ]*)?$')
+                    - message: feed.url must be https://host/path, without credentials; put credentials in feed.credentialsSecret
+                      rule: self.matches('^https?://[^/?#@ ]+([/?][^# ]*)?$')
                 type: object
                 x-kubernetes-validations:
                 - message: set exactly one of feed.git and feed.url
                   rule: has(self.git) != has(self.url)
+                - message: feed.url can have a query only with {token} or feed.tokenHeader; put credentials in feed.credentialsSecret
+                  rule: '!has(self.url) || !self.url.contains(''?'') || self.url.contains(''{token}'') || has(self.tokenHeader)'
+                - message: feed.tokenHeader needs feed.credentialsSecret
+                  rule: '!has(self.tokenHeader) || has(self.credentialsSecret)'
               orchestratorRef:
                 description: 'Orchestrator that manages this ruleset. Default: the only Orchestrator in the namespace.'
                 nullable: true
@@ -593,10 +607,25 @@ spec:
                       gives the reason.
                     nullable: true
                     type: string
+                  hashes:
+                    description: Number of hashes that were read from the lists of the last applied revision.
+                    format: int64
+                    nullable: true
+                    type: integer
                   revision:
                     description: 'Last applied revision: a commit ID for a git repository, or the SHA-256 of the file for a URL.'
                     nullable: true
                     type: string
+                  rules:
+                    description: Number of rules that were read from its rule files.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  skipped:
+                    description: Up to 20 messages about its skipped rows, rules and files.
+                    items:
+                      type: string
+                    type: array
                 type: object
               filesDone:
                 default: 0

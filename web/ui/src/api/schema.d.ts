@@ -149,6 +149,27 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/tenants/{tenant}/assignees": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Suggest assignees
+         * @description Returns the caller, and the known users who have at least the analyst role in the tenant. Findings can also be
+         *     assigned to other names.
+         */
+        get: operations["list_assignees"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/tenants/{tenant}/attention": {
         parameters: {
             query?: never;
@@ -691,8 +712,8 @@ export interface paths {
         };
         /**
          * Count findings
-         * @description Counts the findings that match a filter. The counts are broken down by rule, severity, tag, corpus, ruleset, triage
-         *     state, suppression and time.
+         * @description Counts the findings that match a filter. The counts are broken down by rule, severity, tag, corpus, host, ruleset,
+         *     triage state, suppression and time.
          */
         get: operations["get_finding_facets"];
         put?: never;
@@ -716,6 +737,27 @@ export interface paths {
          *     `sort=severity`, they are first ordered by their highest severity.
          */
         get: operations["list_finding_groups"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/findings/summary": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Summarize the inbox
+         * @description Counts the open findings by severity, those that are assigned to the caller, and the findings of each of the last
+         *     30 days.
+         */
+        get: operations["get_inbox_summary"];
         put?: never;
         post?: never;
         delete?: never;
@@ -800,6 +842,48 @@ export interface paths {
          *     decision is recorded for the ID.
          */
         get: operations["get_finding_history"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/hosts": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List hosts
+         * @description Returns the hosts that have existing files or findings, most urgent first. A corpus's `host_pattern` says which
+         *     part of a path names the host. After 20 s, the files that have not been counted are reported as a gap.
+         */
+        get: operations["list_hosts"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/hosts/{host}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get a host
+         * @description Returns the counts of a host's findings, and how many of its files were scanned. A name that no existing file has
+         *     gets the status `unknown`. To list the findings, pass the name as `host` to `GET /findings`.
+         */
+        get: operations["get_host"];
         put?: never;
         post?: never;
         delete?: never;
@@ -906,6 +990,27 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/tenants/{tenant}/lookup/documents": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Read the hashes in a document
+         * @description Returns the hashes in a PDF file, a spreadsheet, a web page, an e-mail, an archive or a text file of at most 64 MiB,
+         *     for `POST /lookup/hashes`. Stores nothing. A file that cannot be read, or that has no hashes, is refused.
+         */
+        post: operations["read_document_hashes"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/tenants/{tenant}/lookup/file": {
         parameters: {
             query?: never;
@@ -960,8 +1065,8 @@ export interface paths {
         put?: never;
         /**
          * Look up paths
-         * @description Finds the stored files whose path contains a text, including deleted files. Archive members are not searched. A
-         *     request stops after about 20 s; repeat it with `cursor` until that is null. The audit log records the text's
+         * @description Finds the stored files whose path contains a text, and the archive members whose name does, including deleted files.
+         *     A request stops after about 20 s; repeat it with `cursor` until that is null. The audit log records the text's
          *     SHA-256.
          */
         post: operations["look_up_paths"];
@@ -1026,6 +1131,173 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/tenants/{tenant}/reports": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** List the reports */
+        get: operations["list_reports"];
+        put?: never;
+        /**
+         * Create a report
+         * @description Starts the search for the indicators that are not excluded. The report sends no alerts until it is activated. If an
+         *     equal report exists, it is refreshed instead.
+         */
+        post: operations["create_report"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/reports/extract": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Read the indicators in a report
+         * @description Returns up to 10,000 indicators in a document of at most 64 MiB, or in at most 16 MiB of text, for review and then
+         *     `POST /reports`. Those that would match everywhere are marked as excluded. Stores nothing.
+         */
+        post: operations["extract_report"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/reports/{report}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get a report's answer
+         * @description Returns each indicator as seen, not seen or unknown, with up to 20 places, and the affected hosts. Each request runs
+         *     look-ups, so poll `progress` instead.
+         */
+        get: operations["get_report"];
+        put?: never;
+        post?: never;
+        /**
+         * Delete a report
+         * @description Also deletes its findings, except those on which work has started.
+         */
+        delete: operations["delete_report"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/reports/{report}/activate": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Keep a report active
+         * @description The report then checks new files for all of its indicators and sends alerts, whose description is the indicator's
+         *     label. Its findings are listed with all others from now on.
+         */
+        post: operations["activate_report"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/reports/{report}/deactivate": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Deactivate a report
+         * @description The report checks no more new files. Its findings stay.
+         */
+        post: operations["deactivate_report"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/reports/{report}/export": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Export a report
+         * @description Returns the answer with up to 100,000 places from each look-up and from the search. CSV has a row for each place,
+         *     and for each indicator without one. Cells that look like spreadsheet formulas are prefixed with an apostrophe.
+         */
+        get: operations["export_report"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/reports/{report}/progress": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Get the progress of a report's search */
+        get: operations["get_report_progress"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/reports/{report}/refresh": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Refresh a report
+         * @description Searches the files that arrived since the last search, and those that it could not read.
+         */
+        post: operations["refresh_report"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/tenants/{tenant}/rules": {
         parameters: {
             query?: never;
@@ -1062,6 +1334,27 @@ export interface paths {
          *     rules do not fail the request. `include` resolves only among the submitted files.
          */
         post: operations["check_rules"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/rules/import": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Convert a file to a rule source
+         * @description Decompresses a rule file or a hash list, or generates rules for the hashes in a document. The file may have at most
+         *     64 MiB. Stores nothing; save the text as a source of a ruleset.
+         */
+        post: operations["import_rule_source"];
         delete?: never;
         options?: never;
         head?: never;
@@ -1317,6 +1610,27 @@ export interface paths {
         get: operations["export_search"];
         put?: never;
         post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/search/related": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Search for related files
+         * @description Returns the PE files that have an imphash, a signer or a PDB path, with their hosts and findings. Pages, coverage
+         *     and the audit record are those of any search. Signatures are not verified.
+         */
+        post: operations["search_related_files"];
         delete?: never;
         options?: never;
         head?: never;
@@ -1590,6 +1904,7 @@ export interface components {
         /** @description The last revision that a feed applied. */
         AppliedRevision: {
             at: components["schemas"]["Time"];
+            report: components["schemas"]["FeedReport"] | null;
             /** @description A commit ID, or the SHA-256 of a download. */
             revision: string;
             /**
@@ -1619,6 +1934,11 @@ export interface components {
              * @description The version that was reviewed. Default: the current one.
              */
             version?: number | null;
+        };
+        /** @description The suggested assignees. */
+        AssigneeList: {
+            /** @description The users' names, sorted. */
+            items: string[];
         };
         /** @description The problems that need attention. All is well only if both lists are empty. */
         Attention: {
@@ -1743,6 +2063,8 @@ export interface components {
              * @description The number of files that were deleted or changed after they were listed.
              */
             gone_files: number;
+            /** @description The part of a path that names the host. Null if files have no host. */
+            host_pattern: string | null;
             include: string[];
             /**
              * Format: int32
@@ -1943,6 +2265,8 @@ export interface components {
             paused: boolean;
             receipt: components["schemas"]["DestinationReceipt"];
             status: components["schemas"]["DeliveryStatus"];
+            /** @description Whether changes to the triage of the selected findings are sent. */
+            triage: boolean;
             unscanned: boolean;
             web_url: string | null;
         };
@@ -1993,6 +2317,16 @@ export interface components {
              * @description The HTTP status of the receiver's response. Null if the receiver did not respond.
              */
             http_status: number | null;
+        };
+        /** @description The hashes in a document. */
+        DocumentHashes: {
+            /** @description The format that was read, such as `PDF`. */
+            format: string;
+            hashes: string[];
+            /** @description The indicators and values that a look-up does not use. */
+            left_out: components["schemas"]["LeftOut"][];
+            /** @description The parts of the document that could not be read. */
+            warnings: string[];
         };
         /**
          * @description The YARA implementation that runs a ruleset. A few rules compile in both but match different files.
@@ -2061,9 +2395,11 @@ export interface components {
             ruleset: string;
             selective_first: boolean;
             skip_invalid: boolean;
-            /** @description The URL, reference and path as one line of text. */
+            /** @description The URL, reference and path as one line of text. Here and in `url`, viewers get a masked URL. */
             source: string;
             status: components["schemas"]["FeedStatus"];
+            /** @description The header in which the token is sent, in lower case. */
+            token_header: string | null;
             url: string;
         };
         /**
@@ -2077,6 +2413,31 @@ export interface components {
             disabled: components["schemas"]["RuleReference"][];
             feed: components["schemas"]["Feed"];
             outcome: components["schemas"]["PollOutcome"];
+        };
+        /** @description The contents of a revision. */
+        FeedReport: {
+            /**
+             * Format: int32
+             * @description Number of rule files and lists that were loaded.
+             */
+            files: number;
+            /**
+             * Format: int32
+             * @description Number of hashes in the lists.
+             */
+            hashes: number;
+            /**
+             * Format: int32
+             * @description Number of rules in the rule files.
+             */
+            rules: number;
+            /** @description Up to 20 messages about skipped parts of lists, rules and files. Viewers get only a summary. */
+            skipped: string[];
+            /**
+             * Format: int32
+             * @description Number of further messages.
+             */
+            skipped_omitted: number;
         };
         /** @description Identifies the rules that a feed fetched. */
         FeedRevision: {
@@ -2163,10 +2524,17 @@ export interface components {
             name: string | null;
             properties: components["schemas"]["FileProperty"][];
             tables: components["schemas"]["FileTable"][];
+            /** @description The values by which related files can be found: the imphash, the signers and the PDB path of a PE file. */
+            traits: components["schemas"]["FileTrait"][];
         };
         /** @description A stored file, or an archive member inside one. */
         FileLocation: {
             corpus: string;
+            /**
+             * Format: date-time
+             * @description The time at which the stored file was found to be deleted or changed, if it is known.
+             */
+            deleted_at: string | null;
             /** @description SHA-256 of the stored file. */
             file_sha256: string;
             /**
@@ -2176,8 +2544,15 @@ export interface components {
             first_seen: string | null;
             /** @description Whether the stored file has since been deleted or changed. */
             gone: boolean;
+            /** @description The host that the stored file's path names. Null if there is none. */
+            host: string | null;
             /** @description The member's name in each nested archive, outermost first. Empty for the stored file itself. */
             member: string[];
+            /**
+             * Format: date-time
+             * @description The file's own modification time, if it is known.
+             */
+            modified_at: string | null;
             /** @description Path of the stored file. */
             path: string;
         };
@@ -2195,6 +2570,11 @@ export interface components {
         /** @description A stored file, or an archive member inside one. Paths and member names are escaped for display. */
         FilePlace: {
             corpus: string;
+            /**
+             * Format: date-time
+             * @description The time at which the stored file was found to be deleted or changed. Null if it exists, or if that is unknown.
+             */
+            deleted_at: string | null;
             /** @description SHA-256 of the stored file. Null if the file has not been hashed. */
             file_sha256: string | null;
             /**
@@ -2204,10 +2584,17 @@ export interface components {
             first_seen: string | null;
             /** @description Whether the stored file has since been deleted or changed. */
             gone: boolean;
+            /** @description The host that the stored file's path names. Null if there is none. */
+            host: string | null;
             /** @description Null if it is not stored. */
             md5: string | null;
             /** @description The member's name in each nested archive, outermost first. Empty for the stored file itself. */
             member: string[];
+            /**
+             * Format: date-time
+             * @description The file's own modification time. Null for objects in buckets and for archive members.
+             */
+            modified_at: string | null;
             /** @description Path of the stored file. */
             path: string;
             /** @description Null if it is not stored. */
@@ -2289,6 +2676,19 @@ export interface components {
              */
             total_rows: number;
         };
+        /** @description A value of a file's headers by which related files can be found. */
+        FileTrait: {
+            by: components["schemas"]["RelatedBy"];
+            /** @description The serial number of the signer's certificate. Null for other values. */
+            serial: string | null;
+            /** @description The value for display. For a signer, it is the certificate's subject. */
+            text: string;
+            /**
+             * @description The imphash, the SHA-1 thumbprint of the signer's certificate, or the PDB path. A path is escaped like that of a
+             *     stored file, so its backslashes are doubled.
+             */
+            value: string;
+        };
         /** @description The result of looking up the file in one dataset when the finding was created. */
         FindingDatasetValue: {
             dataset: string;
@@ -2339,6 +2739,8 @@ export interface components {
         FindingFacets: {
             corpus: components["schemas"]["Facet"];
             coverage: components["schemas"]["FindingsCoverage"];
+            /** @description The empty value counts the findings without a host. There are no values unless a corpus has a host pattern. */
+            host: components["schemas"]["Facet"];
             rule: components["schemas"]["Facet"];
             ruleset: components["schemas"]["Facet"];
             /** @description The counts by severity level, with `none` for rules without a level. */
@@ -2382,6 +2784,11 @@ export interface components {
              */
             gone?: boolean | null;
             /**
+             * @description Names of hosts. An empty name selects the findings without a host.
+             * @default []
+             */
+            host?: string[];
+            /**
              * @description Includes findings that are new or in progress even if their files are gone, or if they are only `kept`. By
              *     default, this applies if `gone` is not false and the filter selects only open findings: `suppressed` is false,
              *     and `state` is `new`, `in_progress` or both.
@@ -2390,6 +2797,11 @@ export interface components {
             inbox?: boolean | null;
             /** @default null */
             min_severity?: components["schemas"]["SeverityLevel"] | null;
+            /**
+             * @description Text that the current note or an earlier one must contain. Case is ignored.
+             * @default null
+             */
+            note?: string | null;
             /**
              * @description Text that the path, including member names, must contain. ASCII case is ignored.
              * @default null
@@ -2435,6 +2847,11 @@ export interface components {
              * @default []
              */
             tag?: string[];
+            /**
+             * @description Text that must match either like `path` or like `note`.
+             * @default null
+             */
+            text?: string | null;
             /** @default null */
             until?: components["schemas"]["Time"] | null;
         };
@@ -2450,6 +2867,11 @@ export interface components {
             count: number;
             /** @description Whether `rules` omits some of the group's rules. */
             has_more_rules: boolean;
+            /**
+             * Format: int64
+             * @description Number of distinct hosts among the group's findings.
+             */
+            hosts: number;
             /** @description The group's newest finding. */
             latest: components["schemas"]["FindingSummary"];
             /** @description Up to 5 rule names, most severe first. */
@@ -2486,6 +2908,11 @@ export interface components {
             pattern: string;
             /** @description The matched bytes that the finding stores, as text. Bytes other than printable ASCII are escaped. */
             text: string;
+            /**
+             * @description The matched bytes decoded as UTF-16LE, after undoing `xor_key`, without escapes. Absent unless they are text in
+             *     that encoding.
+             */
+            wide_text?: string | null;
             /**
              * Format: int32
              * @description The XOR key, if the pattern has the `xor` modifier.
@@ -2527,6 +2954,8 @@ export interface components {
             first_found: components["schemas"]["Time"] | null;
             /** @description Whether the file has since been deleted or changed. */
             gone: boolean;
+            /** @description The host that the path names, escaped like it. Null if the corpus has no host pattern, or if that does not match. */
+            host: string | null;
             /** @description 32 hex digits. The ID stays the same across ruleset versions and rescans. */
             id: string;
             /**
@@ -2676,6 +3105,13 @@ export interface components {
              * @description Number of long hexadecimal words that were not looked up, such as a SHA-512 or a truncated hash.
              */
             ignored: number;
+            /**
+             * @description Everything in the text that was not looked up, including those words. A report searches for domains, IP
+             *     addresses, URLs, file names and YARA rules.
+             */
+            left_out: components["schemas"]["LeftOut"][];
+            /** @description Problems with the text that may have hidden or changed hashes. */
+            warnings: string[];
         };
         /** @description The result of a look-up by hash. */
         HashReport: {
@@ -2765,6 +3201,110 @@ export interface components {
             /** @description The current text of the files that the update edits or removes. */
             before: components["schemas"]["RuleSource"][];
             revision: string;
+        };
+        /** @description A host with its findings and its coverage. */
+        Host: {
+            /** @description The corpora that have existing files of the host. */
+            corpora: string[];
+            files: components["schemas"]["HostFiles"];
+            findings: components["schemas"]["HostFindings"];
+            /** @description The name, escaped like a path. */
+            name: string;
+            /** @description The reasons why the host may have further findings. Empty if its coverage is complete. */
+            reasons: string[];
+            status: components["schemas"]["HostStatus"];
+        };
+        /** @description One host, with some of its unscanned files. */
+        HostDetail: components["schemas"]["Host"] & {
+            /** @description The corpora that have no host pattern. Their files and findings are not counted. */
+            corpora_without_pattern: string[];
+            /** @description The files that are not counted, and that may belong to any host. */
+            gaps: components["schemas"]["Gap"][];
+            /** @description Whether any corpus has a host pattern. */
+            has_patterns: boolean;
+            /** @description Up to 100 of the files that `files.unscanned` counts. */
+            unscanned_files: components["schemas"]["HostUnscannedFile"][];
+        };
+        /** @description The existing files of a host, by outcome. */
+        HostFiles: {
+            /**
+             * Format: int64
+             * @description Files that wait for some ruleset.
+             */
+            pending: number;
+            /**
+             * Format: int64
+             * @description Files that every ruleset has fully scanned with its current version.
+             */
+            scanned: number;
+            /**
+             * Format: int64
+             * @description The sum of the other fields.
+             */
+            total: number;
+            /**
+             * Format: int64
+             * @description Files that some ruleset could not scan or scanned only partly, such as unreadable files and damaged archives.
+             */
+            unscanned: number;
+        };
+        /** @description The findings of a host, including those in deleted files. */
+        HostFindings: {
+            /**
+             * Format: date-time
+             * @description The time of the first match. The files may be much older.
+             */
+            first_matched: string | null;
+            /**
+             * Format: int64
+             * @description Findings that are new or in progress, and not suppressed.
+             */
+            open: number;
+            /** @description The highest severity level among the open findings. */
+            severity_level: string | null;
+            /** Format: int64 */
+            total: number;
+        };
+        /** @description The hosts that have existing files or findings. */
+        HostList: {
+            /** @description The corpora that have no host pattern. Their files and findings are not counted. */
+            corpora_without_pattern: string[];
+            /**
+             * Format: int64
+             * @description Number of existing files that their corpus's host pattern does not match.
+             */
+            files_without_host: number;
+            /**
+             * Format: int64
+             * @description Number of findings in files that their corpus's host pattern does not match.
+             */
+            findings_without_host: number;
+            /** @description The files that are not counted, and that may belong to any host. */
+            gaps: components["schemas"]["Gap"][];
+            /** @description Whether any corpus has a host pattern. */
+            has_patterns: boolean;
+            /** @description Ordered by status, then by descending severity and number of open findings, and then by name. */
+            items: components["schemas"]["Host"][];
+            /**
+             * Format: int64
+             * @description Number of matching hosts, including those that are not listed.
+             */
+            total: number;
+        };
+        /**
+         * @description The summary of a host, from the most urgent to the least.
+         *
+         *     `incomplete` means that there is no open finding, but that some files may lack a result. `unknown` means that no
+         *     existing file has the host. A host with `no_open_findings` is fully scanned, and has closed or suppressed findings.
+         * @enum {string}
+         */
+        HostStatus: "open_findings" | "incomplete" | "unknown" | "no_open_findings" | "clean";
+        /** @description A file that some ruleset could not scan, or scanned only partly. */
+        HostUnscannedFile: {
+            corpus: string;
+            path: string;
+            /** @description `timed_out`, `crashed`, `too_large`, `unreadable`, `gone` or `abandoned`. */
+            reason: string;
         };
         /** @description The current version of a ruleset running over one corpus, with its receipt. */
         Hunt: {
@@ -2960,6 +3500,96 @@ export interface components {
          * @enum {string}
          */
         HuntState: "running" | "caught_up" | "paused" | "retired";
+        /** @description A file as the text of a rule source. */
+        ImportedSource: {
+            text: string;
+            /** @description The parts of the file that were skipped. */
+            warnings: string[];
+        };
+        /** @description The findings that first matched on one day, by their current state. */
+        InboxDay: {
+            /**
+             * Format: int64
+             * @description Number of findings that are resolved or false positives, including those in deleted files.
+             */
+            closed: number;
+            /** Format: int64 */
+            open: number;
+            since: components["schemas"]["Time"];
+            until: components["schemas"]["Time"];
+        };
+        /** @description The numbers of the overview. Suppressed findings are not counted. */
+        InboxSummary: {
+            /**
+             * Format: int64
+             * @description Number of open findings that are assigned to the caller, or to the owner of the caller's token.
+             */
+            assigned_to_me: number;
+            /** @description Its warnings also cover the files that could not be scanned, and the corpora that no ruleset scans. */
+            coverage: components["schemas"]["FindingsCoverage"];
+            /** @description The 5 newest open findings. */
+            newest: components["schemas"]["FindingSummary"][];
+            /**
+             * Format: int64
+             * @description Number of open findings, which the filter `state=new&state=in_progress&suppressed=false` selects.
+             */
+            open: number;
+            /** @description The open findings of all 5 severity levels, highest first, followed by `none`. */
+            severities: components["schemas"]["FacetValue"][];
+            /** @description The last 30 days in UTC, oldest first. */
+            trend: components["schemas"]["InboxDay"][];
+        };
+        /**
+         * @description The type of an indicator's value.
+         * @enum {string}
+         */
+        IndicatorKind: "md5" | "sha1" | "sha256" | "domain" | "ipv4" | "ipv6" | "url" | "file_name" | "yara_rule";
+        /** @description The answer for one indicator. */
+        IndicatorResult: {
+            /**
+             * Format: date-time
+             * @description The earliest modification time of those files.
+             */
+            first_modified: string | null;
+            /**
+             * Format: date-time
+             * @description The earliest time at which a file with the indicator was first seen.
+             */
+            first_seen: string | null;
+            /**
+             * Format: int64
+             * @description Number of hosts, including those that are not listed.
+             */
+            host_count: number;
+            /** @description The names of the hosts, sorted. */
+            hosts: string[];
+            kind: components["schemas"]["IndicatorKind"];
+            label: string;
+            /**
+             * Format: int64
+             * @description Number of places, including those that are not listed.
+             */
+            place_count: number;
+            /** @description Whether there are so many places that the counts and times cover only some of them. */
+            place_count_capped: boolean;
+            /** @description Existing files come before gone ones. */
+            places: components["schemas"]["ReportPlace"][];
+            /** @description The reason why the verdict is `unknown`. Null for other verdicts. */
+            reason: string | null;
+            value: string;
+            verdict: components["schemas"]["Verdict"];
+        };
+        /** @description The values of one kind that a look-up by hash does not use. */
+        LeftOut: {
+            /** Format: int64 */
+            count: number;
+            /** @description The count and the kind, such as `3 domains`. */
+            description: string;
+            /** @description The first 5. They are untrusted text. */
+            examples: string[];
+            /** @description An `IndicatorKind`, a `SkippedReason`, `allowed` or `revoked`. */
+            kind: string;
+        };
         LinkLogin: {
             /** @description The part of a login link after `#`. */
             token: string;
@@ -2981,7 +3611,7 @@ export interface components {
              */
             max_places?: number | null;
             /**
-             * @description A hash, a list or a report, of at most 4 MiB. It must contain 1 to 10,000 MD5, SHA-1 or SHA-256 hashes.
+             * @description Text, CSV or JSON of at most 4 MiB, such as a report. It must contain 1 to 10,000 MD5, SHA-1 or SHA-256 hashes.
              * @example 44d88612fea8a8f36de82e1278abb02f
              */
             text: string;
@@ -2997,6 +3627,8 @@ export interface components {
              * @description Maximum number of files to list. Default: 100.
              */
             limit?: number | null;
+            /** @description Whether to also search the names of archive members. Default: true. */
+            members?: boolean | null;
             /**
              * @description The text to find, from 3 to 4,096 bytes. ASCII case and surrounding white space are ignored.
              * @example shell.php
@@ -3012,6 +3644,26 @@ export interface components {
             unavailable_reason: string | null;
             /** @description The bytes around each of the first 64 matches, ordered by offset. The byte ranges may overlap. */
             windows: components["schemas"]["MatchWindow"][];
+        };
+        /** @description A finding in a file that a search found. */
+        MatchFinding: {
+            id: string;
+            rule: string;
+            ruleset: string;
+            /** @description `informational`, `low`, `medium`, `high` or `critical`. Null if the rule has no level. */
+            severity_level: string | null;
+            /** @description Whether the finding is suppressed, or its rule is disabled. */
+            suppressed: boolean;
+        };
+        /** @description The findings in a file that a search found, including those in its archive members. */
+        MatchFindings: {
+            /** @description At most 20, the most severe first. Suppressed findings come last. */
+            items: components["schemas"]["MatchFinding"][];
+            /**
+             * Format: int64
+             * @description Number of findings, including those that are not listed.
+             */
+            total: number;
         };
         /** @description A match and the bytes around it. For a finding in an archive member, offsets are relative to the member. */
         MatchWindow: {
@@ -3032,10 +3684,25 @@ export interface components {
             /** @description The pattern's identifier, with its `$`. */
             pattern: string;
             /**
+             * @description The stored start of the match, decoded as UTF-16LE, after undoing `xor_key`, without escapes. Absent
+             *     unless it is text in that encoding.
+             */
+            wide_text?: string | null;
+            /**
              * Format: int32
              * @description The XOR key, if the pattern has the `xor` modifier.
              */
             xor_key: number | null;
+        };
+        /** @description A report to create. */
+        NewReport: {
+            /** @description The corpora to search. Default: all. */
+            corpora?: string[];
+            /** @description All indicators, including excluded ones. */
+            indicators: components["schemas"]["ReportIndicator"][];
+            /** @description Sentences to show with the answer, such as the draft's. */
+            notes?: string[];
+            title: string;
         };
         OidcProvider: {
             /** @description The name to show on the login button. */
@@ -3187,6 +3854,8 @@ export interface components {
                  * @description The number of files that were deleted or changed after they were listed.
                  */
                 gone_files: number;
+                /** @description The part of a path that names the host. Null if files have no host. */
+                host_pattern: string | null;
                 include: string[];
                 /**
                  * Format: int32
@@ -3258,6 +3927,8 @@ export interface components {
                 paused: boolean;
                 receipt: components["schemas"]["DestinationReceipt"];
                 status: components["schemas"]["DeliveryStatus"];
+                /** @description Whether changes to the triage of the selected findings are sent. */
+                triage: boolean;
                 unscanned: boolean;
                 web_url: string | null;
             }[];
@@ -3288,9 +3959,11 @@ export interface components {
                 ruleset: string;
                 selective_first: boolean;
                 skip_invalid: boolean;
-                /** @description The URL, reference and path as one line of text. */
+                /** @description The URL, reference and path as one line of text. Here and in `url`, viewers get a masked URL. */
                 source: string;
                 status: components["schemas"]["FeedStatus"];
+                /** @description The header in which the token is sent, in lower case. */
+                token_header: string | null;
                 url: string;
             }[];
             /** @description The `cursor` parameter that requests the next page, or null on the last page. */
@@ -3555,6 +4228,11 @@ export interface components {
             events?: components["schemas"]["CorpusEvents"] | null;
             /** @description Glob patterns for the relative paths to skip. They take precedence over `include`. */
             exclude?: string[];
+            /**
+             * @description The part of a path that names the host, such as `collections/*\/{host}/`, or an empty string for none. If
+             *     omitted, an existing corpus keeps its setting.
+             */
+            host_pattern?: string | null;
             /** @description Glob patterns for the relative paths to scan, such as `**\/*.exe`. Default: all files. */
             include?: string[];
             /**
@@ -3626,6 +4304,8 @@ export interface components {
              *     is kept, unless the URL's origin changes. A secret is generated for a webhook that would otherwise have none.
              */
             secret?: string | null;
+            /** @description Also send an event for each change to the state, note or assignee of a selected finding. */
+            triage?: boolean;
             /** @description Also send alerts for files that could not be scanned. */
             unscanned?: boolean;
             /**
@@ -3686,8 +4366,11 @@ export interface components {
             selective_first?: boolean | null;
             /** @description Skip the rules that do not compile, instead of rejecting the update. */
             skip_invalid?: boolean;
+            /** @description The header whose whole value is `password`, such as `Auth-Key`. It is kept and replaced with the credentials. */
+            token_header?: string | null;
             /**
-             * @description An HTTP or HTTPS URL. The URL is visible to other users, so it must not contain credentials or a query string.
+             * @description An HTTP or HTTPS URL. Analysts can see it, so it must not contain credentials. In a download's URL, `{token}`
+             *     stands for `password`. A query string is allowed only with `{token}` or `token_header`.
              * @example https://git.example/security/rules.git
              */
             url: string;
@@ -3723,6 +4406,16 @@ export interface components {
             /** Format: int32 */
             version: number;
         };
+        /**
+         * @description The header value that related files share.
+         * @enum {string}
+         */
+        RelatedBy: "imphash" | "signer" | "pdb_path";
+        /** @description One page of a search for related files. Each item has `findings`. */
+        RelatedPage: components["schemas"]["SearchPage"] & {
+            /** @description Whether the items may have more findings than are listed. */
+            findings_coverage: components["schemas"]["FindingsCoverage"];
+        };
         /** @description The effect of removing a user. */
         RemovedUser: {
             /** @description Whether the user has a role for all tenants, which a removal from one tenant does not end. */
@@ -3734,6 +4427,179 @@ export interface components {
              * @description The number of API tokens that no longer work.
              */
             tokens_ended: number;
+        };
+        /** @description The verdict for each indicator of a report, and the affected hosts. */
+        ReportAnswer: {
+            /** @description Whether a refresh would search files that lack a result. */
+            can_refresh: boolean;
+            counts: components["schemas"]["ReportCounts"];
+            /** @description The indicators that are left out. */
+            excluded: components["schemas"]["ReportIndicator"][];
+            /**
+             * Format: date-time
+             * @description The earliest time at which a file with an indicator was first seen.
+             */
+            first_seen: string | null;
+            /** @description The files that the look-ups or the pass do not account for. Permanent gaps come last. */
+            gaps: components["schemas"]["Gap"][];
+            /** @description The affected hosts, earliest first. */
+            hosts: components["schemas"]["ReportHost"][];
+            /** @description The indicators that are seen, then those that are unknown, then the others. */
+            indicators: components["schemas"]["IndicatorResult"][];
+            /** @description Sentences about the limits of the answer. */
+            notes: string[];
+            /**
+             * Format: int64
+             * @description Number of places whose path names no host.
+             */
+            places_without_host: number;
+            progress: components["schemas"]["ReportProgress"];
+            report: components["schemas"]["ReportSummary"];
+            /** @description `seen` if any indicator is, and `not_seen` only if all are. */
+            verdict: components["schemas"]["Verdict"];
+        };
+        /** @description The number of indicators with each verdict. */
+        ReportCounts: {
+            /** Format: int64 */
+            excluded: number;
+            /** Format: int64 */
+            not_seen: number;
+            /** Format: int64 */
+            seen: number;
+            /** Format: int64 */
+            unknown: number;
+        };
+        /** @description The indicators of a document, before a user's review. */
+        ReportDraft: {
+            /** @description The format of the document, such as `PDF`. */
+            format: string;
+            /** @description The indicators in the order of the document. Those that would match everywhere are excluded. */
+            indicators: components["schemas"]["ReportIndicator"][];
+            /** @description Sentences about the parts of the document that were skipped. */
+            notes: string[];
+            /** @description A suggested title. */
+            title: string;
+        };
+        /** @description A host that has or had a file with an indicator. */
+        ReportHost: {
+            /**
+             * Format: date-time
+             * @description The earliest modification time of those files.
+             */
+            first_modified: string | null;
+            /**
+             * Format: date-time
+             * @description The earliest time at which one of those files was first seen.
+             */
+            first_seen: string | null;
+            /**
+             * Format: int64
+             * @description Number of indicators that were seen on the host.
+             */
+            indicators: number;
+            name: string;
+            /**
+             * Format: int64
+             * @description Number of files and archive members with any of them.
+             */
+            places: number;
+        };
+        /** @description An indicator of a report. */
+        ReportIndicator: {
+            /** @description A stronger hash of the same file. While that is hunted, this hash causes no alert of its own. */
+            alias_of?: string | null;
+            /** @description The reason why the indicator is left out, or null if it is hunted. */
+            excluded: string | null;
+            kind: components["schemas"]["IndicatorKind"];
+            /** @description The report's description of the indicator, or the name of a YARA rule. It may be empty. */
+            label: string;
+            /** @description The refanged value, or the source of a YARA rule. */
+            value: string;
+        };
+        ReportList: {
+            /** @description Newest first. */
+            items: components["schemas"]["ReportSummary"][];
+        };
+        /**
+         * @description The part of a file that has an indicator.
+         * @enum {string}
+         */
+        ReportMatch: "hash" | "name" | "content";
+        /** @description A stored file or an archive member that has an indicator. Paths and member names are escaped for display. */
+        ReportPlace: {
+            corpus: string;
+            /**
+             * Format: date-time
+             * @description The time at which the stored file was found to be deleted or changed.
+             */
+            deleted_at: string | null;
+            /**
+             * Format: date-time
+             * @description The time of the scan that first hashed the stored file.
+             */
+            first_seen: string | null;
+            /** @description Whether the stored file has since been deleted or changed. */
+            gone: boolean;
+            host: string | null;
+            matched: components["schemas"]["ReportMatch"];
+            /** @description The member's name in each nested archive, outermost first. Empty for the stored file itself. */
+            member: string[];
+            /**
+             * Format: date-time
+             * @description The file's modification time. Null for objects in buckets, and for archive members.
+             */
+            modified_at: string | null;
+            /** @description Path of the stored file. */
+            path: string;
+            /** @description SHA-256 of the file or member. Null if the file has not been hashed. */
+            sha256: string | null;
+            /**
+             * Format: int64
+             * @description Size of the file or member in bytes.
+             */
+            size: number;
+        };
+        /** @description The progress of a report's pass over the files. */
+        ReportProgress: {
+            /**
+             * Format: int64
+             * @description Number of findings. The answer may have changed if this has.
+             */
+            findings: number;
+            /**
+             * Format: int64
+             * @description Number of those files that have not been searched.
+             */
+            pending_files: number;
+            /** @description The estimate, the budget and the held rules for each corpus. */
+            reads: components["schemas"]["CorpusReads"][];
+            /** @description Whether files are being searched, or are about to be. */
+            searching: boolean;
+            /**
+             * Format: int64
+             * @description Number of stored files. 0 if look-ups answer every indicator.
+             */
+            total_files: number;
+        };
+        /** @description A stored report. */
+        ReportSummary: {
+            /** @description Whether the report checks new files and sends alerts. */
+            active: boolean;
+            /** @description The corpora to search. Empty means all. */
+            corpora: string[];
+            /** Format: date-time */
+            created_at: string;
+            created_by: string;
+            /** @description Whether the report has ever been active, so that its findings are listed with all others. */
+            in_inbox: boolean;
+            /**
+             * Format: int32
+             * @description Number of indicators that are hunted.
+             */
+            indicators: number;
+            /** @description The name of the report, and of its ruleset. */
+            name: string;
+            title: string;
         };
         /** @description A request to scan files again. Existing findings remain visible until the rescan replaces them. */
         RescanRequest: {
@@ -3992,6 +4858,8 @@ export interface components {
              */
             bytes: number;
             corpus: string;
+            /** @description The host that the stored file's path names. Null if there is none. */
+            host: string | null;
             /** @description The path within the archive, if a member matched. */
             member: string | null;
             /**
@@ -4018,6 +4886,8 @@ export interface components {
             pattern: string;
             /** @description The first matched bytes, with `\xNN` escapes for those that are not printable ASCII. */
             text: string;
+            /** @description The same bytes decoded as UTF-16LE, without escapes. Absent unless they are text in that encoding. */
+            wide_text?: string | null;
         };
         RuleTestRule: {
             /** @description Whether `index_read_share` exceeds 10%. */
@@ -4207,6 +5077,7 @@ export interface components {
             missing_corpora: string[];
             /** @description The ruleset after the change. Saving makes a paused or retired ruleset active. */
             ruleset: components["schemas"]["Ruleset"];
+            unrouted: components["schemas"]["Unrouted"] | null;
             /** @description Warnings from the compiler, and about lines of hash lists that were skipped. */
             warnings: components["schemas"]["RuleProblem"][];
         };
@@ -4300,6 +5171,8 @@ export interface components {
             corpora?: string[];
             /** @description The `next_cursor` of the previous page. */
             cursor?: string | null;
+            /** @description Do not also find the plain form of a defanged text, such as `a.example` for `a[.]example`. */
+            exact?: boolean;
             /** @description Read `pattern` as pairs of hexadecimal digits, in which `?` matches any digit. */
             hex?: boolean;
             /** @description Ignore the case of ASCII letters. */
@@ -4320,6 +5193,9 @@ export interface components {
              */
             bytes: number;
             corpus: string;
+            findings?: components["schemas"]["MatchFindings"] | null;
+            /** @description The host that the stored file's path names. Null if there is none. */
+            host: string | null;
             /** @description The path within the archive, if a member matched. */
             member: string | null;
             /**
@@ -4329,7 +5205,10 @@ export interface components {
             member_bytes: number | null;
             /** @description SHA-256 of the member. Null for the stored file itself, and if the worker runs an earlier release. */
             member_sha256: string | null;
-            /** @description Up to 5 occurrences. `pattern` is `$text`, `$wide` or `$hex`. */
+            /**
+             * @description Up to 5 occurrences. `pattern` is `$text`, `$wide`, `$refanged`, `$refanged_wide` or `$hex`, or `$value` in a
+             *     search for related files.
+             */
             occurrences: components["schemas"]["RuleTestPattern"][];
             /**
              * Format: int64
@@ -4355,6 +5234,8 @@ export interface components {
             items: components["schemas"]["SearchMatch"][];
             /** @description The `cursor` that requests the next page, or null on the last page. */
             next_cursor: string | null;
+            /** @description The plain form of a defanged pattern, which was searched for too. */
+            refanged: string | null;
             /**
              * Format: int64
              * @description The number of files that later pages will cover.
@@ -4368,6 +5249,25 @@ export interface components {
             /** @description Up to 200 of the unreadable files. `counts.unreadable_files` has their total number. */
             unreadable: components["schemas"]["RuleTestUnscanned"][];
             verdict: components["schemas"]["Verdict"];
+        };
+        /** @description A header value to search for. `format.traits` in a file's details has these fields. */
+        SearchRelated: {
+            by: components["schemas"]["RelatedBy"];
+            /** @description The corpora to search. Empty means all of the tenant's corpora. */
+            corpora?: string[];
+            /** @description The `next_cursor` of the previous page. */
+            cursor?: string | null;
+            /**
+             * @description The serial number of the signer's certificate, such as `0a:1b:2c`. With it, the content index can rule out the
+             *     files of other signers. Ignored for other values.
+             */
+            serial?: string | null;
+            /**
+             * @description The imphash, the SHA-1 thumbprint of the signer's certificate, or the PDB path. Double the backslashes of a path,
+             *     because `\xNN` stands for a byte.
+             * @example 61a0c73db3cdd7892bf4bd3bcbdc212f
+             */
+            value: string;
         };
         /** @description The current user and the user's permissions. */
         Session: {
@@ -4606,6 +5506,20 @@ export interface components {
          * @enum {string}
          */
         TriageState: "new" | "in_progress" | "resolved" | "false_positive";
+        /** @description The warning that no destination would receive the findings of some rules. */
+        Unrouted: {
+            /** @description Whether the tenant has any destination. If not, `rule_count` is 0 and `rules` is empty. */
+            has_destinations: boolean;
+            /** @description The warning as one line of text. */
+            message: string;
+            /**
+             * Format: int64
+             * @description Number of such rules. Private and disabled rules do not count.
+             */
+            rule_count: number;
+            /** @description The names of the first 5. */
+            rules: string[];
+        };
         /**
          * @description Changes to the settings of a corpus. A setting that is omitted or null keeps its value. A list replaces the current
          *     one, so `[]` clears it.
@@ -4623,6 +5537,11 @@ export interface components {
             events?: components["schemas"]["CorpusEvents"] | null;
             /** @description Glob patterns for the relative paths to skip. They take precedence over `include`. */
             exclude?: string[] | null;
+            /**
+             * @description The part of a path that names the host, such as `collections/*\/{host}/`, or an empty string for none. A change
+             *     needs no rescan.
+             */
+            host_pattern?: string | null;
             /** @description Glob patterns for the relative paths to scan. An empty list selects all files. */
             include?: string[] | null;
             /**
@@ -5260,6 +6179,95 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["Session"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    list_assignees: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The names */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AssigneeList"];
                 };
             };
             /** @description A parameter or the body is invalid */
@@ -9003,6 +10011,8 @@ export interface operations {
                 tag?: string[];
                 /** @description Corpus names. */
                 corpus?: string[];
+                /** @description Names of hosts. An empty name selects the findings without a host. */
+                host?: string[];
                 /** @description Ruleset names. */
                 ruleset?: string[];
                 /** @description Triage states. */
@@ -9023,6 +10033,10 @@ export interface operations {
                 file_sha256?: string;
                 /** @description Text that the path, including member names, must contain. ASCII case is ignored. */
                 path?: string;
+                /** @description Text that the current note or an earlier one must contain. Case is ignored. */
+                note?: string;
+                /** @description Text that must match either like `path` or like `note`. */
+                text?: string;
                 /** @description Includes findings in files that have since been deleted or changed. */
                 gone?: boolean;
                 /**
@@ -9149,6 +10163,8 @@ export interface operations {
                 tag?: string[];
                 /** @description Corpus names. */
                 corpus?: string[];
+                /** @description Names of hosts. An empty name selects the findings without a host. */
+                host?: string[];
                 /** @description Ruleset names. */
                 ruleset?: string[];
                 /** @description Triage states. */
@@ -9169,6 +10185,10 @@ export interface operations {
                 file_sha256?: string;
                 /** @description Text that the path, including member names, must contain. ASCII case is ignored. */
                 path?: string;
+                /** @description Text that the current note or an earlier one must contain. Case is ignored. */
+                note?: string;
+                /** @description Text that must match either like `path` or like `note`. */
+                text?: string;
                 /** @description Includes findings in files that have since been deleted or changed. */
                 gone?: boolean;
                 /**
@@ -9299,6 +10319,8 @@ export interface operations {
                 tag?: string[];
                 /** @description Corpus names. */
                 corpus?: string[];
+                /** @description Names of hosts. An empty name selects the findings without a host. */
+                host?: string[];
                 /** @description Ruleset names. */
                 ruleset?: string[];
                 /** @description Triage states. */
@@ -9319,6 +10341,10 @@ export interface operations {
                 file_sha256?: string;
                 /** @description Text that the path, including member names, must contain. ASCII case is ignored. */
                 path?: string;
+                /** @description Text that the current note or an earlier one must contain. Case is ignored. */
+                note?: string;
+                /** @description Text that must match either like `path` or like `note`. */
+                text?: string;
                 /** @description Includes findings in files that have since been deleted or changed. */
                 gone?: boolean;
                 /**
@@ -9439,6 +10465,8 @@ export interface operations {
                 tag?: string[];
                 /** @description Corpus names. */
                 corpus?: string[];
+                /** @description Names of hosts. An empty name selects the findings without a host. */
+                host?: string[];
                 /** @description Ruleset names. */
                 ruleset?: string[];
                 /** @description Triage states. */
@@ -9459,6 +10487,10 @@ export interface operations {
                 file_sha256?: string;
                 /** @description Text that the path, including member names, must contain. ASCII case is ignored. */
                 path?: string;
+                /** @description Text that the current note or an earlier one must contain. Case is ignored. */
+                note?: string;
+                /** @description Text that must match either like `path` or like `note`. */
+                text?: string;
                 /** @description Includes findings in files that have since been deleted or changed. */
                 gone?: boolean;
                 /**
@@ -9500,6 +10532,95 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["FindingGroupPage"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    get_inbox_summary: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The counts. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["InboxSummary"];
                 };
             };
             /** @description A parameter or the body is invalid */
@@ -9947,6 +11068,200 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["Page_FindingTriage"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    list_hosts: {
+        parameters: {
+            query?: {
+                /** @description Text that the name must contain. Case is ignored. */
+                contains?: string;
+                /** @description Maximum number of hosts. Default: 1,000. */
+                limit?: number;
+            };
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The hosts. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["HostList"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There are more than 100,000 hosts. */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    get_host: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /** @description The host's name, as findings have it. */
+                host: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The host. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["HostDetail"];
                 };
             };
             /** @description A parameter or the body is invalid */
@@ -10509,6 +11824,129 @@ export interface operations {
             };
             /** @description The ruleset is retired, or a member is unreachable or runs an older release */
             409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body has the wrong Content-Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    read_document_hashes: {
+        parameters: {
+            query: {
+                /** @description The file's name. It appears in messages, and is a hint for the format. */
+                name: string;
+            };
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/octet-stream": components["schemas"]["FileContent"];
+            };
+        };
+        responses: {
+            /** @description The hashes, and what was left out */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DocumentHashes"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body stalled */
+            408: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -11227,6 +12665,1058 @@ export interface operations {
             };
         };
     };
+    list_reports: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The reports */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ReportList"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    create_report: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["NewReport"];
+            };
+        };
+        responses: {
+            /** @description The report */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ReportSummary"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description A named corpus does not exist */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body stalled */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The tenant has 1,000 reports, or a member of the cluster runs an older release */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body has the wrong Content-Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    extract_report: {
+        parameters: {
+            query?: {
+                /** @description The file's name. It appears in messages, is a hint for the format, and is the title if the file has none. */
+                name?: string;
+            };
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/octet-stream": components["schemas"]["FileContent"];
+            };
+        };
+        responses: {
+            /** @description The indicators */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ReportDraft"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body stalled */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body has the wrong Content-Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    get_report: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /** @description The report's name. */
+                report: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The answer */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ReportAnswer"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such report */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    delete_report: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /** @description The report's name. */
+                report: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The report was deleted */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such report */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    activate_report: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /** @description The report's name. */
+                report: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The report */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ReportSummary"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such report */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    deactivate_report: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /** @description The report's name. */
+                report: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The report */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ReportSummary"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such report */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    export_report: {
+        parameters: {
+            query: {
+                /** @description The file format. */
+                format: "csv" | "json";
+            };
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /** @description The report's name. */
+                report: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The answer */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ReportAnswer"];
+                    "text/csv": string;
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such report */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    get_report_progress: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /** @description The report's name. */
+                report: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The progress, with the estimate for each corpus */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ReportProgress"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such report */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    refresh_report: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /** @description The report's name. */
+                report: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The report */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ReportSummary"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such report */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
     find_rules: {
         parameters: {
             query?: {
@@ -11358,6 +13848,129 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["RuleCheck"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body stalled */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body has the wrong Content-Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    import_rule_source: {
+        parameters: {
+            query: {
+                /** @description The file's name. It appears in messages, and is a hint for the format. */
+                name: string;
+            };
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/octet-stream": components["schemas"]["FileContent"];
+            };
+        };
+        responses: {
+            /** @description The source */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ImportedSource"];
                 };
             };
             /** @description A parameter or the body is invalid */
@@ -13181,6 +15794,8 @@ export interface operations {
                 wide?: boolean;
                 /** @description Ignore the case of ASCII letters. */
                 nocase?: boolean;
+                /** @description Do not also find the plain form of a defanged text. */
+                exact?: boolean;
                 /** @description The corpora to search. Default: all of them. */
                 corpus?: string[];
             };
@@ -13244,6 +15859,144 @@ export interface operations {
             };
             /** @description There is no corpus, a named corpus is suspended, or no worker can search */
             409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    search_related_files: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["SearchRelated"];
+            };
+        };
+        responses: {
+            /** @description One page of the search */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RelatedPage"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description A named corpus does not exist */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body stalled */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no corpus, a named corpus is suspended, or no worker can search */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body has the wrong Content-Type */
+            415: {
                 headers: {
                     [name: string]: unknown;
                 };

@@ -1,16 +1,16 @@
 //! Summarizes the inbox for the overview.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, PoisonError, Weak},
 };
 
-use client::{names::key_name, receipt::Receipt, text::plural};
+use client::{names::key_name, text::plural};
 use findings_index::{DayCounts, Filter, Snapshot, Summary, Triage};
 use jiff::Timestamp;
 use protocol::v1;
 use serde::Serialize;
-use types::Severity;
+use types::{OutcomeCounts, Severity};
 use utoipa::ToSchema;
 
 use super::{
@@ -102,13 +102,19 @@ fn unscanned(hunts: &[v1::Hunt], corpora: &[v1::Corpus]) -> Vec<String> {
     let names = corpora.iter().map(|corpus| key_name(corpus.key.as_ref()));
     let mut warnings: Vec<_> =
         names.filter(|name| !hunted.contains(name)).map(|name| format!("no ruleset scans corpus {name}")).collect();
-    let exceptions = hunts.iter().flat_map(Receipt::from_hunt).map(|receipt| receipt.exceptions());
-    let exceptions: Vec<_> = exceptions.filter(|files| *files > 0).collect();
-    let files = plural(exceptions.iter().sum(), "file");
-    match exceptions.len() {
-        0 => {}
-        1 => warnings.push(format!("{files} could not be scanned")),
-        count => warnings.push(format!("{files} could not be scanned, summed over {count} hunts")),
+    // The hunts of a corpus mostly fail on the same files, so a sum would count each file once per ruleset.
+    let mut worst: BTreeMap<&str, u64> = BTreeMap::new();
+    let mut may_overlap = false;
+    for hunt in hunts {
+        let files = OutcomeCounts::from(hunt.outcomes.unwrap_or_default()).excepted();
+        let most = worst.entry(key_name(hunt.corpus.as_ref())).or_default();
+        may_overlap |= *most > 0 && files > 0;
+        *most = files.max(*most);
+    }
+    let files: u64 = worst.values().sum();
+    if files > 0 {
+        let bound = if may_overlap { "at least " } else { "" };
+        warnings.push(format!("{bound}{} could not be scanned", plural(files, "file")));
     }
     warnings
 }
@@ -145,6 +151,19 @@ mod tests {
     use client::triage::TriageChanges;
 
     use super::*;
+
+    #[test]
+    fn unscanned_files_are_not_counted_once_per_ruleset() {
+        let hunt = |corpus: &str, timed_out: u64| v1::Hunt {
+            corpus: Some(v1::Key { tenant: "default".to_owned(), name: corpus.to_owned() }),
+            outcomes: Some(v1::OutcomeCounts { timed_out, ..Default::default() }),
+            ..Default::default()
+        };
+        assert!(unscanned(&[hunt("a", 0)], &[]).is_empty());
+        assert_eq!(unscanned(&[hunt("a", 2), hunt("a", 0), hunt("b", 1)], &[]), ["3 files could not be scanned"]);
+        let overlapping = [hunt("a", 2), hunt("a", 3), hunt("b", 1)];
+        assert_eq!(unscanned(&overlapping, &[]), ["at least 4 files could not be scanned"]);
+    }
 
     #[test]
     fn summary_is_reused_until_an_input_changes() {

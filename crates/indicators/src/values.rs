@@ -97,7 +97,7 @@ impl Scanner<'_> {
 
     /// Reads a URL whose authority starts at the offset `host_start`.
     fn url(&mut self, url: &str, host_start: usize) {
-        let url = trim_url(url);
+        let url = trim_link_text(trim_url(url));
         let authority = url[host_start..].split(['/', '?', '#', '\\']).next().unwrap_or_default();
         if !authority.contains(char::is_alphanumeric) {
             return self.pieces(&url[host_start..]);
@@ -228,6 +228,13 @@ impl Scanner<'_> {
 fn trim_url(url: &str) -> &str {
     let closers = [('(', ')'), ('[', ']'), ('{', '}')].map(|(open, close)| (!url.contains(open)).then_some(close));
     url.trim_end_matches(|it: char| matches!(it, '.' | ':' | '!' | '?' | '\'') || closers.contains(&Some(it)))
+}
+
+/// Removes a footnote such as `[1]`, or the text of an AsciiDoc link, from the end of a URL without a query.
+fn trim_link_text(url: &str) -> &str {
+    let Some((address, text)) = url.rsplit_once('[') else { return url };
+    let is_text = text.trim_end_matches(']').chars().all(char::is_alphanumeric);
+    if is_text && address.ends_with(char::is_alphanumeric) && !address.contains('?') { address } else { url }
 }
 
 /// Parses an IPv6 address that cannot be a name in source code, a time or a fingerprint.

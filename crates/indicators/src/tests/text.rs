@@ -132,3 +132,17 @@ fn prose_is_told_from_a_list_of_mixed_indicators() {
     assert!(reading("Access to a.example denied.\nSee https://a.example/help\nRequest {md5}").is_prose);
     assert!(!reading("Domains:\na.example\nb.example\ndomain,c.example,C2\n{md5}").is_prose);
 }
+
+#[test]
+fn link_text_and_footnotes_are_not_part_of_a_url() {
+    for (text, expected) in [
+        ("https://moth.example[Moth]", "https://moth.example"),
+        ("https://moth.example/a.pdf[The paper]", "https://moth.example/a.pdf"),
+        ("https://moth.example/gate[1].", "https://moth.example/gate"),
+        ("https://moth.example/gate?id[0]", "https://moth.example/gate?id[0]"),
+        ("https://moth.example/a[1].exe", "https://moth.example/a[1].exe"),
+    ] {
+        let reading = crate::read(text.as_bytes(), crate::Limits::DEFAULT).unwrap();
+        assert_eq!(reading.indicators[0].value, expected);
+    }
+}

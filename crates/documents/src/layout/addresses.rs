@@ -33,18 +33,31 @@ pub(super) fn join(fragments: &mut [Fragment], guesses: &mut Guesses) {
     while first < fragments.len() {
         let mut word = fragments[first].text.rsplit(' ').next().unwrap_or_default().to_owned();
         let (mut pieces, mut is_certain) = (Vec::new(), true);
+        // The number of pieces, and the length of the word, when it last was a value.
+        let (mut value_pieces, mut value_bytes) = (0, word.len());
         for (upper, lower) in fragments[first..].iter().zip(&fragments[first + 1..]).take(MAX_CELL_LINES) {
             let rest = lower.text.split(' ').next().unwrap_or_default();
             let is_next_line = upper.precedes(lower) && lower.left < upper.left + upper.size;
             let is_full = fills_column(upper) && upper.overlaps(lower);
-            let Some(evidence) = is_next_line.then(|| continues(&word, rest, is_full)).flatten() else { break };
-            is_certain &= evidence == Evidence::Certain;
+            if !is_next_line {
+                break;
+            }
+            let evidence = continues(&word, rest, is_full);
+            if evidence.is_none() && !is_middle(&word, &lower.text) {
+                break;
+            }
             word.push_str(rest);
             pieces.push(rest.len());
+            if let Some(evidence) = evidence {
+                is_certain &= evidence == Evidence::Certain;
+                (value_pieces, value_bytes) = (pieces.len(), word.len());
+            }
             if rest.len() < lower.text.len() {
                 break;
             }
         }
+        pieces.truncate(value_pieces);
+        word.truncate(value_bytes);
         if is_certain {
             pieces.iter().zip(first + 1..).for_each(|(bytes, from)| move_start(fragments, from, *bytes, first));
         } else {
@@ -58,8 +71,7 @@ pub(super) fn join(fragments: &mut [Fragment], guesses: &mut Guesses) {
 fn continues(start: &str, rest: &str, is_full: bool) -> Option<Evidence> {
     use IndicatorKind::{Domain, FileName, Url};
 
-    let is_open = OPEN_ENDS.iter().any(|end| start.len() > end.len() && start.ends_with(end))
-        || (!start.is_empty() && OPEN_STARTS.iter().any(|open| rest.starts_with(open)));
+    let is_open = has_open_end(start) || (!start.is_empty() && OPEN_STARTS.iter().any(|open| rest.starts_with(open)));
     let is_full = is_full && start.len() >= MIN_BROKEN_BYTES;
     let joined = [start, rest].concat();
     if !(is_open || is_full) || rest.contains("//") || !joined.contains('.') || kind(&joined).is_none() {
@@ -69,6 +81,7 @@ fn continues(start: &str, rest: &str, is_full: bool) -> Option<Evidence> {
     let is_path = rest.len() > "n/a".len() && rest.contains(|c: char| !c.is_alphabetic());
     match (kind(start), kind(rest)) {
         _ if is_heading => None,
+        (Some(Url), None | Some(FileName)) if start.ends_with('-') && rest.contains('/') => Some(Evidence::Certain),
         (Some(Url), None) if is_path && is_full => Some(Evidence::Certain),
         (Some(Url), None | Some(FileName)) => (is_full || is_path).then_some(Evidence::Doubtful),
         (None | Some(Domain | FileName), None | Some(Domain | Url | FileName)) if is_open => Some(Evidence::Certain),
@@ -77,6 +90,16 @@ fn continues(start: &str, rest: &str, is_full: bool) -> Option<Evidence> {
         (Some(Domain), None) if rest.bytes().all(|byte| byte.is_ascii_lowercase()) => Some(Evidence::Doubtful),
         _ => None,
     }
+}
+
+/// Returns whether `line` may continue `start`, although they form a value only with a later line.
+fn is_middle(start: &str, line: &str) -> bool {
+    let is_part = |text: &str| has_open_end(text) && text.contains(char::is_alphanumeric) && !text.contains(' ');
+    is_part(start) && is_part(line) && kind(start).is_none() && kind(&[start, line].concat()).is_none()
+}
+
+fn has_open_end(word: &str) -> bool {
+    OPEN_ENDS.iter().any(|end| word.len() > end.len() && word.ends_with(end))
 }
 
 /// Returns the kind of indicator that a word is.

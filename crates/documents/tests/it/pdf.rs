@@ -102,6 +102,22 @@ fn wrapped_addresses_are_joined_and_listed_ones_are_not() {
 }
 
 #[test]
+fn addresses_that_wrap_at_2_hyphens_are_joined() {
+    let lines = [
+        (50, 100, "cdn-update-service-"),
+        (50, 112, "3[.]moth-lantern-"),
+        (50, 124, "delivery[.]example"),
+        (50, 160, "hxxps://moth[.]example/wp-"),
+        (50, 172, "content/plugins/file-"),
+        (50, 184, "manager/gate.php?id=7"),
+    ];
+    let document = read("a.pdf", build(&[page(&lines)]));
+    let domain = "cdn-update-service-3.moth-lantern-delivery.example";
+    assert_eq!(values(&document), [domain, "https://moth.example/wp-content/plugins/file-manager/gate.php?id=7"]);
+    assert_eq!(document.reading.warnings, [""; 0]);
+}
+
+#[test]
 fn rotated_kerned_and_outlined_text_is_read_once() {
     let hash = sha256("a");
     let (start, middle, end) = (&hash[..20], &hash[20..40], &hash[40..]);

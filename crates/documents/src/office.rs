@@ -1,5 +1,7 @@
 //! Reads Office Open XML and OpenDocument files: their text, tables, notes and embedded files.
 
+use std::collections::BTreeSet;
+
 use quick_xml::{Reader, escape::resolve_predefined_entity, events::Event};
 
 use crate::{
@@ -51,16 +53,51 @@ pub(crate) fn read(collector: &mut Collector, bytes: &[u8], mut archive: Archive
     // The order of the prefixes puts the body first, and the length puts slide 2 before slide 10.
     let rank = |name: &str| TEXT_PARTS.iter().position(|prefix| name.starts_with(prefix));
     archive.members.sort_by_cached_key(|Member { name, .. }| (rank(name), name.len(), name.clone()));
+    let mut chunks = alt_chunks(&archive);
     for Member { name, bytes } in &archive.members {
+        let is_chunk = chunks.remove(&part_key(name));
         if name == OPEN_DOCUMENT || (rank(name).is_some() && has_extension(name, &["xml"])) {
             let blocks = parse(bytes, name == OPEN_DOCUMENT).map_err(Error::damaged)?;
             has_text |= !blocks.is_empty();
             collector.add_blocks(blocks)?;
-        } else if name.contains("/embeddings/") || has_extension(name, &["htm", "html", "mht"]) {
+        } else if is_chunk || name.contains("/embeddings/") || has_extension(name, &["htm", "html", "mht"]) {
             has_text |= collector.add_part(name, bytes)?;
         }
     }
+    for name in chunks {
+        collector.inside(&name, |collector| collector.warn("not read, because it is not in the file".to_owned()));
+    }
     if has_text { Ok(format) } else { Err(Error::no_text()) }
+}
+
+/// Returns the keys of the parts that Word inserts when it opens the document (`altChunk`). They may have any name and
+/// format.
+fn alt_chunks(archive: &Archive) -> BTreeSet<String> {
+    let mut chunks = BTreeSet::new();
+    for member in archive.members.iter().filter(|member| member.name.starts_with("word/_rels/")) {
+        let mut reader = Reader::from_reader(member.bytes.as_slice());
+        loop {
+            let tag = match reader.read_event() {
+                Ok(Event::Start(tag) | Event::Empty(tag)) => tag,
+                Ok(Event::Eof) | Err(_) => break,
+                Ok(_) => continue,
+            };
+            let attribute = |name: &str| {
+                let found = tag.try_get_attribute(name).ok().flatten();
+                found.map(|it| String::from_utf8_lossy(&it.value).to_ascii_lowercase())
+            };
+            if attribute("Type").is_some_and(|kind| kind.ends_with("/afchunk")) {
+                chunks.extend(attribute("Target").map(|target| part_key(&target)));
+            }
+        }
+    }
+    chunks
+}
+
+/// Returns the same key for a part's name and for a target in `word/_rels` that refers to it.
+fn part_key(path: &str) -> String {
+    let path = path.to_ascii_lowercase();
+    path.trim_start_matches(['.', '/']).trim_start_matches("word/").to_owned()
 }
 
 fn format(archive: &Archive) -> &'static str {

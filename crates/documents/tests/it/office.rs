@@ -51,6 +51,27 @@ fn word_document_has_its_runs_joined() {
 }
 
 #[test]
+fn inserted_parts_of_a_word_document_are_read_or_reported() {
+    let chunk = |target: &str| format!("<Relationship Type='http://example.com/aFChunk' Target='{target}'/>");
+    let relationships = ["/word/One.dat", "../two.docx", "three.rtf", "four.txt"].map(chunk).concat();
+    let (text, body) = (md5("a"), format!("<w:p><w:t>{}</w:t></w:p>", md5("b")));
+    let inner = zip(&[TYPES, ("word/document.xml", body.as_bytes())]);
+    let files = [
+        TYPES,
+        ("word/document.xml", &b"<w:document/>"[..]),
+        ("word/_rels/document.xml.rels", relationships.as_bytes()),
+        ("word/One.dat", text.as_bytes()),
+        ("two.docx", inner.as_slice()),
+        ("word/three.rtf", &br"{\rtf1\ansi text}"[..]),
+    ];
+    let document = read("a.docx", zip(&files));
+    assert_eq!(hashes(&document), ["b", "a"].map(md5));
+    let [rtf, missing] = &document.reading.warnings[..] else { panic!("{document:?}") };
+    assert!(rtf.starts_with("word/three.rtf: not read, because"), "{rtf}");
+    assert_eq!(missing, "four.txt: not read, because it is not in the file");
+}
+
+#[test]
 fn comments_and_diagrams_of_slides_are_read() {
     let comments = ["a", "b"].map(|it| format!("<p:cm><p:text>{}</p:text></p:cm>", md5(it))).concat();
     let diagram = format!("<a:p><a:t>{}</a:t></a:p>", md5("c"));

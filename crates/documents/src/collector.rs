@@ -1,10 +1,10 @@
 //! Passes a file to its format's module, and gathers the indicators, warnings and metadata of all its parts.
 
-use indicators::{IndicatorKind, Limits, Reader};
+use indicators::{IndicatorKind, Limits, Reader, Reading};
 use types::MEMBER_SEPARATOR;
 
 use crate::{
-    Document, Error, Result, archives,
+    Document, Error, Result, alternative, archives,
     detect::{self, Container},
     flow::Block,
     hex, html, mail, pdf,
@@ -21,6 +21,7 @@ const MAX_NAME_CHARS: usize = 200;
 pub(crate) type Format = Option<&'static str>;
 
 pub(crate) struct Collector {
+    limits: Limits,
     reader: Reader,
     document: Document,
     /// The names of the members and attachments that lead to the current part.
@@ -37,6 +38,7 @@ pub(crate) struct Collector {
 impl Collector {
     pub(crate) fn new(limits: Limits) -> Self {
         Self {
+            limits,
             reader: Reader::new(limits),
             document: Document::default(),
             path: Vec::new(),
@@ -111,6 +113,12 @@ impl Collector {
             self.add_publishers(urls.iter().flat_map(|url| plain_domains(url)));
         }
         self.add_blocks(blocks)
+    }
+
+    /// Adds the indicators in the plain body of an e-mail that its HTML body, `markup`, does not have.
+    pub(crate) fn add_plain_alternative(&mut self, plain: &str, markup: &str) -> Result {
+        let indicators = alternative::only_in_plain(plain, markup, self.limits)?;
+        Ok(self.reader.add_reading(Reading { indicators, ..Reading::default() })?)
     }
 
     /// Records a title and an author, unless they are empty or an earlier part had them.

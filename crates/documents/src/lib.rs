@@ -15,6 +15,7 @@
 //! assert_eq!(document.reading.indicators[0].value, "203.0.113.7");
 //! ```
 
+mod alternative;
 mod archives;
 mod collector;
 mod detect;

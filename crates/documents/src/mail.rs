@@ -102,11 +102,19 @@ fn describe(collector: &mut Collector, message: &ParsedMail<'_>) {
 fn read_part(collector: &mut Collector, part: &ParsedMail<'_>) -> Result<bool> {
     let mimetype = part.ctype.mimetype.as_str();
     if !part.subparts.is_empty() {
-        // The plain alternative loses the tables, and spells out every link.
-        let skips_plain = mimetype == "multipart/alternative" && has_html_text(part);
-        let mut is_any_read = false;
-        for part in part.subparts.iter().filter(|part| !skips_plain || part.ctype.mimetype != "text/plain") {
-            is_any_read |= read_part(collector, part)?;
+        let markup = if mimetype == "multipart/alternative" { html_body(part) } else { None };
+        let is_alternative = |part: &ParsedMail<'_>| markup.is_some() && part.ctype.mimetype == "text/plain";
+        let (mut is_any_read, mut plain) = (false, String::new());
+        for part in &part.subparts {
+            if is_alternative(part) {
+                collector
+                    .try_part("text/plain part", |_| decode_text(part).map(|text| plain.extend([&*text, "\n"])))?;
+            } else {
+                is_any_read |= read_part(collector, part)?;
+            }
+        }
+        if let Some(markup) = markup.as_deref().filter(|_| !plain.is_empty()) {
+            collector.add_plain_alternative(&plain, markup)?;
         }
         return Ok(is_any_read);
     }
@@ -131,12 +139,12 @@ fn read_part(collector: &mut Collector, part: &ParsedMail<'_>) -> Result<bool> {
     })
 }
 
-/// Returns whether a part is or contains HTML with visible text.
-fn has_html_text(part: &ParsedMail<'_>) -> bool {
+/// Returns the source of the first HTML part with visible text, in or below `part`.
+fn html_body(part: &ParsedMail<'_>) -> Option<String> {
     if part.ctype.mimetype == "text/html" {
-        return decode_html(part).is_ok_and(|text| !html::parse(&text).blocks.is_empty());
+        return decode_html(part).ok().filter(|text| !html::parse(text).blocks.is_empty());
     }
-    part.subparts.iter().any(has_html_text)
+    part.subparts.iter().find_map(html_body)
 }
 
 fn decode_html(part: &ParsedMail<'_>) -> Result<String> {

@@ -35,7 +35,8 @@ pub(crate) fn read(collector: &mut Collector, streams: &[Member]) -> Result {
     }
     let result = streams.iter().try_for_each(|stream| read_stream(collector, stream, has_html));
     collector.is_in_mail = was_in_mail;
-    result
+    result?;
+    if has_html { collector.add_plain_alternative(&text(PLAIN_BODY), &text(HTML_BODY)) } else { Ok(()) }
 }
 
 /// Reads a stream of the message or of an attached message, if it is a subject, a body or an attachment.

@@ -22,7 +22,7 @@ fn attachment(name: &str, bytes: &[u8]) -> String {
 fn body_and_attachments_are_read_but_not_the_transport_headers() {
     let hash = md5("body");
     let headers = "Content-Type: text/html\r\nContent-Transfer-Encoding: quoted-printable\r\n\r\n";
-    let html = format!("{headers}<p class=3Dx>{}=\r\n{}</p>", &hash[..9], &hash[9..]);
+    let html = format!("{headers}<a href=3D'https://tracker.example/1'>{}=\r\n{}</a>", &hash[..9], &hash[9..]);
     let body = multipart("alternative", &["Content-Type: text/plain\r\n\r\n<https://tracker.example/1>", &html]);
     let forwarded = "Content-Type: message/rfc822\r\n\r\nFrom: a@phish.example\r\nSubject: Pay\r\n\r\n203.0.113.7";
     let (sheet, scan) = (attachment("iocs.xls", &fixture("iocs.xls")), attachment("scan.pdf", b"%PDF-1.4 cut"));
@@ -60,6 +60,26 @@ fn plain_alternative_is_read_if_the_html_has_no_text() {
     let plain = format!("Content-Type: text/plain\r\n\r\n{}", md5("a"));
     let body = multipart("alternative", &[&plain, "Content-Type: text/html\r\n\r\n<img src=cid:1>"]);
     assert_eq!(hashes(&read("a.eml", HEADERS.to_owned() + &body)), [md5("a")]);
+}
+
+#[test]
+fn plain_alternative_adds_only_what_the_html_lacks() {
+    let [a, b, benign] = ["a", "b", "benign"].map(md5);
+    let link = "https://news.example.com/?a=1&b=2";
+    let plain = format!("Content-Type: text/plain\r\n\r\n{a}\n\n{benign}\n\n{b}\n\nMore <{link}>\n203.0.113.7");
+    let table = format!("<table><tr><td>MD5<td>Action<tr><td>{a}<td>Block<tr><td>{benign}<td>Allowed</table>");
+    let html = format!("Content-Type: text/html\r\n\r\n{table}<a href='{}'>More</a>", link.replace('&', "&amp;"));
+    let document = read("a.eml", HEADERS.to_owned() + &multipart("alternative", &[&plain, &html]));
+    assert_eq!(values(&document), [a.as_str(), benign.as_str(), b.as_str(), "203.0.113.7"]);
+    assert_eq!(hashes(&document), [a, b]);
+}
+
+#[test]
+fn plain_body_of_an_outlook_message_adds_to_its_html() {
+    let (html, plain) = (format!("<p>{}</p>", md5("a")), md5("b"));
+    let files = [("__substg1.0_10130102", html.as_bytes()), ("__substg1.0_1000001E", plain.as_bytes())];
+    let document = read("a.msg", pack("gsf createole out __* >&2 && cat out", &files));
+    assert_eq!(hashes(&document), ["a", "b"].map(md5));
 }
 
 #[test]

@@ -35,7 +35,13 @@ const PUSH_TIMEOUT: Duration = Duration::from_secs(140);
 const UNBUFFERED: [&str; 4] =
     ["/dragnet.v1.Raft/", "/dragnet.v1.Worker/", "/dragnet.v1.OnDemand/", "/dragnet.v1.Tenancies/"];
 /// The calls that can carry rulesets.
-const PUSHES: [&str; 3] = ["/dragnet.v1.Scan/PutRuleset", "/dragnet.v1.Rules/Save", "/dragnet.v1.Batch/Write"];
+const PUSHES: [&str; 5] = [
+    "/dragnet.v1.Scan/PutRuleset",
+    "/dragnet.v1.Rules/Save",
+    "/dragnet.v1.Batch/Write",
+    "/dragnet.v1.Reports/PutReport",
+    "/dragnet.v1.Reports/ChangeReport",
+];
 /// The gRPC method that tests draft rules.
 ///
 /// Both tests and pushes upload a ruleset, but they have separate limits. A test can run for a minute, and must not
@@ -137,7 +143,13 @@ mod tests {
     async fn only_pushes_and_streams_may_exceed_the_size_limit() {
         let refused = size_of("/dragnet.v1.Scan/ListHunts", MAX_REQUEST_BYTES + 1).await.unwrap_err();
         assert_eq!(refused.code(), tonic::Code::OutOfRange);
-        for path in ["/dragnet.v1.Scan/PutRuleset", "/dragnet.v1.Batch/Write", "/dragnet.v1.Raft/Append"] {
+        for path in [
+            "/dragnet.v1.Scan/PutRuleset",
+            "/dragnet.v1.Batch/Write",
+            "/dragnet.v1.Reports/PutReport",
+            "/dragnet.v1.Reports/ChangeReport",
+            "/dragnet.v1.Raft/Append",
+        ] {
             assert_eq!(size_of(path, MAX_REQUEST_BYTES + 1).await.unwrap(), MAX_REQUEST_BYTES + 1, "{path}");
         }
         assert!(size_of("/dragnet.v1.Scan/PutRuleset", MAX_PUSH_BYTES + 1).await.is_err());

@@ -78,7 +78,10 @@ impl Ruleset {
         let Some(since) = self.report.as_ref().and_then(|report| report.active_since) else { return false };
         // A full rescan forgets which files are new. Findings that it only repeats cause no alert anyway.
         let was_reset = self.version(since).is_none_or(|version| version.put_at < coverage.reset_at());
-        let is_behind = coverage.done_version(segment) < Some(since) || coverage.lacks_rules(segment);
+        let done = coverage.done_version(segment);
+        // Rules that are withheld later, such as one that is enabled again, may also be missing from newer files.
+        let plan = done.filter(|_| coverage.lacks_rules(segment)).and_then(|version| coverage.read_plan(version));
+        let is_behind = done < Some(since) || plan.is_some_and(|plan| plan.withheld_since <= since);
         is_behind && !was_reset && !coverage.is_fresh(segment)
     }
 

@@ -57,7 +57,10 @@ impl Model {
         let was_shown = activated.is_some_and(|since| {
             !live
                 && self.versions.get(&(key.1, since)).is_some_and(|row| row.version.put_at >= reset_at)
-                && self.result_row(key).is_none_or(|row| row.version < since || row.lacks_rules)
+                && self.result_row(key).is_none_or(|row| {
+                    let plan = self.hunts.get(&(corpus, key.1, row.version)).and_then(|hunt| hunt.read_plan.as_deref());
+                    row.version < since || (row.lacks_rules && plan.is_some_and(|plan| plan.withheld_since <= since))
+                })
         });
         if !specs.is_empty() && !was_shown && (findings.is_some() || !entry.unscanned.is_empty()) {
             let is_arrival = live && !self.corpora[&corpus].discovery.first_listed.contains(&segment);

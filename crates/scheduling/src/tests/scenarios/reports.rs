@@ -9,9 +9,10 @@ use super::disabled_rules::commit;
 use crate::{
     AttemptResult, BudgetChange, BudgetCommand, Command, Event, FindingsJournal, MAX_REPORTS, ReadPlan, ReadStage,
     Rejection, ReportChange, ReportCommand, ReportRules, ReportSearches, RescanScope, RulesetState, ScanDone,
-    SearchGaps,
+    SearchGaps, WithheldRule,
     tests::harness::{
-        Scenario, clean, corpus_key, destination_spec, found, listed_archive, push, put_destination, ruleset_key,
+        Scenario, clean, corpus_key, destination_spec, disable_only, found, listed_archive, push, put_destination,
+        ruleset_key,
     },
 };
 
@@ -54,6 +55,24 @@ impl Scenario {
     fn search_next(&mut self, outcome: &AttemptResult) {
         let job = self.grant_to("scanner").expect("a segment is pending");
         commit(self, Command::SettleAttempt { lease: job.lease, results: job.results(outcome) });
+    }
+
+    fn change_report_budget(&mut self, change: BudgetChange) {
+        let report = self.state.ruleset(REPORT).unwrap();
+        let command = BudgetCommand { key: report.key.clone(), version: report.current().number, change };
+        commit(self, Command::Budget(command));
+    }
+
+    /// Lets the report's current version run on the existing files, except for one rule.
+    fn hold_report_rule(&mut self) {
+        let (namespace, rule) = ("text".to_owned(), "weak".to_owned());
+        let held = WithheldRule { namespace, rule, unit: Digest::of(b"weak"), bytes: 20, namesakes: Some(Vec::new()) };
+        let plan = Box::new(ReadPlan { stage: ReadStage::Running, held: vec![held], ..ReadPlan::default() });
+        self.change_report_budget(BudgetChange::Decide { corpus: corpus_key("files").name, plan });
+    }
+
+    fn approve_report(&mut self) {
+        self.change_report_budget(BudgetChange::Approve { corpus: None, by: "cy".to_owned() });
     }
 
     /// Finishes the searches that are due, and returns their number.
@@ -184,6 +203,47 @@ fn approval_restarts_a_search_that_the_budget_has_held() {
     commit(&mut scenario, budget(BudgetChange::Approve { corpus: None, by: "cy".to_owned() }));
     assert_eq!((scenario.finish_searches(searches), scenario.finish_all()), (0, 2));
     assert_eq!(scenario.state.search_gaps(corpus, REPORT), SearchGaps::default());
+}
+
+#[test]
+fn releasing_held_rules_does_not_alert_for_files_that_the_report_has_shown() {
+    let (mut scenario, corpus) = Scenario::with_report();
+    (0..2).for_each(|_| scenario.search_next(&found(1, 1, &[])));
+    scenario.respecify(corpus, |spec| spec.read_budget = Some(ReadBudget::Bytes(1)));
+    scenario.activate_report("report");
+    scenario.hold_report_rule();
+    (0..2).for_each(|_| scenario.search_next(&found(1, 1, &[])));
+    assert_eq!(scenario.coverage(corpus, REPORT).segments_lacking_rules().len(), 2);
+
+    scenario.approve_report();
+    (0..2).for_each(|_| scenario.search_next(&found(1, 2, &[])));
+    assert_eq!(scenario.entries(), []);
+
+    scenario.list(corpus, &[10]);
+    scenario.search_next(&found(1, 1, &[]));
+    assert_eq!(scenario.entries().iter().map(|entry| entry.segment.0).collect::<Vec<_>>(), [2]);
+}
+
+#[test]
+fn releasing_a_reenabled_rule_alerts_for_a_file_that_arrived_while_it_was_disabled() {
+    let mut scenario = Scenario::new();
+    let corpus = scenario.put_corpus("files");
+    scenario.accept(Command::EnableFormat13);
+    scenario.accept(put_destination("hook", destination_spec(), true));
+    scenario.add_report("rules", true, "ada");
+    scenario.activate_report("rules");
+    commit(&mut scenario, disable_only(&["weak"]));
+    scenario.list(corpus, &[10]);
+    scenario.search_next(&clean());
+
+    scenario.respecify(corpus, |spec| spec.read_budget = Some(ReadBudget::Bytes(1)));
+    commit(&mut scenario, disable_only(&[]));
+    scenario.hold_report_rule();
+    scenario.search_next(&clean());
+    assert_eq!(scenario.coverage(corpus, REPORT).segments_lacking_rules().len(), 1);
+    scenario.approve_report();
+    scenario.search_next(&found(1, 1, &[]));
+    assert_eq!(scenario.entries().len(), 1);
 }
 
 #[test]

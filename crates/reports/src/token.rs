@@ -15,6 +15,8 @@ use indicators::IndicatorKind;
 /// doubles the length.
 const MAX_TEXT_BYTES: usize = 400;
 const ALPHANUMERIC: &str = "A-Za-z0-9";
+/// The characters of a URL that JSON encoders and HTML escape, each with its escape sequence.
+const URL_ESCAPES: [(char, &str); 3] = [('/', r"\/"), ('&', r"\u0026"), ('&', "&amp;")];
 
 /// The characters that make a token longer on one side. Each field is the content of a character class.
 #[derive(Clone, Copy)]
@@ -79,8 +81,7 @@ pub(crate) fn spellings(text: &str) -> Vec<String> {
 
 /// Returns the pattern definitions for a text indicator, each with its identifier and modifiers.
 pub(crate) fn patterns(kind: IndicatorKind, value: &str) -> Vec<String> {
-    let whole = searched_text(kind, value);
-    let text = &whole[..whole.floor_char_boundary(MAX_TEXT_BYTES)];
+    let text = searched_text(kind, value);
     let (left, right) = match kind {
         IndicatorKind::Ipv4 => (IPV4, IPV4),
         IndicatorKind::Ipv6 => IPV6,
@@ -93,23 +94,38 @@ pub(crate) fn patterns(kind: IndicatorKind, value: &str) -> Vec<String> {
         | IndicatorKind::Sha256
         | IndicatorKind::YaraRule => DOMAIN,
     };
-    // Anything may follow a URL that ends in `=` or `?`, or that was cut off.
-    let has_end = text.len() == whole.len() && !(kind == IndicatorKind::Url && text.ends_with(['=', '?', '&']));
+    // Anything may follow a URL that ends in `=` or `?`, and a text that is cut off.
+    let has_end = !(kind == IndicatorKind::Url && text.ends_with(['=', '?', '&']));
     let mut texts = spellings(text);
     texts.extend(text.parse().ok().filter(|_| kind == IndicatorKind::Ipv6).into_iter().flat_map(expanded));
+    if kind == IndicatorKind::Url {
+        texts.extend(escaped(&texts));
+    }
     texts.dedup();
     let mut patterns = Vec::new();
-    for (number, text) in texts.iter().enumerate() {
+    for (number, whole) in texts.iter().enumerate() {
+        let text = &whole[..whole.floor_char_boundary(MAX_TEXT_BYTES)];
         let suffix = if number == 0 { String::new() } else { format!("_{}", number + 1) };
         // With the flag `i`, the prefilter treats every byte above 0x7f as unknown.
         let flags = if text.is_ascii() { "is" } else { "s" };
         for (name, encoding) in [("text", Encoding::Utf8), ("utf16", Encoding::Utf16)] {
             let before = encoding.before(left, kind != IndicatorKind::FileName);
-            let after = if has_end { encoding.after(right) } else { String::new() };
+            let after = if has_end && text.len() == whole.len() { encoding.after(right) } else { String::new() };
             patterns.push(format!("${name}{suffix} = /{before}{}{after}/{flags}", encoding.literal(text)));
         }
     }
     patterns
+}
+
+/// Returns the spellings that `urls` have in JSON and HTML, where those differ.
+///
+/// Each is a pattern of its own, because an optional backslash would split the literal that the prefilter needs.
+fn escaped(urls: &[String]) -> Vec<String> {
+    let mut all = Vec::new();
+    for (plain, escape) in URL_ESCAPES {
+        all.extend(urls.iter().filter(|url| url.contains(plain)).map(|url| url.replace(plain, escape)));
+    }
+    all
 }
 
 /// Returns an address with all of its groups, without and with leading zeros.

@@ -137,7 +137,7 @@ fn one_command_finds_hashes_names_text_and_rules_with_their_hosts() {
 
 #[test]
 fn text_matches_whole_tokens_in_any_case_and_in_utf16() {
-    let cases: [(&str, &[&str], &[&str]); 6] = [
+    let cases: [(&str, &[&str], &[&str]); 7] = [
         (
             "moth.example.com",
             &["moth.example.com", "a.MOTH.example.com:443", "ask u@moth.example.com.", "%2F%2Fmoth.example.com%2F"],
@@ -147,8 +147,13 @@ fn text_matches_whole_tokens_in_any_case_and_in_utf16() {
         ("2001:db8::1", &["[2001:DB8::1]:443", "2001:db8:0:0:0:0:0:1"], &["2001:db8::12", "2001:db8::1:2"]),
         (
             "https://example.org/gate",
-            &["GET http://example.org/GATE?id=1"],
-            &["example.org/gateway", "example.org/gate.js"],
+            &["GET http://example.org/GATE?id=1", r#"{"url":"https:\/\/example.org\/gate"}"#],
+            &["example.org/gateway", "example.org/gate.js", r"example.org\/gateway"],
+        ),
+        (
+            "https://example.net/get?a=1&b=2",
+            &[r"example.net\/get?a=1&b=2", r"example.net/get?a=1\u0026b=2", "example.net/get?a=1&amp;b=2"],
+            &["example.net/get?a=1&amp;b=23"],
         ),
         (
             "mothloader.exe",
@@ -175,6 +180,18 @@ fn text_matches_whole_tokens_in_any_case_and_in_utf16() {
     let answer = Answer::of(&fixture, &["add", "iocs.txt"]);
     assert_eq!(cases.map(|(value, ..)| answer.paths(value)), expected[..]);
     assert_eq!(answer.code, Some(0));
+}
+
+#[test]
+fn second_yara_rule_of_a_name_is_unknown_and_does_not_get_the_findings_of_the_first() {
+    let fixture = CorpusFixture::start();
+    fixture.write("files/ws-1/notes", "a lantern");
+    let _worker = start(&fixture, &[]);
+    let [first, second] = ["lantern", "absent"].map(|it| format!("rule twin {{ strings: $a = {it:?} condition: $a }}"));
+    fixture.write("rules.yar", &format!("{first}\n{second}\n"));
+    let answer = Answer::of(&fixture, &["add", "rules.yar"]);
+    assert_eq!((answer.paths(&first), answer.paths(&second)), (set(["ws-1/notes"]), set([])));
+    assert_eq!(answer.reason(&second), "the rule does not compile: an earlier rule has the same name");
 }
 
 #[test]

@@ -11,7 +11,7 @@ use std::{
 use corpus::Manifest;
 use futures::{Stream, future::try_join_all, stream};
 use protocol::v1::{self, CoverageGapKind};
-use scheduling::{Corpus, Coverage, RulesetState, State};
+use scheduling::{Corpus, Coverage, Ruleset, RulesetState, State};
 use store::{Store, keys};
 use tonic::Status;
 use types::{CorpusId, Digest, Exception, FileOrdinal, HostPattern, RulesetVersion, SegmentOrdinal, Tenant};
@@ -137,8 +137,9 @@ impl Survey {
         segments.retain(|segment| !corpus.is_all_gone(SegmentOrdinal(*segment)));
         let hunts = hunts(&self.state, id, &corpus);
         let waiting: Vec<_> = hunts.iter().map(|(version, hunt)| (hunt.pending(*version, &corpus), *hunt)).collect();
+        let is_all_pending = waiting.is_empty() || awaits_full_scan(&self.state, id, &corpus);
         let is_pending = |segment: &u32| {
-            waiting.is_empty()
+            is_all_pending
                 || waiting
                     .iter()
                     .any(|(all, hunt)| all.contains(*segment) || hunt.lacks_rules(SegmentOrdinal(*segment)))
@@ -229,10 +230,24 @@ impl Survey {
 fn hunts<'s>(state: &'s State, id: CorpusId, corpus: &Corpus) -> Vec<(RulesetVersion, &'s Coverage)> {
     let all = state.coverage_of(id).filter_map(|(ruleset, coverage)| {
         let ruleset = state.ruleset(ruleset)?;
-        let is_selected = ruleset.state != RulesetState::Retired && ruleset.corpora.contains(&corpus.key.name);
-        (is_selected && !ruleset.is_inactive_report()).then(|| (ruleset.current().number, coverage))
+        applies_to(ruleset, corpus).then(|| (ruleset.current().number, coverage))
     });
     all.collect()
+}
+
+/// Returns whether the findings of a corpus depend on a ruleset, which may be paused.
+fn applies_to(ruleset: &Ruleset, corpus: &Corpus) -> bool {
+    let is_selected = ruleset.key.tenant == corpus.key.tenant && ruleset.corpora.contains(&corpus.key.name);
+    is_selected && ruleset.state != RulesetState::Retired && !ruleset.is_inactive_report()
+}
+
+/// Returns whether some ruleset has yet to start on the corpus, or on its archives.
+///
+/// A paused ruleset gets its hunt in a new corpus, and its rescan of archives, only when it is resumed.
+fn awaits_full_scan(state: &State, id: CorpusId, corpus: &Corpus) -> bool {
+    let misses_archives = |coverage: &Coverage| corpus.spec.archives.is_some() && !coverage.opens_archives();
+    let mut rulesets = state.rulesets().filter(|(_, ruleset)| applies_to(ruleset, corpus));
+    rulesets.any(|(ruleset, _)| state.coverage(id, ruleset).is_none_or(misses_archives))
 }
 
 fn manifest_of(part: &Part, segment: SegmentOrdinal) -> Result<Digest, Status> {

@@ -6,11 +6,15 @@ use corpus::{CatalogEntry, FileEntry, Manifest, encode_catalog};
 use futures::TryStreamExt as _;
 use protocol::v1;
 use scheduling::{
-    AttemptResult, Command, Event, Grant, ListedRange, ListingResult, NewRange, ScanDone, SegmentGrant, State, Work,
+    AttemptResult, Command, Event, Grant, ListedRange, ListingResult, NewRange, RulesetState, ScanDone, SegmentGrant,
+    State, Work,
 };
 use store::keys;
 use testbucket::Bucket;
-use types::{CorpusId, CorpusSpec, Exception, FileOrdinal, LeaseId, RulesetId, SegmentOrdinal, Skipped};
+use types::{
+    ArchiveLimits, CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, Exception, FileOrdinal, LeaseId, Priority,
+    RulesetId, RulesetKey, SegmentOrdinal, Skipped,
+};
 
 use super::{Cache, Survey};
 use crate::testing::fixtures::{SESSION, commit, state_with};
@@ -20,6 +24,8 @@ const CORPUS: CorpusId = CorpusId(1);
 /// A corpus with the pattern `{host}/`, and a ruleset.
 struct Fleet {
     state: State,
+    /// The corpus that is listed and scanned.
+    corpus: CorpusId,
     index: u64,
     bucket: Bucket,
     cache: Arc<Cache>,
@@ -33,7 +39,7 @@ impl Fleet {
     fn new() -> Self {
         let state = state_with(&[("red", 0)]);
         let stored = state.corpus(CORPUS).unwrap().clone();
-        let mut fleet = Self { state, index: 100, bucket: Bucket::in_memory(), cache: Arc::default() };
+        let mut fleet = Self { state, corpus: CORPUS, index: 100, bucket: Bucket::in_memory(), cache: Arc::default() };
         let spec = CorpusSpec { host_pattern: Some("{host}".parse().unwrap()), ..stored.spec };
         fleet.commit(Command::PutCorpus { key: stored.key, spec });
         fleet
@@ -42,6 +48,11 @@ impl Fleet {
     fn commit(&mut self, command: Command) -> Option<Event> {
         self.index += 1;
         commit(&mut self.state, self.index, command)
+    }
+
+    fn set_state(&mut self, ruleset: RulesetId, state: RulesetState) {
+        let key = self.state.ruleset(ruleset).unwrap().key.clone();
+        self.commit(Command::SetRulesetState { key, state });
     }
 
     fn grant(&mut self, work: Work) -> LeaseId {
@@ -60,7 +71,7 @@ impl Fleet {
             self.bucket.store().put(&keys::manifest(&digest), bytes).await.unwrap();
             descriptors.push(manifest.descriptor());
         }
-        let lease = self.grant(Work::List { corpus: CORPUS });
+        let lease = self.grant(Work::List { corpus: self.corpus });
         let gone = vec![(SegmentOrdinal(0), gone.iter().copied().map(FileOrdinal).collect())];
         self.commit(Command::AppendSegments { lease, segments: descriptors, gone });
         self.commit(Command::SettleListing { lease, result: ListingResult::Done { skipped: Skipped::default() } });
@@ -73,7 +84,7 @@ impl Fleet {
 
     fn settle(&mut self, segment: u32, done: ScanDone) {
         let (segment, rulesets) = (SegmentOrdinal(segment), vec![RulesetId(1)]);
-        let grants = vec![SegmentGrant { session: SESSION, corpus: CORPUS, segment, rulesets }];
+        let grants = vec![SegmentGrant { session: SESSION, corpus: self.corpus, segment, rulesets }];
         self.commit(Command::GrantSegments { grants });
         let outcome = AttemptResult::Done(done);
         let lease = LeaseId { index: self.index, slot: 0 };
@@ -121,6 +132,44 @@ async fn rule_failure_is_reported_for_the_hosts_of_its_segment() {
     fleet.settle(0, ScanDone { rule_failures, ..ScanDone::default() });
     fleet.scan(1, &[]);
     assert_eq!(fleet.survey("").await, ["a 0: 1 0 0", "a rule failed", "b 1: 1 0 0"]);
+}
+
+#[tokio::test]
+async fn files_wait_for_a_ruleset_that_was_paused_before_their_corpus_was_added() {
+    let mut fleet = Fleet::new();
+    let stored = fleet.state.corpus(CORPUS).unwrap().clone();
+    fleet.commit(Command::PutRuleset {
+        key: RulesetKey { tenant: stored.key.tenant.clone(), name: "second".parse().unwrap() },
+        digest: Digest::of(b"second"),
+        units: vec![Digest::of(b"second")],
+        corpora: CorpusSelection::All,
+        source_bytes: 1,
+        priority: Priority::default(),
+        engine: types::Engine::Libyara,
+        by: None,
+    });
+    fleet.set_state(RulesetId(2), RulesetState::Paused);
+    let key = CorpusKey { name: "later".parse().unwrap(), ..stored.key };
+    fleet.commit(Command::PutCorpus { key, spec: CorpusSpec { url: "file:///later".to_owned(), ..stored.spec } });
+    fleet.corpus = CorpusId(2);
+    fleet.list(&[&["a/1"]], &[]).await;
+    fleet.scan(0, &[]);
+    assert_eq!(fleet.survey("").await, ["a 0: 0 1 0"]);
+    fleet.set_state(RulesetId(2), RulesetState::Retired);
+    assert_eq!(fleet.survey("").await, ["a 0: 1 0 0"]);
+}
+
+#[tokio::test]
+async fn files_wait_for_a_ruleset_that_was_paused_before_archives_were_opened() {
+    let mut fleet = Fleet::new();
+    fleet.list(&[&["a/1.zip"]], &[]).await;
+    fleet.scan(0, &[]);
+    fleet.set_state(RulesetId(1), RulesetState::Paused);
+    assert_eq!(fleet.survey("").await, ["a 0: 1 0 0"]);
+    let stored = fleet.state.corpus(CORPUS).unwrap().clone();
+    let spec = CorpusSpec { archives: Some(ArchiveLimits::DEFAULT), ..stored.spec };
+    fleet.commit(Command::PutCorpus { key: stored.key, spec });
+    assert_eq!(fleet.survey("").await, ["a 0: 0 1 0"]);
 }
 
 #[tokio::test]

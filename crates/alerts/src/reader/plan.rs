@@ -86,8 +86,7 @@ impl ReadPlan {
 
     /// Copies the host patterns of the tenant's corpora, so that alerts name their hosts.
     pub(crate) fn with_hosts(self, state: &State) -> Self {
-        let own = state.corpora().filter(|(_, corpus)| corpus.key.tenant == self.tenant);
-        let patterns = own.filter_map(|(_, it)| Some((it.key.name.to_string(), it.spec.host_pattern.clone()?)));
+        let patterns = state.host_patterns(&self.tenant).into_iter().map(|(name, it)| (name.to_string(), it.clone()));
         let hosts = Arc::new(patterns.collect());
         Self { hosts, ..self }
     }

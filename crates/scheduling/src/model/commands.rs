@@ -183,7 +183,10 @@ impl Model {
             return Vec::new();
         };
         let mut events = self.end_leases(|work| work.corpus() == id);
-        self.corpora.remove(&id);
+        let pattern = self.corpora.remove(&id).and_then(|row| row.spec.host_pattern);
+        if let Some(rows) = self.triage.tenants.get_mut(&key.tenant) {
+            rows.on_corpus_removed(&key.name, pattern);
+        }
         self.segments.retain(|(corpus, _), _| *corpus != id);
         self.manifests.retain(|(corpus, _)| *corpus != id);
         self.gone.retain(|(corpus, ..)| *corpus != id);

@@ -145,6 +145,8 @@ impl Model {
             let pins = triage.pins().flat_map(|(pin, findings)| findings.iter().map(move |finding| (finding, pin)));
             let rows = self.triage.tenants.get(tenant).into_iter().flat_map(|rows| &rows.pins);
             differences.compare_all("pin of finding", pins, rows);
+            let rows = self.triage.tenants.get(tenant).into_iter().flat_map(|rows| &rows.removed_patterns);
+            differences.compare_all("host pattern of removed corpus", triage.removed_patterns().iter(), rows);
         }
         let of_tenant = |tenant| state.tokens(tenant).map(move |(digest, token)| ((tenant, digest), token));
         let rows = self.triage.tokens.iter().map(|((tenant, digest), token)| ((tenant, digest), token));

@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use types::{Digest, Tenant, Timestamp};
+use types::{Digest, HostPattern, Name, Tenant, Timestamp};
 
 use super::{Model, commands::malformed};
 use crate::{
@@ -41,6 +41,8 @@ pub(super) struct TriageRows {
     pub(super) history: BTreeMap<(u128, u64), Arc<Decision>>,
     /// The pinned object of each started finding that has one.
     pub(super) pins: BTreeMap<u128, Pin>,
+    /// The last host patterns of removed corpora.
+    pub(super) removed_patterns: BTreeMap<Name, HostPattern>,
 }
 
 impl TriageTables {
@@ -56,6 +58,7 @@ impl TriageTables {
             let (started_at, revision, purged_at) = (triage.started_at(), triage.revision(), triage.oldest_revision());
             let mut rows =
                 TriageRows { started_at, revision, purged_at, findings: findings.collect(), ..TriageRows::default() };
+            rows.removed_patterns.clone_from(triage.removed_patterns());
             for (pin, findings) in triage.pins() {
                 rows.pins.extend(findings.iter().map(|finding| (*finding, pin.clone())));
             }
@@ -88,6 +91,15 @@ impl TriageRows {
             TriageChange { revision: *revision, decision: Decision::clone(decision), findings }
         });
         changes.collect()
+    }
+
+    pub(super) fn on_corpus_removed(&mut self, corpus: &Name, pattern: Option<HostPattern>) {
+        let pinned: BTreeSet<&Name> = self.pins.values().map(|pin| &pin.corpus).collect();
+        let has_unpinned = self.findings.iter().any(|(id, (_, it))| it.is_started() && !self.pins.contains_key(id));
+        self.removed_patterns.retain(|name, _| name != corpus && pinned.contains(name));
+        if let Some(pattern) = pattern.filter(|_| has_unpinned || pinned.contains(corpus)) {
+            self.removed_patterns.insert(corpus.clone(), pattern);
+        }
     }
 
     fn unpin_ended(&mut self) {

@@ -374,7 +374,10 @@ impl State {
             self.take_lease(lease, events); // late results will be rejected
         }
         self.forget_alert_history(id, None);
-        self.corpora.remove(&id);
+        let pattern = self.corpora.remove(&id).and_then(|corpus| corpus.spec.host_pattern.clone());
+        if let Some(triage) = self.triage.get_mut(&key.tenant) {
+            Arc::make_mut(triage).on_corpus_removed(&key.name, pattern);
+        }
         self.prefixes.outside.remove(&id);
         self.coverage.retain(|(corpus, _), _| *corpus != id);
         self.ended.retain(|(corpus, _), _| *corpus != id);

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use types::{AlertFormat, DestinationKey, Tenant};
+use types::{AlertFormat, CorpusKey, DestinationKey, HostPattern, Name, Tenant};
 
 use super::{State, malformed};
 use crate::{ASSIGNEES_FORMAT, Pin, PinFindings, Rejection, ScanAttempt, SetTriage, Triage, TriageEntry, UpdateTriage};
@@ -23,6 +23,21 @@ impl State {
     pub fn kept_objects(&self, tenant: &Tenant) -> impl Iterator<Item = (&Pin, &BTreeSet<u128>)> {
         let pins = self.triage(tenant).into_iter().flat_map(Triage::pins);
         pins.filter(move |(pin, _)| !self.is_result(&pin.attempt(tenant)))
+    }
+
+    /// Returns the host patterns that apply to a tenant's findings, by corpus name.
+    pub fn host_patterns(&self, tenant: &Tenant) -> Vec<(&Name, &HostPattern)> {
+        let own = self.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant);
+        let existing = own.filter_map(|(_, it)| Some((&it.key.name, it.spec.host_pattern.as_ref()?)));
+        existing.chain(self.kept_host_patterns(tenant)).collect()
+    }
+
+    /// Returns the last host patterns of the removed corpora that have kept findings. A new corpus of the same name
+    /// overrules its predecessor.
+    pub fn kept_host_patterns(&self, tenant: &Tenant) -> Vec<(&Name, &HostPattern)> {
+        let Some(triage) = self.triage(tenant) else { return Vec::new() };
+        let exists = |name: &Name| self.corpus_id(&CorpusKey { tenant: tenant.clone(), name: name.clone() }).is_some();
+        triage.removed_patterns().iter().filter(|(name, _)| !exists(name) && triage.has_pins_in(name)).collect()
     }
 
     /// Returns whether the findings object of `attempt` is among the results.

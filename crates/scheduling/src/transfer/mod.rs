@@ -172,6 +172,7 @@ impl Contents {
             .corpora
             .iter()
             .any(|it| it.corpus.spec.host_pattern.is_some() || !it.corpus.gone_times.is_empty())
+            || self.triage.as_deref().is_some_and(|triage| !triage.removed_patterns().is_empty())
         {
             crate::HOSTS_FORMAT
         } else if self.uses_read_budgets() {

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use types::Timestamp;
+use types::{HostPattern, Name, Timestamp};
 
 use super::{
     Decision, MAX_TRIAGE_TEXT_BYTES, MAX_TRIAGED_FINDINGS, Pin, TriageChange, TriageState, UpdateTriage,
@@ -37,6 +37,9 @@ pub struct Triage {
     /// The objects that hold started findings. Added in log format 13.
     #[serde(default, skip_serializing_if = "Pins::is_empty")]
     pins: Pins,
+    /// The last host patterns of removed corpora, which name the hosts of their kept findings. Added in log format 13.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    removed_patterns: BTreeMap<Name, HostPattern>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -53,7 +56,17 @@ impl Triage {
     pub(crate) fn new(started_at: Timestamp) -> Self {
         let (findings, decisions) = (PagedMap::new(), PagedMap::new());
         let (history, pins) = (History::default(), Pins::default());
-        Self { started_at, revision: 0, purged_at: 0, findings, decisions, text_bytes: 0, history, pins }
+        Self {
+            started_at,
+            revision: 0,
+            purged_at: 0,
+            findings,
+            decisions,
+            text_bytes: 0,
+            history,
+            pins,
+            removed_patterns: BTreeMap::new(),
+        }
     }
 
     /// Returns the time of the first decision.
@@ -119,6 +132,26 @@ impl Triage {
     pub fn has_unpinned(&self) -> bool {
         let started = self.decisions.iter().filter(|(_, stored)| stored.decision.is_started());
         started.map(|(_, stored)| stored.findings).sum::<usize>() > self.pins.finding_count()
+    }
+
+    /// Returns whether some pinned object belongs to a corpus of this name.
+    pub(crate) fn has_pins_in(&self, corpus: &Name) -> bool {
+        self.pins().any(|(pin, _)| pin.corpus == *corpus)
+    }
+
+    /// Returns the stored host patterns of removed corpora. Some may no longer have a pin.
+    pub(crate) fn removed_patterns(&self) -> &BTreeMap<Name, HostPattern> {
+        &self.removed_patterns
+    }
+
+    /// Stores the host pattern of a corpus that is being removed, and drops the patterns that no pin needs.
+    pub(crate) fn on_corpus_removed(&mut self, corpus: &Name, pattern: Option<HostPattern>) {
+        let mut patterns = std::mem::take(&mut self.removed_patterns);
+        patterns.retain(|name, _| name != corpus && self.has_pins_in(name));
+        // A started finding may get its pin only after the removal.
+        let needed = pattern.filter(|_| self.has_pins_in(corpus) || self.has_unpinned());
+        patterns.extend(needed.map(|pattern| (corpus.clone(), pattern)));
+        self.removed_patterns = patterns;
     }
 
     /// Pins those of `findings` that are started.

@@ -70,6 +70,16 @@ fn hosts_show_in_every_interface_without_a_rescan() {
     places_have_their_own_times(&web, &analyst);
     web.login("viewer", Some("default")).get(&format!("{T}/hosts")).error(403);
     assert_eq!(web.admin().get("/tenants/blue/hosts/WS-A").ok()["status"], "unknown");
+    host_of_kept_finding_outlives_its_corpus(&web, &analyst);
+}
+
+fn host_of_kept_finding_outlives_its_corpus(web: &Web, analyst: &Client) {
+    let start = json!({"filter": {"host": ["WS-A"]}, "state": "in_progress"});
+    assert_eq!(analyst.post(&format!("{T}/findings/triage"), &start).ok()["updated"], 1);
+    web.cluster.ok(&["corpus", "remove", "fleet"]);
+    let hosts = || rows(&get(analyst, "/hosts")["items"], &["/name", "/status"]);
+    eventually("only the host with open work is listed", || hosts() == json!([["WS-A", "open_findings"]]));
+    assert_eq!(web.cluster.objects(&["host", "show", "WS-A"])[0]["findings"]["open"], 1);
 }
 
 fn host_is_not_clean_before_a_scan(web: &Web, analyst: &Client) {

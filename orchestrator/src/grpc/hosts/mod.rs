@@ -16,8 +16,7 @@ use crate::cell::path_of;
 
 /// Returns the host patterns of a tenant's corpora, as `Policy/GetPolicy` reports them.
 pub(super) fn patterns(state: &State, tenant: &Tenant) -> HashMap<String, String> {
-    let own = state.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant);
-    own.filter_map(|(_, it)| Some((it.key.name.to_string(), it.spec.host_pattern.as_ref()?.to_string()))).collect()
+    state.host_patterns(tenant).into_iter().map(|(name, pattern)| (name.to_string(), pattern.to_string())).collect()
 }
 
 /// Names the hosts of the paths that workers report.

@@ -66,6 +66,10 @@ impl Survey {
                 next_ordinal: corpus.next_ordinal().0,
             });
         }
+        // A removed corpus has no files to count, but its kept findings have hosts.
+        for (name, _) in state.kept_host_patterns(tenant) {
+            corpora.push(v1::HostCorpus { name: name.to_string(), has_pattern: true, ..Default::default() });
+        }
         let unscanned_left = if host.is_empty() { 0 } else { MAX_UNSCANNED_FILES };
         let host = (!host.is_empty()).then_some(host);
         Self { store, cache, state, host, corpora, remaining, current: None, unscanned_left }

@@ -73,6 +73,7 @@ fn snapshots_backups_and_moves_keep_all_tenant_state() {
             cell_with_feed_details(1),
             cell_with_feed_details(2),
             cell_with_hosts(),
+            cell_with_removed_corpus(),
             cell_with_triage_events(),
         ])
         .enumerate()
@@ -272,6 +273,19 @@ fn cell_with_hosts() -> Scenario {
     let (listing, gone) = (scenario.start_listing(corpus), vec![(SegmentOrdinal(0), vec![types::FileOrdinal(3)])]);
     scenario.accept(Command::AppendSegments { lease: listing.lease, segments: Vec::new(), gone });
     scenario.finish_listing(&listing);
+    scenario.accept(join("source"));
+    scenario
+}
+
+/// Returns a cell that keeps the host pattern of a removed corpus for a started finding.
+fn cell_with_removed_corpus() -> Scenario {
+    let (mut scenario, corpus, _) = Scenario::with_segments(1);
+    let stored = scenario.state.corpus(corpus).unwrap().clone();
+    let spec = types::CorpusSpec { host_pattern: Some("*/{host}".parse().unwrap()), ..stored.spec };
+    scenario.accept(Command::PutCorpus { key: stored.key.clone(), spec });
+    let (tenant, state, user) = (Tenant::default(), TriageState::InProgress, "ada".to_owned());
+    scenario.accept(Command::SetTriage(SetTriage { tenant, findings: vec![1], state, note: None, user }));
+    scenario.accept(Command::DeleteCorpus { key: stored.key });
     scenario.accept(join("source"));
     scenario
 }

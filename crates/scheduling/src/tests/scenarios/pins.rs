@@ -1,6 +1,6 @@
 //! Pins of started findings.
 
-use types::{LeaseId, RulesetVersion, SegmentOrdinal, Tenant};
+use types::{CorpusKey, CorpusSpec, LeaseId, RulesetVersion, SegmentOrdinal, Tenant};
 
 use crate::{
     Command, PINS_FORMAT, Pin, PinFindings, TenantObject,
@@ -67,4 +67,30 @@ fn pinned_object_moves_with_its_tenant() {
     assert_eq!(copy.objects(), objects);
     assert_eq!(copy.objects_since(&before), objects);
     assert!(copy.objects_since(&copy).is_empty());
+}
+
+#[test]
+fn removed_corpus_keeps_its_host_pattern_while_it_has_kept_findings() {
+    let (mut scenario, corpus, _) = Scenario::with_segments(1);
+    let (tenant, plain) = (Tenant::default(), scenario.state.corpus(corpus).unwrap().spec.clone());
+    let key = CorpusKey { tenant: tenant.clone(), name: object(7).corpus };
+    let patterns = |scenario: &Scenario| -> Vec<String> {
+        scenario.state.host_patterns(&tenant).iter().map(|(name, pattern)| format!("{name} {pattern}")).collect()
+    };
+    let spec = CorpusSpec { host_pattern: Some("{host}/".parse().unwrap()), ..plain.clone() };
+    scenario.accept(Command::PutCorpus { key: key.clone(), spec });
+    scenario.accept(update(1, InProgress, "", ""));
+    scenario.accept(pin(&[1], 7));
+    scenario.accept(Command::DeleteCorpus { key: key.clone() });
+    scenario.state = crate::State::decode(&scenario.state.encode()).unwrap();
+    assert_eq!(patterns(&scenario), ["removed {host}/"]);
+    let moved = scenario.state.export(&tenant).to_scratch_state();
+    assert_eq!(moved.host_patterns(&tenant), scenario.state.host_patterns(&tenant));
+
+    scenario.accept(update(1, Resolved, "", ""));
+    assert!(patterns(&scenario).is_empty());
+    scenario.accept(update(1, InProgress, "", ""));
+    scenario.accept(pin(&[1], 7));
+    scenario.accept(Command::PutCorpus { key, spec: plain });
+    assert!(patterns(&scenario).is_empty(), "the new corpus has no pattern");
 }

@@ -9,6 +9,11 @@ use super::{archives, bytes, count, elapsed, plural, skipped, utc};
 
 /// Formats a receipt as text: a heading, then the file count of each outcome and the total.
 pub fn text(receipt: &Receipt<'_>) -> String {
+    text_with_setting(receipt, false)
+}
+
+/// Like [`text`], if it is known whether the corpus opens archives. A paused hunt keeps its earlier setting.
+pub fn text_with_setting(receipt: &Receipt<'_>, corpus_opens_archives: bool) -> String {
     let mut lines = vec![
         format!("{} in {}: {}", receipt.ruleset, receipt.corpus, receipt.state.replace('_', " ")),
         format!("  rules    version {}, sha256:{}", receipt.version, receipt.digest),
@@ -39,7 +44,11 @@ pub fn text(receipt: &Receipt<'_>) -> String {
         let excluded = plural(receipt.index_excluded, "clean file");
         lines.push(format!("  not read: {excluded}, excluded by the content index"));
     }
-    let how_to_enable = format!("to open them: dragnet corpus set {} --archives", receipt.corpus);
+    let how_to_enable = if corpus_opens_archives && receipt.state == "paused" {
+        format!("to open them: dragnet rules resume {}", receipt.ruleset)
+    } else {
+        format!("to open them: dragnet corpus set {} --archives", receipt.corpus)
+    };
     lines.extend(archives::line(&receipt.archives, &how_to_enable));
     lines.extend(receipt.formats_rescan.map(|rescan| format!("  rescan    {}", formats_rescan(rescan))));
     if receipt.missing_files > 0 {
@@ -220,6 +229,15 @@ mod tests {
         let hunt = v1::Hunt { archives: None, ..hunt() };
         let expected = "adds up\n  archives  not opened; to open them: dragnet corpus set programs --archives";
         assert!(text(&Receipt::from_hunt(&hunt).unwrap()).ends_with(expected));
+    }
+
+    #[test]
+    fn paused_hunt_is_told_to_resume_if_its_corpus_opens_archives() {
+        let hunt = v1::Hunt { archives: None, state: v1::HuntState::Paused.into(), ..hunt() };
+        let receipt = Receipt::from_hunt(&hunt).unwrap();
+        let resume = format!("not opened; to open them: dragnet rules resume {}", receipt.ruleset);
+        assert!(text_with_setting(&receipt, true).ends_with(&resume));
+        assert!(text_with_setting(&receipt, false).ends_with("dragnet corpus set programs --archives"));
     }
 
     #[test]

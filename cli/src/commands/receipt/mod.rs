@@ -4,11 +4,11 @@
 mod exceptions;
 
 use anyhow::{Result, bail};
-use client::{names, receipt::Receipt};
+use client::{Cluster, names, receipt::Receipt};
 use types::Name;
 
 use super::{Context, alerts::view, hunt::NO_HUNTS};
-use crate::{render::receipt::text, report::notify};
+use crate::{render::receipt::text_with_setting, report::notify};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -59,6 +59,9 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     if receipts.is_empty() {
         bail!("there is no such hunt; `dragnet hunt list` shows all hunts");
     }
+    let is_in_doubt = !ctx.out.is_json() && receipts.iter().any(|it| it.state == "paused" && !it.archives.enabled);
+    let opening = if is_in_doubt { corpora_that_open_archives(&ctx.cluster).await } else { Vec::new() };
+    let text = |it: &Receipt<'_>| text_with_setting(it, opening.iter().any(|corpus| corpus == it.corpus));
     for (index, receipt) in receipts.iter().enumerate() {
         match (ctx.out.is_json(), index) {
             (true, _) => ctx.out.object(receipt)?,
@@ -74,6 +77,12 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         bail!("the file counts in a receipt do not add up; this is a bug, please report it with the output above");
     }
     Ok(())
+}
+
+/// Returns the names of the corpora that open archives, or none on failure, because receipts work without a leader.
+async fn corpora_that_open_archives(cluster: &Cluster) -> Vec<String> {
+    let corpora = cluster.corpora().await.unwrap_or_default();
+    corpora.into_iter().filter(|it| it.archives.is_some()).filter_map(|it| Some(it.key?.name)).collect()
 }
 
 async fn only_destinations(ctx: &mut Context) -> Result<()> {

@@ -117,13 +117,19 @@ impl Gaps {
         };
         let Evidence { hash_gaps: hashes, name_gaps: names, finding_gaps: mut pass, .. } = evidence;
         pass.extend(status.gaps.take().unwrap_or_default().gaps.into_iter().map(convert));
-        let known: HashSet<&str> = entries.iter().filter_map(|entry| entry.rule.as_deref()).collect();
+        let known: HashMap<&str, &str> =
+            entries.iter().filter_map(|entry| Some((entry.rule.as_deref()?, entry.indicator.name()))).collect();
         let mut by_rule = HashMap::<String, Vec<Gap>>::new();
         for v1::RulesGap { rules, gap } in std::mem::take(&mut status.rule_gaps) {
             let gap = convert(gap.unwrap_or_default());
             for rule in rules {
-                if known.contains(rule.as_str()) {
-                    by_rule.entry(rule).or_default().push(gap.clone());
+                if let Some(indicator) = known.get(rule.as_str()) {
+                    let mut own = gap.clone();
+                    if own.kind == GapKind::RuleDisabled {
+                        own.message = format!("the rule for {indicator} is disabled");
+                        own.action = Some(format!("enable rule {rule}, and run `dragnet report refresh {report}`"));
+                    }
+                    by_rule.entry(rule).or_default().push(own);
                 } else if gap.kind == GapKind::RuleFailed {
                     // A failure may name a group of rules.
                     pass.push(gap.clone());
@@ -232,6 +238,22 @@ mod tests {
         ];
         let gaps = Gaps::new(&"report-a".parse().unwrap(), &entries.each_ref(), evidence, &mut status);
         entries.each_ref().map(|entry| result(entry, Places::default(), &gaps, 0).verdict == Verdict::Unknown)
+    }
+
+    #[test]
+    fn disabled_rule_is_named_with_its_indicator() {
+        let entries = [
+            entry(IndicatorKind::Domain, "a.example", Some("domain_a")),
+            entry(IndicatorKind::Domain, "b.example", Some("domain_b")),
+        ];
+        let rules = vec!["domain_a".to_owned(), "domain_b".to_owned()];
+        let rule_gaps = vec![v1::RulesGap { rules, gap: Some(v1::CoverageGap::new(GapKind::RuleDisabled, "", 0)) }];
+        let mut status = v1::GetReportResponse { rule_gaps, ..Default::default() };
+        let gaps = Gaps::new(&"report-a".parse().unwrap(), &entries.each_ref(), Evidence::default(), &mut status);
+        let gaps = gaps.into_list();
+        let messages: Vec<_> = gaps.iter().map(|gap| gap.message.as_str()).collect();
+        assert_eq!(messages, ["the rule for a.example is disabled", "the rule for b.example is disabled"]);
+        assert_eq!(gaps[1].action.as_deref(), Some("enable rule domain_b, and run `dragnet report refresh report-a`"));
     }
 
     #[test]

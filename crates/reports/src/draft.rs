@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 
 use crate::{
     Error, MAX_INDICATORS, ReportIndicator,
-    exclusions::{commonness, host_of, is_within},
+    exclusions::{WELL_KNOWN, commonness, host_of, is_shared, is_trusted, is_within},
     indicator::{MAX_TITLE_CHARS, one_line},
     yara,
 };
@@ -93,7 +93,9 @@ impl<'a> Context<'a> {
         let defangs = defanged > network.iter().filter(|(it, _)| !it.defanged && it.kind != IndicatorKind::Url).count();
         let is_publisher = |position: usize, found: &Indicator| {
             let label = found.label.to_lowercase();
-            let is_in_heading = defangs && (position == 0 || found.value.starts_with("www."));
+            // Many reports cite well-known sites, so position and spelling say nothing about those.
+            let is_cited = host_of(found).is_some_and(|(host, _)| is_shared(host) || is_trusted(host));
+            let is_in_heading = defangs && !is_cited && (position == 0 || found.value.starts_with("www."));
             let is_name = matches!(found.kind, IndicatorKind::Domain | IndicatorKind::Url);
             is_name && !found.defanged && (is_in_heading || PUBLISHER_MARKS.iter().any(|mark| label.contains(mark)))
         };
@@ -122,9 +124,15 @@ impl<'a> Context<'a> {
         }
         let host = host_of(indicator).map(|(host, _)| host);
         // Nobody defangs their own address.
-        let is_own = |host| !indicator.defanged && self.publishers.iter().any(|domain| is_within(host, domain));
-        if host.is_some_and(is_own) {
-            return Some("the publisher's own domain");
+        if let Some(host) = host.filter(|_| !indicator.defanged) {
+            let mut publishers = self.publishers.iter().filter(|domain| is_within(host, domain));
+            // A publisher has only an account on a shared service, and owns none of its domain.
+            if is_shared(host) && publishers.next().is_some() {
+                return Some(WELL_KNOWN);
+            }
+            if publishers.any(|domain| !is_shared(domain)) {
+                return Some("the publisher's own domain");
+            }
         }
         commonness(indicator).or(match indicator.role {
             _ if indicator.kind.is_hash() || indicator.kind == IndicatorKind::YaraRule => None,
@@ -204,6 +212,20 @@ mod tests {
         let published = Document { publisher_domains: vec!["a.example.net".to_owned()], ..list };
         assert_reasons(&published, &[("a.example.net", Some("the publisher's own domain"))]);
         assert_eq!(ReportDraft::new(&published, Some("moth.v2.pdf")).unwrap().title, "moth.v2");
+    }
+
+    #[test]
+    fn well_known_domain_is_the_publisher_only_if_the_document_says_so() {
+        let report = document(
+            "See https://twitter.com/moth/status/1\nSee www.mitre.org\nC2 moth[.]example[.]com\nC2 203.0.113[.]7\n\
+             C2 203.0.113[.]8\n",
+        );
+        assert_reasons(&report, &[("twitter.com", Some(WELL_KNOWN)), ("www.mitre.org", Some(WELL_KNOWN))]);
+        let publisher_domains = vec!["mitre.org".to_owned(), "twitter.com".to_owned()];
+        assert_reasons(
+            &Document { publisher_domains, ..report },
+            &[("twitter.com", Some(WELL_KNOWN)), ("www.mitre.org", Some("the publisher's own domain"))],
+        );
     }
 
     #[test]

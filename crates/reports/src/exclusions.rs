@@ -6,6 +6,8 @@ use indicators::{Indicator, IndicatorKind};
 
 use crate::token;
 
+/// The reason for leaving out a trusted site or a shared service.
+pub(crate) const WELL_KNOWN: &str = "a well-known domain";
 /// Sites that reports cite, or that most software contacts. Their subdomains are equally harmless.
 const TRUSTED_SITES: &str = "adobe.com apache.org apple.com bing.com bleepingcomputer.com checkpoint.com cisa.gov \
     cisco.com creativecommons.org crowdstrike.com cve.org debian.org digicert.com elastic.co eset.com fortinet.com \
@@ -85,9 +87,17 @@ pub(crate) fn commonness(indicator: &Indicator) -> Option<&'static str> {
         let is_resolver = contains(PUBLIC_RESOLVERS, host).then_some("a public DNS resolver");
         return is_local(address).then_some("a private or reserved address").or(is_resolver);
     }
-    let is_shared = !has_path && contains(SHARED_HOSTS, host.strip_prefix("www.").unwrap_or(host));
-    let is_trusted = TRUSTED_SITES.split_whitespace().any(|site| is_within(host, site));
-    (is_shared || is_trusted || host == "localhost").then_some("a well-known domain")
+    ((!has_path && is_shared(host)) || is_trusted(host) || host == "localhost").then_some(WELL_KNOWN)
+}
+
+/// Returns whether `host` is a service on which anyone can publish.
+pub(crate) fn is_shared(host: &str) -> bool {
+    contains(SHARED_HOSTS, host.strip_prefix("www.").unwrap_or(host))
+}
+
+/// Returns whether `host` belongs to a site that reports cite, or that most software contacts.
+pub(crate) fn is_trusted(host: &str) -> bool {
+    TRUSTED_SITES.split_whitespace().any(|site| is_within(host, site))
 }
 
 fn is_common_name(name: &str) -> bool {

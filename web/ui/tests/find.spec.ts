@@ -136,8 +136,14 @@ test("looks up a list that is chosen or dropped", async ({ page, signIn }) => {
   const report = `<html><script>id = "${md5("c")}"</script><p>${md5(IMPLANT).replace(/.{16}/, "$&<wbr>")} 203.0.113[.]7`;
   const upload = { name: "report.html.gz", mimeType: "application/gzip", buffer: gzipSync(report) };
   await page.getByRole("search").locator("input[type=file]").setInputFiles(upload);
-  await expect(hashes).toHaveText([md5(IMPLANT)]);
+  await expect(page.getByRole("region", { name: "MD5 look-up" })).toContainText(md5(IMPLANT));
   await expect(page.getByRole("status").filter({ hasText: "report.html.gz: left out 1 IPv4 address" })).toBeVisible();
+
+  const offer = page.getByRole("button", { name: "Check as a report" });
+  await expect(offer).toBeVisible();
+  await page.goBack();
+  await expect(hashes).toHaveText(list);
+  await expect(offer).toBeHidden();
 });
 
 test("a list may have any encoding, and the server reads what is not text", async () => {
@@ -182,6 +188,8 @@ test("the last response has the verdict and the gaps, and the counts add up", ()
     gaps: [{ kind: "too_large", corpus: "files", count, hash_kind: null, permanent: true, message: "", action: null }],
     errors: [],
     ignored: 0,
+    left_out: [],
+    warnings: [],
     cursor,
   });
   expect(combineHashes([part("next", "unknown", 2), part(null, "not_seen", 4)])).toMatchObject({

@@ -40,13 +40,16 @@ export function FindPage() {
   }
 
   const drop = useFileDrop(load);
-  const report = upload.variables ?? (searchesFor(text).hashes && hasMoreThanHashes(text) ? text : undefined);
+  // The search box and the back button change the text without resetting the upload.
+  const uploaded = upload.data?.text.trim() === text ? upload.data : undefined;
+  const pasted = searchesFor(text).hashes && hasMoreThanHashes(text) ? text : undefined;
+  const report = uploaded || upload.isError ? upload.variables : pasted;
   return (
     <Page title="Find">
       <div className="find-page stack" {...drop}>
         <FindForm applied={text} onSubmit={submit} onLoad={load} />
         <ErrorNotice error={upload.error} />
-        {upload.data?.text === text && <FileNotes notes={upload.data.notes} />}
+        {uploaded && <FileNotes notes={uploaded.notes} />}
         {report && <ReportOffer key={run} source={report} />}
         {isMissing && <Notice tone="warning">A link cannot hold a pasted list or report. Paste it again.</Notice>}
         {text ? (

@@ -97,12 +97,14 @@ test("from a PDF report to hosts, related files and an alert", async ({
     await button(page, "Check 3 indicators").click();
     await expect(answer(page)).toContainText("Affected: 2 of 3 indicators seen on 2 hosts");
     await expect(answer(page)).toContainText("The earliest modification time is Mar 5, 2024");
-    await expect(rows(page, "Affected hosts")).toHaveCount(2);
+    await expect(rows(page, "Affected hosts")).toHaveText([/^pc-01Loader/, /^pc-02Command server/]);
     const indicator = (text: string) => rows(page, "Indicators").filter({ hasText: text });
-    await expect(indicator(sha256(LOADER))).toContainText(/Seen.*setup\.exe.*pc-01/);
-    await expect(indicator(DOMAIN)).toContainText(/Seen.*helper\.exe.*pc-02/);
+    await expect(indicator(sha256(LOADER))).toContainText(/Seenpc-01setup\.exe/);
+    await expect(indicator(DOMAIN)).toContainText(/Seenpc-02helper\.exe/);
     await expect(indicator("fallback.heron-mirror.example.org")).toContainText("Not seen");
-    await expect(page.getByRole("group", { name: "Notes" })).toContainText("Deleted files were not searched for text");
+    const notes = page.getByRole("group", { name: "Notes" });
+    await expect(notes).toContainText("Text search: 11 stored files");
+    await expect(notes).toContainText("Deleted files were not searched for text");
     await checkAccessibility();
   });
   const address = page.url();
@@ -157,6 +159,7 @@ test("a report from the look-up screen is reviewed, reopened, exported and delet
   await button(page, "Find").click();
   await button(page, "Check as a report").click();
 
+  await expect(page.getByLabel("Title")).toHaveValue(sha256(LOADER));
   await page.getByLabel("Title").fill(title);
   await page.getByLabel("Include other.example.net").uncheck();
   await button(page, "Left out by default (1)").click();
@@ -201,6 +204,7 @@ test("a dropped list of thousands of hashes is shown in steps and can be filtere
   await page.getByLabel("Include the 1 matching indicator").click();
   await button(page, "Check 4,999 indicators").click();
   await expect(answer(page)).toContainText("Not seen: 0 of 4,999 indicators found");
+  await expect(answer(page)).toContainText("Checked 1 corpus with 3 stored files");
   await button(page, "Show more (4,899 left)").click();
   await expect(rows(page, "Indicators")).toHaveCount(200);
   await button(page, "Delete").click();
@@ -211,15 +215,18 @@ test("a dropped list of thousands of hashes is shown in steps and can be filtere
 test("a search above the read budget is unknown until a curator approves it", async ({ page, cluster, signIn }) => {
   const tenant = newTenant();
   const files = { ...series(4, "log-#.txt", (id) => id.repeat(500)), "config.ini": `server=${DOMAIN}\n` };
-  cluster.addCorpus(tenant, "files", files, "--read-budget", "1KiB");
+  cluster.addCorpus(tenant, "files", files);
   cluster.pushRules(tenant, "webshells");
   cluster.waitForHunts(tenant);
+  cluster.run("--tenant", tenant, "corpus", "set", "files", "--read-budget", "1KiB");
   await signIn({ role: "analyst", tenant, path: "/reports" });
-  await paste(page, DOMAIN);
+  await paste(page, `# Grey Heron, week 12\n${DOMAIN}`);
+  await expect(page.getByLabel("Title")).toHaveValue("Grey Heron, week 12");
   await button(page, "Check 1 indicator").click();
   await expect(page.getByText("Held by the read budget of files")).toBeVisible();
   await expect(answer(page)).toContainText("Unknown: 0 of 1 indicator found so far");
   await expect(button(page, "Approve")).toBeHidden();
+  await expect(page.getByText("dragnet rules approve")).toBeHidden();
 
   await signIn({ role: "curator", tenant, path: page.url() });
   await button(page, "Approve").click();

@@ -1,8 +1,11 @@
 // The answer of a report in a few lines.
 
+import { useQuery } from "@tanstack/react-query";
 import { CircleCheck, CircleHelp, TriangleAlert } from "lucide-react";
 
 import { formatCount, plural } from "../lib/format";
+import { corporaQuery } from "../overview/queries";
+import { useTenant } from "../session/tenant";
 import { Time } from "../ui";
 import type { Answer } from "./queries";
 
@@ -30,7 +33,7 @@ export function Headline({ answer }: { answer: Answer }) {
               : ", because some files were not checked."}
           </p>
         )}
-        {answer.verdict === "not_seen" && answer.gaps.length > 0 && <p>Some files are not covered, as listed below.</p>}
+        {answer.verdict === "not_seen" && <Scope answer={answer} />}
         {excluded > 0 && <p>{plural(excluded, "more indicator was", "more indicators were")} left out.</p>}
       </div>
     </section>
@@ -42,6 +45,18 @@ function title({ verdict, counts: { seen, not_seen, unknown }, hosts }: Answer):
   if (verdict === "not_seen") return `Not seen: 0 of ${total} found`;
   if (verdict === "unknown") return `Unknown: 0 of ${total} found so far`;
   return `Affected: ${formatCount(seen)} of ${total} seen${hosts.length > 0 ? ` on ${plural(hosts.length, "host")}` : ""}`;
+}
+
+function Scope({ answer: { report, gaps } }: { answer: Answer }) {
+  const { data } = useQuery(corporaQuery(useTenant().tenant));
+  const corpora = data?.filter(({ name }) => report.corpora.length === 0 || report.corpora.includes(name));
+  const files = corpora?.reduce((sum, { files }) => sum + files, 0) ?? 0;
+  return (
+    <p>
+      {corpora && `Checked ${plural(corpora.length, "corpus", "corpora")} with ${plural(files, "stored file")}.`}
+      {gaps.length > 0 && " Some files are not covered, as listed below."}
+    </p>
+  );
 }
 
 function Since({ answer: { first_seen, indicators } }: { answer: Answer }) {

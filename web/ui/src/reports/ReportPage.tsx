@@ -2,20 +2,18 @@
 
 import "./reports.css";
 
-import { useSteps } from "../find/steps";
 import { Gaps } from "../find/Verdict";
-import { HostLink } from "../hosts/HostLink";
-import { formatCount, plural } from "../lib/format";
-import { Card, Page, Query, Text, Time } from "../ui";
+import { Page, Query, Text, Time } from "../ui";
+import { AffectedHosts } from "./AffectedHosts";
 import { Headline } from "./Headline";
 import { Notes } from "./Indicator";
 import { type Answer, useAnswer } from "./queries";
 import { ReportActions } from "./ReportActions";
 import { ActiveBadge } from "./ReportsPage";
 import { ResultTable } from "./ResultTable";
-import { SearchProgress } from "./SearchProgress";
+import { describeSearch, heldReads, SearchProgress } from "./SearchProgress";
 
-const FIRST_HOSTS = 10;
+const REFRESH_ACTION = "An analyst can include them with “Search remaining files”";
 
 export function ReportPage({ name }: { name: string }) {
   const { query, progress } = useAnswer(name);
@@ -32,9 +30,9 @@ export function ReportPage({ name }: { name: string }) {
           <>
             <Headline answer={answer} />
             <SearchProgress name={name} progress={progress ?? answer.progress} />
-            <Gaps gaps={answer.gaps} />
-            <Notes notes={answer.notes} />
-            {answer.hosts.length > 0 && <Hosts answer={answer} />}
+            <Gaps gaps={gapsToShow(answer)} />
+            <Notes notes={[...describeSearch(progress ?? answer.progress), ...answer.notes]} />
+            {answer.hosts.length > 0 && <AffectedHosts answer={answer} />}
             <ResultTable answer={answer} />
             <Origin answer={answer} />
           </>
@@ -44,41 +42,13 @@ export function ReportPage({ name }: { name: string }) {
   );
 }
 
-function Hosts({ answer: { hosts } }: { answer: Answer }) {
-  const { shown, more } = useSteps(hosts, FIRST_HOSTS);
-  return (
-    <Card title="Affected hosts" actions={<span className="muted num">{plural(hosts.length, "host")}</span>} flush>
-      <table className="table" aria-label="Affected hosts">
-        <thead>
-          <tr>
-            <th className="fill">Host</th>
-            <th className="num">Indicators</th>
-            <th className="num">Files</th>
-            <th className="num">File first seen</th>
-            <th className="num">File modified</th>
-          </tr>
-        </thead>
-        <tbody>
-          {shown.map(({ name, indicators, places, first_seen, first_modified }) => (
-            <tr key={name}>
-              <th scope="row" className="fill">
-                <HostLink host={name} />
-              </th>
-              <td className="num">{formatCount(indicators)}</td>
-              <td className="num">{formatCount(places)}</td>
-              <td className="num muted">
-                <Time value={first_seen} exact />
-              </td>
-              <td className="num muted">
-                <Time value={first_modified} exact />
-              </td>
-            </tr>
-          ))}
-        </tbody>
-      </table>
-      {more}
-    </Card>
-  );
+/** Leaves out the gaps that `SearchProgress` shows, and names the page's button in place of a command. */
+function gapsToShow({ gaps, progress }: Answer): Answer["gaps"] {
+  const held = heldReads(progress).map(({ corpus }) => corpus);
+  return gaps
+    .filter(({ kind }) => kind !== "pending" || !progress.searching)
+    .filter(({ kind, corpus }) => kind !== "held" || !held.includes(corpus ?? ""))
+    .map((gap) => (gap.kind === "later_files" ? { ...gap, action: REFRESH_ACTION } : gap));
 }
 
 function Origin({ answer: { report } }: { answer: Answer }) {

@@ -72,7 +72,7 @@ function Rows({ rows }: { rows: Row[] }) {
             <th className="fill">Indicator</th>
             <th>Type</th>
             <th>Result</th>
-            <th className="fill">Files and hosts</th>
+            <th className="fill">Hosts and files</th>
             <th className="num">File first seen</th>
           </tr>
         </thead>
@@ -123,9 +123,9 @@ function Places({ result, onOpen }: { result: Result; onOpen: () => void }) {
     <>
       {result.places.slice(0, PLACES_PER_ROW).map((place, index) => (
         <div key={index} className="row">
+          {place.host && <HostLink host={place.host} />}
           <PlaceLink place={place} />
           {place.gone && <Badge>Deleted</Badge>}
-          {place.host && <HostLink host={place.host} />}
         </div>
       ))}
       <button type="button" className="link small" aria-haspopup="dialog" onClick={onOpen}>
@@ -135,12 +135,12 @@ function Places({ result, onOpen }: { result: Result; onOpen: () => void }) {
   );
 }
 
-function PlaceLink({ place: { corpus, path, member, sha256 } }: { place: Place }) {
+function PlaceLink({ place: { corpus, path, member, sha256, host } }: { place: Place }) {
   // A member is found by its hash, because the hash of its archive is not known here.
   const stored = member.length === 0 ? { corpus, path } : undefined;
   return (
     <Link className="file-link spacer" to={sha256 ? filePage(sha256, stored) : unhashedFilePage({ corpus, path })}>
-      <FilePath finding={{ corpus, path, member: { path: member } }} />
+      <FilePath finding={{ corpus, path, member: { path: member } }} host={host} />
     </Link>
   );
 }
@@ -151,6 +151,11 @@ function PlacesDialog({ result, onClose }: { result: Result; onClose: () => void
   const hasDeleted = places.some(({ gone }) => gone);
   return (
     <Dialog title={visible(indicatorName(result))} onClose={onClose} wide>
+      {result.label && result.kind !== "yara_rule" && (
+        <p className="muted">
+          <Text value={result.label} />
+        </p>
+      )}
       <p>
         {describeExtent(result)}.
         {(place_count > places.length || place_count_capped) &&

@@ -14,11 +14,10 @@ import { useTenant } from "../session/tenant";
 import { Button, EmptyState, ErrorNotice, Field, LinkButton, Notice, Page, Stat } from "../ui";
 import { isHash, Notes } from "./Indicator";
 import { reportPage } from "./queries";
-import { type Review, reviewedIndicators, usePastedText, useReview } from "./review";
+import { MAX_TITLE_CHARS, type Review, reviewedIndicators, usePastedText, useReview } from "./review";
 import { ReviewTable } from "./ReviewTable";
 
 const CRUMBS = [{ label: "Reports", to: "/reports" }];
-const MAX_TITLE_CHARS = 200;
 
 export function ReviewPage() {
   const [review, setReview] = useReview();
@@ -95,9 +94,9 @@ function ReviewForm({ review, setReview }: { review: Review; setReview: (review:
         </Field>
       </form>
       <div className="stats">
-        <Stat label="Read" value={formatCount(indicators.length)} hint={`Format: ${draft.format}`} />
+        <Stat label="Extracted" value={formatCount(indicators.length)} hint={`Format: ${draft.format}`} />
         <Stat label="Hashes" value={formatCount(hashes)} hint="Answered at once" />
-        <Stat label="Other indicators" value={formatCount(included.length - hashes)} hint="Searched for together" />
+        <Stat label="Other indicators" value={formatCount(included.length - hashes)} hint="Searched for in one pass" />
         <Stat label="Left out" value={formatCount(indicators.length - included.length)} hint="Not checked" />
       </div>
       {corpora && (

@@ -89,9 +89,9 @@ function Rows({ rows, include }: { rows: Row[]; include: (positions: number[], i
                 onChange={() => include(positions, included === 0)}
               />
             </td>
-            <th className="fill">Indicator</th>
             <th>Type</th>
-            <th>Left out because</th>
+            <th className="fill">Indicator</th>
+            <th>Reason for leaving out</th>
           </tr>
         </thead>
         <tbody>
@@ -105,10 +105,10 @@ function Rows({ rows, include }: { rows: Row[]; include: (positions: number[], i
                   onChange={({ target }) => include([position], target.checked)}
                 />
               </td>
+              <td className="muted">{KIND_NAMES[indicator.kind]}</td>
               <th scope="row" className="fill">
                 <IndicatorName indicator={indicator} />
               </th>
-              <td className="muted">{KIND_NAMES[indicator.kind]}</td>
               <td className="report-reason muted">
                 {indicator.excluded ? (
                   <Text value={describe(indicator.excluded)} />

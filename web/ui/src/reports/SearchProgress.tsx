@@ -9,11 +9,8 @@ import { type ReportProgress, useReportAction } from "./queries";
 type CorpusReads = Schemas["CorpusReads"];
 
 export function SearchProgress({ name, progress }: { name: string; progress: ReportProgress }) {
-  const { searching, total_files, pending_files, reads } = progress;
+  const { searching, total_files, pending_files } = progress;
   const searched = Math.max(0, total_files - pending_files);
-  // A corpus also waits while its estimate is being computed, which needs no approval.
-  const held = reads.filter((it) => it.needs_approval && (!searching || (it.estimate ?? it.error) !== null));
-  const running = reads.filter((it) => !held.includes(it) || !it.holds_version);
   return (
     <>
       {searching && (
@@ -26,12 +23,26 @@ export function SearchProgress({ name, progress }: { name: string; progress: Rep
           </span>
         </div>
       )}
-      {held.map((reads) => (
+      {heldReads(progress).map((reads) => (
         <Held key={reads.corpus} name={name} reads={reads} />
       ))}
-      {running.length > 0 && <p className="muted small">Estimated reads: {running.map(describeEstimate).join("; ")}</p>}
     </>
   );
+}
+
+/** Returns the corpora in which the search waits for approval. */
+export function heldReads({ searching, reads }: ReportProgress): CorpusReads[] {
+  // A corpus also waits while its estimate is being computed, which needs no approval.
+  return reads.filter((it) => it.needs_approval && (!searching || (it.estimate ?? it.error) !== null));
+}
+
+/** Returns notes on the size and the estimate of the search. There are none if look-ups answer every indicator. */
+export function describeSearch(progress: ReportProgress): string[] {
+  const held = heldReads(progress);
+  const running = progress.reads.filter((it) => !held.includes(it) || !it.holds_version);
+  if (running.length === 0) return [];
+  const files = plural(progress.total_files, "stored file");
+  return [`Text search: ${files}. Estimated reads: ${running.map(describeEstimate).join("; ")}.`];
 }
 
 function describeEstimate({ corpus, corpus_bytes, estimate }: CorpusReads): string {

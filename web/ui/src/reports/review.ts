@@ -3,6 +3,7 @@
 import { useMutation } from "@tanstack/react-query";
 
 import { api, type Schemas, unwrap } from "../api/client";
+import { hasMoreThanHashes } from "../find/text";
 import { useDraft } from "../lib/draft";
 import { fileRequest } from "../lib/upload";
 import { useGo } from "../lib/url";
@@ -10,6 +11,7 @@ import { readBytes } from "../rules/decode";
 import { useTenant } from "../session/tenant";
 
 export const REVIEW_PAGE = "/reports/new";
+export const MAX_TITLE_CHARS = 200;
 
 export interface Review {
   draft: Schemas["ReportDraft"];
@@ -53,11 +55,19 @@ export function useExtraction() {
     mutationFn: (source: string | File[]) => extract(tenant, typeof source === "string" ? source : oneFile(source)),
   });
 
-  function onSuccess(draft: Schemas["ReportDraft"]) {
-    setReview({ draft, title: draft.title, corpus: "", toggled: [] });
+  function onSuccess(draft: Schemas["ReportDraft"], source: string | File[]) {
+    const heading = typeof source === "string" && draft.format === "text" ? headingOf(source) : undefined;
+    setReview({ draft, title: heading ?? draft.title, corpus: "", toggled: [] });
     go(REVIEW_PAGE);
   }
   return { read: (source: string | File[]) => request.mutate(source, { onSuccess }), request };
+}
+
+/** Returns the first line of a pasted text if it can be the title. Such a text has no file name to use instead. */
+function headingOf(text: string): string | undefined {
+  const line = /[\p{L}\p{N}].*/u.exec(text)?.[0].trim() ?? "";
+  const isHeading = line.length <= MAX_TITLE_CHARS && /^(?!rule |import ).+ .*[^:]$/.test(line);
+  return isHeading && !hasMoreThanHashes(line) && !/[\da-f]{32}/i.test(line) ? line : undefined;
 }
 
 function oneFile([file, ...others]: File[]): File {

@@ -3,6 +3,7 @@
 import { useQuery } from "@tanstack/react-query";
 
 import type { Schemas } from "../api/client";
+import { visible } from "../lib/text";
 import { corporaQuery } from "../overview/queries";
 import { useTenant } from "../session/tenant";
 import { Text } from "../ui";
@@ -39,25 +40,43 @@ export function useRelativePath({ corpus, path }: FileLocation): string {
   return root && path.startsWith(root) ? path.slice(root.length) : path;
 }
 
+/** Returns the rest of a directory after the first component that is the host's name, if there is one. */
+function belowHost(directory: string, host: string): string | undefined {
+  const start = `/${directory}/`.indexOf(`/${host}/`);
+  return start < 0 ? undefined : directory.slice(start + host.length);
+}
+
 interface FilePathProps {
   finding: FileLocation;
   /** Leaves out the archive member. */
   stored?: boolean;
   /** Leaves out the stored file around an archive member. */
   inArchive?: boolean;
+  /** A host that is shown nearby. The directory is shortened to the part below that host's. */
+  host?: string | null;
 }
 
 /** Shows a file's name and then its directory or archive, on one line. */
-export function FilePath({ finding, stored, inArchive }: FilePathProps) {
+export function FilePath({ finding, stored, inArchive, host }: FilePathProps) {
   const path = useRelativePath(finding);
   const member = stored ? [] : finding.member?.path;
   const name = fileName(path, member);
   const whole = inArchive && member?.length ? member.join(" › ") : fullPath(path, member);
   const parent = whole.slice(0, -name.length).replace(/(\/| › )$/, "");
+  const below = host ? belowHost(parent, host) : undefined;
   return (
     <span className="file-path">
       <Text value={name} truncate />
-      {parent && <Text value={parent} truncate />}
+      {below === undefined ? (
+        parent && <Text value={parent} truncate />
+      ) : (
+        <span className="truncate" title={visible(parent)}>
+          <span className="file-path-host">
+            <Text value={parent.slice(0, parent.length - below.length)} />
+          </span>
+          <Text value={below} />
+        </span>
+      )}
     </span>
   );
 }

@@ -72,7 +72,7 @@ export function FindingRow({
       </td>
       <td>
         <div className="row">
-          <FilePath finding={finding} />
+          <FilePath finding={finding} host={finding.host} />
           <Presence finding={finding} />
         </div>
       </td>

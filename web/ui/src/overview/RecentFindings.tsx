@@ -74,7 +74,7 @@ export function FindingTable({ label, findings, filter }: { label: string; findi
             </th>
             <td className="fill">
               <div className="row">
-                <FilePath finding={finding} />
+                <FilePath finding={finding} host={finding.host} />
                 <Presence finding={finding} />
               </div>
             </td>

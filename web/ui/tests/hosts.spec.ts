@@ -19,6 +19,7 @@ test("a host pattern adds hosts to findings and places", async ({ page, cluster,
   const modified = new Date("2021-03-03T12:00:00Z");
   utimesSync(join(directory, "web-01/miner.json"), modified, modified);
   cluster.addCorpus(tenant, "fleet", {}, "--max-file-size", "1KiB");
+  cluster.addCorpus(tenant, "mail", { "note.txt": CONTENT.note("mail") });
   cluster.pushRules(tenant, "intrusions");
   cluster.waitForHunts(tenant);
   const hostColumn = page.getByRole("columnheader", { name: "Host" });
@@ -26,7 +27,7 @@ test("a host pattern adds hosts to findings and places", async ({ page, cluster,
 
   await test.step("without a pattern, there are no hosts", async () => {
     await signIn({ role: "curator", tenant, path: "/findings" });
-    await expect(findings).toHaveCount(1 + 3);
+    await expect(findings).toHaveCount(1 + 4);
     await expect(hostColumn).toBeHidden();
     await page.goto("/hosts");
     await expect(page.getByText("No corpus has hosts")).toBeVisible();
@@ -42,6 +43,10 @@ test("a host pattern adds hosts to findings and places", async ({ page, cluster,
     await expect(page.getByRole("row", { name: "mail-01" })).toContainText("Clean");
     await expect(page.getByRole("row", { name: "web-01" })).toContainText(/Open findings\s*Incomplete.*1 of 2/);
     await checkAccessibility();
+    await expect(page.getByText("1 file belongs to no host")).toBeVisible();
+    await page.getByRole("link", { name: "Show 1 finding" }).click();
+    await expect(findings).toHaveText([/Severity/, /loose\.txt/]);
+    await page.goBack();
     await page.getByRole("link", { name: "web-01" }).click();
     await expect(page.getByRole("table", { name: "Open findings" })).toContainText("Miner_Pool_Config");
     await expect(page.getByRole("table", { name: "Not fully scanned" })).toContainText(/dump\.bin.*Too large/);
@@ -55,10 +60,12 @@ test("a host pattern adds hosts to findings and places", async ({ page, cluster,
     await expect(page.getByRole("columnheader", { name: "Hosts" })).toBeVisible();
     await expect(page.getByRole("row", { name: "miner.json" }).getByRole("cell").nth(3)).toHaveText("2");
     await page.goto("/findings");
-    await page.getByRole("checkbox", { name: "No host 1" }).check();
-    await expect(findings).toHaveText([/Severity/, /Ransom_Note/]);
+    await page.getByRole("checkbox", { name: "No host 2" }).check();
+    await expect(findings).toHaveText([/Severity/, /Ransom_Note/, /Ransom_Note/]);
     await page.getByRole("checkbox", { name: "db 100% 1" }).check();
-    await expect(findings).toHaveCount(1 + 2);
+    await expect(findings).toHaveCount(1 + 3);
+    // The path does not repeat the host.
+    await expect(findings.getByRole("cell", { name: "miner.json", exact: true })).toBeVisible();
     await page.getByRole("link", { name: "db 100%" }).click();
     await expect(page.getByRole("heading", { level: 1 })).toHaveText("db 100%");
     await expect(page.getByRole("table", { name: "Open findings" })).toContainText("miner.json");

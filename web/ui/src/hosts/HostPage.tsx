@@ -63,13 +63,13 @@ function Counts({ host: { name, corpora, files, findings } }: Props) {
       <Stat
         label="Open findings"
         value={<Link to={inboxLink({ host: name })}>{formatCount(findings.open)}</Link>}
-        hint={`of ${plural(findings.total, "finding")}`}
+        hint={findings.total > 0 ? `of ${plural(findings.total, "finding")}` : "No rule has matched"}
       />
       <Stat label="First matched" value={<Time value={findings.first_matched} />} hint="The earliest match of a rule" />
       <Stat
         label="Files scanned"
         value={`${formatCount(files.scanned)} of ${formatCount(files.total)}`}
-        hint={corpora.length > 0 && `in ${corpora.join(", ")}`}
+        hint={corpora.length > 0 && `in ${corpora.length === 1 ? "corpus" : "corpora"} ${corpora.join(", ")}`}
       />
       <Stat
         label="Without a result"
@@ -113,7 +113,7 @@ function Findings({ host: { name, status } }: Props) {
   );
 }
 
-function Unscanned({ host: { files, unscanned_files: listed } }: Props) {
+function Unscanned({ host: { name, files, unscanned_files: listed } }: Props) {
   const shown = files.unscanned > listed.length && (
     <span className="muted num">{`${listed.length} of ${formatCount(files.unscanned)}`}</span>
   );
@@ -132,7 +132,7 @@ function Unscanned({ host: { files, unscanned_files: listed } }: Props) {
             <tr key={index}>
               <th scope="row" className="fill">
                 <Link className="row-link" to={unhashedFilePage(file)}>
-                  <FilePath finding={file} />
+                  <FilePath finding={file} host={name} />
                 </Link>
               </th>
               <td className="muted">{file.corpus}</td>

@@ -2,13 +2,17 @@
 
 import "./hosts.css";
 
+import { useQuery } from "@tanstack/react-query";
 import { SearchX, Server } from "lucide-react";
 
 import type { Schemas } from "../api/client";
 import { useSteps } from "../find/steps";
 import { Gaps } from "../find/Verdict";
+import { inboxLink } from "../findings/filter";
 import { formatCount, plural } from "../lib/format";
 import { useUrlParams } from "../lib/url";
+import { corporaQuery } from "../overview/queries";
+import { useTenant } from "../session/tenant";
 import {
   Badge,
   Card,
@@ -54,21 +58,11 @@ export function NoPatterns() {
 }
 
 function Hosts({ list, isFiltered }: { list: Schemas["HostList"]; isFiltered: boolean }) {
-  const { items, total, gaps, files_without_host, findings_without_host, corpora_without_pattern } = list;
+  const { items, total, gaps, corpora_without_pattern } = list;
   return (
     <>
       <Gaps gaps={gaps} />
-      {(files_without_host > 0 || findings_without_host > 0) && (
-        <Notice tone="warning">
-          No host has {plural(files_without_host, "file")} and {plural(findings_without_host, "finding")}, because no
-          host pattern matches their paths.{" "}
-          {findings_without_host > 0 && (
-            <Link className="link" to="/findings?no_host=true&closed=true">
-              Show the findings
-            </Link>
-          )}
-        </Notice>
-      )}
+      <WithoutHost list={list} />
       <Card title="Most urgent first" flush>
         {items.length > 0 ? (
           <HostTable hosts={items} />
@@ -91,10 +85,31 @@ function Hosts({ list, isFiltered }: { list: Schemas["HostList"]; isFiltered: bo
   );
 }
 
+/** Warns about the files that their corpus's host pattern does not match. */
+function WithoutHost({ list }: { list: Schemas["HostList"] }) {
+  const { files_without_host: files, findings_without_host: findings, corpora_without_pattern: others } = list;
+  const { tenant } = useTenant();
+  const { data, isPending } = useQuery({ ...corporaQuery(tenant), refetchInterval: false, enabled: findings > 0 });
+  if (files === 0 && findings === 0) return null;
+  // The inbox's "No host" also selects the corpora without a pattern, which are not counted here.
+  const corpus = data?.map(({ name }) => name).filter((name) => !others.includes(name));
+  return (
+    <Notice tone="warning">
+      {files > 0 ? plural(files, "file") : "Some deleted files"} {files === 1 ? "belongs" : "belong"} to no host,
+      because the host pattern does not match {files === 1 ? "its path" : "their paths"}.{" "}
+      {findings > 0 && !isPending && (
+        <Link className="link" to={inboxLink({ no_host: "true", corpus, closed: "true", gone: "true" })}>
+          Show {plural(findings, "finding")}
+        </Link>
+      )}
+    </Notice>
+  );
+}
+
 /** Names the corpora whose files belong to no host. */
 export function OtherCorpora({ names }: { names: string[] }) {
   if (names.length === 0) return null;
-  return <p className="muted small">Not covered, because they have no host pattern: {names.join(", ")}.</p>;
+  return <p className="muted small">Corpora without a host pattern are not included: {names.join(", ")}.</p>;
 }
 
 function HostTable({ hosts }: { hosts: Host[] }) {
@@ -126,7 +141,9 @@ function HostTable({ hosts }: { hosts: Host[] }) {
                   {status === "open_findings" && reasons.length > 0 && <StatusBadge status="incomplete" />}
                 </div>
               </td>
-              <td>{findings.open > 0 && <Severity level={findings.severity_level} />}</td>
+              <td>
+                {findings.open > 0 ? <Severity level={findings.severity_level} /> : <span className="muted">–</span>}
+              </td>
               <td className="num">{formatCount(findings.open)}</td>
               <td className="num muted">
                 {formatCount(files.scanned)} of {formatCount(files.total)}

@@ -5,7 +5,7 @@ import { useState } from "react";
 import { api, type Schemas, unwrap } from "../api/client";
 import { formatCount } from "../lib/format";
 import { useTenant } from "../session/tenant";
-import { Badge, Button, ConfirmDialog, Notice, Text, toast } from "../ui";
+import { Badge, Button, ConfirmDialog, describe, Notice, Text, toast } from "../ui";
 import { AcceptDialog } from "./AcceptDialog";
 import { type Feed, useFeedAction } from "./queries";
 import { shortRevision } from "./revisions";
@@ -68,7 +68,11 @@ export function FeedNotices({ feed }: { feed: Feed }) {
       )}
       {report && report.skipped.length > 0 && (
         <Notice tone="warning" title="Parts of the source are skipped">
-          <Lines text={report.skipped.join("\n")} />
+          {report.skipped.map((reason, index) => (
+            <div key={index}>
+              <Text value={describe(reason)} />
+            </div>
+          ))}
           {report.skipped_omitted > 0 && <div>And {formatCount(report.skipped_omitted)} more.</div>}
         </Notice>
       )}

@@ -27,8 +27,8 @@ test("findings inbox", async ({ page, cluster, signIn }) => {
   const add = (name: string, ...flags: string[]) => cluster.addCorpus(TENANT, name, {}, "--list-every", "1s", ...flags);
   const directories = {
     mail: add("mail"),
-    "web-servers": add("web-servers"),
-    endpoints: add("endpoints", "--dataset", "inventory"),
+    "web-servers": add("web-servers", "--host-pattern", "{host}/"),
+    endpoints: add("endpoints", "--dataset", "inventory", "--host-pattern", "{host}/"),
   };
   for (const ruleset of ["intrusions", "phishing", "webshells"] as const) cluster.pushRules(TENANT, ruleset);
   await signIn({ role: "analyst", tenant: TENANT, path: "/tokens" });

@@ -162,7 +162,8 @@ impl Layout {
 
     /// Returns the best cell of a label column. Without such columns, joins the cells that say anything else.
     fn label(&self, cells: &[Cow<'_, str>], items: &[Vec<Item>]) -> String {
-        if self.locates_hashes || !self.label_columns.is_empty() {
+        // Names that are close together in a PDF file are read as one, so a longer row does not line up with them.
+        if self.locates_hashes || (!self.label_columns.is_empty() && cells.len() <= self.columns.len()) {
             let mut labels = self.label_columns.iter().filter_map(|at| cells.get(*at));
             return labels.find(|label| !hint::is_blank(label)).map(|label| label.to_string()).unwrap_or_default();
         }

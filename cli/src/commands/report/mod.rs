@@ -17,9 +17,11 @@ pub enum Command {
     #[command(alias = "check")]
     Add(add::Args),
     /// List the reports
+    #[command(after_help = "Example:\n  dragnet report list --json | jq -r .name")]
     List,
     /// Print a report's current answer
-    #[command(after_help = "Exits with 4 if the answer is unknown for any indicator, and otherwise with 0.")]
+    #[command(after_help = "Exits with 4 if the answer is unknown for any indicator, and otherwise with 0.\n\n\
+        Example:\n  dragnet report show report-moth-1a2b3c4d")]
     Show {
         /// Name of the report
         name: Name,
@@ -27,6 +29,7 @@ pub enum Command {
         output: show::Args,
     },
     /// Search the files that arrived since a report's last search, and print the answer
+    #[command(after_help = "Example:\n  dragnet report refresh report-moth-1a2b3c4d")]
     Refresh {
         /// Name of the report
         name: Name,
@@ -34,6 +37,7 @@ pub enum Command {
         output: show::Args,
     },
     /// Write a report's answer with all places as CSV or JSON
+    #[command(after_help = "Example:\n  dragnet report export report-moth-1a2b3c4d --format csv > moth.csv")]
     Export {
         /// Name of the report
         name: Name,
@@ -42,17 +46,19 @@ pub enum Command {
         format: Option<Format>,
     },
     /// Keep a report active: check new files, send alerts, and list its findings with all others
+    #[command(after_help = "Example:\n  dragnet report activate report-moth-1a2b3c4d")]
     Activate {
         /// Name of the report
         name: Name,
     },
     /// Stop checking new files. The report and its findings stay
+    #[command(after_help = "Example:\n  dragnet report deactivate report-moth-1a2b3c4d")]
     Deactivate {
         /// Name of the report
         name: Name,
     },
     /// Delete a report with its findings
-    #[command(alias = "delete")]
+    #[command(alias = "delete", after_help = "Example:\n  dragnet report remove report-moth-1a2b3c4d")]
     Remove {
         /// Name of the report
         name: Name,

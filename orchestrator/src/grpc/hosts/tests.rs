@@ -12,7 +12,7 @@ use scheduling::{
 use store::keys;
 use testbucket::Bucket;
 use types::{
-    ArchiveLimits, CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, Exception, FileOrdinal, LeaseId, Priority,
+    ArchiveLimits, CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, Exception, FileOrdinal, LeaseId,
     RulesetId, RulesetKey, SegmentOrdinal, Skipped,
 };
 
@@ -144,7 +144,7 @@ async fn files_wait_for_a_ruleset_that_was_paused_before_their_corpus_was_added(
         units: vec![Digest::of(b"second")],
         corpora: CorpusSelection::All,
         source_bytes: 1,
-        priority: Priority::default(),
+        priority: scheduling::Priority::default(),
         engine: types::Engine::Libyara,
         by: None,
     });

@@ -17,10 +17,10 @@ mod hash_index;
 mod hash_list;
 mod hashes;
 mod header_name;
-mod host_pattern;
 #[path = "../../crates/documents/src/hex.rs"]
 #[allow(dead_code)]
 mod hex;
+mod host_pattern;
 #[path = "../../crates/documents/src/html.rs"]
 #[allow(dead_code)]
 mod html;

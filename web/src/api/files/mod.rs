@@ -22,7 +22,11 @@ use axum::body::Body;
 use client::scan::MAX_UPLOAD_BYTES;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-use self::{spool::{Received, Spool}, types::FilePath, upload::Uploads};
+use self::{
+    spool::{Received, Spool},
+    types::FilePath,
+    upload::Uploads,
+};
 use crate::{ApiError, AppState, Scope};
 
 #[derive(Debug, clap::Args)]

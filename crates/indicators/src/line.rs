@@ -104,6 +104,8 @@ fn read_values(line: &str, section: &Section, has_hash: bool) -> (Vec<Item>, Str
     let content = if is_type || !before.contains(char::is_alphabetic) { Content::Value } else { Content::Prose };
     let label = match (if content == Content::Value { "" } else { before }, trim(&text[span.end..])) {
         ("", "") => section.title.clone(),
+        // A sentence makes no sense without the words in its middle.
+        (before, after) if !after.is_empty() && before.split_whitespace().nth(2).is_some() => line.trim().to_owned(),
         (before, after) => [before, after].join(" "),
     };
     let mut items: Vec<_> = found.into_iter().map(|found| found.item).collect();

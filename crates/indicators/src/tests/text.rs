@@ -115,6 +115,8 @@ fn label_is_the_rest_of_the_line_or_the_heading() {
     let list = reading("{md5};Loader\n\nC2 servers:\n- a.example\n- 192.0.2.1 (backup)\nReferences\nb.example");
     assert_eq!(describe(&list), "{md5}, domain a.example, ipv4 192.0.2.1, domain b.example (Mentioned)");
     assert_eq!(labels(&list), ["Loader", "C2 servers", "backup", "References"]);
+    let sentence = "The loader starts cmd.exe, and then contacts its server.";
+    assert_eq!(labels(&reading(sentence)), [sentence]);
     assert_eq!(labels(&reading(&format!("{MD5} a\x1b\t{}", "é".repeat(200)))), [format!("a {}", "é".repeat(99))]);
 }
 

@@ -60,7 +60,7 @@ fn scan_prints_only_the_format_on_standard_output() {
     let csv = stdout(&scan(dir, &["--format", "csv", "--matches"]));
     assert!(
         csv.lines().count() == 2
-            && csv.trim_end().ends_with(r#","$a@0x2=""needle confidential""","false","high","false","","","false""#),
+            && csv.trim_end().ends_with(r#","$a@0x2=""needle confidential""","false","high","false","","","false","""#),
         "{csv}"
     );
     assert_eq!(parse(&stdout(&scan(dir, &["--format", "ecs"])))["file"]["path"], "in/a\u{202e} b");

@@ -196,7 +196,7 @@ fn files_are_shown(cluster: &Cluster) {
     assert!(deleted.status.code() == Some(1) && stdout(&deleted).contains(DELETED.hashes[2]), "{deleted:?}");
     let exported = cluster.ok(&["search", "plain hay", "--format", "csv"]);
     let rows: Vec<_> = exported.lines().collect();
-    assert!(rows.len() == 2 && rows[1].ends_with(r#","","9","0","plain hay","""#), "{exported}");
+    assert!(rows.len() == 2 && rows[1].ends_with(r#","","9","0","plain hay","","""#), "{exported}");
 }
 
 fn lists_are_pushed_and_followed(cluster: &Cluster) {

@@ -214,7 +214,7 @@ fn an_unknown_module_is_reported_once() {
 fn a_rule_may_have_the_name_of_any_variable() {
     for engine::External { name, kind, .. } in engine::EXTERNALS {
         let usage = match kind {
-            engine::ExternalKind::Text => format!("{name} != \"none\""),
+            engine::ExternalKind::Text => format!("not {name} contains \"none\""),
             engine::ExternalKind::Integer => format!("{name} >= 0"),
             engine::ExternalKind::Boolean => format!("not {name}"),
         };

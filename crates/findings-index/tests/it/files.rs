@@ -4,6 +4,7 @@ use std::{
     fs,
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use findings_index::{Changes, Coverage, Error, Filter, Index, Triage};
@@ -21,9 +22,12 @@ fn read_all(index: &Index, object: &Object) -> Result<Vec<String>, Error> {
     let snapshot = index.snapshot();
     let by_path = Filter { path: Some(b"srv".to_vec()), ..Filter::default() };
     let by_hash = Filter { sha256: Some(object.findings[0].sha256.into()), ..Filter::default() };
+    let by_host = Filter { hosts: vec!["1".to_owned()], ..Filter::default() };
+    let mut triage = Triage::default();
+    triage.set_host_patterns(Arc::new([("files".to_owned(), "{host}/".parse().unwrap())].into_iter().collect()));
     let mut entries = Vec::new();
-    for filter in [by_path, by_hash] {
-        for hit in snapshot.page(&filter, &Triage::default(), None, 1000)?.items {
+    for filter in [by_path, by_hash, by_host] {
+        for hit in snapshot.page(&filter, &triage, None, 1000)?.items {
             entries.push(format!("{:?}", snapshot.entry(&hit)?));
         }
     }
@@ -41,7 +45,7 @@ fn damage_to_any_byte_is_detected_and_repaired() {
     let index = open(root.path(), [&object]);
     object.add_to(&index);
     let expected = read_all(&index, &object).unwrap();
-    assert_eq!(expected.len(), 3);
+    assert_eq!(expected.len(), 4);
     drop(index);
     let path = run_files(root.path()).remove(0);
     let intact = fs::read(&path).unwrap();

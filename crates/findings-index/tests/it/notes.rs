@@ -1,6 +1,9 @@
 //! Tests the search in notes.
 
-use client::triage::{Decision, TriageChanges, TriageState};
+use client::{
+    findings::Condition as _,
+    triage::{Decision, TriageChanges, TriageState},
+};
 use findings::{FindingId, Presence};
 use findings_index::{Filter, Triage};
 use tempfile::tempdir;
@@ -24,7 +27,8 @@ fn current_and_earlier_notes_match_in_any_case_until_they_are_forgotten() {
         let hits = index.snapshot().page(&filter, triage, None, 9).unwrap().items;
         let files = |is_selected: &dyn Fn(usize) -> bool| (0..4).filter(|file| is_selected(*file)).collect::<Vec<_>>();
         let indexed = files(&|file| hits.iter().any(|hit| hit.id() == ids[file]));
-        assert_eq!(indexed, files(&|file| filter.matches_triage(&object.findings[file], Presence::Current, triage)));
+        let selects = |it| filter.matches(it, triage.matcher()) && filter.matches_triage(it, Presence::Current, triage);
+        assert_eq!(indexed, files(&|file| selects(&object.findings[file])));
         indexed
     };
     let note = |text: &str| Filter { note: Some(text.to_owned()), ..Filter::default() };

@@ -34,7 +34,7 @@ Examples:
   dragnet report add advisory.pdf
   dragnet report add advisory.pdf --dry-run
   dragnet report add iocs.csv --include 10.20.0.5 --exclude cdn.example.com
-  dragnet report add - --json < iocs.txt | jq -r '.host.name // empty'")]
+  cat iocs.txt | dragnet report add - --json | jq -r '.host.name // empty'")]
 pub struct Args {
     /// The report, or - for standard input
     file: PathBuf,

@@ -1,6 +1,12 @@
 //! Downloads one version of an object, in parallel ranges if it is large, and classifies failures.
 
-use std::{fs::File, io, ops::Range, os::unix::fs::FileExt as _, sync::Arc};
+use std::{
+    fs::File,
+    io,
+    ops::Range,
+    os::unix::fs::FileExt as _,
+    sync::{Arc, OnceLock},
+};
 
 use bytes::Bytes;
 use futures::{
@@ -16,6 +22,14 @@ use crate::{Usage, concurrency::Concurrency, hedge::Hedger, memfd};
 pub const RANGE_BYTES: u64 = 8 << 20;
 /// Maximum number of concurrent ranges per object. At 80 MB/s each, they exceed the speed of one scanner.
 const MAX_CONCURRENT_RANGES: usize = 16;
+
+/// The listed version of an object.
+#[derive(Debug)]
+pub struct Downloaded {
+    pub file: File,
+    /// The response's `Last-Modified` in Unix milliseconds, if it had one.
+    pub modified_ms: Option<u64>,
+}
 
 /// The reason why an object was not downloaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,6 +75,11 @@ impl Downloader {
     ///
     /// The file has the listed size, and never mixes two versions.
     pub async fn download(&self, entry: &Entry, usage: &Usage) -> Result<File, Failure> {
+        Ok(self.download_with_time(entry, usage).await?.file)
+    }
+
+    /// Like [`Downloader::download`], but also returns the object's modification time. That costs no further request.
+    pub async fn download_with_time(&self, entry: &Entry, usage: &Usage) -> Result<Downloaded, Failure> {
         // The second attempt reads the whole object at once, in case the server does not support ranges.
         let attempt = |is_first| self.read(entry, if is_first { RANGE_BYTES } else { u64::MAX }, usage);
         match self.try_twice(&entry.key, attempt).await {
@@ -105,15 +124,15 @@ impl Downloader {
         Err(Failure::Unreadable(reason))
     }
 
-    async fn read(&self, entry: &Entry, range_bytes: u64, usage: &Usage) -> Result<File, AttemptError> {
-        let file = memfd::create(entry.bytes)?;
-        let read_range = |range| self.read_range(entry, range, &file, usage);
+    async fn read(&self, entry: &Entry, range_bytes: u64, usage: &Usage) -> Result<Downloaded, AttemptError> {
+        let (file, modified_ms) = (memfd::create(entry.bytes)?, OnceLock::new());
+        let read_range = |range| self.read_range(entry, range, &file, &modified_ms, usage);
         stream::iter(ranges(entry.bytes, range_bytes))
             .map(Ok)
             .try_for_each_concurrent(MAX_CONCURRENT_RANGES, read_range)
             .await?;
         memfd::seal(&file);
-        Ok(file)
+        Ok(Downloaded { file, modified_ms: modified_ms.into_inner().flatten() })
     }
 
     async fn read_range(
@@ -121,6 +140,7 @@ impl Downloader {
         entry: &Entry,
         range: Range<u64>,
         file: &File,
+        modified_ms: &OnceLock<Option<u64>>,
         usage: &Usage,
     ) -> Result<(), AttemptError> {
         let _permit = self.concurrency.acquire().await;
@@ -128,8 +148,10 @@ impl Downloader {
         // Two copies of the request write the same bytes to the same offsets.
         let request = || async move {
             let part = (bytes < entry.bytes).then(|| range.clone());
-            let read = self.store.read_range_if_unchanged(entry, part, Some(self.observer(usage))).await?;
-            write(content(read)?, file, range.clone(), usage).await
+            let (version, read) = self.store.read_range_if_unchanged(entry, part, Some(self.observer(usage))).await?;
+            let content = content(read)?;
+            modified_ms.get_or_init(|| version.modified_ms());
+            write(content, file, range.clone(), usage).await
         };
         self.hedger.run(bytes, || !self.concurrency.is_throttled(), request).await?;
         self.concurrency.on_success();
@@ -251,7 +273,10 @@ mod tests {
         objects.put(&key, old.clone().into()).await.unwrap();
         let entry = downloader.store().entries().next().await.unwrap().unwrap();
 
-        assert!(read_all(downloader.download(&entry, &usage).await.unwrap()) == old);
+        let Downloaded { file, modified_ms } = downloader.download_with_time(&entry, &usage).await.unwrap();
+        assert!(read_all(file) == old);
+        let modified_secs = objects.head(&key).await.unwrap().last_modified.timestamp();
+        assert_eq!(modified_ms, Some(modified_secs.cast_unsigned() * 1000));
         assert_eq!(usage.bytes(), 11 << 20);
 
         objects.put(&key, vec![0; old.len()].into()).await.unwrap();

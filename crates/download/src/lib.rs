@@ -17,5 +17,5 @@ mod settle;
 mod usage;
 
 pub use buffer::{Buffer, Reservation, Share};
-pub use downloader::{Downloader, Failure, RANGE_BYTES};
+pub use downloader::{Downloaded, Downloader, Failure, RANGE_BYTES};
 pub use usage::Usage;

@@ -2,16 +2,13 @@
 //!
 //! Only a change is reported as [`Failure::Gone`], because the next listing resolves nothing else.
 
-use std::{
-    fs::File,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use store::{Entry, Version};
 use tracing::debug;
 
 use crate::{
-    Downloader, Failure, Usage,
+    Downloaded, Downloader, Failure, Usage,
     downloader::{AttemptError, content, save},
 };
 
@@ -26,7 +23,7 @@ const UNSTABLE_ETAG: &str = "the object has another ETag in every listing";
 
 impl Downloader {
     /// Downloads an object without a precondition, and returns it if it proves to be the listed version.
-    pub(crate) async fn settle(&self, entry: &Entry, usage: &Usage) -> Result<File, AttemptError> {
+    pub(crate) async fn settle(&self, entry: &Entry, usage: &Usage) -> Result<Downloaded, AttemptError> {
         let _permit = self.concurrency.acquire().await;
         let (returned, read) = self.store().read_stored(&entry.key, self.observer(usage)).await?;
         let content = content(read)?;
@@ -34,7 +31,9 @@ impl Downloader {
             self.check_listing(entry, &returned, usage).await.map_err(AttemptError::Final)?;
         }
         let failure = match save(content, returned.bytes, entry.bytes, usage).await {
-            Ok((file, size)) if size == entry.bytes => return Ok(file),
+            Ok((file, size)) if size == entry.bytes => {
+                return Ok(Downloaded { file, modified_ms: returned.modified_ms() });
+            }
             Ok(_) => Failure::Unreadable(SHORTER.to_owned()),
             Err(AttemptError::Final(Failure::TooLarge)) => Failure::Unsettled(LONGER.to_owned()),
             Err(error) => return Err(error),

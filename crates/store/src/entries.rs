@@ -58,25 +58,26 @@ impl Store {
 
     /// Reads an object if it is unchanged since it was listed. Use [`Store::is_outage`] to classify an error.
     pub async fn read_if_unchanged(&self, entry: &Entry) -> Result<Read, Error> {
-        self.read_range_if_unchanged(entry, None, None).await
+        Ok(self.read_range_if_unchanged(entry, None, None).await?.1)
     }
 
     /// Like [`Store::read_if_unchanged`], but reads only `range` if there is one, and reports requests to `observer`.
+    /// Also returns the [`Version`] in the response, which is empty if there is no content.
     pub async fn read_range_if_unchanged(
         &self,
         entry: &Entry,
         range: Option<Range<u64>>,
         observer: Option<ReadObserver>,
-    ) -> Result<Read, Error> {
+    ) -> Result<(Version, Read), Error> {
         let Entry { key, bytes, etag } = entry;
         if !etag.bytes().all(|byte| (b' '..=b'~').contains(&byte)) {
-            return Ok(Read::Unreadable(UNSENDABLE.to_owned()));
+            return Ok((Version::default(), Read::Unreadable(UNSENDABLE.to_owned())));
         }
         let if_match = is_strong(etag).then(|| etag.clone());
         let mut options = GetOptions { if_match, range: range.map(Into::into), ..GetOptions::default() };
         options.extensions.insert(KnownSize(*bytes));
         let is_listed = |found: &Version| found.has_etag(etag) && found.bytes == Some(*bytes);
-        Ok(self.read_object(key, options, observer, is_listed).await?.1)
+        self.read_object(key, options, observer, is_listed).await
     }
 
     /// Reads the current version of a listed object. The [`Version`] is empty if there is no content.

@@ -30,6 +30,11 @@ impl Version {
         }
     }
 
+    /// Returns the modification time in Unix milliseconds, or `None` if it is unknown or before 1970.
+    pub fn modified_ms(&self) -> Option<u64> {
+        u64::try_from(self.modified_secs).ok().filter(|secs| *secs > 0)?.checked_mul(1000)
+    }
+
     /// Returns whether this is the version that a listing gave the ETag `listed`.
     pub fn has_etag(&self, listed: &str) -> bool {
         let Some(synthetic) = listed.strip_prefix(SYNTHETIC_ETAG_PREFIX) else {
@@ -77,6 +82,12 @@ mod tests {
     fn etags_are_compared_without_quotes_and_weakness() {
         let version = Version { etag: "W/\"a\"".to_owned(), ..Version::default() };
         assert_eq!(["a", "\"a\"", "W/\"a\"", "b", ""].map(|it| version.has_etag(it)), [true, true, true, false, false]);
+    }
+
+    #[test]
+    fn modification_time_of_zero_is_unknown() {
+        let modified_ms = |modified_secs| Version { modified_secs, ..Version::default() }.modified_ms();
+        assert_eq!([-1, 0, 7, i64::MAX].map(modified_ms), [None, None, Some(7000), None]);
     }
 
     #[test]

@@ -20,8 +20,11 @@ pub(crate) fn check(data: &[u8]) {
     let position = usize::from(u16::from_le_bytes([low, high])) % object.len();
     let mut flipped = object.clone();
     flipped[position] ^= mask;
+    // Damage to the modification times only makes them unknown.
+    let mut undated = identities.clone();
+    undated.files.iter_mut().flatten().for_each(|file| file.modified_at = None);
     for damaged in [flipped, object[..position].to_vec(), [&object[..position], data].concat()] {
-        assert!(Identities::decode(&manifest, &damaged).ok().is_none_or(|decoded| decoded == identities));
+        assert!(Identities::decode(&manifest, &damaged).ok().is_none_or(|it| it == identities || it == undated));
         assert!(Summary::decode(&manifest, &damaged).ok().is_none_or(|decoded| decoded == summary));
     }
 }
@@ -39,7 +42,8 @@ fn identity(bytes: &[u8]) -> Option<Identity> {
             members: rest.chunks(8).map(member).collect(),
         },
     };
-    Some(Identity { hashes: hashes(flags), first_seen: (flags & 4 != 0).then_some(Timestamp(flags.into())), contents })
+    let [first_seen, modified_at] = [4, 8].map(|bit| (flags & bit != 0).then_some(Timestamp(flags.into())));
+    Some(Identity { hashes: hashes(flags), first_seen, modified_at, contents })
 }
 
 fn member(bytes: &[u8]) -> MemberIdentity {

@@ -29,7 +29,7 @@ use crate::{
 
 /// Format version of the work-stealing messages. Increment it after any change to the message types below, including
 /// their nested types.
-const FORMAT: u32 = 6;
+const FORMAT: u32 = 7;
 /// Upper bound on the encoded size of [`StealResults`] without its files.
 const RESULTS_HEADER_BYTES: usize = 128;
 
@@ -174,7 +174,15 @@ mod tests {
             member: None,
         };
         let (members, signature) = Default::default();
-        StolenFileResult { file: FileOrdinal(file), hashes: None, hits: vec![hit], archive: None, members, signature }
+        StolenFileResult {
+            file: FileOrdinal(file),
+            hashes: None,
+            modified_at: None,
+            hits: vec![hit],
+            archive: None,
+            members,
+            signature,
+        }
     }
 
     #[test]

@@ -89,7 +89,7 @@ impl Files {
         } else {
             Contents::NOT_ARCHIVE
         };
-        Identity { hashes: self.hashes(number, false), first_seen: Some(FIRST_SEEN), contents }
+        Identity { hashes: self.hashes(number, false), first_seen: Some(FIRST_SEEN), modified_at: None, contents }
     }
 
     fn template(&self, number: u32) -> &Template {

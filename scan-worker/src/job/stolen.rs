@@ -1,7 +1,7 @@
 //! Scans files stolen from another worker's job. The results go back to the job's owner, which writes and commits
 //! them.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use content_index::Signature;
 use corpus::Hashes;
@@ -9,7 +9,7 @@ use protocol::v1::ruleset_result::Verdict;
 use telemetry::chain;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use types::{ArchiveProblem, Digest};
+use types::{ArchiveProblem, Digest, Timestamp};
 
 use super::{
     Runner, ScanJob,
@@ -65,6 +65,7 @@ impl Runner {
         let count_before = false_negative_count(&prepared);
 
         let usage = source.usage().cloned().unwrap_or_default();
+        let (origin, entries) = (source.clone(), Arc::clone(&manifest));
         let hashes = (!hash_all).then(Hashes::default);
         let mut files = SegmentFiles::new(source, manifest, hashes, job.corpus.max_file_bytes);
         files.gone.clone_from(&job.gone);
@@ -95,7 +96,8 @@ impl Runner {
         }
         let complete = |result: FileResult| {
             let signature = scanned.signatures.get(&result.file);
-            complete_result(result, signature, parts.len(), same_passwords)
+            let modified_at = origin.object_modified_at(&entries.files[result.file.0 as usize]);
+            complete_result(result, modified_at, signature, parts.len(), same_passwords)
         };
         // Only the job's owner can tell whether a touched file was rewritten.
         let untouched = scanned.results.into_iter().filter(|result| !scanned.touched.contains(&result.file));
@@ -135,6 +137,7 @@ impl Runner {
 /// might unpack more of an archive.
 fn complete_result(
     result: FileResult,
+    modified_at: Option<Timestamp>,
     signature: Option<&Signature>,
     parts: usize,
     same_passwords: bool,
@@ -154,6 +157,7 @@ fn complete_result(
     is_complete.then(|| StolenFileResult {
         file,
         hashes,
+        modified_at,
         hits,
         archive,
         members: members.unwrap_or_default(),

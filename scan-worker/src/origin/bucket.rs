@@ -7,11 +7,11 @@ use std::{
 };
 
 use corpus::{FileEntry, ListingSummary};
-use download::{Downloader, Failure, Usage};
+use download::{Downloaded, Downloader, Failure, Usage};
 use futures::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream::BoxStream};
 use store::{Entry, Store};
 use tokio::runtime::Handle;
-use types::{Exception, Skipped};
+use types::{Exception, Skipped, Timestamp};
 
 use super::OpenError;
 
@@ -30,6 +30,8 @@ pub struct Bucket {
     /// The read error for each unreadable object, by key. The map cannot grow beyond one segment's objects, because
     /// each job opens its own `Bucket`.
     unreadable: Arc<Mutex<BTreeMap<Vec<u8>, String>>>,
+    /// The modification time of each downloaded object, by key. Bounded like `unreadable`.
+    modified: Arc<Mutex<BTreeMap<Vec<u8>, Timestamp>>>,
     /// See [`Bucket::is_unordered`].
     pub(super) is_unordered: Arc<AtomicBool>,
 }
@@ -46,8 +48,8 @@ impl Bucket {
 
     pub(crate) fn new(downloader: Downloader) -> Self {
         let (store, runtime) = (downloader.store().clone(), Handle::current());
-        let (usage, unreadable, is_unordered) = Default::default();
-        Self { store, downloader, usage, runtime, storage_prefix: None, unreadable, is_unordered }
+        let (usage, unreadable, modified, is_unordered) = Default::default();
+        Self { store, downloader, usage, runtime, storage_prefix: None, unreadable, modified, is_unordered }
     }
 
     pub(super) fn exclude(mut self, storage_url: &str) -> Self {
@@ -74,7 +76,8 @@ impl Bucket {
             return Err(self.record_unreadable(entry, "the key is not UTF-8".to_owned()));
         };
         let listed = Entry { key, bytes: entry.size, etag: entry.etag.clone() };
-        self.downloader.download(&listed, &self.usage).await.map_err(|failure| match failure {
+        let downloaded = self.downloader.download_with_time(&listed, &self.usage).await;
+        let Downloaded { file, modified_ms } = downloaded.map_err(|failure| match failure {
             Failure::Gone => OpenError::Outcome(Exception::Gone),
             // The scan reads a copy, as for a replaced object, so that matches are still found.
             Failure::Unsettled(reason) => {
@@ -84,7 +87,20 @@ impl Bucket {
             Failure::TooLarge => OpenError::Outcome(Exception::TooLarge),
             Failure::Unreadable(reason) => self.record_unreadable(entry, reason),
             Failure::Transient(reason) => OpenError::Transient(reason),
-        })
+        })?;
+        if let Some(ms) = modified_ms {
+            self.record_modified_at(entry, Timestamp(ms));
+        }
+        Ok(file)
+    }
+
+    pub(crate) fn record_modified_at(&self, entry: &FileEntry, time: Timestamp) {
+        self.modified.lock().unwrap_or_else(PoisonError::into_inner).insert(entry.key.clone(), time);
+    }
+
+    /// Returns an object's modification time, if the job has downloaded it and the storage sent one.
+    pub(crate) fn modified_at(&self, entry: &FileEntry) -> Option<Timestamp> {
+        self.modified.lock().unwrap_or_else(PoisonError::into_inner).get(&entry.key).copied()
     }
 
     fn record_unreadable(&self, entry: &FileEntry, reason: String) -> OpenError {

@@ -23,7 +23,7 @@ use std::{fs::File, path::PathBuf};
 use corpus::{FileEntry, KeySpan, ListingSummary, Presence, Source, SpanListing};
 use download::Usage;
 use tokio::task::spawn_blocking;
-use types::Mount;
+use types::{Mount, Timestamp};
 
 pub use bucket::Bucket;
 pub use buckets::Buckets;
@@ -134,6 +134,14 @@ impl Origin {
     pub fn usage(&self) -> Option<&Usage> {
         match self {
             Self::Bucket(bucket) => Some(&bucket.usage),
+            Self::Directory(_) | Self::Uploaded(_) => None,
+        }
+    }
+
+    /// Returns the modification time of an object that the job has downloaded. Returns `None` for a local file.
+    pub fn object_modified_at(&self, entry: &FileEntry) -> Option<Timestamp> {
+        match self {
+            Self::Bucket(bucket) => bucket.modified_at(entry),
             Self::Directory(_) | Self::Uploaded(_) => None,
         }
     }

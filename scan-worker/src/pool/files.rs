@@ -10,7 +10,7 @@ use std::{
 use content_index::Unpacking;
 use corpus::{Ctimes, Hashes, Manifest};
 use scanner::wire::{EnrichmentVars, HashPolicy, Unpack};
-use types::{Digest, Exception, FileOrdinal, SegmentDescriptor, UnpackSettings};
+use types::{Digest, Exception, FileOrdinal, SegmentDescriptor, Timestamp, UnpackSettings};
 
 use crate::{
     origin::{Copied, OpenError, Origin},
@@ -116,6 +116,11 @@ impl SegmentFiles {
     /// Returns the size of each file.
     pub fn sizes(&self) -> Vec<u64> {
         self.manifest.files.iter().map(|entry| entry.size).collect()
+    }
+
+    /// See [`Origin::object_modified_at`].
+    pub fn object_modified_at(&self, file: FileOrdinal) -> Option<Timestamp> {
+        self.source.object_modified_at(&self.manifest.files[file.0 as usize])
     }
 
     pub(super) fn enrichment(&self, file: FileOrdinal) -> Option<EnrichmentVars> {

@@ -75,6 +75,7 @@ fn complete_steal(pool: &Handle, steal_id: u64, files: &[u32]) -> usize {
     let clean = |file: &u32| StolenFileResult {
         file: FileOrdinal(*file),
         hashes: None,
+        modified_at: None,
         hits: Vec::new(),
         archive: None,
         members: Vec::new(),
@@ -106,7 +107,15 @@ fn task_that_waits_for_memory_is_stolen_from_and_needs_signatures() {
     let signature = signature.unwrap();
     let result = |file, signature| {
         let (hits, members) = Default::default();
-        StolenFileResult { file: FileOrdinal(file), hashes: None, hits, archive: None, members, signature }
+        StolenFileResult {
+            file: FileOrdinal(file),
+            hashes: None,
+            modified_at: None,
+            hits,
+            archive: None,
+            members,
+            signature,
+        }
     };
     let results = vec![result(stolen[0], signature.encode()), result(stolen[1], Vec::new())];
     assert_eq!(pool.complete_steal(lease(1), steal_id, results, Duration::ZERO), 1);
@@ -239,6 +248,19 @@ async fn stalled_bucket_blocks_neither_other_jobs_nor_the_buffer() {
     while pool.queue.buffer.used() > 0 {
         tokio::task::yield_now().await;
     }
+}
+
+#[tokio::test]
+async fn stolen_object_keeps_its_modification_time() {
+    let pool = pool();
+    let task = submit_objects(&pool, 1, 20, true).await;
+    let (steal_id, files) = offer_steal(&pool, &[lease(1)]);
+    let (file, modified_at) = (FileOrdinal(files[0]), Some(types::Timestamp(7)));
+    let (hits, members, signature) = Default::default();
+    let result = StolenFileResult { file, hashes: None, modified_at, hits, archive: None, members, signature };
+    assert_eq!(task.files.object_modified_at(file), None);
+    assert_eq!(pool.complete_steal(lease(1), steal_id, vec![result], Duration::ZERO), 1);
+    assert_eq!(task.files.object_modified_at(file), modified_at);
 }
 
 #[tokio::test]

@@ -6,11 +6,13 @@ use object_store::{
 };
 use protocol::v1::{FileException, settle_listing::Result as Listed};
 use testcluster::S3Server;
-use types::Digest;
+use types::{Digest, Timestamp};
 
 use crate::{
+    archives::run,
     buckets::{MARKER_RULE, listed},
     fixture::{Fixture, target},
+    identities,
 };
 
 struct Bucket {
@@ -105,4 +107,22 @@ async fn large_objects_are_scanned_like_small_ones() {
     }
     assert_eq!(excepted, [("too-large".to_owned(), FileException::TooLarge)]);
     assert_eq!(found, ["dir-1/marked", "large"]);
+}
+
+#[tokio::test]
+#[ignore = "needs an S3 server; run by `make e2e`"]
+async fn scan_records_the_modification_time_of_each_object() {
+    let Some((fixture, bucket)) = fixture().await else { return };
+    fixture.list().await;
+    let (segment, rules) = (listed(&fixture, 0).await, fixture.rules(1, MARKER_RULE).await);
+
+    run(&fixture, identities::job(&fixture, &segment, 1, vec![target(1, &rules)])).await;
+
+    let rows = identities::stored(&fixture, &segment).await.files;
+    assert_eq!(rows.len(), 13);
+    for (entry, row) in segment.manifest.files.iter().zip(rows) {
+        let key = format!("in/{}", String::from_utf8_lossy(&entry.key));
+        let secs = bucket.client.head(&key.into()).await.unwrap().last_modified.timestamp();
+        assert_eq!(row.unwrap().modified_at, Some(Timestamp(secs.cast_unsigned() * 1000)));
+    }
 }

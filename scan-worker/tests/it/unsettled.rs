@@ -6,7 +6,7 @@ use protocol::v1::{self, FileException};
 use crate::{
     buckets::{MARKER_RULE, listed},
     fixture::{Fixture, Results, Segment, delta, target},
-    identities::run_index,
+    identities::{self, run_index},
     s3::{MODIFIED, Quirk, S3},
 };
 
@@ -116,4 +116,21 @@ async fn replaced_object_is_gone_and_listed_again() {
     }
     fixture.list().await;
     assert_eq!(listed(&fixture, 1).await.wire.files, 1);
+}
+
+#[tokio::test]
+async fn first_hash_records_the_modification_time_with_or_without_a_precondition() {
+    for (quirk, is_backfill) in [(None, false), (None, true), (Some(Quirk::NewEtagInDownloads(MODIFIED)), false)] {
+        let (fixture, _s3, segment, rules) = fixture(quirk).await;
+        let job = identities::job(&fixture, &segment, identities::MEMBERS, vec![target(1, &rules)]);
+        if is_backfill {
+            let (corpus, segment) = (job.corpus, job.segment);
+            run_index(&fixture, v1::IndexJob { corpus, segment, skip_content_index: true, ..Default::default() }).await;
+        } else {
+            crate::archives::run(&fixture, job).await;
+        }
+        let rows = identities::stored(&fixture, &segment).await.files;
+        let times: Vec<_> = rows.into_iter().map(|row| row.unwrap().modified_at.map(|time| time.0)).collect();
+        assert_eq!(times, [Some(1_732_305_600_000); 2]);
+    }
 }

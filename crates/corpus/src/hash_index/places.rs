@@ -176,7 +176,7 @@ impl Writer {
         self.payload.extend_from_slice(&entry.size.to_le_bytes());
         push_hashes(&mut self.payload, &identity.hashes);
         push_optional(&mut self.payload, identity.first_seen.map(|time| time.0.to_le_bytes()));
-        let modified_at = entry.modified_at();
+        let modified_at = entry.modified_at().or(identity.modified_at);
         self.payload.push((u8::from(is_continued) * IS_CONTINUED) | modified_at.map_or(0, |_| HAS_MODIFIED_AT));
         self.payload.extend(modified_at.into_iter().flat_map(|time| time.0.to_le_bytes()));
     }

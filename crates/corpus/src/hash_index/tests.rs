@@ -57,7 +57,13 @@ fn each_row_leads_to_its_file_or_member() {
     let archive = Contents::Archive { settings: 0, is_complete: true, expanded_bytes: 0, members };
     let identity = |number| {
         let contents = if number == 50 { archive.clone() } else { Contents::Unknown };
-        (number != 9).then(|| Identity { hashes: hashes(number), first_seen: Some(Timestamp(3)), contents })
+        let modified_at = (number < 20).then_some(Timestamp(2));
+        (number != 9).then(|| Identity {
+            hashes: hashes(number),
+            first_seen: Some(Timestamp(3)),
+            modified_at,
+            contents,
+        })
     };
     let etag = |number: u32| if number.is_multiple_of(2) { format!("1-{:x}-2", 9_000_000) } else { String::new() };
     let entry = |number| FileEntry { key: format!("f{number}").into_bytes(), size: 2, etag: etag(number) };
@@ -75,7 +81,8 @@ fn each_row_leads_to_its_file_or_member() {
         let found = block.decode(bytes).unwrap().into_iter().find(is_wanted).unwrap();
         let ordinal = if number < 100 { number } else { 50 };
         assert_eq!((found.ordinal, found.key, found.first_seen), (ordinal, entry(ordinal).key, Some(Timestamp(3))));
-        assert_eq!(found.modified_at, ordinal.is_multiple_of(2).then_some(Timestamp(9)));
+        let modified_at = if ordinal.is_multiple_of(2) { Some(9) } else { (ordinal < 20).then_some(2) };
+        assert_eq!(found.modified_at, modified_at.map(Timestamp));
         assert!(Block { segment: 8, ..block }.decode(bytes).is_err() && block.decode(&bytes[..20]).is_err());
     }
 }

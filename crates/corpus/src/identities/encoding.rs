@@ -10,11 +10,12 @@
 //! ```
 //!
 //! `optional` is the byte 0, or the byte 1 and a value. Numbers and lengths are `u32`. Integers are little-endian.
+//! [`modified_times`] describes the frame that may follow.
 
 use bytes::Bytes;
 use types::{ContentHashes, Digest, MAX_SEGMENT_FILES, Timestamp};
 
-use super::{Contents, Identities, Identity, MemberBudget, MemberIdentity, Summary};
+use super::{Contents, Identities, Identity, MemberBudget, MemberIdentity, Summary, modified_times};
 use crate::{
     Error,
     frame::{self, FieldReader, Kind},
@@ -47,14 +48,16 @@ impl Identities {
         push_len(&mut payload, self.files.len());
         for file in &self.files {
             payload.push(u8::from(file.is_some()));
-            if let Some(Identity { hashes, first_seen, contents }) = file {
+            if let Some(Identity { hashes, first_seen, modified_at: _, contents }) = file {
                 push_hashes(&mut payload, hashes);
                 push_optional(&mut payload, first_seen.map(|time| time.0.to_le_bytes()));
                 push_contents(&mut payload, contents);
             }
         }
         let mut object = Summary::of(self).encode(manifest);
-        object.extend_from_slice(&frame::pack(KIND, &payload).1);
+        let (digest, rows) = frame::pack(KIND, &payload);
+        object.extend_from_slice(&rows);
+        object.extend(modified_times::encode(&digest, &self.files));
         object.into()
     }
 
@@ -64,9 +67,11 @@ impl Identities {
     /// to another segment.
     pub fn decode(manifest: &Digest, object: &[u8]) -> Result<Self, Error> {
         Summary::decode(manifest, object)?;
-        let (_, payload) = frame::unpack(KIND, MAX_PAYLOAD_BYTES, &object[Summary::encoded_len(object)?..])?;
+        let (digest, payload) = frame::unpack(KIND, MAX_PAYLOAD_BYTES, &object[Summary::encoded_len(object)?..])?;
         let rows = payload.strip_prefix(manifest.as_bytes());
-        rows.and_then(parse).ok_or(Error::Corrupt { reason: "invalid list of identities" })
+        let mut identities = rows.and_then(parse).ok_or(Error::Corrupt { reason: "invalid list of identities" })?;
+        modified_times::decode_into(&mut identities.files, &digest, object);
+        Ok(identities)
     }
 }
 
@@ -149,6 +154,7 @@ fn read_identity(fields: &mut FieldReader<'_>) -> Option<Identity> {
     Some(Identity {
         hashes: read_hashes(fields)?,
         first_seen: read_optional(fields, read_u64)?.map(Timestamp),
+        modified_at: None,
         contents: read_contents(fields)?,
     })
 }

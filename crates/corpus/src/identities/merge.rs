@@ -13,8 +13,8 @@ use crate::Hashes;
 impl Identities {
     /// Adds the results of a later scan.
     ///
-    /// A file with another SHA-256 is replaced. Otherwise it keeps its first-seen time, even an unknown one, and every
-    /// hash that either side has. Members are removed only by a complete result.
+    /// A file with another SHA-256 is replaced. Otherwise it keeps its first-seen and modification times, even unknown
+    /// ones, and every hash that either side has. Members are removed only by a complete result.
     pub fn merge(&mut self, newer: Self) {
         self.extend_to(newer.files.len());
         for (stored, newer) in self.files.iter_mut().zip(newer.files) {
@@ -23,6 +23,7 @@ impl Identities {
                 Some(older) if older.hashes.sha256 == newer.hashes.sha256 => Identity {
                     hashes: combine(newer.hashes, &older.hashes),
                     first_seen: older.first_seen,
+                    modified_at: older.modified_at,
                     contents: merge_contents(older.contents, newer.contents),
                 },
                 Some(_) | None => newer,
@@ -42,6 +43,7 @@ impl Identities {
             let identity = row.get_or_insert(Identity {
                 hashes: ContentHashes::new(sha256),
                 first_seen: None,
+                modified_at: None,
                 contents: Contents::Unknown,
             });
             if hashes.is_non_archive(file) && !matches!(identity.contents, Contents::Archive { .. }) {

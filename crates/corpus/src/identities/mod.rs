@@ -1,14 +1,15 @@
 //! The identities of a segment's files: their hashes, the times they were first seen, and their archive members.
 //!
-//! The stored object has two parts. Most look-ups read only the first.
+//! The stored object has up to three parts. Most look-ups read only the first.
 //!
 //! ```text
-//! summary (counts and hash prefixes) | frame with one row per file
+//! summary (counts and hash prefixes) | frame with one row per file | modification times, if any
 //! ```
 
 mod budget;
 pub(crate) mod encoding;
 mod merge;
+mod modified_times;
 mod summary;
 #[cfg(test)]
 mod tests;
@@ -32,6 +33,9 @@ pub struct Identity {
     pub hashes: ContentHashes,
     /// The time of the scan that first hashed the file, if that scan recorded it.
     pub first_seen: Option<Timestamp>,
+    /// The `Last-Modified` of an object in a bucket when it was first hashed. A local file has its time in the
+    /// manifest instead; see [`crate::FileEntry::modified_at`].
+    pub modified_at: Option<Timestamp>,
     pub contents: Contents,
 }
 

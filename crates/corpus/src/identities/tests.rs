@@ -26,7 +26,7 @@ fn archive(settings: u64, is_complete: bool, members: &[ContentHashes]) -> Conte
 }
 
 fn file(hashes: ContentHashes, first_seen: Option<u64>, contents: Contents) -> Option<Identity> {
-    Some(Identity { hashes, first_seen: first_seen.map(Timestamp), contents })
+    Some(Identity { hashes, first_seen: first_seen.map(Timestamp), modified_at: None, contents })
 }
 
 fn sample() -> Identities {
@@ -189,5 +189,57 @@ fn members_beyond_the_budget_make_their_archive_incomplete() {
         limited.limit_members(budget);
         assert!(limited.fits(budget));
         assert_eq!(limited, segment([archive(1, false, &first[..1]), second.clone()]));
+    }
+}
+
+/// Returns [`sample`] with a modification time for one file.
+fn sample_modified_at(file: usize, time: u64) -> Identities {
+    let mut identities = sample();
+    identities.files[file].as_mut().unwrap().modified_at = Some(Timestamp(time));
+    identities
+}
+
+#[test]
+fn modification_times_follow_the_rows_in_a_skippable_frame() {
+    let (dated, plain) = (sample_modified_at(2, 7), sample().encode(&MANIFEST));
+    let object = dated.encode(&MANIFEST);
+    assert_eq!(Identities::decode(&MANIFEST, &object).unwrap(), dated);
+    assert_eq!(Identities::decode(&MANIFEST, &plain).unwrap(), sample());
+
+    let times = object.strip_prefix(&plain[..]).unwrap();
+    assert_eq!((&times[..8], times.len()), (&b"\x51\x2a\x4d\x18\x40\0\0\0"[..], 72));
+    assert_eq!(&times[8..40], [0, 0, 7, 0].map(u64::to_le_bytes).as_flattened());
+
+    // Release 0.4 only unpacks the rows.
+    let start = Summary::encoded_len(&plain).unwrap();
+    let unpack = |object: &[u8]| frame::unpack(encoding::KIND, 1 << 10, &object[start..]).unwrap();
+    assert_eq!(unpack(&object), unpack(&plain));
+}
+
+#[test]
+fn damaged_or_foreign_modification_times_are_unknown() {
+    let (object, start) = (sample_modified_at(2, 7).encode(&MANIFEST), sample().encode(&MANIFEST).len());
+    for at in start..object.len() {
+        let mut damaged = object.to_vec();
+        damaged[at] ^= 2;
+        match Identities::decode(&MANIFEST, &damaged) {
+            Ok(decoded) => assert_eq!(decoded, sample(), "byte {at}"),
+            // zstd cannot skip a frame without its header.
+            Err(error) => assert!(at < start + 8 && matches!(error, Error::Corrupt { .. }), "byte {at}"),
+        }
+    }
+    let mut other = sample();
+    other.files.swap(1, 2);
+    let spliced = [&other.encode(&MANIFEST)[..], &object[start..]].concat();
+    assert_eq!(Identities::decode(&MANIFEST, &spliced).unwrap(), other);
+}
+
+#[test]
+fn merge_keeps_the_first_modification_time_even_if_unknown() {
+    for older in [sample(), sample_modified_at(2, 7)] {
+        let mut merged = older.clone();
+        merged.merge(sample_modified_at(2, 8));
+        merged.merge(sample());
+        assert_eq!(merged, older);
     }
 }

@@ -106,7 +106,9 @@ impl Runner {
         new.iter().for_each(|(file, sha256)| hashes.set(*file, *sha256));
         let (mut rows, first_seen) = (take_rows(files, results, &hashes), Some(cluster_time()));
         for (file, _) in &new {
-            rows.files[file.0 as usize].iter_mut().for_each(|row| row.first_seen = first_seen);
+            if let Some(row) = &mut rows.files[file.0 as usize] {
+                (row.first_seen, row.modified_at) = (first_seen, files.object_modified_at(*file));
+            }
         }
         Box::pin(self.inherit_first_seen(job, &mut rows)).await.map_err(|error| chain(&error))?;
         // The identities come first. A file that has a stored hash would get no first-seen time in another attempt.

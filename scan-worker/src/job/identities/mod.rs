@@ -75,7 +75,7 @@ async fn align(stored: Option<&StoredIdentities>, hashes: Option<Hashes>) -> Res
 ///
 /// MD5 and SHA-1 count only with `all_hashes`, and members only if there are unpack `settings`.
 fn is_incomplete(identity: Option<&Identity>, all_hashes: bool, settings: Option<u64>) -> bool {
-    let Some(Identity { hashes, contents, first_seen: _ }) = identity else { return true };
+    let Some(Identity { hashes, contents, first_seen: _, modified_at: _ }) = identity else { return true };
     let members_lack_hashes = || contents.members().iter().any(|member| !member.hashes.is_complete());
     let lacks_members = |settings| contents.all_members(settings).is_none() || (all_hashes && members_lack_hashes());
     (all_hashes && !hashes.is_complete()) || settings.is_some_and(lacks_members)
@@ -86,7 +86,7 @@ fn is_away(outcome: &FileOutcome) -> bool {
     matches!(outcome, FileOutcome::Excepted(Exception::Gone | Exception::Unreadable))
 }
 
-/// Returns the identities of the files in `results` whose content has the SHA-256 in `hashes`, without first-seen
+/// Returns the identities of the files in `results` whose content has the SHA-256 in `hashes`, without their
 /// times. Moves the members out of `results`.
 fn take_rows(files: &SegmentFiles, results: &mut [FileResult], hashes: &Hashes) -> Identities {
     let (mut rows, settings) = (Identities::unknown(files.manifest.files.len()), files.unpack_fingerprint());
@@ -111,7 +111,9 @@ fn take_rows(files: &SegmentFiles, results: &mut [FileResult], hashes: &Hashes) 
         // A file has several results if it was retried with each ruleset.
         let row = &mut rows.files[file.0 as usize];
         let mut merged = Identities { files: vec![row.take()] };
-        merged.merge(Identities { files: vec![Some(Identity { hashes: computed, first_seen: None, contents })] });
+        merged.merge(Identities {
+            files: vec![Some(Identity { hashes: computed, first_seen: None, modified_at: None, contents })],
+        });
         *row = merged.files.pop().flatten();
     }
     rows

@@ -49,8 +49,10 @@ impl Runner {
         let mut rows = take_rows(&scanned.files, &mut scanned.result.results, hashes);
         let first_seen = Some(cluster_time());
         for (file, sha256) in self.first_seen_files(job, &stored, before, hashes).await? {
-            let unread = Identity { hashes: ContentHashes::new(sha256), first_seen, contents: Contents::Unknown };
-            rows.files[file.0 as usize].get_or_insert(unread).first_seen = first_seen;
+            let (hashes, modified_at) = (ContentHashes::new(sha256), scanned.files.object_modified_at(file));
+            let unread = Identity { hashes, first_seen, modified_at, contents: Contents::Unknown };
+            let row = rows.files[file.0 as usize].get_or_insert(unread);
+            (row.first_seen, row.modified_at) = (first_seen, modified_at);
         }
         let inherited = Box::pin(self.inherit_first_seen(job, &mut rows)).await;
         inherited.map_err(|error| transient_failure(job, "failed to load earlier first-seen times", &error))?;

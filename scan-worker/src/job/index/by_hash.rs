@@ -83,7 +83,9 @@ mod tests {
             (hashes(7, true), archive(SETTINGS, false, hashes(1, true))),
             (hashes(8, true), archive(SETTINGS + 1, true, hashes(1, true))),
         ];
-        let files = files.map(|(hashes, contents)| Some(Identity { hashes, first_seen: None, contents })).to_vec();
+        let files = files
+            .map(|(hashes, contents)| Some(Identity { hashes, first_seen: None, modified_at: None, contents }))
+            .to_vec();
         let rule = |(number, condition): (usize, &&str)| format!("rule r{number} {{ condition: {condition} }}\n");
         let text = iter::once("import \"hash\"\n".to_owned()).chain(conditions.iter().enumerate().map(rule)).collect();
         let units = rules::program(&rules::split(vec![RulesetSource { namespace: "n".to_owned(), text }]), None).units;

@@ -83,8 +83,8 @@ impl HashFilter {
         if !is_selected && members.is_empty() {
             return None;
         }
-        let (hashes, first_seen) = (Some(identity.hashes), identity.first_seen);
-        Some(Match { ordinal, hashes, first_seen, is_selected, members, ..Match::default() })
+        let (hashes, first_seen, modified_at) = (Some(identity.hashes), identity.first_seen, identity.modified_at);
+        Some(Match { ordinal, hashes, first_seen, modified_at, is_selected, members, ..Match::default() })
     }
 }
 
@@ -127,7 +127,7 @@ pub(super) async fn search(
     for file in &mut found.matches {
         let entry = manifest.as_ref().map(|manifest| &manifest.files[file.ordinal as usize]);
         (file.key, file.size) = entry.map_or_else(|| (LOST_KEY.to_vec(), 0), |entry| (entry.key.clone(), entry.size));
-        file.modified_at = entry.and_then(corpus::FileEntry::modified_at);
+        file.modified_at = entry.and_then(corpus::FileEntry::modified_at).or(file.modified_at);
     }
     found
 }

@@ -52,7 +52,8 @@ fn select_matches(filter: &PathFilter, manifest: &Manifest, identities: &Identit
         if is_selected || !members.is_empty() {
             let (hashes, first_seen) =
                 (row.as_ref().map(|row| row.hashes), row.as_ref().and_then(|row| row.first_seen));
-            let (key, size, modified_at) = (entry.key.clone(), entry.size, entry.modified_at());
+            let modified_at = entry.modified_at().or_else(|| row.as_ref()?.modified_at);
+            let (key, size) = (entry.key.clone(), entry.size);
             matches.push(Match { ordinal, key, size, hashes, first_seen, modified_at, is_selected, members });
         }
     }

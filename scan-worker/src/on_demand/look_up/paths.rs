@@ -88,13 +88,17 @@ pub(super) async fn search(objects: &mut SegmentObjects<'_>, filter: &Arc<PathFi
 async fn add_hashes(objects: &mut SegmentObjects<'_>, matches: &mut [Match]) {
     let ordinals: Vec<_> = matches.iter().map(|file| FileOrdinal(file.ordinal)).collect();
     let select = move |identities: Identities| -> Vec<_> {
-        ordinals.iter().map(|file| identities.get(*file).map(|row| (row.hashes, row.first_seen))).collect()
+        ordinals
+            .iter()
+            .map(|file| identities.get(*file).map(|row| (row.hashes, row.first_seen, row.modified_at)))
+            .collect()
     };
     let overview = objects.overview().await;
     let rows = objects.select_identities(overview, select).await.unwrap_or_default();
     for (file, row) in matches.iter_mut().zip(rows) {
-        if let Some((hashes, first_seen)) = row {
+        if let Some((hashes, first_seen, modified_at)) = row {
             (file.hashes, file.first_seen) = (Some(hashes), first_seen);
+            file.modified_at = file.modified_at.or(modified_at);
         }
     }
 }

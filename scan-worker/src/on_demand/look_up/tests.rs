@@ -15,7 +15,12 @@ fn hashes_of(name: &str) -> ContentHashes {
 }
 
 fn identity(name: &str) -> Identity {
-    Identity { hashes: hashes_of(name), first_seen: Some(Timestamp(7)), contents: Contents::NOT_ARCHIVE }
+    Identity {
+        hashes: hashes_of(name),
+        first_seen: Some(Timestamp(7)),
+        modified_at: None,
+        contents: Contents::NOT_ARCHIVE,
+    }
 }
 
 fn archive(name: &str, members: &[String]) -> Identity {
@@ -171,7 +176,12 @@ async fn file_without_a_hash_is_counted_by_its_cause() {
 #[tokio::test]
 async fn settings_decide_whether_a_missing_hash_or_member_list_is_pending() {
     let (mut fixture, absent) = (Fixture::new(), query(HashKind::Sha1, &["absent"]));
-    let bare = Identity { hashes: ContentHashes::new(Digest::of(b"a")), contents: Contents::Unknown, first_seen: None };
+    let bare = Identity {
+        hashes: ContentHashes::new(Digest::of(b"a")),
+        contents: Contents::Unknown,
+        first_seen: None,
+        modified_at: None,
+    };
     fixture.scan(&["a", "b"], vec![Some(bare), Some(identity("b"))]).await;
     assert_eq!(gaps(&fixture.page(&absent).await), ["hash_not_stored 1 sha1"]);
     assert_eq!(fixture.cost(&absent).await, (0, 1));
@@ -375,6 +385,22 @@ async fn text_finds_a_member_only_if_it_ends_in_its_name() {
         assert_eq!(gaps(&page), ["incomplete_archives 1", "not_hashed 2"]);
     }
     assert_eq!(fixture.page(&Query::Path(b"readme".to_vec())).await.places, []);
+}
+
+#[tokio::test]
+async fn object_has_its_stored_modification_time_and_its_members_have_none() {
+    let mut fixture = Fixture::new();
+    let row = Identity { modified_at: Some(Timestamp(5)), ..archive("zip", &["member".to_owned()]) };
+    fixture.scan(&["zip"], vec![Some(row)]).await;
+    for (query, expected) in [
+        (query(HashKind::Sha256, &["zip"]), Some(5)),
+        (Query::Path(b"zip".to_vec()), Some(5)),
+        (Query::PathOrMember(b"zip".to_vec()), Some(5)),
+        (query(HashKind::Sha256, &["member"]), None),
+    ] {
+        let page = fixture.page(&query).await;
+        assert_eq!(page.places.iter().map(|place| place.modified_at_ms).collect::<Vec<_>>(), [expected]);
+    }
 }
 
 #[tokio::test]

@@ -12,10 +12,10 @@ use std::{
 use corpus::MemberIdentity;
 use scanner::wire::Hit;
 use serde::{Deserialize, Serialize};
-use types::{ArchiveReport, BASE_SEGMENT_BYTES, ContentHashes, FileOrdinal};
+use types::{ArchiveReport, BASE_SEGMENT_BYTES, ContentHashes, FileOrdinal, Timestamp};
 
 use super::{Batch, FileOutcome, FileResult, PassState, PassTarget, Program, State, Task, Work};
-use crate::pool::ScannedArchive;
+use crate::{origin::Origin, pool::ScannedArchive};
 
 /// Size of the signatures that a thief is expected to return at once. It leaves half of its message for the findings
 /// and for archive members.
@@ -49,6 +49,8 @@ pub struct StealOffer {
 pub struct StolenFileResult {
     pub file: FileOrdinal,
     pub hashes: Option<ContentHashes>,
+    /// See [`crate::pool::SegmentFiles::object_modified_at`].
+    pub modified_at: Option<Timestamp>,
     /// The rule hits. Each hit's `part` is the index of its ruleset in [`StealOffer::program`].
     pub hits: Vec<Hit>,
     /// `None` unless the file was opened as an archive.
@@ -128,7 +130,10 @@ impl Task {
         if !steal.files.is_empty() {
             state.steals.insert(index, steal);
         }
-        for StolenFileResult { file, hashes, hits, archive, members, signature: _ } in results {
+        for StolenFileResult { file, hashes, modified_at, hits, archive, members, signature: _ } in results {
+            if let (Origin::Bucket(bucket), Some(time)) = (&self.files.source, modified_at) {
+                bucket.record_modified_at(&self.files.manifest.files[file.0 as usize], time);
+            }
             let archive =
                 archive.map(|report| Box::new(ScannedArchive { report, members, ..ScannedArchive::default() }));
             let outcome =

@@ -7,10 +7,10 @@ use std::{
     process::Command,
 };
 
-const ARC4RANDOM: &str = "src/arc4random.c";
+const OLD_GLIBC: &str = "src/old_glibc.c";
 
 fn main() -> io::Result<()> {
-    println!("cargo::rerun-if-changed={ARC4RANDOM}");
+    println!("cargo::rerun-if-changed={OLD_GLIBC}");
     let profile = env::var("PROFILE").expect("Cargo sets PROFILE");
     println!("cargo::rustc-env=DRAGNET_BUILD_PROFILE={profile}"); // the demo qualifies the speeds of a debug build
     if profile == "debug" {
@@ -24,7 +24,7 @@ fn main() -> io::Result<()> {
     // Otherwise mold takes the half-precision float conversions from libgcc_s, which has them only since GCC 12.
     println!("cargo::rustc-link-lib=static:-bundle=gcc");
     link_archive(&archive, &out)?;
-    link_arc4random(&out)
+    link_old_glibc(&out)
 }
 
 fn find_archive() -> Option<PathBuf> {
@@ -46,10 +46,10 @@ fn link_archive(archive: &Path, out: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn link_arc4random(out: &Path) -> io::Result<()> {
-    let object = out.join("arc4random.o");
-    if !compiler("CC", "cc").args(["-c", "-O2", "-fPIC", ARC4RANDOM, "-o"]).arg(&object).status()?.success() {
-        return Err(io::Error::other(format!("failed to compile {ARC4RANDOM}")));
+fn link_old_glibc(out: &Path) -> io::Result<()> {
+    let object = out.join("old_glibc.o");
+    if !compiler("CC", "cc").args(["-c", "-O2", "-fPIC", OLD_GLIBC, "-o"]).arg(&object).status()?.success() {
+        return Err(io::Error::other(format!("failed to compile {OLD_GLIBC}")));
     }
     println!("cargo::rustc-link-arg-bins={}", object.display());
     Ok(())

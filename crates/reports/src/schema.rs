@@ -156,7 +156,7 @@ pub struct ReportPlace {
     #[serde(serialize_with = "serialize_time")]
     #[schema(value_type = Option<String>, format = DateTime, required)]
     pub first_seen: Option<Timestamp>,
-    /// The file's modification time. Null for objects in buckets, and for archive members.
+    /// The file's modification time. Null if unknown, and for archive members.
     #[serde(serialize_with = "serialize_time")]
     #[schema(value_type = Option<String>, format = DateTime, required)]
     pub modified_at: Option<Timestamp>,

@@ -39,7 +39,7 @@ pub struct FilePlace {
     #[serde(serialize_with = "serialize_time")]
     #[schema(value_type = Option<String>, format = DateTime, required)]
     pub first_seen: Option<Timestamp>,
-    /// The file's own modification time. Null for objects in buckets and for archive members.
+    /// The file's own modification time. Null if unknown, and for archive members.
     #[serde(serialize_with = "serialize_time")]
     #[schema(value_type = Option<String>, format = DateTime, required)]
     pub modified_at: Option<Timestamp>,

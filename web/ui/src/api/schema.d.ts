@@ -2592,7 +2592,7 @@ export interface components {
             member: string[];
             /**
              * Format: date-time
-             * @description The file's own modification time. Null for objects in buckets and for archive members.
+             * @description The file's own modification time. Null if unknown, and for archive members.
              */
             modified_at: string | null;
             /** @description Path of the stored file. */
@@ -4546,7 +4546,7 @@ export interface components {
             member: string[];
             /**
              * Format: date-time
-             * @description The file's modification time. Null for objects in buckets, and for archive members.
+             * @description The file's modification time. Null if unknown, and for archive members.
              */
             modified_at: string | null;
             /** @description Path of the stored file. */

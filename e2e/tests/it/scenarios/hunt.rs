@@ -71,18 +71,13 @@ fn newest(receipts: &[Value]) -> Option<u64> {
 /// Uploads files and creates an Orchestrator, workers, corpora and the ruleset `marks`. Waits until members and workers
 /// are ready.
 pub(crate) fn start(ctx: &TestContext<'_>, size: &Size) -> Result<Hunt> {
-    start_with_rules(ctx, size, RULES)
-}
-
-/// Like `start`, but with custom rules.
-pub(crate) fn start_with_rules(ctx: &TestContext<'_>, size: &Size, rules: &str) -> Result<Hunt> {
-    start_without_waiting(ctx, size, rules)?;
+    start_without_waiting(ctx, size, RULES)?;
     ctx.wait_until_ready("orchestrator", CLUSTER, 120)?;
     ctx.wait_until_ready("scanworker", CLUSTER, 60)?;
     Ok(Hunt::expected(size))
 }
 
-/// Like `start_with_rules`, but does not wait.
+/// Like `start`, but with custom rules, and does not wait.
 pub(crate) fn start_without_waiting(ctx: &TestContext<'_>, size: &Size, rules: &str) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let marked = write_corpus(dir.path(), size.files, size.kilobytes)?;

@@ -5,8 +5,8 @@ use std::{fs, process::Command};
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use super::hunt::{self, Size, slow_rule};
-use crate::context::{TestContext, check_receipts, number, secs, text};
+use super::hunt::{self, Size};
+use crate::context::{TestContext, check_receipts, number, secs};
 use crate::runner::{ClusterUse, Scenario};
 use testcluster::fixtures::{CLUSTER, EDITED_RULES, RULES, ruleset};
 
@@ -14,32 +14,26 @@ pub(crate) const SCENARIO: Scenario =
     Scenario { name: "edited_rules_start_an_incremental_rescan", timeout: secs(600), cluster: ClusterUse::Shared, run };
 
 fn run(ctx: &mut TestContext<'_>) -> Result<()> {
-    // Every version includes the slow rule, so rerunning it would show in the engine time.
-    let with_slow = |rules: &str| ruleset("marks", &[rules, &slow_rule(1)].concat());
     let size = Size { members: 3, workers: 2, files: 300, kilobytes: 4 };
-    let hunt = hunt::start_with_rules(ctx, &size, &[RULES, &slow_rule(1)].concat())?;
+    let hunt = hunt::start(ctx, &size)?;
     hunt.wait_until_complete(ctx, 180)?;
     let first = ctx.kubectl().get("yararuleset", "marks")?;
     ensure!(number(&first, "/status/version") == 1, "the first version has the number {}", first["status"]["version"]);
-    let full_scan = engine_seconds(ctx)?;
 
-    ctx.apply(&with_slow(EDITED_RULES))?;
+    ctx.apply(&ruleset("marks", EDITED_RULES))?;
     let second = ctx.wait_for_condition("yararuleset", "marks", "Complete", "True", 120)?;
     check_version(&second, 2, 1)?;
     check_receipts(&ctx.dragnet(&["receipt", "marks"])?, hunt.files)?;
     let count_findings = |rule: &str| Ok::<_, anyhow::Error>(ctx.dragnet(&["findings", "--rule", rule])?.len() as u64);
     ensure!(count_findings("marked")? == hunt.marked, "the findings of the unchanged rule changed");
     ensure!(count_findings("numbered")? == hunt.files, "the new rule did not run over every old file");
-    // The rescan typically takes 1% of the time of the full scan. Both are measured in total engine time, not elapsed
-    // time.
-    let incremental = engine_seconds(ctx)? - full_scan;
-    ensure!(
-        incremental < full_scan / 4.0,
-        "unchanged rules ran again: {incremental:.3} s in the engine, after {full_scan:.3} s for all rules"
-    );
+    // A reused finding keeps the version whose scan produced it.
+    let versions = ctx.dragnet(&["sql", "SELECT DISTINCT rule, found_in FROM findings ORDER BY rule"])?;
+    let expected = [json!({ "rule": "marked", "found_in": 1 }), json!({ "rule": "numbered", "found_in": 2 })];
+    ensure!(versions == expected, "the unchanged rule ran again: {versions:?}");
 
     // Removing a rule reads no files, and the remaining rule keeps its findings.
-    ctx.apply(&with_slow(RULES))?;
+    ctx.apply(&ruleset("marks", RULES))?;
     let third = ctx.wait_for_condition("yararuleset", "marks", "Complete", "True", 120)?;
     check_version(&third, 3, 0)?;
     let receipts = ctx.dragnet(&["receipt", "marks"])?;
@@ -85,23 +79,4 @@ fn check_version(object: &Value, version: u64, new: u64) -> Result<()> {
     let actual = (number(object, "/status/version"), &object["status"]["rulesNew"]);
     ensure!(actual == (version, &Value::from(new)), "version and new rules should be {version} and {new}: {actual:?}");
     Ok(())
-}
-
-/// Returns the total scan time from the workers' metrics.
-fn engine_seconds(ctx: &TestContext<'_>) -> Result<f64> {
-    let pods = ctx.kubectl().list("pods", Some("app.kubernetes.io/component=scan-worker"))?;
-    let mut sum = 0.0;
-    for pod in &pods {
-        let ports = pod["spec"]["containers"][0]["ports"].as_array().into_iter().flatten();
-        let port = ports.into_iter().find(|port| port["name"] == "http").context("the worker has no metrics port")?;
-        let (namespace, name) = (ctx.namespace(), text(pod, "/metadata/name"));
-        let path =
-            format!("/api/v1/namespaces/{namespace}/pods/{name}:{}/proxy/metrics", number(port, "/containerPort"));
-        let metrics = ctx.kubectl().run(&["get", "--raw", &path])?;
-        let line = metrics.lines().find_map(|line| line.strip_prefix("dragnet_worker_engine_seconds_total "));
-        sum +=
-            line.with_context(|| format!("{name} has no metric for engine time:\n{metrics}"))?.trim().parse::<f64>()?;
-    }
-    ensure!(sum > 0.0, "no worker reported any engine time");
-    Ok(sum)
 }

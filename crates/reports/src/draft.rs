@@ -123,7 +123,7 @@ impl<'a> Context<'a> {
             return Some("a private rule, which only other rules use");
         }
         let host = host_of(indicator).map(|(host, _)| host);
-        // Nobody defangs their own address.
+        // A publisher does not defang its own domain.
         if let Some(host) = host.filter(|_| !indicator.defanged) {
             let mut publishers = self.publishers.iter().filter(|domain| is_within(host, domain));
             // A publisher has only an account on a shared service, and owns none of its domain.

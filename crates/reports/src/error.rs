@@ -12,6 +12,8 @@ pub enum Error {
     TooLarge(String),
     #[error("failed to compile the report's YARA rules")]
     Compiler(#[from] scanner::compiler::Error),
+    #[error("failed to decode the report's compiled YARA rules")]
+    Artifact(#[source] serde_json::Error),
     #[error("failed to decode the indicators of report {report}")]
     Decode { report: Name, source: serde_json::Error },
     #[error("the task that generates the rules failed")]

@@ -66,10 +66,10 @@ fn compile_in_groups(rules: &[&str], rules_per_file: usize) -> Result<Compiled, 
     let (artifact, errors): (_, Vec<(String, usize, String)>) =
         match submission::submit(files, Purpose::SkipInvalid, None)? {
             Ok(accepted) => {
-                let artifact = serde_json::from_str::<RulesetArtifact>(&accepted.artifact).ok();
-                let skipped = artifact.iter().flat_map(|artifact| SkippedSource::from_sources(&artifact.sources));
+                let artifact = serde_json::from_str::<RulesetArtifact>(&accepted.artifact).map_err(Error::Artifact)?;
+                let skipped = SkippedSource::from_sources(&artifact.sources).into_iter();
                 let errors = skipped.map(|it| (it.file, it.line, it.message)).collect();
-                (artifact, errors)
+                (Some(artifact), errors)
             }
             Err(Rejected::Problems(problems)) => {
                 (None, problems.into_iter().map(|it| (it.file, it.line, it.message)).collect())

@@ -72,9 +72,10 @@ impl From<reports::Error> for ApiError {
             reports::Error::Invalid(message) => Self::invalid(message),
             reports::Error::TooLarge(message) => Self::too_large(message),
             reports::Error::Cluster(error) => error.into(),
-            reports::Error::Compiler(_) | reports::Error::Decode { .. } | reports::Error::Task(_) => {
-                Self::internal(&error)
-            }
+            reports::Error::Compiler(_)
+            | reports::Error::Decode { .. }
+            | reports::Error::Artifact(_)
+            | reports::Error::Task(_) => Self::internal(&error),
         }
     }
 }

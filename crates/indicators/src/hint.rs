@@ -109,7 +109,7 @@ pub(crate) const LABEL_NAMES: &[&str] = &[
     "details",
 ];
 
-/// What a name suggests about the values that it stands for.
+/// The kind of value that a column or field name suggests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Hint {
     #[default]

@@ -49,7 +49,7 @@ struct Parser<'a, 'o> {
     counts: Counts,
 }
 
-/// What the earlier lines say about the current one.
+/// The parser state that carries over from earlier lines.
 #[derive(Default)]
 struct State<'a> {
     table: Option<Table>,

@@ -42,7 +42,7 @@ pub(crate) fn read(text: &str, out: &mut Collector) -> Result<bool, ReadError> {
     }
 }
 
-/// What the enclosing objects say about a value.
+/// The context that a value inherits from its enclosing objects.
 #[derive(Clone, Copy)]
 struct Scope<'a> {
     label: &'a str,

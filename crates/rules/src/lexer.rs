@@ -4,7 +4,7 @@
 //! tasks that must work without a parser: finding includes and rule names, and rejecting text that would crash a parser
 //! or libyara's bindings.
 
-use std::{collections::BTreeSet, ops::Range};
+use std::{collections::BTreeSet, ops::Range, sync::LazyLock};
 
 use memchr::{memchr, memchr2, memchr3, memmem};
 
@@ -19,6 +19,11 @@ pub const MAX_TEXT_BYTES: usize = 8190;
 
 /// The delimiter of a multi-line string.
 pub(crate) const TRIPLE_QUOTE: &str = "\"\"\"";
+
+/// The shortest distance over which the lexer skips lines, and the most that it examines at a time. The second limit
+/// keeps the time linear if the lines cannot be skipped.
+const MIN_SKIP_BYTES: usize = 128;
+const MAX_SKIP_BYTES: usize = 4096;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
@@ -99,7 +104,12 @@ impl<'a> Lexer<'a> {
     /// If `target` is inside a comment, string or regular expression, stops at the end of that construct and returns
     /// `false`. Also returns `false` if the lexer is already past `target`.
     pub(crate) fn advance_to(&mut self, target: usize) -> bool {
+        let mut examined = self.at;
         while let Some(before) = self.bytes.get(self.at..target) {
+            if self.at >= examined && before.len() > MIN_SKIP_BYTES {
+                examined = self.skip_lines(&before[..before.len().min(MAX_SKIP_BYTES)]);
+                continue;
+            }
             let Some(offset) = memchr2(b'"', b'/', before) else {
                 self.at = target;
                 return true;
@@ -108,6 +118,17 @@ impl<'a> Lexer<'a> {
             self.skip_delimited();
         }
         false
+    }
+
+    /// Skips whole lines of `ahead`, the text at the current position, up to the first that may open a block comment or a
+    /// multi-line string. All other constructs end with their line. Returns the offset of the first byte not examined.
+    fn skip_lines(&mut self, ahead: &[u8]) -> usize {
+        static OPENERS: LazyLock<[memmem::Finder<'_>; 2]> =
+            LazyLock::new(|| ["/*", TRIPLE_QUOTE].map(memmem::Finder::new));
+        let plain = OPENERS.iter().fold(ahead, |text, opener| &text[..opener.find(text).unwrap_or(text.len())]);
+        let examined = self.at + plain.len() + 1;
+        self.at += memchr::memrchr(b'\n', plain).unwrap_or(0);
+        examined
     }
 
     /// Returns the next `{` or `}`, skipping all other lexemes.
@@ -255,6 +276,15 @@ pub(crate) fn occurrences<'a>(text: &'a str, word: &'a str) -> impl Iterator<Ite
 /// Returns whether any of `words` occurs as a whole token, outside comments and strings.
 pub fn mentions(text: &str, words: &[&str]) -> bool {
     words.iter().any(|word| occurrences(text, word).next().is_some())
+}
+
+/// Returns the words that follow a dot, which include the names of all module fields that `text` uses.
+pub fn field_names(text: &str) -> impl Iterator<Item = &str> {
+    let mut lexer = Lexer::new(text);
+    memchr::memchr_iter(b'.', text.as_bytes()).filter_map(move |dot| {
+        let next = lexer.advance_to(dot).then(|| lexer.clone().nth(1))??;
+        (next.kind == Kind::Word).then(|| &text[next.range])
+    })
 }
 
 /// Returns `(rule name, pattern name)` for each pattern with the `xor` modifier. A rule's anonymous patterns share the

@@ -77,7 +77,9 @@ pub use dropped::{Dropped, PLACEHOLDER, Skipped};
 pub use encoding::{NotRuleText, sanitize_metadata};
 pub use hash_list::{HashList, HashListError, MAX_LIST_HASHES, SkipReason, SkippedLines};
 pub use header::{RuleHeader, headers};
-pub use lexer::{MAX_NESTING, MAX_TEXT_BYTES, mentions, rule_names, unclosed, unsafe_syntax, xor_patterns};
+pub use lexer::{
+    MAX_NESTING, MAX_TEXT_BYTES, field_names, mentions, rule_names, unclosed, unsafe_syntax, xor_patterns,
+};
 pub use lints::lints;
 pub use load::{
     LoadError, LoadedSource, MAX_INCLUDE_DEPTH, Origin, RuleLoader, include_names, load, load_with_warnings,

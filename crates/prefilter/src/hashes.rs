@@ -2,14 +2,14 @@
 
 use std::cell::OnceCell;
 
+use aws_lc_rs::digest::{Algorithm, SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
 use md5::{Digest as _, Md5};
 use rules::Precondition;
-use sha1::Sha1;
 use types::{Digest, FileHash, HashKind};
 
 /// The hashes of one file. Each kind is computed on first use.
 pub(crate) struct FileHashes<'f> {
-    file: &'f [u8],
+    pub(crate) file: &'f [u8],
     computed: [OnceCell<FileHash>; HashKind::ALL.len()],
 }
 
@@ -21,9 +21,14 @@ impl<'f> FileHashes<'f> {
     pub(crate) fn get(&self, kind: HashKind) -> FileHash {
         *self.computed[kind.index()].get_or_init(|| match kind {
             HashKind::Md5 => FileHash::Md5(Md5::digest(self.file).into()),
-            HashKind::Sha1 => FileHash::Sha1(Sha1::digest(self.file).into()),
-            HashKind::Sha256 => FileHash::Sha256(Digest::of(self.file)),
+            HashKind::Sha1 => FileHash::Sha1(self.digest(&SHA1_FOR_LEGACY_USE_ONLY)),
+            HashKind::Sha256 => FileHash::Sha256(Digest::from_bytes(self.digest(&SHA256))),
         })
+    }
+
+    /// Hashes with AWS-LC, which has vector code for CPUs without SHA instructions.
+    fn digest<const BYTES: usize>(&self, algorithm: &'static Algorithm) -> [u8; BYTES] {
+        digest(algorithm, self.file).as_ref().try_into().expect("the array has the algorithm's output length")
     }
 
     /// Returns the hashes that have been computed.

@@ -3,12 +3,16 @@
 use std::{fs::File, time::Duration};
 
 use prefilter::{Locator, Prefilter, Search};
-use types::{FileHash, FileKind};
+use types::FileHash;
 
 use crate::{
     FalseNegative, FileVars, Hit, Program, Reporting, RuleFailure, ScanError, Scanner, TimeLimit, UnitCost, bytes,
     confirm::Confirmation, cost::Costs, deadline::Deadline, groups::Group, scan::Hits,
 };
+
+/// After a file with candidates, this many open files are read whole, without first trying to rule them out in chunks.
+/// That attempt saves about a tenth if it succeeds, and otherwise reads the file twice.
+const WHOLE_READS: u32 = 16;
 
 /// Scans files sequentially with one program and its prefilter.
 #[derive(Debug)]
@@ -21,6 +25,8 @@ pub struct ProgramScanner<'p> {
     /// libyara's scanner for the full program, created on first use.
     full: Option<Scanner<'p>>,
     candidates: Vec<usize>,
+    /// The remainder of [`WHOLE_READS`].
+    whole_reads: u32,
     false_negatives: Vec<FalseNegative>,
     rule_failures: Vec<RuleFailure>,
     costs: Costs,
@@ -38,6 +44,7 @@ impl<'p> ProgramScanner<'p> {
             locator: None,
             full: None,
             candidates: Vec::new(),
+            whole_reads: 0,
             false_negatives: Vec::new(),
             rule_failures: Vec::new(),
             costs: Costs::default(),
@@ -102,13 +109,12 @@ impl<'p> ProgramScanner<'p> {
     pub fn scan_fd_within(&mut self, file: &File, vars: &FileVars, limit: &TimeLimit) -> Result<Vec<Hit>, ScanError> {
         let deadline = limit.without_overtime();
         let self_check = self.is_self_check_due(deadline, || bytes::size_of(file).unwrap_or(u64::MAX));
-        // A file that passes `may_match` is read twice, which is likely if the last file had candidates.
-        let is_likely = !self.candidates.is_empty();
+        self.whole_reads = self.whole_reads.saturating_sub(1);
         self.take_hashes();
         self.candidates.clear();
         self.rule_failures.clear();
         let mut buffer = std::mem::take(&mut self.buffer);
-        let result = if self_check || is_likely || self.may_match(file, &mut buffer, deadline)? {
+        let result = if self_check || self.whole_reads > 0 || self.may_match(file, &mut buffer, deadline)? {
             bytes::with_contents(file, &mut buffer, |bytes| self.scan(bytes, vars, limit, deadline, self_check))?
         } else {
             self.program.self_check.record_scan(deadline.elapsed());
@@ -177,10 +183,8 @@ impl<'p> ProgramScanner<'p> {
         let (program, reporting) = (self.program, self.reporting);
         let Self { search, locator, full, candidates, rule_failures, costs, .. } = self;
         let all: Vec<usize>;
-        let units = if let (Some(search), Some(prefilter)) = (search, &program.prefilter) {
-            if prefilter.small_set(FileKind::detect(bytes)).is_none_or(|fast| fast.may_match(bytes)) {
-                search.candidates(bytes, vars.texts(), candidates);
-            }
+        let units = if let Some(search) = search {
+            search.candidates(bytes, vars.texts(), candidates);
             &candidates[..]
         } else {
             all = (0..program.units()).collect();
@@ -189,6 +193,7 @@ impl<'p> ProgramScanner<'p> {
         if units.is_empty() {
             return Ok(Vec::new());
         }
+        self.whole_reads = WHOLE_READS;
         let hits = Hits::new(reporting);
         let confirmation =
             Confirmation { program, reporting, costs, locator, full, rule_failures, bytes, vars, limit, hits };

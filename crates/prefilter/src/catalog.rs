@@ -20,7 +20,7 @@ pub(crate) struct Catalog {
     positions: Vec<usize>,
     /// The anchor of each literal. An anchor is the substring that the filter searches for. Anchors are computed on
     /// first use, because most literals apply to only one kind of file.
-    anchors: Vec<OnceCell<Option<Anchor>>>,
+    anchors: OnceCell<Vec<OnceCell<Option<Anchor>>>>,
 }
 
 #[derive(Debug)]
@@ -55,9 +55,7 @@ impl Catalog {
         let (by_hash, positions): (Vec<usize>, Vec<usize>) =
             (0..storage.len()).partition(|position| storage.precondition(*position).tests_only_hashes());
         let by_hash = HashTriggers::new(by_hash.into_iter().map(|position| (position, storage.precondition(position))));
-        let mut catalog = Self { storage, by_hash, positions, anchors: Vec::new() };
-        catalog.anchors = vec![OnceCell::new(); catalog.literals().len()];
-        catalog
+        Self { storage, by_hash, positions, anchors: OnceCell::new() }
     }
 
     /// Returns the number of units that are not in [`Self::by_hash`].
@@ -84,7 +82,8 @@ impl Catalog {
     /// Returns the part of the literal that is cheapest to search for, or `None` if the multi-literal filter cannot
     /// search for this literal.
     pub(crate) fn anchor(&self, literal: u32) -> Option<Anchor> {
-        *self.anchors[literal as usize].get_or_init(|| window::cheapest(&self.literals()[literal as usize]))
+        let anchors = self.anchors.get_or_init(|| vec![OnceCell::new(); self.literals().len()]);
+        *anchors[literal as usize].get_or_init(|| window::cheapest(&self.literals()[literal as usize]))
     }
 }
 

@@ -32,14 +32,20 @@ pub(crate) struct Evaluation<'l> {
     pub(crate) single_searches: &'l mut Vec<(u32, usize)>,
     pub(crate) finder: Finder,
     pub(crate) hashes: &'l FileHashes<'l>,
-    pub(crate) imphash: OnceCell<Imphash>,
+    pub(crate) pe: PeFacts<'l>,
+}
+
+/// Properties of a PE file, each computed on first use.
+#[derive(Default)]
+pub(crate) struct PeFacts<'l> {
+    imphash: OnceCell<Imphash>,
     /// Names of exported functions.
-    pub(crate) exports: OnceCell<Vec<&'l [u8]>>,
-    pub(crate) overlay: OnceCell<Option<(usize, usize)>>,
+    exports: OnceCell<Vec<&'l [u8]>>,
+    overlay: OnceCell<Option<(usize, usize)>>,
     /// See [`signer::names`].
-    pub(crate) signer_names: OnceCell<Option<Vec<u8>>>,
+    signer_names: OnceCell<Option<Vec<u8>>>,
     /// The earliest offset at which version information may start.
-    pub(crate) version: OnceCell<Option<usize>>,
+    version: OnceCell<Option<usize>>,
 }
 
 impl Evaluation<'_> {
@@ -91,18 +97,18 @@ impl Evaluation<'_> {
             Precondition::At(at, literal) => self.matches_at(at, *literal, self.file),
             Precondition::Test(test) => self.test(test, self.file),
             Precondition::FileType(constraint) => constraint.allows(FileKind::detect(self.file)),
-            Precondition::Imphash(wanted) => match self.imphash.get_or_init(|| pe::imphash(self.file)) {
+            Precondition::Imphash(wanted) => match self.pe.imphash.get_or_init(|| pe::imphash(self.file)) {
                 Imphash::Undefined => false,
                 Imphash::Known(imphash) => imphash == wanted,
                 Imphash::Unknown => true,
             },
             Precondition::Exports(name) => {
                 let (name, exports) =
-                    (&self.literals[*name as usize], self.exports.get_or_init(|| pe::exports(self.file)));
+                    (&self.literals[*name as usize], self.pe.exports.get_or_init(|| pe::exports(self.file)));
                 exports.iter().any(|export| export.len() == name.len() && name.matches_at(export, 0))
             }
             Precondition::SignerName(name) => {
-                let names = self.signer_names.get_or_init(|| signer::names(self.file)).as_deref();
+                let names = self.pe.signer_names.get_or_init(|| signer::names(self.file)).as_deref();
                 names.is_none_or(|names| memmem::find(names, &self.literals[*name as usize].bytes).is_some())
             }
             Precondition::Text(text, precondition) => {
@@ -189,7 +195,7 @@ impl Evaluation<'_> {
         const KEY: &[u8] = b"V\0S\0_\0V\0E\0R\0S\0I\0O\0N\0_\0I\0N\0F\0O\0";
         static AS_LITERAL: LazyLock<Literal> =
             LazyLock::new(|| Literal { bytes: KEY.to_vec(), mask: vec![0xff; KEY.len()] });
-        let start = *self.version.get_or_init(|| self.finder.lower_bound(&AS_LITERAL, self.file));
+        let start = *self.pe.version.get_or_init(|| self.finder.lower_bound(&AS_LITERAL, self.file));
         let literal = &self.literals[literal as usize];
         start.is_some_and(|start| self.finder.contains(literal, &self.file[start..]))
     }
@@ -236,7 +242,7 @@ impl Evaluation<'_> {
     }
 
     fn overlay(&self) -> Option<(usize, usize)> {
-        *self.overlay.get_or_init(|| pe::overlay(self.file))
+        *self.pe.overlay.get_or_init(|| pe::overlay(self.file))
     }
 }
 

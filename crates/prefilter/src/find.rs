@@ -162,7 +162,7 @@ impl Probes {
 }
 
 /// Distance in bytes at which the search prefetches. Hardware prefetching stops at page boundaries.
-const PREFETCH_BYTES: usize = 2048;
+pub(crate) const PREFETCH_BYTES: usize = 2048;
 
 /// Finds the first position in `0..=last` where all probes match and `verify` returns `true`.
 struct Search<'s, F> {

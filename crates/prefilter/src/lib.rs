@@ -37,6 +37,7 @@ mod simd;
 mod small_set;
 mod stats;
 mod triggers;
+mod unplanned;
 mod weak;
 mod window;
 mod window_bitmap;
@@ -52,7 +53,7 @@ use types::{FileHash, FileKind};
 use bit_set::BitSet;
 pub use byte_set::ByteSet;
 use catalog::Catalog;
-use evaluate::Evaluation;
+use evaluate::{Evaluation, PeFacts};
 use filter::Scratch;
 use find::Finder;
 use hashes::FileHashes;
@@ -98,6 +99,8 @@ pub struct Prefilter {
     /// One fast searcher per [`FileKind`], available only if there are few literals to search for. Each is built on
     /// first use.
     small_sets: [OnceCell<Option<SmallSetSearcher>>; FileKind::ALL.len()],
+    /// Number of files that have been searched without a plan.
+    unplanned_files: Cell<u32>,
 }
 
 #[derive(Debug, Default)]
@@ -122,7 +125,14 @@ impl Prefilter {
     /// Search plans are built lazily, so with 10,000 rules the first file of each kind takes about 20 ms.
     pub fn new<'u>(parts: impl Iterator<Item = &'u Arc<Units>>) -> Self {
         let catalog = Catalog::new(&parts.collect::<Vec<_>>());
-        Self { catalog, classes: Default::default(), small_sets: Default::default() }
+        Self { catalog, classes: Default::default(), small_sets: Default::default(), unplanned_files: Cell::new(0) }
+    }
+
+    /// Returns whether a small file of this kind should be searched without building a plan.
+    fn defers_plan(&self, kind: FileKind) -> bool {
+        self.catalog.literals().len() >= unplanned::MIN_LITERALS
+            && self.unplanned_files.get() < unplanned::MAX_FILES
+            && self.classes[kind as usize][0].state.get().is_none()
     }
 
     fn state(&self, kind: FileKind, size_class: usize) -> &ClassState {
@@ -151,6 +161,9 @@ impl Prefilter {
     /// Returns a fast searcher for ruling out files of the given kind, if the rules allow one. It has no false
     /// negatives.
     pub fn small_set(&self, kind: FileKind) -> Option<&SmallSetSearcher> {
+        if self.defers_plan(kind) {
+            return None;
+        }
         let build = || {
             let plan = self.state(kind, 0).plan.borrow();
             let triggers = plan.triggered.literals().map(|literal| &self.catalog.literals()[literal]);
@@ -198,11 +211,58 @@ impl Search<'_> {
 
     /// Replaces the contents of `units` with the units that may match the file, in ascending order.
     pub fn candidates(&mut self, file: &[u8], texts: TextVariables<'_>, units: &mut Vec<usize>) {
-        let Self { prefilter, simd, scratch, found, probed, present, single_searches, triggered, last_hashes } = self;
-        single_searches.clear();
         units.clear();
-        [&mut *found, &mut *probed, &mut *present, &mut *triggered].into_iter().for_each(BitSet::clear);
-        let (catalog, literals) = (&prefilter.catalog, prefilter.catalog.literals());
+        self.last_hashes.clear();
+        let (prefilter, kind) = (self.prefilter, FileKind::detect(file));
+        // The search for a single literal is as fast as this test, and would only repeat it.
+        let is_single = || matches!(&prefilter.state(kind, 0).plan.borrow().search, LiteralSearch::Separately(few) if few.len() == 1);
+        if prefilter.small_set(kind).is_some_and(|fast| !is_single() && !fast.may_match(file)) {
+            return;
+        }
+        self.single_searches.clear();
+        [&mut self.found, &mut self.probed, &mut self.present, &mut self.triggered].into_iter().for_each(BitSet::clear);
+        let hashes = FileHashes::new(file);
+        if file.len() <= unplanned::MAX_FILE_BYTES && prefilter.defers_plan(kind) {
+            self.without_plan(&hashes, texts, units);
+        } else {
+            self.with_plan(&hashes, texts, units);
+        }
+        prefilter.catalog.by_hash.append_units(&hashes, units);
+        self.last_hashes = hashes.computed();
+        units.sort_unstable();
+        // A unit may list several hashes of the file.
+        units.dedup();
+    }
+
+    /// Evaluates the precondition of every unit.
+    fn without_plan(&mut self, hashes: &FileHashes<'_>, texts: TextVariables<'_>, units: &mut Vec<usize>) {
+        let Self { prefilter, simd, found, probed, present, single_searches, .. } = self;
+        let (catalog, literals, file) = (&prefilter.catalog, prefilter.catalog.literals(), hashes.file);
+        prefilter.unplanned_files.update(|files| files + 1);
+        let in_filter = &unplanned::absent_literals(literals, file);
+        // More literals are left than with a plan, so allow the searches of a larger file.
+        let finder = Finder::for_file(8 * unplanned::MAX_FILE_BYTES, *simd);
+        let mut evaluation = Evaluation {
+            literals,
+            in_filter,
+            found,
+            file,
+            texts,
+            probed,
+            present,
+            single_searches,
+            finder,
+            hashes,
+            pe: PeFacts::default(),
+        };
+        let passed = (0..catalog.units()).filter(|unit| evaluation.may_hold(catalog.precondition(*unit)));
+        units.extend(passed.map(|unit| catalog.position(unit)));
+    }
+
+    /// Searches for the plan's literals, and evaluates the preconditions of the units that they trigger.
+    fn with_plan(&mut self, hashes: &FileHashes<'_>, texts: TextVariables<'_>, units: &mut Vec<usize>) {
+        let Self { prefilter, simd, scratch, found, probed, present, single_searches, triggered, .. } = self;
+        let (catalog, literals, file) = (&prefilter.catalog, prefilter.catalog.literals(), hashes.file);
         let ClassState { class, plan, stats } = prefilter.state_for(file);
         let (mut current, mut stats) = (plan.borrow_mut(), stats.borrow_mut());
         let mut finder = Finder::for_file(file.len(), *simd);
@@ -218,7 +278,6 @@ impl Search<'_> {
         for unit in found.members().iter().flat_map(|literal| current.triggered.get(*literal)) {
             triggered.insert(*unit);
         }
-        let hashes = FileHashes::new(file);
         let mut evaluation = Evaluation {
             literals,
             in_filter: &current.in_filter,
@@ -229,21 +288,12 @@ impl Search<'_> {
             present,
             single_searches,
             finder,
-            hashes: &hashes,
-            imphash: OnceCell::new(),
-            exports: OnceCell::new(),
-            overlay: OnceCell::new(),
-            signer_names: OnceCell::new(),
-            version: OnceCell::new(),
+            hashes,
+            pe: PeFacts::default(),
         };
         let may_match = |unit: &&u32| evaluation.may_hold(current.precondition(**unit as usize, catalog, &stats));
         let passed = triggered.members().iter().chain(&current.untriggered).filter(may_match);
         units.extend(passed.map(|unit| catalog.position(*unit as usize)));
-        catalog.by_hash.append_units(&hashes, units);
-        *last_hashes = hashes.computed();
-        units.sort_unstable();
-        // A unit may list several hashes of the file.
-        units.dedup();
         let units = triggered.members().len();
         if stats.record(FileSample {
             bytes: file.len(),

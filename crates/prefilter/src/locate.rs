@@ -9,9 +9,10 @@ use std::ops::ControlFlow;
 use crate::{
     Sequence,
     filter::{Filter, Scratch},
+    find::PREFETCH_BYTES,
     rarity::Rarity,
     sequence::Tests,
-    simd::{BATCH, InstructionSet, Lanes, SimdTask},
+    simd::{BATCH, CACHE_LINE_BYTES, InstructionSet, Lanes, SimdTask},
 };
 
 /// Distance between the starts of consecutive blocks. Blocks overlap so that no occurrence is split.
@@ -68,7 +69,8 @@ impl Locator {
             }
             for &(index, tests) in &separate {
                 let starts = (block.len() + 1).saturating_sub(sequences[index].len()).min(BLOCK_STEP);
-                self.simd.run(Pass { tests, block, starts, verify: |at| verify(index, at) });
+                let is_first = filter.is_none() && index == 0;
+                self.simd.run(Pass { tests, block, starts, is_first, verify: |at| verify(index, at) });
             }
             flow?;
         }
@@ -93,6 +95,8 @@ struct Pass<'b, F> {
     tests: Tests,
     block: &'b [u8],
     starts: usize,
+    /// Whether no earlier pass has brought the block into the CPU cache.
+    is_first: bool,
     verify: F,
 }
 
@@ -101,12 +105,15 @@ impl<F: FnMut(usize)> SimdTask for Pass<'_, F> {
 
     #[inline(always)]
     fn run<L: Lanes>(self, lanes: L) {
-        let Self { tests, block, starts, mut verify } = self;
+        let Self { tests, block, starts, is_first, mut verify } = self;
         let batch_bytes = BATCH * L::BYTES;
         let Some(last) = starts.checked_sub(batch_bytes) else { return (0..starts).for_each(verify) };
         let inputs = tests.map(|test| &block[usize::from(test.at)..][..starts]);
         // The last batch overlaps the one before it.
         for start in (0..starts).step_by(batch_bytes).map(|start| start.min(last)) {
+            for line in (0..batch_bytes).step_by(CACHE_LINE_BYTES).filter(|_| is_first) {
+                lanes.prefetch(block, start + PREFETCH_BYTES + line);
+            }
             let differs =
                 |test: usize, vector: usize| (tests[test], &inputs[test][start..][..batch_bytes][vector * L::BYTES..]);
             let (mut pairs, mut smallest) = ([lanes.splat(0); BATCH], lanes.splat(u32::MAX));

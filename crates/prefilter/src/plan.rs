@@ -70,8 +70,12 @@ impl Plan {
         let anchored = in_filter.iter().zip(0..).filter(|(in_filter, _)| **in_filter);
         let anchored =
             anchored.filter_map(|(_, literal)| Some((literal, &literals[literal as usize], catalog.anchor(literal)?)));
-        let few: Vec<_> = anchored.clone().map(|(literal, ..)| literal).take(MAX_SEPARATE + 1).collect();
+        let mut few: Vec<_> = anchored.clone().map(|(literal, ..)| literal).take(MAX_SEPARATE + 1).collect();
         let search = if few.len() <= MAX_SEPARATE {
+            // The other literals are searched for only if a unit needs them.
+            for other in few.extract_if(.., |literal| triggered.iter().all(|(trigger, _)| trigger != literal)) {
+                in_filter[other as usize] = false;
+            }
             LiteralSearch::Separately(few)
         } else {
             LiteralSearch::Together(Box::new(Filter::new(anchored)))

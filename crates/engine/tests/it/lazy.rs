@@ -69,3 +69,16 @@ fn a_short_timeout_compiles_all_units_in_advance() {
     program.prepare_for(timeout);
     assert_eq!(program.scanner().scan_mem(b"needle", &FileVars::new(b"file", 0), timeout).unwrap().len(), 1);
 }
+
+#[test]
+fn first_small_files_get_the_same_candidates_as_later_ones() {
+    let rule =
+        |n| format!("rule r{n} {{ strings: $a = \"Word-{n}-x\" nocase $b = \"k{}\" condition: $a and $b }}", n % 10);
+    let program = lazy(units(&(0..2100).map(rule).collect::<String>()), PrefilterMode::Strict).unwrap();
+    let mut scanner = program.scanner();
+    for _ in 0..6 {
+        let hits =
+            scanner.scan_mem(b"WORD-17-X k7 word-18-x wOrd-2007-x", &FileVars::new(b"file", 0), TIMEOUT).unwrap();
+        assert_eq!((hits.len(), scanner.last_candidates()), (2, &[17, 2007][..]));
+    }
+}

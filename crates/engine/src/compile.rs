@@ -10,6 +10,7 @@ use crate::{
     Scanner,
     externals::{EXTERNALS, ExternalKind, alias, with_aliases},
     lazy_externals::LazyExternals,
+    module_fields::UsedFields,
     scan::{self, XorPatterns},
 };
 
@@ -50,6 +51,8 @@ pub struct Compiled {
     uses_entry_point: bool,
     lazy_externals: LazyExternals,
     xor_patterns: XorPatterns,
+    /// `None` if modules must store all fields.
+    fields: Option<UsedFields>,
 }
 
 impl fmt::Debug for Compiled {
@@ -65,7 +68,7 @@ impl Compiled {
     /// The caller must keep the program alive, for example in a cache. A scanner that owned its program would require
     /// `unsafe` or a leak.
     pub fn scanner(&self) -> Result<Scanner<'_>, scan::ScanError> {
-        Scanner::new(&self.rules, &self.xor_patterns, self.uses_entry_point, self.lazy_externals)
+        Scanner::new(&self.rules, &self.xor_patterns, self.fields.as_ref(), self.uses_entry_point, self.lazy_externals)
     }
 
     /// Returns the number of parts in the program.
@@ -91,6 +94,7 @@ pub fn compile(parts: &[Part<'_>]) -> Result<Compiled, CompileFailure> {
                 uses_entry_point,
                 lazy_externals,
                 xor_patterns: xor_patterns(parts),
+                fields: None,
             })
         }
         Err(together) => {
@@ -120,6 +124,7 @@ pub(crate) struct SerializedProgram {
     parts: usize,
     lazy_externals: LazyExternals,
     xor_patterns: XorPatterns,
+    fields: UsedFields,
 }
 
 impl SerializedProgram {
@@ -128,7 +133,14 @@ impl SerializedProgram {
         let (mut rules, lazy_externals) = compile_parts(parts.iter().enumerate())?;
         let mut serialized = Vec::new();
         rules.save_to_stream(&mut serialized).map_err(|error| error.to_string())?;
-        Ok(Self { rules: serialized.into(), parts: parts.len(), lazy_externals, xor_patterns: xor_patterns(parts) })
+        let fields = UsedFields::of(parts.iter().flat_map(|part| part.sources).map(|source| source.text.as_str()));
+        Ok(Self {
+            rules: serialized.into(),
+            parts: parts.len(),
+            lazy_externals,
+            xor_patterns: xor_patterns(parts),
+            fields,
+        })
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -145,6 +157,7 @@ impl SerializedProgram {
             uses_entry_point: false,
             lazy_externals: self.lazy_externals,
             xor_patterns: self.xor_patterns.clone(),
+            fields: Some(self.fields.clone()),
         })
     }
 }

@@ -28,6 +28,7 @@ mod lazy_externals;
 mod magic;
 mod messages;
 mod mmap;
+mod module_fields;
 mod modules;
 mod prefiltered_scan;
 mod program;

@@ -13,7 +13,13 @@ use std::{
 
 use types::RulesetSource;
 
-use crate::{Compiled, compile::SerializedProgram, guide::Patterns, yara_x};
+use crate::{
+    Compiled,
+    compile::SerializedProgram,
+    guide::{Patterns, Selection},
+    module_fields::UsedLists,
+    yara_x,
+};
 
 /// Size limit for serialised programs, enough for a few thousand.
 const MAX_SERIALIZED_BYTES: usize = 24 << 20;
@@ -33,29 +39,33 @@ const BUFFER_BYTES: usize = 120 << 10;
 pub(crate) struct Loaded {
     pub(crate) compiled: Compiled,
     patterns: OnceCell<Option<Patterns>>,
-    /// The numbers of the rules in each unit that has been selected so far, including its dependencies.
-    rules: RefCell<HashMap<usize, Vec<u32>>>,
+    /// The rules in each unit that has been selected so far, including its dependencies.
+    rules: RefCell<HashMap<usize, Selection>>,
 }
 
 impl Loaded {
-    /// Returns the program's patterns, and the sorted numbers of the rules that `units` consist of. Returns `None` if
+    /// Returns the program's patterns, and the sorted rules that `units` consist of. Returns `None` if
     /// the program cannot be guided.
     pub(crate) fn select(
         &self,
         units: &[usize],
         source_of: impl Fn(usize) -> RulesetSource,
-    ) -> Option<(&Patterns, Vec<u32>)> {
+    ) -> Option<(&Patterns, Selection)> {
         let patterns = self.patterns.get_or_init(|| Patterns::new(&self.compiled)).as_ref()?;
         let look_up = |unit| {
             let RulesetSource { namespace, text } = source_of(unit);
-            rules::rule_names(&text).iter().filter_map(|name| patterns.rule_number(&namespace, name)).collect()
+            let rules =
+                rules::rule_names(&text).iter().filter_map(|name| patterns.rule_number(&namespace, name)).collect();
+            Selection { rules, lists: UsedLists::of(&text) }
         };
-        let (mut known, mut selected) = (self.rules.borrow_mut(), Vec::new());
+        let (mut known, mut selected) = (self.rules.borrow_mut(), Selection::default());
         for unit in units {
-            selected.extend_from_slice(known.entry(*unit).or_insert_with(|| look_up(*unit)));
+            let Selection { rules, lists } = known.entry(*unit).or_insert_with(|| look_up(*unit));
+            selected.rules.extend_from_slice(rules);
+            selected.lists = selected.lists.union(*lists);
         }
-        selected.sort_unstable();
-        selected.dedup();
+        selected.rules.sort_unstable();
+        selected.rules.dedup();
         Some((patterns, selected))
     }
 }

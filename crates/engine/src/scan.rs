@@ -11,6 +11,7 @@ use crate::{
     externals::alias,
     guide::{self, Guide},
     lazy_externals::LazyExternals,
+    module_fields::{self, UsedFields},
     modules,
 };
 
@@ -59,7 +60,7 @@ pub struct PatternMatch {
     /// Full length of the match, even if `data` is truncated.
     pub length: u64,
     /// At most [`MAX_MATCH_DATA`] bytes.
-    #[serde(with = "crate::as_bytes")]
+    #[serde(with = "rules::as_bytes")]
     pub data: Vec<u8>,
     /// The key, for a pattern with the `xor` modifier. It is 0 for a plaintext match.
     pub xor_key: Option<u8>,
@@ -90,6 +91,8 @@ pub struct Scanner<'c> {
     scanner: yara::Scanner<'c>,
     rules: &'c Rules,
     xor_patterns: &'c XorPatterns,
+    /// The module fields that guided scans need, or `None` for all.
+    fields: Option<&'c UsedFields>,
     /// Whether a rule uses `entrypoint`. If so, libyara's scanner cannot be reused, because it would keep the first
     /// executable's entry point for all later files.
     uses_entry_point: bool,
@@ -114,6 +117,7 @@ impl<'c> Scanner<'c> {
     pub(crate) fn new(
         rules: &'c Rules,
         xor_patterns: &'c XorPatterns,
+        fields: Option<&'c UsedFields>,
         uses_entry_point: bool,
         lazy_externals: LazyExternals,
     ) -> Result<Self, ScanError> {
@@ -124,6 +128,7 @@ impl<'c> Scanner<'c> {
             scanner,
             rules,
             xor_patterns,
+            fields,
             uses_entry_point,
             lazy_externals,
             reporting,
@@ -184,17 +189,18 @@ impl<'c> Scanner<'c> {
             modules::supply(module_data, &mut message);
             callback(message)
         };
-        let result = match guide {
+        let fields = self.fields.zip(guide).map(|(fields, guide)| fields.limited_to(guide.lists));
+        let result = module_fields::with(fields, || match guide {
             Some(guide) => guide::scan(&mut self.scanner, guide, bytes, deadline, callback),
             None => self.scanner.scan_mem_callback(bytes, callback).map_err(|error| scan_error(error.kind)),
-        };
+        });
         self.is_stale = self.uses_entry_point || result.is_err();
         result
     }
 
     fn prepare(&mut self, bytes: &[u8], vars: &FileVars, deadline: Deadline) -> Result<(), ScanError> {
         if self.is_stale {
-            *self = Self::new(self.rules, self.xor_patterns, self.uses_entry_point, self.lazy_externals)?
+            *self = Self::new(self.rules, self.xor_patterns, self.fields, self.uses_entry_point, self.lazy_externals)?
                 .reporting(self.reporting);
         }
         let values = self.lazy_externals.compute(bytes, vars);

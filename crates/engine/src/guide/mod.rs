@@ -14,7 +14,7 @@ use std::{cmp::Reverse, ops::ControlFlow};
 
 use prefilter::{Locator, Observer};
 
-use crate::deadline::Deadline;
+use crate::{deadline::Deadline, module_fields::UsedLists};
 pub(crate) use patterns::Patterns;
 use patterns::Probe;
 pub(crate) use tables::{is_supported, set_timeout};
@@ -23,11 +23,21 @@ pub(crate) use verify::scan;
 /// Maximum number of occurrences per file, which take 64 MiB. libyara searches a file with more itself.
 const MAX_OCCURRENCES: usize = 4 << 20;
 
+/// Some rules of a program.
+#[derive(Debug, Default)]
+pub(crate) struct Selection {
+    /// The rules' numbers. [`search`] needs them in ascending order.
+    pub(crate) rules: Vec<u32>,
+    pub(crate) lists: UsedLists,
+}
+
 /// The work that libyara has to do for one program and one file.
 #[derive(Debug)]
 pub(crate) struct Guide {
     /// The numbers of the rules to evaluate, in ascending order.
     rules: Vec<u32>,
+    /// The lists of modules that those rules read.
+    pub(crate) lists: UsedLists,
     /// The atoms to verify, in order.
     occurrences: Vec<Occurrence>,
     /// Whether all atoms and rules count, instead of the listed ones.
@@ -38,7 +48,7 @@ impl Guide {
     /// Returns a guide that skips nothing. Unlike libyara's own search, which checks its timeout once in 4,096 bytes, it
     /// can stop a slow pattern before the scanner counts as hung.
     pub(crate) fn exhaustive() -> Self {
-        Self { rules: Vec::new(), occurrences: Vec::new(), is_exhaustive: true }
+        Self { rules: Vec::new(), lists: UsedLists::ALL, occurrences: Vec::new(), is_exhaustive: true }
     }
 }
 
@@ -52,17 +62,17 @@ struct Occurrence {
     entry: Reverse<u32>,
 }
 
-/// Searches `file` once for several programs, each given with the sorted numbers of the rules to evaluate.
+/// Searches `file` once for several programs, each given with the rules to evaluate.
 ///
 /// Returns one guide per program, or `None` if there are too many occurrences or the deadline passes.
 pub(crate) fn search(
     locator: &mut Locator,
-    programs: Vec<(&Patterns, Vec<u32>)>,
+    programs: Vec<(&Patterns, Selection)>,
     file: &[u8],
     deadline: Deadline,
 ) -> Option<Vec<Guide>> {
     let mut collector = Collector { file, deadline, probes: Vec::new(), guides: Vec::new(), count: 0 };
-    for (program, (patterns, rules)) in programs.into_iter().enumerate() {
+    for (program, (patterns, Selection { rules, lists })) in programs.into_iter().enumerate() {
         let mut occurrences = Vec::new();
         for probe in rules.iter().flat_map(|rule| patterns.probes(*rule)) {
             match probe.fixed_start() {
@@ -73,7 +83,7 @@ pub(crate) fn search(
                 None => collector.probes.push((program, probe)),
             }
         }
-        collector.guides.push(Guide { rules, occurrences, is_exhaustive: false });
+        collector.guides.push(Guide { rules, lists, occurrences, is_exhaustive: false });
     }
     let sequences: Vec<_> = collector.probes.iter().map(|(_, probe)| &probe.sequence).collect();
     locator.find_all(&sequences, file, &mut collector).continue_value()?;

@@ -14,7 +14,7 @@ fn lines(format: &FileFormat) -> Vec<String> {
     lines
 }
 
-fn put(file: &mut [u8], fields: &[(usize, u32)]) {
+pub(crate) fn put(file: &mut [u8], fields: &[(usize, u32)]) {
     for (at, value) in fields {
         file[*at..][..4].copy_from_slice(&value.to_le_bytes());
     }

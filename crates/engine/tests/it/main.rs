@@ -18,6 +18,7 @@ mod index;
 mod lazy;
 mod match_lengths;
 mod metadata;
+mod module_fields;
 mod ordinals;
 mod preconditions;
 mod random;

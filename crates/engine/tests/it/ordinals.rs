@@ -5,7 +5,7 @@ use prefilter::pe::{Imphash, imphash};
 use crate::{compiled, file_types::small_pe, hits, source};
 
 /// Returns a PE file that imports one function. Its section is at the same address and offset, 512.
-fn importer(library: &str, ordinal: u32) -> Vec<u8> {
+pub(crate) fn importer(library: &str, ordinal: u32) -> Vec<u8> {
     let mut file = small_pe();
     for (at, value) in [(0x100, 512), (0x104, 40), (0x184, 512), (512, 560), (524, 580), (560, 1 << 31 | ordinal)] {
         file[at..at + 4].copy_from_slice(&u32::to_le_bytes(value));

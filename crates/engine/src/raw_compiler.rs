@@ -20,16 +20,29 @@ pub(crate) struct RawCompiler {
     _library: Yara,
 }
 
+/// Size of the table of a rule's pattern names. libyara has 10,000 buckets, and spends a tenth of its time on clearing them
+/// after each rule.
+const PATTERN_NAME_BUCKETS: c_int = 509;
+
+unsafe extern "C" {
+    fn yr_hash_table_create(buckets: c_int, table: *mut *mut yara_sys::YR_HASH_TABLE) -> c_int;
+    fn yr_hash_table_destroy(table: *mut yara_sys::YR_HASH_TABLE, free_value: *const c_void);
+}
+
 impl RawCompiler {
     /// Creates a compiler that reads no include files.
     pub(crate) fn new(strict_escape: bool) -> Result<Self, String> {
         let library = Yara::new().map_err(|error| format!("failed to initialize libyara: {}", error.kind))?;
         let mut compiler = ptr::null_mut();
-        // SAFETY: libyara is initialised, and the pointer is used only after a successful call.
+        // SAFETY: libyara is initialised, and the pointers are used only after a successful call. The replaced table is empty.
         unsafe {
             succeeded(yara_sys::yr_compiler_create(&raw mut compiler), "create a compiler")?;
             yara_sys::yr_compiler_set_include_callback(compiler, None, None, ptr::null_mut());
             (*compiler).strict_escape = strict_escape;
+            let mut table = ptr::null_mut();
+            if yr_hash_table_create(PATTERN_NAME_BUCKETS, &raw mut table) == 0 {
+                yr_hash_table_destroy(std::mem::replace(&mut (*compiler).strings_table, table), ptr::null());
+            }
         }
         Ok(Self { compiler, _library: library })
     }

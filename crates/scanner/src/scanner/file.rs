@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use types::{ContentHashes, FileHash};
 
 use super::{
-    hashes::{Hasher, sha256, sha256_of_file},
+    hashes::{Hasher, sha256_of_file},
     members::{Container, Results},
     signature::Indexer,
 };
@@ -133,7 +133,7 @@ impl FileScan<'_> {
     /// Computes the requested hashes of the file. `known` has those that scanning or indexing computed.
     fn hashes(&self, hasher: Hasher<'_>, bytes: &[u8], known: &[FileHash], is_matched: bool) -> Option<ContentHashes> {
         let is_requested = self.request.hash.applies(is_matched) || self.request.all_hashes.applies(is_matched);
-        is_requested.then(|| hasher.hashes(bytes, sha256(bytes, known), known, is_matched))
+        is_requested.then(|| hasher.hashes(bytes, known, is_matched))
     }
 }
 

@@ -68,31 +68,34 @@ impl<'a> Hasher<'a> {
     }
 
     /// Returns the requested hashes of `content`, and computes only those that are not `known`.
-    pub(super) fn hashes(self, content: &[u8], sha256: Digest, known: &[FileHash], is_matched: bool) -> ContentHashes {
-        let mut hashes = ContentHashes::new(sha256);
+    ///
+    /// One pass computes them all, so that each chunk is loaded into the CPU cache once.
+    pub(super) fn hashes(self, content: &[u8], known: &[FileHash], is_matched: bool) -> ContentHashes {
+        let only_sha256 = || ContentHashes::new(sha256(content, known));
         if !self.policy.applies(is_matched) {
-            return hashes;
+            return only_sha256();
         }
+        let (mut known_md5, mut known_sha1, mut sha256) = (None, None, Some(Context::new(&SHA256)));
         for hash in known {
             match *hash {
-                FileHash::Md5(md5) => hashes.md5 = Some(md5),
-                FileHash::Sha1(sha1) => hashes.sha1 = Some(sha1),
-                FileHash::Sha256(_) => {}
+                FileHash::Md5(md5) => known_md5 = Some(md5),
+                FileHash::Sha1(sha1) => known_sha1 = Some(sha1),
+                FileHash::Sha256(_) => sha256 = None,
             }
         }
-        let mut md5 = hashes.md5.is_none().then(Md5::new);
-        let mut sha1 = hashes.sha1.is_none().then(|| Context::new(&SHA1_FOR_LEGACY_USE_ONLY));
+        let mut md5 = known_md5.is_none().then(Md5::new);
+        let mut sha1 = known_sha1.is_none().then(|| Context::new(&SHA1_FOR_LEGACY_USE_ONLY));
         for chunk in content.chunks(CHUNK_BYTES) {
             if Instant::now() >= self.deadline && self.limit.is_expired() {
-                return ContentHashes::new(sha256);
+                (md5, sha1, known_md5, known_sha1) = (None, None, None, None);
             }
             md5.iter_mut().for_each(|md5| md5.update(chunk));
-            sha1.iter_mut().for_each(|sha1| sha1.update(chunk));
+            sha1.iter_mut().chain(&mut sha256).for_each(|context| context.update(chunk));
         }
         ContentHashes {
-            sha256,
-            md5: md5.map(|md5| md5.finalize().into()).or(hashes.md5),
-            sha1: sha1.map(finish).or(hashes.sha1),
+            sha256: sha256.map_or_else(|| only_sha256().sha256, |context| Digest::from_bytes(finish(context))),
+            md5: md5.map(|md5| md5.finalize().into()).or(known_md5),
+            sha1: sha1.map(finish).or(known_sha1),
         }
     }
 }
@@ -133,13 +136,15 @@ mod tests {
 
     #[test]
     fn hashes_span_chunks_and_are_abandoned_at_the_deadline() {
-        let (content, sha256) = (vec![b'a'; 1_000_000], Digest::from_bytes([0; 32]));
+        let content = vec![b'a'; 1_000_000];
+        let sha256 = Digest::of(&content);
         let (ample, passed) = (TimeLimit::new(Duration::from_secs(600)), TimeLimit::new(Duration::ZERO));
         let hasher = Hasher::new(HashPolicy::Always, &ample);
-        let known: Vec<_> = hasher.hashes(&content, sha256, &[], false).known().map(|hash| hash.to_string()).collect();
+        let known: Vec<_> = hasher.hashes(&content, &[], false).known().map(|hash| hash.to_string()).collect();
         assert_eq!(known[..2], ["7707d6ae4e027c70eea2a935c2296f21", "34aa973cd4c4daa4f61eeb2bdbad27316534016f"]);
+        assert_eq!(known[2], sha256.to_string());
         let expired = Hasher { deadline: Instant::now(), limit: &passed, ..hasher };
-        assert_eq!(expired.hashes(&content, sha256, &[], true), ContentHashes::new(sha256));
+        assert_eq!(expired.hashes(&content, &[], true), ContentHashes::new(sha256));
     }
 
     #[test]
@@ -149,7 +154,7 @@ mod tests {
         let known = [FileHash::Md5([2; 16]), FileHash::Sha256(digest)];
         assert_eq!([sha256(b"abc", &known), sha256(b"abc", &known[..1])], [digest, Digest::of(b"abc")]);
         let sha1: FileHash = "a9993e364706816aba3e25717850c26c9cd0d89d".parse().unwrap();
-        let hashes: Vec<_> = hasher.hashes(b"abc", digest, &known, false).known().collect();
+        let hashes: Vec<_> = hasher.hashes(b"abc", &known, false).known().collect();
         assert_eq!(hashes, [known[0], sha1, known[1]]);
     }
 

@@ -132,7 +132,8 @@ impl MemberScan<'_> {
         let known = scanner.take_hashes();
         let is_matched = scanned.as_ref().is_ok_and(|hits| !hits.is_empty());
         if unpack.list_members.applies(is_matched) {
-            self.list.add(path, size, is_matched, || hasher.hashes(content, sha256(&known), &known, is_matched));
+            let with_sha256 = || [&known[..], &[FileHash::Sha256(sha256(&known))]].concat();
+            self.list.add(path, size, is_matched, || hasher.hashes(content, &with_sha256(), is_matched));
         }
         let hits = match scanned {
             Ok(hits) => hits,

@@ -64,6 +64,11 @@ pub fn summarize(problems: Vec<Vec<Problem>>) -> Result<Vec<Problem>, Vec<Proble
 /// Costs one partial compilation per source, on up to 8 cores. A source with an error costs 3 more compilations and a
 /// parse.
 pub fn check_each(engine: Engine, sources: &[LoadedSource], definitions: &[Definition]) -> Vec<Vec<Problem>> {
+    if let (Engine::YaraX, [source], []) = (engine, sources, definitions)
+        && let Some(warnings) = crate::yara_x::check::warnings_in_parallel(source)
+    {
+        return vec![with_lints(source, warnings)];
+    }
     let mut problems = in_parallel(sources, |source| with_lints(source, check_one(engine, source, definitions)));
     // Compile the sources together only if some of them share a namespace. Names in different namespaces cannot
     // conflict.

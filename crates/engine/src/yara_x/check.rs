@@ -12,10 +12,11 @@ use ::yara_x::{Compiler, errors::CompileError, mods::module_names, warnings::War
 use rules::{Definition, LoadedSource, MAX_PROBLEMS, Problem, Severity, StatementKind};
 use serde::Serialize;
 use types::RulesetSource;
+use yara_x_parser::ast::AST;
 
-use super::new_compiler;
+use super::{new_compiler, shards};
 use crate::{
-    check::{import_hint, libyara_warnings, undefined_hint, unsafe_syntax},
+    check::{import_hint, in_parallel, libyara_warnings, undefined_hint, unsafe_syntax},
     cross_file_refs::UNDEFINED_PREFIX,
     dialect::omitted_module,
     externals::usable,
@@ -25,6 +26,9 @@ use crate::{
 const END_MARKER: &str = "\nimport \"dragnet_end_of_source\"";
 
 const LIBYARA_HINT: &str = "this compiles with --engine libyara (engine: libyara in a YaraRuleset)";
+
+const LOOP_HINT: &str = "Dragnet interprets YARA-X's conditions, so a loop over a whole file is far slower than in `yr`, \
+                         and may time out; limit `filesize` or the range, or use --engine libyara";
 
 /// Maximum number of characters of source text that a hint quotes.
 const MAX_QUOTED_CHARS: usize = 40;
@@ -53,6 +57,33 @@ pub(crate) fn problems(source: &LoadedSource, definitions: &[Definition]) -> Vec
         .unwrap_or_else(|message| vec![Problem::at(source, Severity::Error, message, 0..0)])
 }
 
+/// Checks a large source on all cores, and returns its warnings. Returns `None` unless that shows it to be valid.
+pub(crate) fn warnings_in_parallel(source: &LoadedSource) -> Option<Vec<Problem>> {
+    let shards = unsafe_syntax(source).is_empty().then(|| shards::split(&source.text))??;
+    let check = |shard: Option<&String>| {
+        let Some(shard) = shard else { return parses_to_end(&source.text).then(Vec::new) };
+        let compiler = compile(source, shard, &[]).ok().filter(|compiler| compiler.errors().is_empty())?;
+        Some(compiler.warnings().iter().map(|warning| describe_warning(source, warning)).collect())
+    };
+    let tasks: Vec<_> = std::iter::once(None).chain(shards.iter().map(Some)).collect();
+    let mut warnings = Vec::new();
+    for of_shard in in_parallel(&tasks, |task| panic::catch_unwind(AssertUnwindSafe(|| check(*task))).ok()?) {
+        // A rule is in every shard that depends on it.
+        let new: Vec<_> = of_shard?.into_iter().filter(|warning| !warnings.contains(warning)).collect();
+        warnings.extend(new);
+    }
+    warnings.truncate(MAX_PROBLEMS);
+    Some(warnings)
+}
+
+/// Returns whether YARA-X's parser accepts all of `text`; see [`compile_to_end`].
+fn parses_to_end(text: &str) -> bool {
+    let marked = [text, END_MARKER].concat();
+    let tree = AST::from(marked.as_str());
+    tree.errors().is_empty()
+        && tree.imports().last().is_some_and(|import| yara_x_parser::ast::WithSpan::span(import).start() > text.len())
+}
+
 /// Returns the errors that a valid source has once its variables are replaced with their values, as they are for scans.
 ///
 /// YARA-X rejects some constants where it accepts a variable, such as the bounds of an empty range.
@@ -62,7 +93,7 @@ fn substitution_errors(source: &LoadedSource, definitions: &[Definition]) -> Res
         return Ok(Vec::new());
     }
     let substituted = LoadedSource::from_source(&texts[0]);
-    let compiler = compile(&substituted, "", &[])?;
+    let compiler = compile(&substituted, &substituted.text, &[])?;
     let mut errors = compiler.errors().iter();
     let first = errors.next();
     // YARA-X forgets a rule that has an error, and then reports each use of its name.
@@ -84,26 +115,27 @@ fn substitution_errors(source: &LoadedSource, definitions: &[Definition]) -> Res
 ///
 /// The compiler's errors may include one for [`END_MARKER`], which starts after the end of the source.
 fn compile_to_end(source: &LoadedSource, definitions: &[Definition]) -> Result<Compiler<'static>, String> {
-    let marked = compile(source, END_MARKER, definitions)?;
+    let marked = compile(source, &[&source.text, END_MARKER].concat(), definitions)?;
     let beyond: Vec<_> = marked.errors().iter().filter(|error| start_of(error) > source.text.len()).collect();
     if matches!(beyond[..], [CompileError::UnknownModule(_)]) {
         return Ok(marked);
     }
     // The marker may have become part of an incomplete statement, and would appear in its error.
-    let plain = compile(source, "", definitions)?;
+    let plain = compile(source, &source.text, definitions)?;
     if plain.errors().is_empty() {
         return Err("the file is too complex for YARA-X's parser; split it, or nest its expressions less".to_owned());
     }
     Ok(plain)
 }
 
-fn compile(source: &LoadedSource, suffix: &str, definitions: &[Definition]) -> Result<Compiler<'static>, String> {
+/// Compiles `text`, a variant of `source`.
+fn compile(source: &LoadedSource, text: &str, definitions: &[Definition]) -> Result<Compiler<'static>, String> {
     let mut compiler = new_compiler(usable(&source.text).into_iter().map(|it| (it.name, it.kind)), definitions)?;
     // `text_as_hex` is only about style, and is so common that it would crowd out the other warnings.
     compiler.switch_all_warnings(true).switch_warning("text_as_hex", false).map_err(|error| error.to_string())?;
     compiler.max_warnings(MAX_PROBLEMS);
     // The result has only the first error. The compiler keeps all of them.
-    let _ = compiler.add_source(format!("{}{suffix}", source.text).as_str());
+    let _ = compiler.add_source(text);
     Ok(compiler)
 }
 
@@ -184,7 +216,10 @@ fn describe_error(source: &LoadedSource, error: &CompileError, suits_libyara: bo
 /// Describes a warning. The message ends with the warning's code, which a `// suppress: CODE` comment accepts.
 fn describe_warning(source: &LoadedSource, warning: &Warning) -> Problem {
     let labels = warning.labels().map(|label| (label.span().range(), label.text().to_owned()));
-    describe(source, Severity::Warning, format!("{} [{}]", warning.title(), warning.code()), labels, warning.footers())
+    let message = format!("{} [{}]", warning.title(), warning.code());
+    let problem = describe(source, Severity::Warning, message, labels, warning.footers());
+    let is_loop = matches!(warning, Warning::PotentiallySlowLoop(_) | Warning::TooManyIterations(_));
+    if is_loop { problem.with_hint(Some(LOOP_HINT.to_owned())) } else { problem }
 }
 
 /// Creates a problem at the first label. The other labels and the footers become the hint.

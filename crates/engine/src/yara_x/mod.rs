@@ -10,6 +10,7 @@ mod lengths;
 mod owned_scanner;
 mod results;
 mod scan;
+mod shards;
 
 pub(crate) use compile::{compile, new_compiler};
 pub use lengths::with_search_method;

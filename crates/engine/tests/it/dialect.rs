@@ -112,3 +112,31 @@ fn other_errors_do_not_mention_yara_x() {
         assert!(found.iter().all(|problem| !problem.message.contains("YARA-X")), "{text}: {found:#?}");
     }
 }
+
+#[test]
+fn yara_x_warns_that_a_loop_over_the_file_is_interpreted() {
+    let check =
+        |range| problems(Engine::YaraX, &format!("rule r {{ condition: for all i in {range} : (uint8(i) > 0) }}"));
+    let [warning] = &check("(0..filesize - 1)")[..] else { panic!("expected one warning") };
+    assert!(warning.hint.as_ref().unwrap().contains("interprets"), "{warning:?}");
+    assert_eq!(check("(0..15)"), []);
+}
+
+/// A large source is checked in shards if it is the only one.
+#[test]
+fn yara_x_reports_the_same_problems_for_shards_as_for_the_whole_source() {
+    let rule = |n| format!("rule r{n} {{\n meta: about = \"{}\"\n condition: slow and pe.is_pe }}\n", "é".repeat(2000));
+    let slow = "condition: for all i in (0..filesize) : (uint8(i) > 0)";
+    let text = format!("import \"pe\"\nrule slow {{ {slow} }}\n{}", (0..40).map(rule).collect::<String>());
+    for (last, count) in [
+        (format!("rule last {{ {slow} and r3 }}"), 2),
+        ("rule r3 { condition: slow }".to_owned(), 2),
+        ("rule last { condition: missing }".to_owned(), 2),
+        ("rule last { condition: slow } stray".to_owned(), 2),
+    ] {
+        let sources =
+            [source("n", &(text.clone() + &last)), source("other", "")].map(|it| LoadedSource::from_source(&it));
+        let [alone, whole] = [1, 2].map(|length| check_each(Engine::YaraX, &sources[..length], &[]).remove(0));
+        assert_eq!((alone.len(), &alone), (count, &whole), "{last}");
+    }
+}

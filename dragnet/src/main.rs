@@ -20,6 +20,7 @@ mod up;
 
 use std::{
     ffi::{CString, OsStr, OsString},
+    ops::ControlFlow,
     os::unix::ffi::OsStrExt as _,
     path::Path,
     process::ExitCode,
@@ -41,6 +42,10 @@ const PROGRAMS: [(&str, EntryPoint); 7] = [
 ];
 
 fn main() -> ExitCode {
+    let _fork_server = match scanner::ForkServer::start_if(is_scan) {
+        ControlFlow::Continue(server) => server,
+        ControlFlow::Break(code) => return code,
+    };
     let args: Vec<OsString> = std::env::args_os().collect();
     if let Some(name) = args.first() {
         set_process_name(name);
@@ -56,6 +61,13 @@ fn main() -> ExitCode {
         Some((run, args)) => run(args),
         None => cli::program::run(&command_line::BUNDLE),
     }
+}
+
+/// Returns whether `args` run `scan` or `yara`, whose time may be mostly that of starting scanners.
+fn is_scan(args: &[&OsStr]) -> bool {
+    let [program, rest @ ..] = args else { return false };
+    let command = rest.iter().find(|arg| **arg != "--json");
+    Path::new(program).ends_with("yara") || command.is_some_and(|command| *command == "scan" || *command == "yara")
 }
 
 /// Returns the program that `args` selects, and the arguments to pass to it. The first argument is the program's name.

@@ -83,7 +83,7 @@ pub fn run(invocation: &Invocation) -> Result<()> {
         let text = format!("{name}: wrong number of arguments\n{usage}\n\nTry `--help` for more options");
         return Err(print_error(text.as_bytes()));
     };
-    engine::keep_freed_memory();
+    engine::reserve_heap();
     if tool == Tool::Yarac {
         return yarac::compile(&args, rule_files, Path::new(last));
     }

@@ -124,7 +124,7 @@ fn merge_lints(source: &LoadedSource, mut problems: Vec<Problem>, lints: Vec<Syn
 
 /// Runs the compilation task `work` for each source on up to [`MAX_THREADS`] threads. Returns the results in order.
 pub(crate) fn in_parallel<S: Sync, R: Send>(sources: &[S], work: impl Fn(&S) -> R + Sync) -> Vec<R> {
-    keep_freed_memory();
+    crate::keep_freed_memory();
     // Keep libyara initialised. It is set up with the first compiler and torn down with the last.
     let _first = Compiler::new();
     let next = AtomicUsize::new(0);
@@ -146,22 +146,6 @@ pub(crate) fn in_parallel<S: Sync, R: Send>(sources: &[S], work: impl Fn(&S) -> 
     });
     done.sort_unstable_by_key(|(index, _)| *index);
     done.into_iter().map(|(_, result)| result).collect()
-}
-
-/// Speeds up repeated compilation by making glibc keep freed memory.
-///
-/// Each compiler allocates and frees megabytes. If that memory goes back to the kernel, zeroing it for reuse takes 10
-/// times as long as compiling a small source.
-///
-/// This function relies on a glibc heuristic: after a mapped block of up to 32 MiB is freed, glibc keeps up to twice
-/// that much free memory (the trim threshold). Allocating and freeing an unused block triggers it with only 2 system
-/// calls.
-pub fn keep_freed_memory() {
-    const LARGEST_BLOCK: usize = (32 << 20) - (64 << 10);
-    let mut block = Vec::<u8>::new();
-    // If the allocation fails, continue without the optimisation.
-    let _ = block.try_reserve_exact(LARGEST_BLOCK);
-    drop(std::hint::black_box(block));
 }
 
 pub(crate) fn is_error(problem: &Problem) -> bool {

@@ -20,12 +20,12 @@ use types::{Digest, Engine, RulesetSource};
 
 use crate::{
     CompileFailure, Hit, Part, PartFailure, ProgramScanner, ScanError, UnitCost,
-    check::keep_freed_memory,
     compile::{SerializedProgram, blame, compile, namespace},
     cost::Usage,
     externals::{MD5, with_aliases},
     full_program::{AllUnits, FullProgram, compile_time, fits},
     groups::{Class, Group, Groups},
+    heap::keep_freed_memory,
     program_cache::{Loaded, UnitProgramCache},
     self_check::SelfCheck,
     slow_units::SlowUnits,

@@ -10,9 +10,9 @@
 
 use std::{
     fs::File,
-    io::{Read as _, Seek as _, Write as _, stdin, stdout},
-    os::unix::process::{CommandExt as _, ExitStatusExt as _},
-    process::{Child, Command, ExitCode, Stdio},
+    io::{self, PipeReader, Read as _, Seek as _, Write as _, stdin, stdout},
+    os::unix::process::ExitStatusExt as _,
+    process::ExitCode,
     sync::mpsc::sync_channel,
     thread,
     time::Duration,
@@ -27,8 +27,8 @@ use types::Engine;
 use crate::{
     analysis,
     bundle::Bundle,
+    child::{Child, THIS_PROGRAM},
     document,
-    process::MALLOC_TUNABLES,
     sandbox::{self, Mode, Sandbox},
 };
 
@@ -250,18 +250,12 @@ fn call_within<Q: Serialize, A: DeserializeOwned>(
     let mut file = File::from(file);
     // Fields are named in both directions, because an artifact leaves out those that have their default value.
     file.write_all(&rmp_serde::to_vec_named(request)?).and_then(|()| file.rewind()).map_err(Error::Io)?;
-    let mut child = Command::new("/proc/self/exe")
-        .arg0("dragnet")
-        .args([SUBCOMMAND, operation])
-        .args(limits.map(|limits| limits.memory_bytes.to_string()))
-        .env_clear()
-        .env("GLIBC_TUNABLES", MALLOC_TUNABLES)
-        .stdin(Stdio::from(file))
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()
-        .map_err(Error::Start)?;
-    let response = read_response(&mut child, limits.map(|limits| limits.time));
+    let mut arguments = vec![SUBCOMMAND.to_owned(), operation.to_owned()];
+    arguments.extend(limits.map(|limits| limits.memory_bytes.to_string()));
+    let (output, child_output) = io::pipe().map_err(Error::Start)?;
+    let stdio = [Some(file.into()), Some(child_output.into()), None];
+    let mut child = Child::spawn(THIS_PROGRAM.as_ref(), "dragnet", &arguments, stdio).map_err(Error::Start)?;
+    let response = read_response(&mut child, output, limits.map(|limits| limits.time));
     let status = child.wait().map_err(Error::Io)?;
     let response = response?;
     match status.code() {
@@ -276,8 +270,8 @@ fn call_within<Q: Serialize, A: DeserializeOwned>(
 }
 
 /// Reads a compiler's output to its end. Kills the compiler if that takes longer than `time_limit`.
-fn read_response(child: &mut Child, time_limit: Option<Duration>) -> Result<Vec<u8>, Error> {
-    let mut output = child.stdout.take().expect("stdout is piped").take(MAX_RESPONSE_BYTES);
+fn read_response(child: &mut Child, output: PipeReader, time_limit: Option<Duration>) -> Result<Vec<u8>, Error> {
+    let mut output = output.take(MAX_RESPONSE_BYTES);
     let mut read = move || {
         let mut response = Vec::new();
         output.read_to_end(&mut response).map(|_| response).map_err(Error::Io)
@@ -287,14 +281,18 @@ fn read_response(child: &mut Child, time_limit: Option<Duration>) -> Result<Vec<
     thread::scope(|scope| {
         scope.spawn(move || drop(sender.send(read())));
         receiver.recv_timeout(limit).unwrap_or_else(|_| {
-            let _ = child.kill(); // fails only if it has exited
+            child.kill();
             Err(Error::TimedOut { limit })
         })
     })
 }
 
 /// Runs this process as a compiler and returns its exit code.
-pub(crate) fn serve(operation: &str) -> ExitCode {
+pub(crate) fn serve(operation: &str, memory_limit: Option<&str>) -> ExitCode {
+    sandboxed(memory_limit, || dispatch(operation))
+}
+
+fn dispatch(operation: &str) -> ExitCode {
     type Sources = (Engine, Vec<LoadedSource>, Vec<Definition>);
     match operation {
         CHECK => respond(|(engine, sources, definitions): Sources| engine::check_each(engine, &sources, &definitions)),
@@ -318,16 +316,22 @@ pub fn serve_if_child<Q: DeserializeOwned, A: Serialize>(
     handler: impl FnOnce(Q) -> A,
 ) -> Option<ExitCode> {
     let mut args = std::env::args_os().skip(1);
-    (args.next()? == SUBCOMMAND && args.next()? == operation).then(|| respond(handler))
+    (args.next()? == SUBCOMMAND && args.next()? == operation)
+        .then(|| sandboxed(args.next().as_ref().and_then(|limit| limit.to_str()), || respond(handler)))
 }
 
-/// Enters the sandbox, reads the request, and writes the result of `handler`.
-fn respond<Q: DeserializeOwned, A: Serialize>(handler: impl FnOnce(Q) -> A) -> ExitCode {
-    let memory_limit_bytes = std::env::args().nth(3).and_then(|bytes| bytes.parse().ok()).unwrap_or(u64::MAX);
+/// Enters the sandbox and calls `serve`. `memory_limit` is the command-line argument.
+fn sandboxed(memory_limit: Option<&str>, serve: impl FnOnce() -> ExitCode) -> ExitCode {
+    let memory_limit_bytes = memory_limit.and_then(|bytes| bytes.parse().ok()).unwrap_or(u64::MAX);
     if let Err(error) = sandbox::die_with_parent().and_then(|()| enter_sandbox(memory_limit_bytes)) {
         let _ = stdout().write_all(error.to_string().as_bytes());
         return ExitCode::from(EXIT_SETUP_FAILED);
     }
+    serve()
+}
+
+/// Reads the request, and writes the result of `handler`.
+fn respond<Q: DeserializeOwned, A: Serialize>(handler: impl FnOnce(Q) -> A) -> ExitCode {
     let response = read_request().and_then(|request| rmp_serde::to_vec_named(&handler(request)).ok());
     match response.map(|response| stdout().write_all(&response).and_then(|()| stdout().flush())) {
         Some(Ok(())) => ExitCode::SUCCESS,

@@ -13,10 +13,12 @@
 pub mod analysis;
 mod budget;
 pub mod bundle;
+mod child;
 pub mod compiler;
 pub mod content;
 pub mod document;
 pub mod driver;
+mod fork_server;
 pub mod inspector;
 mod namespaces;
 mod notices;
@@ -27,6 +29,8 @@ mod scanner;
 pub mod wire;
 
 pub use budget::SharedBudget;
+pub use child::run_if_child;
+pub use fork_server::ForkServer;
 pub use passwords::{MAX_PASSWORDS, Passwords, PasswordsError};
-pub use process::{Error as ProcessError, Launcher, parse_file_timeout, run_if_child};
+pub use process::{Error as ProcessError, Launcher, parse_file_timeout};
 pub use sandbox::{Error as SandboxError, Sandbox};

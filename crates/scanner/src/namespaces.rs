@@ -10,32 +10,36 @@
 //! The seccomp filter also blocks access to other processes and the network. The namespaces are a second defence
 //! against a kernel bug in an allowed system call.
 
-use std::{
-    env, io,
-    os::unix::process::{CommandExt as _, ExitStatusExt as _},
-    process::{Command, ExitCode},
-};
+use std::{io, os::unix::process::ExitStatusExt as _, process::ExitCode};
 
 use rustix::{
     process::{Signal, getpid, kill_process},
     thread::UnshareFlags,
 };
 
-use crate::sandbox;
+use crate::{child::Child, fork_server::forked, sandbox};
 
-/// Runs this program again with `arguments` in new namespaces, and passes on its exit code or fatal signal.
+pub(crate) const FLAGS: UnshareFlags =
+    UnshareFlags::NEWUSER.union(UnshareFlags::NEWPID).union(UnshareFlags::NEWNET).union(UnshareFlags::NEWIPC);
+
+/// Forks into new namespaces. Returns the child in the original process, and `None` in the child.
 ///
 /// Fails if namespaces are unavailable. The caller then scans in the current process.
-pub(crate) fn run(arguments: &[&str]) -> io::Result<ExitCode> {
-    let flags = UnshareFlags::NEWUSER | UnshareFlags::NEWPID | UnshareFlags::NEWNET | UnshareFlags::NEWIPC;
+#[expect(unsafe_code, reason = "the standard library cannot fork without executing a program")]
+pub(crate) fn enter() -> io::Result<Option<Child>> {
     #[expect(deprecated, reason = "unsafe only with CLONE_FILES, which is not used here")]
-    rustix::thread::unshare(flags)?;
+    rustix::thread::unshare(FLAGS)?;
     sandbox::die_with_parent().map_err(io::Error::other)?;
-    let name = env::args_os().next().unwrap_or_default();
-    let status = Command::new("/proc/self/exe").arg0(name).args(arguments).spawn()?.wait()?;
+    // SAFETY: the process has one thread, or it could not have entered a user namespace.
+    Ok(forked(unsafe { libc::fork() }.into())?.map(Child::from_pid))
+}
+
+/// Waits for `child`, and passes on its exit code or fatal signal.
+pub(crate) fn exit_like(mut child: Child) -> ExitCode {
+    let Ok(status) = child.wait() else { return ExitCode::FAILURE };
     if let Some(signal) = status.signal().and_then(Signal::from_named_raw) {
         // Raise the same signal so that the supervisor sees the cause of death.
         let _ = kill_process(getpid(), signal);
     }
-    Ok(status.code().and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from))
+    status.code().and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from)
 }

@@ -3,10 +3,8 @@
 #![expect(clippy::disallowed_types, reason = "waits for a real process, so paused time must not apply")]
 
 use std::{
-    io,
-    os::unix::process::CommandExt,
+    io::{self, PipeReader},
     path::PathBuf,
-    process::{Child, ChildStderr, Command, ExitCode, Stdio},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -19,27 +17,11 @@ use rustix::{
 use tracing::warn;
 
 use crate::{
-    compiler, inspector, namespaces, notices,
+    child::{Child, MEMORY_FLAG, SCANNER, YARA_X_FLAG},
+    notices,
     sandbox::Sandbox,
-    scanner,
     wire::{self, Connection, Progress, Request, Settings},
 };
-
-/// First argument that selects scanner mode.
-const SUBCOMMAND: &str = "scanner";
-/// The subcommand that tells a scanner process that it is already isolated in its own Linux namespaces. It is passed as
-/// the first argument.
-const ISOLATED_SUBCOMMAND: &str = "scanner-alone";
-/// The flag that sets a scanner's memory limit. It is the second command-line argument, in the form `FLAG=NUMBER`.
-pub(crate) const MEMORY_FLAG: &str = "--memory-limit-bytes";
-/// The flag that lets a scanner run YARA-X as well as libyara. It is the optional third command-line argument.
-const YARA_X_FLAG: &str = "--yara-x";
-/// glibc tunables that keep freed memory in the process. Compiling a small program uses megabytes of memory for about 1
-/// ms. If that memory were returned, the kernel would have to zero it again for every compilation.
-///
-/// `hugetlb` requests transparent huge pages, which saves most page faults while the rules are loaded.
-pub(crate) const MALLOC_TUNABLES: &str =
-    "glibc.malloc.mmap_threshold=4194304:glibc.malloc.trim_threshold=33554432:glibc.malloc.hugetlb=1";
 
 /// Configuration for starting scanners.
 #[derive(Clone, Debug)]
@@ -77,40 +59,13 @@ pub enum Error {
     Hello(#[from] wire::Error),
 }
 
-/// Runs this process as a scanner, inspector or compiler if it was started as one. Otherwise returns `None`.
-///
-/// Call this before parsing arguments.
-pub fn run_if_child() -> Option<ExitCode> {
-    let mut args = std::env::args_os().skip(1);
-    let (first, second) = (args.next()?, args.next()?.into_string().ok()?);
-    if first == compiler::SUBCOMMAND {
-        return Some(compiler::serve(&second));
-    }
-    let yara_x = args.next().is_some_and(|third| third == YARA_X_FLAG);
-    let isolated = match first.to_str()? {
-        SUBCOMMAND | ISOLATED_SUBCOMMAND => ISOLATED_SUBCOMMAND,
-        inspector::SUBCOMMAND | inspector::ISOLATED_SUBCOMMAND => inspector::ISOLATED_SUBCOMMAND,
-        _ => return None,
-    };
-    let memory_limit_bytes = second.strip_prefix(MEMORY_FLAG)?.strip_prefix('=')?.parse().ok()?;
-    if first != isolated {
-        let arguments: Vec<_> = [isolated, second.as_str()].into_iter().chain(yara_x.then_some(YARA_X_FLAG)).collect();
-        match namespaces::run(&arguments) {
-            Ok(code) => return Some(code),
-            Err(_) => eprintln!("{}", notices::NO_NAMESPACES),
-        }
-    }
-    let sandbox = Sandbox { memory_limit_bytes };
-    Some(if isolated == ISOLATED_SUBCOMMAND { scanner::serve(&sandbox, yara_x) } else { inspector::serve(&sandbox) })
-}
-
 /// A running scanner. End it with [`Process::reap`] or [`Process::stop`].
 #[derive(Debug)]
 pub(crate) struct Process {
     child: Child,
     pub(crate) connection: Connection,
     pub(crate) progress: Progress,
-    stderr: Option<ChildStderr>,
+    stderr: Option<PipeReader>,
     /// Buffered standard error output that has not been logged yet.
     stderr_buffer: Vec<u8>,
     /// Number of standard error lines that may still be logged.
@@ -135,20 +90,12 @@ impl Process {
         let (parent_end, child_end) =
             socketpair(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None).map_err(Error::Socket)?;
         let progress = Progress::new().map_err(Error::Progress)?;
-        let mut child = Command::new(executable)
-            .arg0(name)
-            .arg(SUBCOMMAND)
-            .arg(format!("{MEMORY_FLAG}={}", sandbox.memory_limit_bytes))
-            .args(yara_x.then_some(YARA_X_FLAG))
-            // Do not leak storage credentials to the scanner.
-            .env_clear()
-            .env("GLIBC_TUNABLES", MALLOC_TUNABLES)
-            .stdin(Stdio::from(child_end))
-            .stdout(Stdio::null())
-            .stderr(Stdio::piped())
-            .spawn()
-            .map_err(|source| Error::Spawn { executable: executable.clone(), source })?;
-        let stderr = child.stderr.take();
+        let failed = |source| Error::Spawn { executable: executable.clone(), source };
+        let mut arguments = vec![SCANNER.to_owned(), format!("{MEMORY_FLAG}={}", sandbox.memory_limit_bytes)];
+        arguments.extend(yara_x.then(|| YARA_X_FLAG.to_owned()));
+        let (stderr, child_stderr) = io::pipe().map_err(failed)?;
+        let stdio = [Some(child_end), None, Some(child_stderr.into())];
+        let child = Child::spawn(executable, name, &arguments, stdio).map_err(failed)?;
         let mut connection = Connection::new(parent_end, settings.max_reply_bytes());
         let file_timeout_ms = u64::try_from(file_timeout.as_millis()).unwrap_or(u64::MAX);
         let shared = progress.duplicate_fd().map_err(Error::Progress)?;
@@ -158,7 +105,7 @@ impl Process {
             child,
             connection,
             progress,
-            stderr,
+            stderr: Some(stderr),
             stderr_buffer: Vec::new(),
             lines_left: MAX_LINES,
             last_line: String::new(),
@@ -221,8 +168,7 @@ impl Process {
     }
 
     pub(crate) fn kill(&mut self) {
-        // Fails only if the process has already exited.
-        let _ = self.child.kill();
+        self.child.kill();
     }
 
     /// Reaps a process that was killed or has closed its socket. Returns its exit status and its last line of output.
@@ -253,7 +199,7 @@ impl Process {
         if let (Some(stderr), Ok(timeout)) = (&stderr, Timespec::try_from(timeout)) {
             let _ = poll(&mut [PollFd::new(stderr, PollFlags::empty())], Some(&timeout));
         }
-        let _ = child.kill();
+        child.kill();
         let _ = child.wait();
     }
 }

@@ -32,15 +32,14 @@ use tokio::{
 use types::{ArchiveLimits, ArchiveReport, Digest, FileFormat, FileStrings, Member};
 
 use crate::{
-    Launcher, Passwords, content,
-    process::MEMORY_FLAG,
+    Launcher, Passwords,
+    child::MEMORY_FLAG,
+    content,
     sandbox::{self, Sandbox},
 };
 
 /// First argument that selects inspector mode.
 pub(crate) const SUBCOMMAND: &str = "--inspect-file";
-/// The subcommand that tells an inspector process that it is already isolated in its own Linux namespaces.
-pub(crate) const ISOLATED_SUBCOMMAND: &str = "--inspect-file-alone";
 /// Maximum size of an inspector's response, which limits the output of a compromised process. The limit is about
 /// twice the size of the largest valid response.
 const MAX_RESPONSE_BYTES: u64 = 8 << 20;

@@ -1,0 +1,141 @@
+//! Starts this program again as a scanner or compiler, and selects the role of a process that was started so.
+
+use std::{
+    fs::File,
+    io,
+    os::{
+        fd::OwnedFd,
+        unix::process::{CommandExt as _, ExitStatusExt as _},
+    },
+    path::Path,
+    process::{Command, ExitCode, ExitStatus},
+};
+
+use rustix::{
+    io::retry_on_intr,
+    process::{Pid, Signal, WaitOptions, kill_process, waitpid},
+};
+
+use crate::{compiler, fork_server, inspector, namespaces, notices, sandbox::Sandbox, scanner};
+
+/// A path to this program that stays valid if its file is replaced.
+pub(crate) const THIS_PROGRAM: &str = "/proc/self/exe";
+/// First argument that selects scanner mode.
+pub(crate) const SCANNER: &str = "scanner";
+/// The flag that sets a scanner's memory limit. It is the second command-line argument, in the form `FLAG=NUMBER`.
+pub(crate) const MEMORY_FLAG: &str = "--memory-limit-bytes";
+/// The flag that lets a scanner run YARA-X as well as libyara. It is the optional third command-line argument.
+pub(crate) const YARA_X_FLAG: &str = "--yara-x";
+/// glibc tunables that keep freed memory in the process. Compiling a small program uses megabytes of memory for about 1
+/// ms. If that memory were returned, the kernel would have to zero it again for every compilation.
+///
+/// `hugetlb` requests transparent huge pages, which saves most page faults while the rules are loaded.
+const MALLOC_TUNABLES: &str =
+    "glibc.malloc.mmap_threshold=4194304:glibc.malloc.trim_threshold=33554432:glibc.malloc.hugetlb=1";
+
+/// A child process. Unlike [`std::process::Child`], it may come from the [`fork_server`].
+#[derive(Debug)]
+pub(crate) struct Child {
+    pid: Pid,
+    /// The exit status, once the process has been reaped. Its ID may then belong to another process.
+    status: Option<ExitStatus>,
+}
+
+impl Child {
+    /// Starts a process without environment variables, which may hold credentials. `stdio` has its standard input,
+    /// output and error; `None` stands for `/dev/null`.
+    pub(crate) fn spawn(
+        executable: &Path,
+        name: &str,
+        arguments: &[String],
+        stdio: [Option<OwnedFd>; 3],
+    ) -> io::Result<Self> {
+        let null = || File::options().read(true).write(true).open("/dev/null").map(OwnedFd::from);
+        let [stdin, stdout, stderr] = stdio.map(|stream| stream.map_or_else(null, Ok));
+        let stdio = [stdin?, stdout?, stderr?];
+        if executable == THIS_PROGRAM
+            && let Some(pid) = fork_server::fork(arguments, &stdio)
+        {
+            return Ok(Self::from_pid(pid));
+        }
+        let ([stdin, stdout, stderr], mut command) = (stdio, Command::new(executable));
+        command.arg0(name).args(arguments).env_clear().env("GLIBC_TUNABLES", MALLOC_TUNABLES);
+        Ok(Self::from_pid(Pid::from_child(&command.stdin(stdin).stdout(stdout).stderr(stderr).spawn()?)))
+    }
+
+    pub(crate) fn from_pid(pid: Pid) -> Self {
+        Self { pid, status: None }
+    }
+
+    pub(crate) fn id(&self) -> u32 {
+        self.pid.as_raw_nonzero().get().cast_unsigned()
+    }
+
+    pub(crate) fn kill(&mut self) {
+        if self.status.is_none() {
+            let _ = kill_process(self.pid, Signal::KILL); // fails only if the process is gone
+        }
+    }
+
+    pub(crate) fn wait(&mut self) -> io::Result<ExitStatus> {
+        loop {
+            if let Some(status) = self.status {
+                return Ok(status);
+            }
+            let exited = retry_on_intr(|| waitpid(Some(self.pid), WaitOptions::empty()))?;
+            self.status = exited.map(|(_, status)| ExitStatus::from_raw(status.as_raw()));
+        }
+    }
+}
+
+/// The task of a child process.
+pub(crate) enum Role<'a> {
+    Compiler { operation: &'a str, memory_limit: Option<&'a str> },
+    Scanner { sandbox: Sandbox, yara_x: bool },
+    Inspector(Sandbox),
+}
+
+impl<'a> Role<'a> {
+    /// Parses a command line without the program's name. Returns `None` if it is not that of a child.
+    pub(crate) fn parse(mut arguments: impl Iterator<Item = &'a str>) -> Option<Self> {
+        let (first, second, third) = (arguments.next()?, arguments.next()?, arguments.next());
+        let limit = second.strip_prefix(MEMORY_FLAG).and_then(|rest| rest.strip_prefix('=')?.parse().ok());
+        let sandbox = limit.map(|memory_limit_bytes| Sandbox { memory_limit_bytes });
+        match first {
+            compiler::SUBCOMMAND => Some(Self::Compiler { operation: second, memory_limit: third }),
+            SCANNER => Some(Self::Scanner { sandbox: sandbox?, yara_x: third == Some(YARA_X_FLAG) }),
+            inspector::SUBCOMMAND => sandbox.map(Self::Inspector),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn needs_namespaces(&self) -> bool {
+        !matches!(self, Self::Compiler { .. })
+    }
+
+    /// Enters the sandbox, does the work and returns the exit code. `is_isolated` tells whether the process has its own
+    /// namespaces.
+    pub(crate) fn serve(self, is_isolated: bool) -> ExitCode {
+        if self.needs_namespaces() && !is_isolated {
+            eprintln!("{}", notices::NO_NAMESPACES);
+        }
+        match self {
+            Self::Compiler { operation, memory_limit } => compiler::serve(operation, memory_limit),
+            Self::Scanner { sandbox, yara_x } => scanner::serve(&sandbox, yara_x),
+            Self::Inspector(sandbox) => inspector::serve(&sandbox),
+        }
+    }
+}
+
+/// Runs this process as a scanner, inspector or compiler if it was started as one. Otherwise returns `None`.
+///
+/// Call this before parsing arguments or starting a thread.
+pub fn run_if_child() -> Option<ExitCode> {
+    let arguments: Vec<_> = std::env::args_os().skip(1).take(3).collect();
+    let role = Role::parse(arguments.iter().map_while(|argument| argument.to_str()))?;
+    Some(match role.needs_namespaces().then(namespaces::enter) {
+        Some(Ok(Some(child))) => namespaces::exit_like(child),
+        Some(Ok(None)) => role.serve(true),
+        Some(Err(_)) | None => role.serve(false),
+    })
+}

@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
-use local_scan::RuleCache;
+use local_scan::{ProgramCache, RuleCache};
+use rules::EncodedUnits;
+use types::Engine;
 
 /// Returns `$XDG_DATA_HOME/dragnet`, or else `~/.local/share/dragnet`.
 pub fn data_dir() -> Result<PathBuf> {
@@ -19,6 +21,12 @@ pub fn cache_dir() -> Result<PathBuf> {
 /// directory.
 pub(crate) fn rule_cache(no_cache: bool) -> RuleCache {
     cache_dir().ok().filter(|_| !no_cache).map_or_else(RuleCache::default, |dir| RuleCache::open(&dir.join("rules")))
+}
+
+/// Opens the cache of compiled programs for `units`, unless `no_cache` is set. Only YARA-X has one.
+pub(crate) fn program_cache(units: &EncodedUnits, no_cache: bool) -> Option<ProgramCache> {
+    let dir = cache_dir().ok().filter(|_| !no_cache && units.engine() == Engine::YaraX)?;
+    Some(ProgramCache::new(RuleCache::open(&dir.join("programs")), units))
 }
 
 fn xdg_dir(variable: &str, below_home: &str) -> Result<PathBuf> {

@@ -20,7 +20,6 @@ use std::{
     io::ErrorKind,
     os::unix::ffi::OsStrExt as _,
     path::{Path, PathBuf},
-    sync::Arc,
     time::Duration,
 };
 
@@ -29,7 +28,7 @@ use local_scan::{
     FileReport, ListedFile, Outcome, Queue, ScanFailure, ScanPlan, SkipReason, Walk,
     yara::{table, trace},
 };
-use rules::{Analyzer, Units};
+use rules::{Analyzer, EncodedUnits};
 use scanner::wire::{HashPolicy, ModuleData, RuleFailure, Settings};
 use tokio::time::Instant;
 
@@ -242,8 +241,6 @@ fn scan_target(
         }
         out.flush_if_due()
     })?;
-    // The process is about to exit, and freeing thousands of preconditions would take 5% of a short run.
-    std::mem::forget(plan);
     out.flush()?;
     if failed && is_single_file { Err(AlreadyReported.into()) } else { Ok(()) }
 }
@@ -275,7 +272,7 @@ fn queue_dir(args: &Args, walk: Walk, dir: &Path, queue: &Queue) -> bool {
     })
 }
 
-fn plan(args: &Args, units: Arc<Units>, settings: Settings, prefilter: bool, is_single_file: bool) -> ScanPlan {
+fn plan(args: &Args, units: EncodedUnits, settings: Settings, prefilter: bool, is_single_file: bool) -> ScanPlan {
     let seconds = args.timeout.unwrap_or(DEFAULT_TIMEOUT_S);
     // For a single file, 0 means no limit.
     let seconds = if is_single_file && seconds <= 0 { DEFAULT_TIMEOUT_S } else { seconds.clamp(0, DEFAULT_TIMEOUT_S) };
@@ -283,6 +280,7 @@ fn plan(args: &Args, units: Arc<Units>, settings: Settings, prefilter: bool, is_
     let scanners = args.threads.map_or_else(local_scan::cores, |threads| usize::try_from(threads).unwrap_or(1).max(1));
     ScanPlan {
         units,
+        programs: None,
         scanners: if is_single_file { 1 } else { scanners },
         launcher: local_scan::launcher(timeout, settings, prefilter),
         hash: HashPolicy::Never,

@@ -20,10 +20,10 @@ pub enum Mode {
 }
 
 /// A successfully compiled ruleset.
-pub struct Compiled {
+pub struct Compiled<P = Program> {
     pub artifact: RulesetArtifact,
     /// The units of `artifact`, prepared for scanning.
-    pub program: Program,
+    pub program: P,
     /// The rule sources before variable substitution. Each source records where its lines came from.
     pub sources: Vec<LoadedSource>,
     pub warnings: Vec<Problem>,
@@ -84,6 +84,18 @@ pub fn compile(
     mode: Mode,
     engine: Engine,
 ) -> Result<Compiled, Error> {
+    compile_with(analyzer, loader, definitions, mode, engine, |artifact| analyzer.program(artifact, None))
+}
+
+/// Like [`compile`], but calls `prepare` to get [`Compiled::program`].
+pub fn compile_with<P>(
+    analyzer: &Analyzer<'_>,
+    loader: &mut RuleLoader,
+    definitions: &[Definition],
+    mode: Mode,
+    engine: Engine,
+    prepare: impl FnOnce(&RulesetArtifact) -> P,
+) -> Result<Compiled<P>, Error> {
     let Checked { sources, warnings } = match mode {
         Mode::Strict => check_all(loader, |sources| check::check_each(analyzer, engine, sources, definitions))?,
         Mode::InSandbox => check_all(loader, |sources| Ok(engine::check_each(engine, sources, definitions)))?,
@@ -97,7 +109,7 @@ pub fn compile(
     let (artifact, unused) = analyzer.split_loaded(engine, &sources, definitions);
     let unused = unused.into_iter().map(ToOwned::to_owned).collect();
     artifact.validate()?;
-    let program = analyzer.program(&artifact, None);
+    let program = prepare(&artifact);
     Ok(Compiled {
         program,
         sources,

@@ -27,4 +27,4 @@ pub mod test_report;
 pub mod unrouted;
 pub mod weak;
 
-pub use compile::{CompileErrors, Compiled, Error, Mode, compile};
+pub use compile::{CompileErrors, Compiled, Error, Mode, compile, compile_with};

@@ -7,7 +7,6 @@
 //! Each engine has a few limits of its own, which depend only on the rules and the bytes. For example, a pattern stops
 //! matching after 1 million matches in one file.
 
-pub mod as_bytes;
 mod bytes;
 mod check;
 mod compile;
@@ -66,7 +65,7 @@ pub use skip::skip_invalid;
 pub use time_limit::TimeLimit;
 pub use trace::{TraceOptions, trace, trace_file};
 
-pub use crate::yara_x::{start_yara_x_timer, with_search_method};
+pub use crate::yara_x::{Preload, SavedProgram, start_yara_x_timer, with_search_method};
 
 /// Returns the version of an engine.
 pub const fn version_of(engine: types::Engine) -> &'static str {

@@ -88,7 +88,7 @@ pub struct Program {
     /// The numbers of the units that YARA-X runs, in ascending order.
     pub(crate) yara_x_units: Rc<[usize]>,
     /// YARA-X's search method for each part, once a unit has needed it.
-    search_methods: Vec<OnceCell<SearchMethod>>,
+    pub(crate) search_methods: Vec<OnceCell<SearchMethod>>,
     /// The YARA-X units that would get other match lengths in the full program, in ascending order.
     separate_units: OnceCell<Vec<usize>>,
     /// Whether the timeout leaves YARA-X no time to compile, so that its candidates run in the full program.
@@ -217,8 +217,21 @@ impl Program {
         {
             return Ok(Rc::clone(full));
         }
+        self.load_yara_x_program(units, None)
+    }
+
+    /// Returns the cached YARA-X program for `units`. On a miss, loads its `saved` form if there is one, or compiles it.
+    pub(crate) fn load_yara_x_program(
+        &self,
+        units: &[usize],
+        saved: Option<&[u8]>,
+    ) -> Result<Rc<yara_x::Compiled>, ScanError> {
         let is_padded = || units.iter().any(|unit| self.describe(*unit).0.placement == Placement::Padded);
-        let compile = || yara_x::compile(&named(&self.parts, &self.texts_for(units)), is_padded());
+        let compile = || {
+            let texts = self.texts_for(units);
+            let parts = named(&self.parts, &texts);
+            saved.and_then(|bytes| yara_x::load(&parts, bytes)).map_or_else(|| yara_x::compile(&parts, is_padded()), Ok)
+        };
         self.cache
             .get_yara_x(units, || self.groups.timed(units, compile))
             .map_err(|message| ScanError::Engine { message })

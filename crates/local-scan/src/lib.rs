@@ -17,7 +17,7 @@ mod slot;
 mod walk;
 pub mod yara;
 
-pub use cache::RuleCache;
+pub use cache::{ProgramCache, RuleCache};
 pub use file::{Content, ListedFile};
 pub use queue::Queue;
 pub use report::{FileReport, Outcome, ScanFailure};
@@ -25,15 +25,12 @@ pub use walk::{SkipReason, Walk};
 
 use std::{
     io,
-    sync::{
-        Arc,
-        mpsc::{RecvTimeoutError, sync_channel},
-    },
+    sync::mpsc::{RecvTimeoutError, sync_channel},
     thread,
     time::Duration,
 };
 
-use rules::Units;
+use rules::EncodedUnits;
 use scanner::{
     Launcher, ProcessError, Sandbox,
     wire::{self, HashPolicy, Settings, Unpack},
@@ -43,8 +40,9 @@ use tokio::time::Instant;
 use reorder::ReorderBuffer;
 use slot::ScannerSlot;
 
-/// Capacity of the result channel. When the channel is full, the threads that drive the scanners block.
-const RESULT_CHANNEL_CAPACITY: usize = 256;
+/// Capacity of the result channel, in batches of up to 64 files. When the channel is full, the threads
+/// that drive the scanners block.
+const RESULT_CHANNEL_CAPACITY: usize = 16;
 /// Interval at which `scan` calls its result callback with `None` while there are no new results.
 const TICK_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -58,9 +56,11 @@ pub struct ListingTotals {
 }
 
 /// The rules and settings of a local scan.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct ScanPlan {
-    pub units: Arc<Units>,
+    pub units: EncodedUnits,
+    /// The cache for YARA-X's programs, which the scan updates.
+    pub programs: Option<ProgramCache>,
     pub scanners: usize,
     pub launcher: Launcher,
     pub hash: HashPolicy,
@@ -135,10 +135,13 @@ pub fn scan<E: From<Error>>(
                 }
             }
             match reports.recv_timeout(TICK_INTERVAL) {
-                Ok(report) => {
-                    order.put(report?);
-                    while let Some(report) = order.take() {
-                        each(Some(report), queue.listed())?;
+                Ok(batch) => {
+                    let listed = queue.listed();
+                    for report in batch? {
+                        order.put(report);
+                        while let Some(report) = order.take() {
+                            each(Some(report), listed)?;
+                        }
                     }
                 }
                 Err(RecvTimeoutError::Timeout) => each(None, queue.listed())?,
@@ -149,6 +152,7 @@ pub fn scan<E: From<Error>>(
             each(Some(report), queue.listed())?;
         }
         drop(stop);
+        plan.programs.iter().for_each(ProgramCache::save);
         Ok(())
     })
 }

@@ -33,6 +33,8 @@ struct State {
     files: VecDeque<QueuedFile>,
     listed: ListingTotals,
     taken: u64,
+    /// Number of threads that wait for a change. Notifying costs a system call even if there are none.
+    waiting: usize,
     /// True once no more files will be added.
     closed: bool,
     stopped: bool,
@@ -62,7 +64,9 @@ impl Queue {
         state.listed.files += 1;
         state.listed.bytes += file.size;
         state.files.push_back(QueuedFile { index, file });
-        self.changed.notify_one();
+        if state.waiting > 0 {
+            self.changed.notify_one();
+        }
         !state.stopped
     }
 
@@ -121,8 +125,11 @@ impl Queue {
         StopOnDrop(self)
     }
 
-    fn wait<'s>(&self, state: MutexGuard<'s, State>) -> MutexGuard<'s, State> {
-        self.changed.wait(state).unwrap_or_else(PoisonError::into_inner)
+    fn wait<'s>(&self, mut state: MutexGuard<'s, State>) -> MutexGuard<'s, State> {
+        state.waiting += 1;
+        state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+        state.waiting -= 1;
+        state
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

@@ -4,7 +4,7 @@
 
 use std::{
     collections::VecDeque,
-    fs::File,
+    fs::{File, Metadata},
     io,
     os::unix::{
         ffi::OsStringExt as _,
@@ -18,7 +18,7 @@ use std::{
 use rustix::fs::makedev;
 use scanner::{
     driver::{Driver, Event, Exit, Limits, RetryDecision, ScanInput, ScannedFile},
-    wire::{HashPolicy, LoadPart, MAX_FILES_PER_BATCH, ProgramId},
+    wire::{HashPolicy, LoadPart, MAX_FILES_PER_BATCH, ProgramId, owner_in, owner_of},
 };
 use tokio::time::Instant;
 use types::Exception;
@@ -48,8 +48,9 @@ pub(crate) struct ScannerSlot<'a> {
     plan: &'a ScanPlan,
     queue: &'a Queue,
     /// The channel to the calling thread. An error ends the scan.
-    reports: SyncSender<Result<FileReport, Error>>,
+    reports: SyncSender<Result<Vec<FileReport>, Error>>,
     driver: Driver<QueuedFile>,
+    working_dir: PathBuf,
     /// Number of consecutive scanner crashes during compilation.
     load_crashes: u32,
     /// Files to resend because their scanner died on another file.
@@ -62,10 +63,24 @@ pub(crate) struct ScannerSlot<'a> {
 struct Stopped;
 
 impl<'a> ScannerSlot<'a> {
-    pub(crate) fn new(plan: &'a ScanPlan, queue: &'a Queue, reports: SyncSender<Result<FileReport, Error>>) -> Self {
+    pub(crate) fn new(
+        plan: &'a ScanPlan,
+        queue: &'a Queue,
+        reports: SyncSender<Result<Vec<FileReport>, Error>>,
+    ) -> Self {
         let limits = Limits { load_timeout: LOAD_TIMEOUT, ..Limits::for_file_timeout(plan.launcher.file_timeout) };
         let driver = Driver::new(limits, POLL_INTERVAL);
-        Self { plan, queue, reports, driver, load_crashes: 0, resend: VecDeque::new(), suspects: VecDeque::new() }
+        let working_dir = std::env::current_dir().unwrap_or_default();
+        Self {
+            plan,
+            queue,
+            reports,
+            driver,
+            working_dir,
+            load_crashes: 0,
+            resend: VecDeque::new(),
+            suspects: VecDeque::new(),
+        }
     }
 
     pub(crate) fn run(mut self) {
@@ -104,8 +119,8 @@ impl<'a> ScannerSlot<'a> {
     fn send(&mut self, batch: Vec<QueuedFile>, is_isolated: bool) -> Result<(), Stopped> {
         let mut inputs = Vec::with_capacity(batch.len());
         for queued in batch {
-            match content_of(&queued.file) {
-                Ok((file, size, path)) => {
+            match content_of(&queued.file, &self.working_dir) {
+                Ok(Opened { file, size, owner, path }) => {
                     let (path, hash) = (path.into_os_string().into_vec(), self.plan.hash);
                     let unpack = self.plan.unpack.clone();
                     inputs.push(ScanInput {
@@ -113,6 +128,7 @@ impl<'a> ScannerSlot<'a> {
                         file,
                         size,
                         path,
+                        owner,
                         hash,
                         all_hashes: HashPolicy::Never,
                         enrichment: None,
@@ -140,8 +156,10 @@ impl<'a> ScannerSlot<'a> {
                 return Err(Stopped);
             }
         }
-        let part = LoadPart { name: "the rules".to_owned(), units: Arc::clone(&self.plan.units) };
-        self.driver.load(PROGRAM, vec![part], self.plan.launcher.prefilter).map_err(|error| self.fail(error.into()))
+        let part = LoadPart { name: "the rules".to_owned(), units: self.plan.units.clone() };
+        let preload = self.plan.programs.as_ref().map(|cache| cache.preload.clone()).unwrap_or_default();
+        let sent = self.driver.load_with(PROGRAM, vec![part], self.plan.launcher.prefilter, preload);
+        sent.map_err(|error| self.fail(error.into()))
     }
 
     /// Waits briefly for the scanner, and handles its events.
@@ -149,17 +167,22 @@ impl<'a> ScannerSlot<'a> {
         self.driver.wait();
         while let Some(event) = self.driver.next_event() {
             match event {
-                Event::Loaded { program: _, failures } => {
+                Event::Loaded { program: _, failures, compiled } => {
+                    // This is the scanner's first reply, so it has not read a file yet.
+                    if let Some(cache) = &self.plan.programs {
+                        cache.record_compiled(compiled);
+                    }
                     self.load_crashes = 0;
                     if let Some(failure) = failures.into_iter().next() {
                         return Err(self.fail(Error::Compile(failure.message)));
                     }
                 }
-                Event::Scanned { files, .. } => {
-                    for ScannedFile { context, outcome, false_negatives } in files {
+                Event::Scanned { files, costs, .. } => {
+                    self.plan.programs.iter().for_each(|cache| cache.record_costs(&costs));
+                    self.report(files.into_iter().map(|ScannedFile { context, outcome, false_negatives }| {
                         let rules = false_negatives.into_iter().map(|false_negative| false_negative.rule);
-                        self.report(context, outcome.into(), rules.collect())?;
-                    }
+                        report_of(context, outcome.into(), rules.collect())
+                    }))?;
                 }
                 Event::Exited(exit) => self.on_exit(exit)?,
             }
@@ -197,13 +220,13 @@ impl<'a> ScannerSlot<'a> {
         self.queue.stop();
     }
 
-    fn report(&self, queued: QueuedFile, outcome: Outcome, false_negatives: Vec<String>) -> Result<(), Stopped> {
-        let QueuedFile { index, file } = queued;
-        self.reports.send(Ok(FileReport { index, path: file.path, outcome, false_negatives })).map_err(|_| Stopped)
+    /// Sends several reports in one message, because each message wakes the calling thread.
+    fn report(&self, reports: impl IntoIterator<Item = FileReport>) -> Result<(), Stopped> {
+        self.reports.send(Ok(reports.into_iter().collect())).map_err(|_| Stopped)
     }
 
     fn report_failure(&self, queued: QueuedFile, failure: ScanFailure) -> Result<(), Stopped> {
-        self.report(queued, Outcome::Failed(failure), Vec::new())
+        self.report([report_of(queued, Outcome::Failed(failure), Vec::new())])
     }
 
     /// Ends the whole scan with `error`.
@@ -213,30 +236,45 @@ impl<'a> ScannerSlot<'a> {
     }
 }
 
-/// Returns a listed file's content, its size, and the path that rules see.
-fn content_of(listed: &ListedFile) -> Result<(Arc<File>, u64, PathBuf), ScanFailure> {
+fn report_of(QueuedFile { index, file }: QueuedFile, outcome: Outcome, false_negatives: Vec<String>) -> FileReport {
+    FileReport { index, path: file.path, outcome, false_negatives }
+}
+
+/// A listed file's content.
+struct Opened {
+    file: Arc<File>,
+    size: u64,
+    owner: Option<u32>,
+    /// The path that rules see.
+    path: PathBuf,
+}
+
+fn content_of(listed: &ListedFile, working_dir: &Path) -> Result<Opened, ScanFailure> {
     let ListedFile { path, size, content } = listed;
     match content {
         Content::AtPath => {
-            let (file, size) = open(path).map_err(ScanFailure::NotOpened)?;
-            Ok((Arc::new(file), size, std::path::absolute(path).unwrap_or_else(|_| path.clone())))
+            let (file, metadata) = open(path).map_err(ScanFailure::NotOpened)?;
+            let path = std::path::absolute(working_dir.join(path)).unwrap_or_else(|_| path.clone());
+            Ok(Opened { file: Arc::new(file), size: metadata.len(), owner: owner_in(&metadata), path })
         }
-        Content::Open { file, guard: _ } => Ok((Arc::clone(file), *size, path.clone())),
+        Content::Open { file, guard: _ } => {
+            Ok(Opened { file: Arc::clone(file), size: *size, owner: owner_of(file), path: path.clone() })
+        }
         Content::Unavailable(exception, reason) => Err(ScanFailure::Unavailable(*exception, reason.clone())),
     }
 }
 
-/// Opens a file and returns it with its size.
+/// Opens a file and returns it with its metadata.
 ///
 /// Rejects pipes and devices, whose content is not scanned and must not be reported as clean. `/dev/null` is accepted
 /// as an empty file.
-fn open(path: &Path) -> io::Result<(File, u64)> {
+fn open(path: &Path) -> io::Result<(File, Metadata)> {
     let open = corpus::atime::open(path)?;
     let metadata = open.metadata()?;
     match metadata.file_type() {
-        kind if kind.is_file() => Ok((open, metadata.len())),
+        kind if kind.is_file() => Ok((open, metadata)),
         kind if kind.is_dir() => Err(io::ErrorKind::IsADirectory.into()),
-        kind if kind.is_char_device() && metadata.rdev() == makedev(1, 3) => Ok((open, 0)),
+        kind if kind.is_char_device() && metadata.rdev() == makedev(1, 3) => Ok((open, metadata)),
         _ => Err(io::Error::other("it is a pipe or a device; save its content to a file and scan that")),
     }
 }

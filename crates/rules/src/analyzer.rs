@@ -62,7 +62,12 @@ impl<'c> Analyzer<'c> {
     }
 }
 
-/// The text of a source, and its digest.
+/// Returns a collision-resistant hash of `bytes` for use in cache keys. It is not their SHA-256.
+pub(crate) fn content_key(bytes: &[u8]) -> Digest {
+    Digest::from_bytes(blake3::hash(bytes).into())
+}
+
+/// The text of a source, and its [`content_key`].
 #[derive(Clone, Copy)]
 pub(crate) struct Text<'a> {
     pub(crate) text: &'a str,
@@ -71,7 +76,7 @@ pub(crate) struct Text<'a> {
 
 impl<'a> Text<'a> {
     pub(crate) fn all(texts: impl Iterator<Item = &'a str>) -> Vec<Self> {
-        texts.map(|text| Self { text, digest: Digest::of(text.as_bytes()) }).collect()
+        texts.map(|text| Self { text, digest: content_key(text.as_bytes()) }).collect()
     }
 
     /// Returns the texts of `sources`, and a digest of those texts and their namespaces.
@@ -92,13 +97,23 @@ pub(crate) struct Memo<'c> {
     pub(crate) engine: Engine,
 }
 
-impl Memo<'_> {
+impl<'c> Memo<'c> {
     pub(crate) fn for_engine(self, engine: Engine) -> Self {
         Self { engine, ..self }
     }
 
     pub(crate) fn get<T: DeserializeOwned>(self, kind: &[u8], input: &Digest) -> Option<T> {
-        rmp_serde::from_slice(self.cache?.get(&self.key(kind, input))?).ok()
+        rmp_serde::from_slice(self.get_encoded(kind, input)?).ok()
+    }
+
+    pub(crate) fn get_encoded(self, kind: &[u8], input: &Digest) -> Option<&'c [u8]> {
+        self.cache?.get(&self.key(kind, input))
+    }
+
+    pub(crate) fn insert_encoded(self, kind: &[u8], input: &Digest, value: Vec<u8>) {
+        if let Some(cache) = self.cache {
+            cache.insert(self.key(kind, input), value);
+        }
     }
 
     pub(crate) fn insert<T: Serialize>(self, kind: &[u8], input: &Digest, value: &T) {

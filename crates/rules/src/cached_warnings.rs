@@ -2,7 +2,7 @@
 
 use types::Digest;
 
-use crate::{Analyzer, LoadedSource, Problem};
+use crate::{Analyzer, LoadedSource, Problem, analyzer::content_key};
 
 impl Analyzer<'_> {
     /// Returns the warnings that [`Analyzer::cache_warnings`] stored for this source and compiler.
@@ -21,5 +21,5 @@ impl Analyzer<'_> {
 
 /// Returns a digest of the source's text and of the origin of each line, which warnings refer to.
 fn digest(source: &LoadedSource) -> Option<Digest> {
-    rmp_serde::to_vec(source).ok().map(|bytes| Digest::of(&bytes))
+    rmp_serde::to_vec(source).ok().map(|bytes| content_key(&bytes))
 }

@@ -73,11 +73,6 @@ pub fn program_without(to: &RulesetArtifact, from: Option<&RulesetArtifact>, dis
 }
 
 impl Analyzer<'_> {
-    /// Returns all units of a ruleset. These are the units that [`program()`] returns when there is no old version.
-    pub fn units(&self, artifact: &RulesetArtifact) -> Units {
-        Units::new(self, artifact, artifact.units.iter())
-    }
-
     /// See [`program()`].
     pub fn program(&self, to: &RulesetArtifact, from: Option<&RulesetArtifact>) -> Program {
         self.program_without(to, from, &Disabled::default())

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use types::{Digest, Engine, FileTypeConstraint};
 
 use crate::{
-    analyzer::Memo,
+    analyzer::{Memo, content_key},
     file_type, parallel,
     split::MAX_STEPS,
     syntax::{self, Item, Rule},
@@ -73,7 +73,7 @@ impl SourceIndex {
             .flat_map(|(text, ranges)| ranges.iter().flatten().map(|range| &text[range.clone()]))
             .collect();
         let parse = |statement: &&str| {
-            let digest = Digest::of(statement.as_bytes());
+            let digest = content_key(statement.as_bytes());
             Some((digest, memo.get_or_compute(b"statement", &digest, || Statement::parse(statement, memo.engine))?))
         };
         let mut parsed = parallel::map(&statements, parse).into_iter();

@@ -32,6 +32,7 @@
 
 mod ambiguous;
 mod analyzer;
+pub mod as_bytes;
 mod cached_warnings;
 mod check;
 mod dedup_includes;
@@ -97,7 +98,7 @@ pub use split::{split, split_for};
 pub use statement::{Statement, StatementKind, statements};
 pub use stream::is_stream;
 pub use syntax::{SyntaxProblem, syntax_problems};
-pub use units::{Unit, Units};
+pub use units::{DecodedUnits, EncodedUnits, Unit, Units};
 pub use variables::{Replaced, replace_variables};
 pub use yara_x::{YaraXFeature, yara_x_feature};
 

@@ -1,5 +1,9 @@
 //! Prepares units for scanning. Provides each unit's precondition and the text to compile for it.
 
+mod encoded;
+
+pub use encoded::{DecodedUnits, EncodedUnits};
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
@@ -40,6 +44,20 @@ pub struct Units {
     search_method: Option<SearchMethod>,
 }
 
+fn by_source<'u>(units: impl Iterator<Item = &'u UnitSource>) -> BTreeMap<u32, Vec<&'u UnitSource>> {
+    let mut by_source: BTreeMap<u32, Vec<&UnitSource>> = BTreeMap::new();
+    units.for_each(|unit| by_source.entry(unit.source).or_default().push(unit));
+    by_source
+}
+
+/// Returns the texts of `sources`, and the key under which the analysis of their wanted units is cached.
+fn cache_key<'s>(sources: &'s [RulesetSource], by_source: &BTreeMap<u32, Vec<&UnitSource>>) -> (Vec<Text<'s>>, Digest) {
+    let (texts, key) = Text::of_sources(sources);
+    // A unit's digest determines its rules and their ranges in a given text.
+    let digests = by_source.values().flatten().map(|unit| &unit.digest);
+    (texts, Digest::of_parts([&key].into_iter().chain(digests).map(|digest| &digest.as_bytes()[..])))
+}
+
 /// A self-contained part of a ruleset. It is either one rule and its dependencies, or a whole source file.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Unit {
@@ -72,15 +90,9 @@ impl Units {
         artifact: &RulesetArtifact,
         wanted: impl Iterator<Item = &'u UnitSource>,
     ) -> Self {
-        let mut by_source: BTreeMap<u32, Vec<&UnitSource>> = BTreeMap::new();
-        for unit in wanted {
-            by_source.entry(unit.source).or_default().push(unit);
-        }
+        let by_source = by_source(wanted);
         let sources: Vec<_> = by_source.keys().map(|source| artifact.sources[*source as usize].clone()).collect();
-        let (texts, key) = Text::of_sources(&sources);
-        // A unit's digest determines its rules and their ranges in a given text.
-        let digests = by_source.values().flatten().map(|unit| &unit.digest);
-        let key = Digest::of_parts([&key].into_iter().chain(digests).map(|digest| &digest.as_bytes()[..]));
+        let (texts, key) = cache_key(&sources, &by_source);
         let engine = artifact.engine;
         let memo = analyzer.memo.for_engine(engine);
         let (units, literals) = memo.get(ALL_PRECONDITIONS, &key).unwrap_or_else(|| {

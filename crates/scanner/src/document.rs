@@ -33,7 +33,7 @@ pub enum Error {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct File {
     name: String,
-    #[serde(with = "engine::as_bytes")]
+    #[serde(with = "rules::as_bytes")]
     bytes: Vec<u8>,
 }
 

@@ -104,7 +104,7 @@ fn assert_yara_x_scans_and_survives_a_timeout() {
     // The driver's timeout is long, so that YARA-X's own timeout ends the slow rule.
     let mut driver = Driver::new(driver::Limits::for_file_timeout(Duration::from_secs(60)), Duration::from_secs(1));
     assert!(driver.require(Engine::YaraX) && driver.start(&launcher).unwrap());
-    driver.load(PROGRAM, vec![LoadPart { name: "n".to_owned(), units: Arc::new(program.units) }], false).unwrap();
+    driver.load(PROGRAM, vec![LoadPart { name: "n".to_owned(), units: program.units.encode() }], false).unwrap();
     let loaded = next_event(&mut driver);
     assert!(matches!(&loaded, Event::Loaded { failures, .. } if failures.is_empty()), "{loaded:?}");
 
@@ -126,6 +126,7 @@ fn scan(driver: &mut Driver<()>, content: &[u8]) -> ScanOutcome {
     fs::write(file.path(), content).unwrap();
     let input = ScanInput {
         context: (),
+        owner: None,
         file: Arc::new(file.reopen().unwrap()),
         size: content.len() as u64,
         path: b"/file".to_vec(),

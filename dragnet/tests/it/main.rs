@@ -53,6 +53,7 @@ mod rule_tests;
 mod scan;
 mod scan_accounting;
 mod scan_buckets;
+mod scan_start;
 mod search;
 mod shadow;
 mod sql;

@@ -276,7 +276,8 @@ fn a_false_negative_of_the_prefilter_is_reported_with_its_file() {
     units["units"][0]["precondition"] = "Never".into();
     let launcher = local_scan::launcher(Duration::from_secs(60), Settings::default(), true);
     let plan = ScanPlan {
-        units: serde_json::from_value::<rules::Units>(units).unwrap().into(),
+        units: serde_json::from_value::<rules::Units>(units).unwrap().encode(),
+        programs: None,
         scanners: 1,
         launcher: Launcher { executable: PROGRAM.into(), ..launcher },
         hash: HashPolicy::Never,

@@ -196,7 +196,8 @@ impl ScannerThread {
         for program in evicted {
             log_send_error(self.scanner.driver.unload(program));
         }
-        let part = |part: &Arc<AnalyzedRules>| LoadPart { name: part.name.clone(), units: part.units.snapshot() };
+        let part =
+            |part: &Arc<AnalyzedRules>| LoadPart { name: part.name.clone(), units: part.units.snapshot().encode() };
         log_send_error(self.scanner.driver.load(id, program.parts.iter().map(part).collect(), self.launcher.prefilter));
         self.batch_weight = FIRST_BATCH_WEIGHT;
     }
@@ -263,7 +264,7 @@ impl ScannerThread {
         self.charge();
         while let Some(event) = self.scanner.driver.next_event() {
             match event {
-                Event::Loaded { program, failures } => self.on_loaded(program, &failures),
+                Event::Loaded { program, failures, compiled: _ } => self.on_loaded(program, &failures),
                 Event::Scanned { files, engine_time, costs } => {
                     self.record_costs(&files, engine_time, &costs);
                     self.record_results(files);
@@ -457,6 +458,7 @@ fn scan_input(batch: &Batch, file: FileOrdinal, open: File, copied: Option<Copie
     };
     ScanInput {
         context,
+        owner: wire::owner_of(&open),
         file: open,
         size: copied.map_or(files.size(file), |copied| copied.size),
         path: files.path(file),

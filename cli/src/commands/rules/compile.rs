@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 use authoring::{CompileErrors, Compiled, Error, Mode};
 use rules::{Analyzer, Definition, Problem, RuleLoader, SymlinkPolicy};
-use types::Engine;
+use types::{Engine, RulesetArtifact};
 
 use crate::{
     dirs::rule_cache,
@@ -29,7 +29,7 @@ pub struct Options {
     follow_links: bool,
     /// Do not read or write the cache of analyzed rules
     #[arg(long)]
-    no_cache: bool,
+    pub no_cache: bool,
 }
 
 impl Options {
@@ -48,16 +48,27 @@ impl Options {
 /// Loads and compiles rules, and splits them into units. Prints errors and warnings to standard error. If `json` is
 /// set, each is printed as a JSON object.
 pub(super) fn compile(path: &Path, options: &Options, json: bool) -> Result<Compiled> {
+    compile_with(path, options, json, |analyzer, artifact| analyzer.program(artifact, None))
+}
+
+/// Like [`compile`], but calls `prepare` to get [`Compiled::program`].
+pub(super) fn compile_with<P>(
+    path: &Path,
+    options: &Options,
+    json: bool,
+    prepare: impl FnOnce(&Analyzer<'_>, &RulesetArtifact) -> P,
+) -> Result<Compiled<P>> {
     let Options { engine, definitions, skip_invalid, follow_links, no_cache } = options;
     let engine = engine.unwrap_or_default();
     let links = if *follow_links { SymlinkPolicy::Follow } else { SymlinkPolicy::Report };
     engine::check_definitions(definitions).map_err(|error| UsageError(format!("--define: {error}")))?;
-    engine::keep_freed_memory();
+    engine::reserve_heap();
     let mut loader = RuleLoader::open(path, links)?.with_opener(scanner::document::open_list);
     let cache = rule_cache(*no_cache);
     let mode = if *skip_invalid { Mode::SkipInvalid } else { Mode::Strict };
     let analyzer = Analyzer::with_cache(&cache).with_engine(engine);
-    let compiled = authoring::compile(&analyzer, &mut loader, definitions, mode, engine);
+    let compiled =
+        authoring::compile_with(&analyzer, &mut loader, definitions, mode, engine, |it| prepare(&analyzer, it));
     cache.save();
     print_problems(&loader.skipped_files().collect::<Vec<_>>(), json)?;
     match compiled {

@@ -35,7 +35,7 @@ use self::{
 };
 use super::{
     Context,
-    rules::{Options, compile_with_program},
+    rules::{Options, compile_for_scanners},
 };
 use crate::{
     examples,
@@ -144,18 +144,19 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
     let scanners = threads.map_or_else(local_scan::cores, NonZeroUsize::get);
     // Start before compiling the rules, so that the first objects are ready for the scanners.
     let mut buckets = (!urls.is_empty()).then(|| Buckets::start(urls, selection, scanners)).transpose()?;
-    let (name, (_, program)) = match rules {
-        Some(path) => (super::rules::default_name(path).ok(), compile_with_program(path, options, out.is_json())?),
+    let (name, (units, owners)) = match rules {
+        Some(path) => (super::rules::default_name(path).ok(), compile_for_scanners(path, options, out.is_json())?),
         None => {
             let examples_dir = tempfile::tempdir().context("failed to create a temporary directory")?;
             examples::write_rules(examples_dir.path())?;
             notify("no --rules given: using the bundled example rules, which detect common traits but not all malware");
-            ("examples".parse().ok(), compile_with_program(examples_dir.path(), options, out.is_json())?)
+            ("examples".parse().ok(), compile_for_scanners(examples_dir.path(), options, out.is_json())?)
         }
     };
     let name = name.map_or_else(|| "rules".to_owned(), |name: types::Name| name.to_string());
     let plan = ScanPlan {
-        units: program.units.into(),
+        programs: crate::dirs::program_cache(&units, options.no_cache || *no_prefilter),
+        units,
         scanners,
         launcher: local_scan::launcher(
             *timeout,
@@ -216,7 +217,7 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
                     size,
                     sha256: sha256.map_or(Digest::of(b""), Digest::from_bytes),
                 };
-                let unit = |hit: &Hit| program.owners.get(&hit.namespace, &hit.rule);
+                let unit = |hit: &Hit| owners.get(&hit.namespace, &hit.rule);
                 let rows = hits.into_iter().filter_map(|hit| Some((unit(&hit)?, hit)));
                 let rows: Vec<_> = rows.map(|(unit, hit)| finding(&name, engine, &file, unit, hit)).collect();
                 match archive.as_ref().and_then(ArchiveReport::exception) {
@@ -231,8 +232,6 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
         }
         reporter.tick(listed)
     })?;
-    // The process is about to exit, and freeing thousands of preconditions would take 5% of a short run.
-    std::mem::forget(plan);
     reporter.unreadable_dirs(&dir_errors);
     reporter.receipt.not_listed = skipped;
     if let Some(buckets) = buckets {

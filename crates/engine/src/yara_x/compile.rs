@@ -1,6 +1,6 @@
 //! Compiles several rulesets into one YARA-X program.
 
-use ::yara_x::{Compiler, errors::CompileError};
+use ::yara_x::{Compiler, Rules, errors::CompileError};
 use rules::{DefinedValue, Definition};
 
 use super::Compiled;
@@ -50,6 +50,14 @@ pub(crate) fn compile(parts: &[Part<'_>], is_padded: bool) -> Result<Compiled, S
         }
     }
     Ok(Compiled::new(compiler.build(), lazy_externals, sources().map(|source| source.text.len()).sum()))
+}
+
+/// Loads the serialized result of [`compile`] for the same parts.
+pub(crate) fn load(parts: &[Part<'_>], bytes: &[u8]) -> Option<Compiled> {
+    let texts = || parts.iter().flat_map(|part| part.sources).map(|source| source.text.as_str());
+    let mut lazy_externals = LazyExternals::default();
+    texts().filter_map(with_aliases).for_each(|aliased| lazy_externals.add(&aliased.names));
+    Some(Compiled::new(Rules::deserialize(bytes).ok()?, lazy_externals, texts().map(str::len).sum()))
 }
 
 /// Creates a compiler that reads no files and knows the given built-in variables and definitions.

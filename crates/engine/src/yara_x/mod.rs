@@ -8,12 +8,14 @@ mod compile;
 mod confirm;
 mod lengths;
 mod owned_scanner;
+mod preload;
 mod results;
 mod scan;
 mod shards;
 
-pub(crate) use compile::{compile, new_compiler};
+pub(crate) use compile::{compile, load, new_compiler};
 pub use lengths::with_search_method;
 pub(crate) use lengths::{Placement, search_method};
+pub use preload::{Preload, SavedProgram};
 pub(crate) use scan::Compiled;
 pub use scan::start_yara_x_timer;

@@ -55,6 +55,10 @@ impl Compiled {
         FIXED_BYTES + BYTES_PER_SOURCE_BYTE * self.source_bytes
     }
 
+    pub(super) fn serialize(&self) -> Option<Vec<u8>> {
+        self.rules.serialize().ok()
+    }
+
     /// Returns the length of each atom in the program. YARA-X exposes them only when serializing it.
     pub(super) fn atom_lengths(&self) -> Option<Vec<usize>> {
         #[derive(Deserialize)]

@@ -21,6 +21,7 @@ mod metadata;
 mod module_fields;
 mod ordinals;
 mod preconditions;
+mod preload;
 mod random;
 mod scan;
 mod signers;

@@ -10,6 +10,7 @@
 
 mod directory;
 mod pack;
+mod programs;
 #[cfg(test)]
 mod tests;
 
@@ -23,6 +24,7 @@ use types::Digest;
 
 use directory::Directory;
 use pack::Pack;
+pub use programs::ProgramCache;
 
 /// A [`rules::Cache`] in a directory or in memory. The default is empty and in memory.
 #[derive(Debug, Default)]

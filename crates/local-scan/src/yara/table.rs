@@ -1,8 +1,8 @@
 //! Builds a table of all rules, ordered as in the output of `yara`. Also prepares the rule sources for the scanners.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::{BTreeMap, HashMap};
 
-use rules::{Analyzer, RuleOutline, Units, YaraCliSources, outline, public_rule_names, rename_patterns};
+use rules::{Analyzer, EncodedUnits, RuleOutline, Units, YaraCliSources, outline, public_rule_names, rename_patterns};
 use types::{Engine, RulesetSource};
 
 use super::variables::Variables;
@@ -13,7 +13,7 @@ pub struct RuleTable {
     /// Rules in file order, and in source order within a file.
     pub rules: Vec<RuleEntry>,
     /// Indexes into `rules`, by namespace and name.
-    indexes: BTreeMap<String, BTreeMap<String, usize>>,
+    indexes: HashMap<String, HashMap<String, usize>>,
 }
 
 #[derive(Debug)]
@@ -80,12 +80,12 @@ pub fn prepare(
 
 /// Converts `sources` into units for scanning. If `prefilter` is set, the sources are split by rule. Otherwise each
 /// source becomes one unit.
-pub fn program(analyzer: &Analyzer<'_>, sources: Vec<RulesetSource>, prefilter: bool) -> Arc<Units> {
-    Arc::new(if prefilter {
-        analyzer.units(&analyzer.split(sources))
+pub fn program(analyzer: &Analyzer<'_>, sources: Vec<RulesetSource>, prefilter: bool) -> EncodedUnits {
+    if prefilter {
+        EncodedUnits::from_sources(analyzer, sources)
     } else {
-        Units::from_whole_sources(Engine::Libyara, sources)
-    })
+        Units::from_whole_sources(Engine::Libyara, sources).encode()
+    }
 }
 
 /// Returns a rule's patterns by name.

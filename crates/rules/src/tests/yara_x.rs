@@ -148,7 +148,7 @@ fn engines_share_no_cache_key() {
         let keys = Keys::default();
         let sources = vec![source("n", "rule a { condition: true } rule b { condition: a }")];
         let artifact = Analyzer::with_cache(&keys).with_engine(engine).split(sources);
-        assert_eq!(Analyzer::with_cache(&keys).units(&artifact).engine(), engine);
+        assert_eq!(crate::EncodedUnits::from_artifact(&Analyzer::with_cache(&keys), &artifact).engine(), engine);
         keys.0.into_inner().unwrap()
     });
     assert!(!yara_x.is_empty() && yara_x.is_disjoint(&libyara));

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use engine::SavedProgram;
 use supervision::{ExitCause, RetryDecision};
 
 use crate::wire::{CompileFailure, FalseNegative, ProgramId, ScanOutcome, UnitCost};
@@ -9,8 +10,9 @@ use crate::wire::{CompileFailure, FalseNegative, ProgramId, ScanOutcome, UnitCos
 /// A reply from a scanner, or the scanner's unexpected exit. `T` is the data that the caller attached to each file.
 #[derive(Debug)]
 pub enum Event<T> {
-    /// The scanner finished compiling a program. The program is usable only if there are no failures.
-    Loaded { program: ProgramId, failures: Vec<CompileFailure> },
+    /// The scanner finished compiling a program. The program is usable only if there are no failures. `compiled`
+    /// is the result of [`engine::Program::preload`].
+    Loaded { program: ProgramId, failures: Vec<CompileFailure>, compiled: Vec<SavedProgram> },
     /// The scanner finished some or all files of one batch.
     Scanned { files: Vec<ScannedFile<T>>, engine_time: Duration, costs: Vec<UnitCost> },
     /// The scanner crashed or hung, and has been reaped.

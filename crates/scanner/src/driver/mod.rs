@@ -13,9 +13,13 @@ mod event;
 pub use event::{Event, Exit, ScannedFile};
 pub use supervision::{ExitCause, Limits, RetryDecision};
 
-use std::{collections::VecDeque, fs::File, mem, num::NonZeroU64, sync::Arc, time::Duration};
+use std::{collections::VecDeque, fs::File, io::IoSliceMut, mem, num::NonZeroU64, sync::Arc, time::Duration};
 
-use rustix::fs::{Advice, fadvise};
+use engine::Preload;
+use rustix::{
+    fs::{Advice, fadvise},
+    io::{ReadWriteFlags, preadv2},
+};
 use supervision::{Action, Event as LifecycleEvent, Lifecycle, retry_decisions};
 use tokio::time::Instant;
 use tracing::{debug, warn};
@@ -41,6 +45,8 @@ pub struct ScanInput<T> {
     pub file: Arc<File>,
     pub size: u64,
     pub path: Vec<u8>,
+    /// See [`wire::owner_of`].
+    pub owner: Option<u32>,
     pub hash: HashPolicy,
     pub all_hashes: HashPolicy,
     pub enrichment: Option<EnrichmentVars>,
@@ -185,9 +191,26 @@ impl<T> Driver<T> {
 
     /// Queues rules for the running scanner to compile. It responds with [`Event::Loaded`].
     pub fn load(&mut self, program: ProgramId, parts: Vec<LoadPart>, prefilter: bool) -> Result<(), wire::Error> {
+        self.load_with(program, parts, prefilter, Preload::default())
+    }
+
+    /// Like [`Driver::load`], but also makes the scanner prepare some units in advance.
+    pub fn load_with(
+        &mut self,
+        program: ProgramId,
+        parts: Vec<LoadPart>,
+        prefilter: bool,
+        preload: Preload,
+    ) -> Result<(), wire::Error> {
         self.loading = Some(program);
         self.record(LifecycleEvent::SentRules);
-        self.queue(&Request::Load { program, parts, prefilter }, Vec::new())
+        let (parts, units): (_, Vec<_>) = parts.into_iter().map(|part| (part.name, part.units)).unzip();
+        self.queue(&Request::Load { program, parts, preload, prefilter }, Vec::new())?;
+        let Some(Running { process, .. }) = &mut self.running else { return Ok(()) };
+        units
+            .iter()
+            .try_for_each(|units| process.connection.queue_encoded(units.bytes()))
+            .inspect_err(|_| process.kill())
     }
 
     /// Makes the running scanner free a program.
@@ -210,18 +233,14 @@ impl<T> Driver<T> {
         let running = self.running.as_mut().expect("a scanner must be running before files are sent");
         let passwords = batch.iter().find_map(|input| Some(Arc::clone(&input.unpack.as_ref()?.passwords)));
         let new_passwords = passwords.filter(|new| mem::replace(&mut running.passwords, Arc::clone(new)) != *new);
+        read_ahead(&batch);
         let mut files = Vec::with_capacity(batch.len());
         let mut descriptors = Vec::with_capacity(batch.len());
-        for ScanInput { context, file, size, path, hash, all_hashes, enrichment, unpack, index_percent } in batch {
+        for ScanInput { context, file, size, path, owner, hash, all_hashes, enrichment, unpack, index_percent } in batch
+        {
             running.last_sent += 1;
             let sequence = running.last_sent;
             self.in_flight.push_back(InFlight { context, sequence, is_isolated, starts_batch: files.is_empty() });
-            // Files that are not in the page cache load in parallel, while the scanner works on earlier ones. The
-            // kernel's own readahead takes over in a large file.
-            if let Some(length) = NonZeroU64::new(size.min(wire::MAX_BYTES_PER_BATCH)) {
-                let _ = fadvise(&*file, 0, Some(length), Advice::WillNeed); // only a hint
-            }
-            let owner = wire::owner_of(&file);
             files.push(FileToScan { sequence, size, hash, all_hashes, enrichment, unpack, index_percent, owner, path });
             descriptors.push(file);
         }
@@ -252,10 +271,10 @@ impl<T> Driver<T> {
                     let files = self.complete(results, false_negatives);
                     return Some(Event::Scanned { files, engine_time: Duration::from_micros(engine_us), costs });
                 }
-                Ok(Received::Frame(Reply::Loaded { program, failures })) => {
+                Ok(Received::Frame(Reply::Loaded { program, failures, compiled })) => {
                     if self.loading.take_if(|loading| *loading == program).is_some() {
                         self.record_reply();
-                        return Some(Event::Loaded { program, failures });
+                        return Some(Event::Loaded { program, failures, compiled });
                     }
                 }
                 Ok(Received::Nothing) if !running.is_broken => return if self.is_hung() { self.reap() } else { None },
@@ -353,6 +372,27 @@ impl<T> Driver<T> {
     }
 }
 
+/// Makes the kernel load a batch in parallel, while the scanner works on earlier files. Its own readahead takes over in a
+/// large file.
+///
+/// If the last file is in the page cache, the others are assumed to be there too, which saves a system call for each.
+fn read_ahead<T>(batch: &[ScanInput<T>]) {
+    let is_cached = |input: &ScanInput<T>| {
+        let last_byte = input.size.checked_sub(1);
+        last_byte.is_some_and(|at| {
+            preadv2(&*input.file, &mut [IoSliceMut::new(&mut [0])], at, ReadWriteFlags::NOWAIT) == Ok(1)
+        })
+    };
+    if batch.last().is_some_and(is_cached) {
+        return;
+    }
+    for input in batch {
+        if let Some(length) = NonZeroU64::new(input.size.min(wire::MAX_BYTES_PER_BATCH)) {
+            let _ = fadvise(&*input.file, 0, Some(length), Advice::WillNeed); // only a hint
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -367,6 +407,7 @@ mod tests {
             context,
             file,
             size: 0,
+            owner: None,
             path,
             hash,
             all_hashes: hash,

@@ -18,7 +18,7 @@ use std::{
     collections::BTreeMap, fs::File, mem, os::fd::OwnedFd, process::ExitCode, rc::Rc, sync::Arc, time::Duration,
 };
 
-use engine::{ModuleData, PrefilterMode, Program, ProgramPart, ProgramScanner, Reporting, TimeLimit};
+use engine::{ModuleData, PrefilterMode, Preload, Program, ProgramPart, ProgramScanner, Reporting, TimeLimit};
 use tokio::time::Instant;
 use types::Engine;
 
@@ -27,8 +27,8 @@ use crate::{
     Passwords,
     sandbox::{self, Sandbox},
     wire::{
-        self, BlockingConnection, CompileFailure, EARLY_REPLY_BYTES, FileResult, FileToScan, LoadPart, ProgramId,
-        Progress, Reply, Request, ScanOutcome, Settings,
+        self, BlockingConnection, CompileFailure, EARLY_REPLY_BYTES, FileResult, FileToScan, ProgramId, Progress,
+        Reply, Request, ScanOutcome, Settings,
     },
 };
 
@@ -114,12 +114,13 @@ fn run(sandbox: &Sandbox, yara_x: bool) -> Result<(), Error> {
     while let Some(request) = next {
         next = match request {
             Request::Hello { .. } => return Err(Error::Protocol { what: "a second Hello" }),
-            Request::Load { program, parts, prefilter } => {
+            Request::Load { program, parts, preload, prefilter } => {
+                let parts = parts.into_iter().map(|name| context.receive_part(name)).collect::<Result<Vec<_>, _>>()?;
                 if !yara_x && parts.iter().any(|part| part.units.engine() == Engine::YaraX) {
                     return Err(Error::Protocol { what: "YARA-X rules to a scanner that was started without YARA-X" });
                 }
                 let prefilter_mode = if prefilter { PrefilterMode::default() } else { PrefilterMode::Off };
-                load(&mut context, &mut programs, program, parts, prefilter_mode)?;
+                load(&mut context, &mut programs, program, parts, &preload, prefilter_mode)?;
                 context.socket.receive()?
             }
             Request::SetPasswords(passwords) => {
@@ -150,16 +151,17 @@ fn load(
     context: &mut ScanContext,
     programs: &mut BTreeMap<ProgramId, LoadedProgram>,
     program: ProgramId,
-    parts: Vec<LoadPart>,
+    parts: Vec<ProgramPart>,
+    preload: &Preload,
     prefilter_mode: PrefilterMode,
 ) -> Result<(), wire::Error> {
     let uses_owner = parts.iter().any(|part| engine::uses_owner(&part.units));
-    let parts = parts.into_iter().map(|LoadPart { name, units }| ProgramPart { name, units }).collect();
     let create = if context.rules_are_checked { Program::lazy } else { Program::new };
     let loaded = create(parts, prefilter_mode).and_then(|program| {
         program.prepare_for(context.file_timeout);
         Ok(LoadedProgram { program, uses_owner, tracer: context.trace.as_ref().map(Tracer::new).transpose()? })
     });
+    let compiled = loaded.as_ref().map(|loaded| loaded.program.preload(preload)).unwrap_or_default();
     let failures = match loaded {
         Ok(loaded) => {
             programs.insert(program, loaded);
@@ -171,7 +173,7 @@ fn load(
             .map(|engine::PartFailure { part, name: _, message }| CompileFailure { part, message })
             .collect(),
     };
-    context.socket.send(&Reply::Loaded { program, failures })
+    context.socket.send(&Reply::Loaded { program, failures, compiled })
 }
 
 struct ScanContext {
@@ -191,6 +193,11 @@ struct ScanContext {
 }
 
 impl ScanContext {
+    fn receive_part(&mut self, name: String) -> Result<ProgramPart, Error> {
+        let units: rules::DecodedUnits = self.socket.receive()?.ok_or(Error::Protocol { what: "incomplete rules" })?;
+        Ok(ProgramPart { name, units: Arc::new(units.into()) })
+    }
+
     /// Scans consecutive batches for one program, reusing its libyara scanners. Returns the first request that is not a
     /// batch for this program.
     fn scan_batches(

@@ -19,10 +19,14 @@ pub use socket::{BlockingConnection, Connection, Error, Received};
 pub use trace::{ModuleData, Trace};
 pub use unpack::{MAX_MEMBER_HASHES, Unpack, Unpacked};
 
-use std::{fs::File, os::unix::fs::MetadataExt as _, sync::Arc};
+use std::{
+    fs::{File, Metadata},
+    os::unix::fs::MetadataExt as _,
+    sync::Arc,
+};
 
-use engine::ScanError;
-use rules::Units;
+use engine::{Preload, SavedProgram, ScanError};
+use rules::EncodedUnits;
 use serde::{Deserialize, Serialize};
 use types::{ContentHashes, Digest, Exception};
 
@@ -36,7 +40,7 @@ pub const MAX_FILES_PER_BATCH: usize = 64;
 /// files in the same batch.
 pub const MAX_BYTES_PER_BATCH: u64 = 2 << 20;
 
-/// Maximum frame size. The largest frames hold the rules of one job, and each ruleset is at most 64 MiB.
+/// Maximum frame size. The largest frames hold the units of one ruleset, whose text is at most 64 MiB.
 const MAX_FRAME_BYTES: usize = 1 << 30;
 
 /// Maximum size of a scanner's reply. The limit keeps a compromised scanner from exhausting the worker's memory. One
@@ -59,9 +63,12 @@ pub enum Request {
         file_timeout_ms: u64,
         settings: Settings,
     },
+    /// Followed by one frame per part, with its [`EncodedUnits`].
     Load {
         program: ProgramId,
-        parts: Vec<LoadPart>,
+        /// The name of each part.
+        parts: Vec<String>,
+        preload: Preload,
         /// Whether to use the prefilter, which skips the units that cannot match a file.
         prefilter: bool,
     },
@@ -101,11 +108,11 @@ impl Settings {
     }
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug)]
 pub struct LoadPart {
     /// The name used in compile errors.
     pub name: String,
-    pub units: Arc<Units>,
+    pub units: EncodedUnits,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -128,13 +135,18 @@ pub struct FileToScan {
     /// UID of the owner, or `None` for a bucket object. The scanner cannot see the host's UIDs itself.
     pub owner: Option<u32>,
     /// Absolute path, `/`-separated, in any encoding.
-    #[serde(with = "engine::as_bytes")]
+    #[serde(with = "rules::as_bytes")]
     pub path: Vec<u8>,
 }
 
 /// Returns the UID of a file's owner, or `None` for an unlinked file. Objects from buckets are held in unlinked files.
 pub fn owner_of(file: &File) -> Option<u32> {
-    file.metadata().ok().filter(|metadata| metadata.nlink() > 0).map(|metadata| metadata.uid())
+    owner_in(&file.metadata().ok()?)
+}
+
+/// Like [`owner_of`], for a caller that has the file's metadata.
+pub fn owner_in(metadata: &Metadata) -> Option<u32> {
+    (metadata.nlink() > 0).then(|| metadata.uid())
 }
 
 /// Wire form of [`engine::EnrichmentVars`].
@@ -183,15 +195,12 @@ pub enum Reply {
     Loaded {
         program: ProgramId,
         failures: Vec<CompileFailure>,
+        /// See [`engine::Program::preload`].
+        compiled: Vec<SavedProgram>,
     },
     /// The results for one batch of files. Also reports the total scan time in microseconds, any prefilter false
     /// negatives, and the cost of each unit that ran.
-    Scanned {
-        results: Vec<FileResult>,
-        engine_us: u64,
-        false_negatives: Vec<FalseNegative>,
-        costs: Vec<UnitCost>,
-    },
+    Scanned { results: Vec<FileResult>, engine_us: u64, false_negatives: Vec<FalseNegative>, costs: Vec<UnitCost> },
 }
 
 /// Wire form of [`engine::UnitCost`].
@@ -248,10 +257,10 @@ pub enum ScanOutcome {
         /// `None` unless unpacking was requested and the file is an archive.
         unpacked: Option<Box<Unpacked>>,
         /// The output of the trace that [`Settings::trace`] requested.
-        #[serde(with = "engine::as_bytes")]
+        #[serde(with = "rules::as_bytes")]
         output: Vec<u8>,
         /// The file's encoded [`content_index::Signature`]. Empty if indexing was not requested, failed or timed out.
-        #[serde(with = "engine::as_bytes")]
+        #[serde(with = "rules::as_bytes")]
         signature: Vec<u8>,
     },
     TimedOut,

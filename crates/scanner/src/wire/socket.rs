@@ -41,13 +41,14 @@ pub enum Error {
 fn encode<T: Serialize>(value: &T, max_bytes: usize) -> Result<Vec<u8>, Error> {
     let mut bytes = vec![0; HEADER_BYTES];
     rmp_serde::encode::write(&mut bytes, value)?;
-    let length = bytes.len() - HEADER_BYTES;
-    if length > max_bytes {
-        return Err(Error::TooLong { bytes: length });
-    }
-    let header = u32::try_from(length).map_err(|_| Error::TooLong { bytes: length })?;
-    bytes[..HEADER_BYTES].copy_from_slice(&header.to_le_bytes());
+    let header = header(bytes.len() - HEADER_BYTES, max_bytes)?;
+    bytes[..HEADER_BYTES].copy_from_slice(&header);
     Ok(bytes)
+}
+
+fn header(length: usize, max_bytes: usize) -> Result<[u8; HEADER_BYTES], Error> {
+    let valid = u32::try_from(length).ok().filter(|_| length <= max_bytes);
+    valid.map(u32::to_le_bytes).ok_or(Error::TooLong { bytes: length })
 }
 
 /// Received bytes and descriptors that have not been consumed yet.
@@ -79,6 +80,7 @@ impl Inbox {
         let buffered = self.bytes.len();
         // A large frame is read in steps of the socket buffer's size.
         let missing = self.frame_length().map_or(0, |length| (HEADER_BYTES + length).saturating_sub(buffered));
+        self.bytes.reserve(missing + READ_BYTES);
         self.bytes.resize(buffered + missing.clamp(READ_BYTES, 4 * READ_BYTES), 0);
         let result = recvmsg(
             socket,
@@ -172,7 +174,7 @@ impl BlockingConnection {
 
 #[derive(Debug)]
 struct Outgoing {
-    bytes: Vec<u8>,
+    bytes: Arc<Vec<u8>>,
     sent: usize,
     /// The file descriptors to send with the frame's first byte. The caller also keeps a reference to each file, in
     /// order to check the file after the scan.
@@ -204,7 +206,14 @@ impl Connection {
 
     /// Queues a frame for sending. The queue stays bounded because the caller limits the number of batches in flight.
     pub fn queue<T: Serialize>(&mut self, value: &T, descriptors: Vec<Arc<File>>) -> Result<(), Error> {
-        self.outbox.push_back(Outgoing { bytes: encode(value, MAX_FRAME_BYTES)?, sent: 0, descriptors });
+        self.outbox.push_back(Outgoing { bytes: encode(value, MAX_FRAME_BYTES)?.into(), sent: 0, descriptors });
+        Ok(())
+    }
+
+    /// Queues a frame with a value that is already encoded, without copying it.
+    pub fn queue_encoded(&mut self, value: &Arc<Vec<u8>>) -> Result<(), Error> {
+        let parts = [Arc::new(header(value.len(), MAX_FRAME_BYTES)?.into()), Arc::clone(value)];
+        self.outbox.extend(parts.map(|bytes| Outgoing { bytes, sent: 0, descriptors: Vec::new() }));
         Ok(())
     }
 

@@ -17,6 +17,6 @@ pub struct Trace {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ModuleData {
     pub module: String,
-    #[serde(with = "engine::as_bytes")]
+    #[serde(with = "rules::as_bytes")]
     pub bytes: Vec<u8>,
 }

@@ -59,8 +59,18 @@ fn scan(
     unpack: Option<Unpack>,
 ) -> (Option<ContentHashes>, Vec<ContentHashes>) {
     let (file, size, path) = (Arc::new(file_with(content)), content.len() as u64, b"/file".to_vec());
-    let input =
-        ScanInput { context: (), file, size, path, hash, all_hashes, enrichment: None, unpack, index_percent: None };
+    let input = ScanInput {
+        context: (),
+        owner: None,
+        file,
+        size,
+        path,
+        hash,
+        all_hashes,
+        enrichment: None,
+        unpack,
+        index_percent: None,
+    };
     driver.scan(PROGRAM, vec![input], false).unwrap();
     let Event::Scanned { mut files, .. } = next_event(driver) else { panic!("expected a result") };
     let ScanOutcome::Scanned { hashes, unpacked, .. } = files.remove(0).outcome else { panic!("the scan failed") };
@@ -72,7 +82,7 @@ pub(super) fn assert_scanner_hashes_and_lists_only_on_request() {
     let program = rules::program(&rules::split(vec![RulesetSource { namespace: "n".to_owned(), text }]), None);
     let mut driver = Driver::new(Limits::for_file_timeout(TIMEOUT), Duration::from_secs(1));
     assert!(driver.start(&launcher()).unwrap());
-    driver.load(PROGRAM, vec![LoadPart { name: "n".to_owned(), units: Arc::new(program.units) }], false).unwrap();
+    driver.load(PROGRAM, vec![LoadPart { name: "n".to_owned(), units: program.units.encode() }], false).unwrap();
     assert!(matches!(next_event(&mut driver), Event::Loaded { failures, .. } if failures.is_empty()));
 
     // Large files take another path through the scanner.

@@ -58,7 +58,7 @@ pub struct StolenFileResult {
     /// See [`ScannedArchive::members`].
     pub members: Vec<MemberIdentity>,
     /// The file's encoded signature. Empty unless the job builds a content index.
-    #[serde(with = "engine::as_bytes")]
+    #[serde(with = "rules::as_bytes")]
     pub signature: Vec<u8>,
 }
 

@@ -1,0 +1,107 @@
+//! The serialized form of [`Units`], which passes from the cache to scanners without being decoded in between.
+
+use std::sync::Arc;
+
+use types::{Digest, Engine, RulesetArtifact, RulesetSource, UnitSource};
+
+use super::{Unit, Units, by_source, cache_key};
+use crate::{
+    Analyzer, Literal,
+    analyzer::{Text, content_key},
+    preconditions::StepBudget,
+};
+
+const ENCODED_ANALYSIS: &[u8] = b"encoded analysis";
+const INFALLIBLE: &str = "MessagePack can represent every value in units";
+
+/// Serialized [`Units`]. Clones share the bytes.
+#[derive(Clone, Debug)]
+pub struct EncodedUnits {
+    engine: Engine,
+    /// A MessagePack pair: [`Units`] without `units` and `literals`, and the pair of those two, which is the analysis.
+    bytes: Arc<Vec<u8>>,
+}
+
+impl EncodedUnits {
+    /// Prepares the units of `artifact` for scanning.
+    pub fn from_artifact(analyzer: &Analyzer<'_>, artifact: &RulesetArtifact) -> Self {
+        let rest = Units { sources: artifact.sources.clone(), engine: artifact.engine, ..Units::default() };
+        let (texts, key) = cache_key(&rest.sources, &by_source(artifact.units.iter()));
+        Self::analyze(analyzer, &rest, &texts, &key, || artifact.units.clone())
+    }
+
+    /// Splits `sources` for the analyzer's engine, and prepares all units for scanning.
+    pub fn from_sources(analyzer: &Analyzer<'_>, mut sources: Vec<RulesetSource>) -> Self {
+        sources.sort_by(|a, b| a.namespace.cmp(&b.namespace));
+        let rest = Units { sources, engine: analyzer.memo.engine, ..Units::default() };
+        let (texts, key) = Text::of_sources(&rest.sources);
+        Self::analyze(analyzer, &rest, &texts, &key, || analyzer.split_sorted(rest.engine, &rest.sources, &texts))
+    }
+
+    /// Encodes `rest` with the analysis that is cached under `key`, or else with that of the units from `split`.
+    fn analyze(
+        analyzer: &Analyzer<'_>,
+        rest: &Units,
+        texts: &[Text<'_>],
+        key: &Digest,
+        split: impl FnOnce() -> Vec<UnitSource>,
+    ) -> Self {
+        let memo = analyzer.memo.for_engine(rest.engine);
+        if let Some(analysis) = memo.get_encoded(ENCODED_ANALYSIS, key) {
+            return Self::new(rest, analysis);
+        }
+        let (wanted, budget) = (split(), StepBudget::new());
+        let mut by_source = by_source(wanted.iter());
+        // Sources without units keep their numbers too.
+        (0..).take(texts.len()).for_each(|source| _ = by_source.entry(source).or_default());
+        let analysis = Units::analyze(analyzer, rest.engine, texts, &by_source, &budget);
+        let analysis = rmp_serde::to_vec(&analysis).expect(INFALLIBLE);
+        let encoded = Self::new(rest, &analysis);
+        if !budget.has_run_short() {
+            memo.insert_encoded(ENCODED_ANALYSIS, key, analysis);
+        }
+        encoded
+    }
+
+    fn new(rest: &Units, analysis: &[u8]) -> Self {
+        const PAIR: u8 = 0x92;
+        let mut bytes = Vec::with_capacity(rest.bytes() + analysis.len() + 256 * rest.sources.len());
+        bytes.push(PAIR);
+        rmp_serde::encode::write(&mut bytes, rest).expect(INFALLIBLE);
+        bytes.extend_from_slice(analysis);
+        Self { engine: rest.engine, bytes: Arc::new(bytes) }
+    }
+
+    pub fn engine(&self) -> Engine {
+        self.engine
+    }
+
+    /// Returns the bytes, which deserialize to [`DecodedUnits`].
+    pub fn bytes(&self) -> &Arc<Vec<u8>> {
+        &self.bytes
+    }
+
+    /// Returns a hash of the rules and their analysis.
+    pub fn cache_key(&self) -> Digest {
+        content_key(&self.bytes)
+    }
+}
+
+/// The result of deserializing [`EncodedUnits::bytes`].
+#[derive(Debug, serde::Deserialize)]
+pub struct DecodedUnits(Units, (Vec<Unit>, Vec<Literal>));
+
+impl From<DecodedUnits> for Units {
+    fn from(DecodedUnits(rest, (units, literals)): DecodedUnits) -> Self {
+        Self { units, literals, ..rest }
+    }
+}
+
+impl Units {
+    pub fn encode(&self) -> EncodedUnits {
+        let (sources, unfiltered, disabled) = (self.sources.clone(), self.unfiltered.clone(), self.disabled.clone());
+        let rest = Self { sources, unfiltered, disabled, units: Vec::new(), literals: Vec::new(), ..*self };
+        let bytes = rmp_serde::to_vec(&(rest, (&self.units, &self.literals))).expect(INFALLIBLE);
+        EncodedUnits { engine: self.engine, bytes: Arc::new(bytes) }
+    }
+}

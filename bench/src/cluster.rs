@@ -137,7 +137,22 @@ impl Cluster {
         environments: Environments<'_>,
         prepare: impl FnOnce(&str) -> Result<()>,
     ) -> Result<Self> {
-        let programs = binary_dir()?;
+        Self::launch(binary_dir()?, scanners, options, storage, environments, prepare)
+    }
+
+    /// Like [`Self::start`], with the programs in another directory.
+    pub(crate) fn start_programs(programs: PathBuf, scanners: NonZeroUsize) -> Result<Self> {
+        Self::launch(programs, scanners, &[], None, Environments::same(&[]), |_| Ok(()))
+    }
+
+    fn launch(
+        programs: PathBuf,
+        scanners: NonZeroUsize,
+        options: &[&str],
+        storage: Option<&str>,
+        environments: Environments<'_>,
+        prepare: impl FnOnce(&str) -> Result<()>,
+    ) -> Result<Self> {
         let dir = tempfile::tempdir().context("failed to create a directory for the cluster")?;
         let (address, metrics_address) = (free_address(), free_address());
         let storage = storage.map_or_else(|| format!("file://{}", dir.path().join("objects").display()), str::to_owned);

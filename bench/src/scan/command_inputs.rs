@@ -17,6 +17,7 @@ use super::{DEFAULT_SAMPLE_MB, SEED, SMALL_FILE_BYTES};
 use crate::generate;
 
 const SMALL_FOLDER_FILES: usize = 10;
+const LINUX_FILES: usize = 10_000;
 pub(super) const PROGRAM_DIR: &str = "/usr/bin";
 const LIBRARY_DIRS: [&str; 2] = ["/usr/lib", "/usr/local/lib"];
 
@@ -25,6 +26,7 @@ const MAX_PROGRAM_BYTES: u64 = 1_000_000_000;
 const MAX_LIBRARY_BYTES: u64 = 1_000_000_000;
 const MAX_PE_BYTES: u64 = 400_000_000;
 const MAX_CAPABILITY_BYTES: u64 = 40_000_000;
+const MAX_LOOP_BYTES: u64 = 10_000_000;
 const MAX_MOST_MATCH_BYTES: u64 = 250_000_000;
 /// Limits a single file to 1/`MAX_FILE_DIVISOR` of the input's size limit. Larger files are skipped, because the scan
 /// of one file cannot be spread over several cores.
@@ -41,6 +43,8 @@ pub(super) enum InputKind {
     Programs,
     /// This machine's shared libraries
     Libraries,
+    /// 10,000 of the files in `--files`
+    Linux,
     /// PE files
     Pe,
     /// PE files, with the rules of `--capability-rules`
@@ -49,6 +53,28 @@ pub(super) enum InputKind {
     MostMatch,
     /// PE files, with a single rule that matches many of them
     OneRule,
+    /// Linux files, with a single text rule
+    OneRuleLinux,
+    /// One generated file, with a single text rule
+    OneRuleSmallFile,
+    /// PE files, with a single regular expression
+    OneRegex,
+    /// Linux files, with a single regular expression
+    OneRegexLinux,
+    /// PE files, with rules for imports, crypto constants and digits
+    Frequent,
+    /// The same as `capability`, on YARA-X
+    YaraX,
+    /// The same as `frequent`, on YARA-X
+    YaraXFrequent,
+    /// PE files, with a loop over every byte, on YARA-X
+    YaraXLoop,
+}
+
+impl InputKind {
+    pub(super) fn uses_yara_x(self) -> bool {
+        matches!(self, Self::YaraX | Self::YaraXFrequent | Self::YaraXLoop)
+    }
 }
 
 /// The file or directory to scan. It is removed on drop.
@@ -66,19 +92,28 @@ impl Input {
         let folder = dir.path().join("files");
         let scaled = |bytes| scaled(bytes, options);
         let bytes = match kind {
-            InputKind::SmallFile | InputKind::SmallFolder => {
+            InputKind::SmallFile | InputKind::SmallFolder | InputKind::OneRuleSmallFile => {
                 generate::files(&folder, SMALL_FOLDER_FILES, SMALL_FILE_BYTES, SEED)?;
                 let (file, _) = shuffled(&[folder])?.pop().context("no file was generated")?;
                 let folder = file.parent().context("a generated file has no parent directory")?.to_owned();
-                let path = if kind == InputKind::SmallFile { file } else { folder };
+                let path = if kind == InputKind::SmallFolder { folder } else { file };
                 return Ok(Some(Self { label: kind.to_string(), path, _dir: dir }));
             }
             InputKind::Programs => copy(&[PROGRAM_DIR.into()], |_| true, scaled(MAX_PROGRAM_BYTES), &folder)?,
             InputKind::Libraries => {
                 copy(&LIBRARY_DIRS.map(PathBuf::from), is_shared_library, scaled(MAX_LIBRARY_BYTES), &folder)?
             }
-            InputKind::Pe | InputKind::OneRule => copy(options.pe, is_pe, scaled(MAX_PE_BYTES), &folder)?,
-            InputKind::Capability => copy(options.pe, is_pe, scaled(MAX_CAPABILITY_BYTES), &folder)?,
+            InputKind::Linux | InputKind::OneRuleLinux | InputKind::OneRegexLinux => {
+                let files = shuffled(options.files)?.into_iter().take(LINUX_FILES);
+                copy_files(files, |_| true, scaled(MAX_PROGRAM_BYTES), &folder)?
+            }
+            InputKind::YaraXLoop => copy(options.pe, is_pe, scaled(MAX_LOOP_BYTES), &folder)?,
+            InputKind::Pe | InputKind::OneRule | InputKind::OneRegex => {
+                copy(options.pe, is_pe, scaled(MAX_PE_BYTES), &folder)?
+            }
+            InputKind::Capability | InputKind::Frequent | InputKind::YaraX | InputKind::YaraXFrequent => {
+                copy(options.pe, is_pe, scaled(MAX_CAPABILITY_BYTES), &folder)?
+            }
             InputKind::MostMatch => copy(options.pe, is_pe, scaled(MAX_MOST_MATCH_BYTES), &folder)?,
         };
         let label = format!("{kind} ({} MB)", bytes.div_ceil(1_000_000));
@@ -94,10 +129,20 @@ pub(super) fn scaled(bytes: u64, options: &Options) -> u64 {
 /// Copies up to `max_bytes` of the wanted regular files under `from` into the new directory `to`, and returns their
 /// total size. Skips missing directories and unreadable files.
 pub(super) fn copy(from: &[PathBuf], is_wanted: fn(&Path) -> bool, max_bytes: u64, to: &Path) -> Result<u64> {
-    fs::create_dir(to).with_context(|| format!("failed to create {}", to.display()))?;
     let from: Vec<_> = from.iter().filter(|dir| dir.is_dir()).cloned().collect();
+    copy_files(shuffled(&from)?.into_iter(), is_wanted, max_bytes, to)
+}
+
+/// Like [`copy`], for the given paths and sizes.
+fn copy_files(
+    files: impl Iterator<Item = (PathBuf, u64)>,
+    is_wanted: fn(&Path) -> bool,
+    max_bytes: u64,
+    to: &Path,
+) -> Result<u64> {
+    fs::create_dir(to).with_context(|| format!("failed to create {}", to.display()))?;
     let mut bytes = 0;
-    for (number, (path, size)) in shuffled(&from)?.into_iter().enumerate() {
+    for (number, (path, size)) in files.enumerate() {
         let fits = size <= (max_bytes - bytes).min(max_bytes / MAX_FILE_DIVISOR);
         if fits
             && is_wanted(&path)
@@ -136,7 +181,16 @@ impl fmt::Display for InputKind {
             Self::Pe => "PE files",
             Self::Capability => "capability rules",
             Self::MostMatch => "most files match one rule",
-            Self::OneRule => "one rule alone",
+            Self::OneRule => "one string, PE files",
+            Self::Linux => "Linux files",
+            Self::OneRuleLinux => "one string, Linux files",
+            Self::OneRuleSmallFile => "one string, one small file",
+            Self::OneRegex => "one regular expression, PE files",
+            Self::OneRegexLinux => "one regular expression, Linux files",
+            Self::Frequent => "constants and digits",
+            Self::YaraX => "capability rules on YARA-X",
+            Self::YaraXFrequent => "constants and digits on YARA-X",
+            Self::YaraXLoop => "a loop on YARA-X",
         })
     }
 }

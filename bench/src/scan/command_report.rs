@@ -10,6 +10,10 @@ use crate::report::{Better, Row, median};
 
 /// Maximum factor by which `dragnet scan` may be slower than `dragnet yara`.
 const MAX_SCAN_SLOWDOWN: f64 = 1.2;
+/// Target speedup of a trivial scan over release 0.4, which executed the program for each child process.
+const START_UP_SPEEDUP: f64 = 4.0;
+/// The share by which a command may be slower than in an earlier build.
+const NOISE: f64 = 0.1;
 /// Maximum number of differing findings that are printed for each program and input.
 const MAX_DIFFERENCES_SHOWN: usize = 10;
 
@@ -42,14 +46,20 @@ fn compare(label: &str, kind: InputKind, results: &[Rounds]) -> Vec<Row> {
 
     let mut rows = Vec::new();
     for cache in [Cache::Empty, Cache::Warm] {
-        let side = Side::DragnetYara(cache);
+        let side = if kind.uses_yara_x() { Side::DragnetScan(cache) } else { Side::DragnetYara(cache) };
         let baselines = peers.iter().map(|peer| peer.side).filter(|peer| is_baseline(*peer, cache));
         rows.push(match baselines.min_by(|a, b| seconds(*a).total_cmp(&seconds(*b))) {
-            Some(fastest) => row(side, fastest, &fastest).with_ratio_at_least(target(kind, cache)),
+            Some(fastest) => {
+                target(kind, cache).into_iter().fold(row(side, fastest, &fastest), Row::with_ratio_at_least)
+            }
             None => Row::standalone(&format!("{label}: {side} without a peer"), "s", seconds(side)),
         });
+        if peers.iter().any(|peer| peer.side == Side::Earlier(cache)) {
+            let target = if kind == InputKind::OneRuleSmallFile { START_UP_SPEEDUP } else { 1.0 - NOISE };
+            rows.push(row(side, Side::Earlier(cache), &"the earlier build").with_ratio_at_least(target));
+        }
     }
-    for cache in [Cache::Empty, Cache::Warm] {
+    for cache in [Cache::Empty, Cache::Warm].into_iter().filter(|_| !kind.uses_yara_x()) {
         let row = row(Side::DragnetScan(cache), Side::DragnetYara(cache), &"dragnet yara");
         rows.push(row.with_ratio_at_least(1.0 / MAX_SCAN_SLOWDOWN));
     }
@@ -60,7 +70,7 @@ fn compare(label: &str, kind: InputKind, results: &[Rounds]) -> Vec<Row> {
 /// Returns whether Dragnet's time with `cache` is compared with the time of `side`.
 fn is_baseline(side: Side, cache: Cache) -> bool {
     match side {
-        Side::DragnetYara(_) | Side::DragnetScan(_) => false,
+        Side::DragnetYara(_) | Side::DragnetScan(_) | Side::Earlier(_) => false,
         Side::Yara | Side::Yr => cache == Cache::Empty,
         Side::YaraCompiled | Side::YrCompiled | Side::BorealCompiled => cache == Cache::Warm,
         // Saving compiled rules is an optional feature of boreal, so its run from source counts for both caches.
@@ -68,17 +78,23 @@ fn is_baseline(side: Side, cache: Cache) -> bool {
     }
 }
 
-/// Returns the target speedup of `dragnet yara` over the fastest peer.
-fn target(kind: InputKind, cache: Cache) -> f64 {
+/// Returns the target speedup of Dragnet over the fastest peer, if there is one.
+fn target(kind: InputKind, cache: Cache) -> Option<f64> {
     let (empty, warm) = match kind {
-        InputKind::SmallFile | InputKind::SmallFolder | InputKind::OneRule => (1.0, 1.0),
+        InputKind::SmallFile => (1.2, 1.0),
+        InputKind::SmallFolder => (1.0, 1.0),
+        InputKind::OneRule | InputKind::OneRuleLinux | InputKind::OneRegex | InputKind::OneRegexLinux => (1.1, 1.1),
         InputKind::Programs => (3.0, 1.0),
         InputKind::Libraries => (4.0, 1.0),
-        InputKind::Pe => (5.0, 8.0),
+        InputKind::Linux => (5.0, 8.0),
+        InputKind::Pe => (3.0, 5.0),
         InputKind::Capability => (2.0, 2.0),
+        InputKind::Frequent => (1.5, 2.0),
         InputKind::MostMatch => (4.0, 5.0),
+        InputKind::YaraX | InputKind::YaraXFrequent => (1.5, 1.5),
+        InputKind::OneRuleSmallFile | InputKind::YaraXLoop => return None,
     };
-    if cache == Cache::Empty { empty } else { warm }
+    Some(if cache == Cache::Empty { empty } else { warm })
 }
 
 /// Checks that Dragnet reported the same (rule, file) pairs as `peer` in every round. Prints the first differences.
@@ -105,7 +121,7 @@ mod tests {
     use super::*;
     use crate::scan::whole_command::Findings;
 
-    /// Returns the rows for PE files. Each peer has a time and a matching rule. The sides in `failed` have an error.
+    /// Returns the rows for Linux files. Each peer has a time and a matching rule. The sides in `failed` have an error.
     fn report(peers: &[(Side, f64, &str)], failed: &[Side]) -> Result<Vec<Row>> {
         let ours = [
             (Side::DragnetYara(Cache::Empty), 2.0, "one"),
@@ -116,19 +132,19 @@ mod tests {
         let (mut sides, mut results) = (Vec::new(), Vec::new());
         for &(side, seconds, rule) in ours.iter().chain(peers) {
             let findings = vec![Findings::from([(rule.to_owned(), "file".to_owned())])];
-            let rounds = Rounds { side, seconds: vec![seconds], findings };
+            let rounds = Rounds { side, seconds: vec![seconds], cpu: Default::default(), findings };
             sides.push(side);
             results.push(if failed.contains(&side) { Err(anyhow!("error: 46")) } else { Ok(rounds) });
         }
-        rows("PE", InputKind::Pe, &sides, results)
+        rows("Linux", InputKind::Linux, &sides, results)
     }
 
     #[test]
     fn compares_with_the_fastest_peer_of_each_kind_and_checks_each_pair() {
         let peers = [(Side::Yara, 12.0, "one"), (Side::YaraCompiled, 6.0, "one"), (Side::Yr, 10.0, "another")];
         let rows = report(&peers, &[]).unwrap();
-        assert_eq!(rows[0].what, "PE: dragnet yara (empty cache) against yr");
-        assert_eq!(rows[1].what, "PE: dragnet yara (warm cache) against yara (precompiled)");
+        assert_eq!(rows[0].what, "Linux: dragnet yara (empty cache) against yr");
+        assert_eq!(rows[1].what, "Linux: dragnet yara (warm cache) against yara (precompiled)");
         let verdicts: Vec<_> = rows.iter().map(|row| (row.ratio, row.met.unwrap())).collect();
         let speed = [(Some(5.0), true), (Some(6.0), false), (Some(0.5), false), (Some(1.0), true)];
         assert_eq!(verdicts, [&speed[..], &[(None, true), (None, true), (None, false)]].concat());
@@ -149,15 +165,15 @@ mod tests {
         assert_eq!(rows.last().unwrap().met, Some(false));
 
         let rows = report(&peers, &[Side::BorealCompiled]).unwrap();
-        assert_eq!(rows[1].what, "PE: dragnet yara (warm cache) against boreal");
-        assert_eq!(rows.last(), Some(&Row::skipped("PE: skipped boreal (precompiled): error: 46")));
+        assert_eq!(rows[1].what, "Linux: dragnet yara (warm cache) against boreal");
+        assert_eq!(rows.last(), Some(&Row::skipped("Linux: skipped boreal (precompiled): error: 46")));
     }
 
     #[test]
     fn failed_peer_is_skipped_but_dragnet_must_succeed() {
         let rows = report(&[(Side::Yara, 12.0, "one")], &[Side::Yara]).unwrap();
-        assert_eq!(rows[0].what, "PE: dragnet yara (empty cache) without a peer");
-        assert_eq!(rows.last(), Some(&Row::skipped("PE: skipped yara: error: 46")));
+        assert_eq!(rows[0].what, "Linux: dragnet yara (empty cache) without a peer");
+        assert_eq!(rows.last(), Some(&Row::skipped("Linux: skipped yara: error: 46")));
         assert!(report(&[], &[Side::DragnetScan(Cache::Warm)]).is_err());
     }
 }

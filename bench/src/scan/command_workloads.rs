@@ -28,6 +28,11 @@ const OPTIONAL_PEERS: [(&str, &[Side]); 2] =
     [("yr", &[Side::Yr, Side::YrCompiled]), ("boreal", &[Side::Boreal, Side::BorealCompiled])];
 /// A rule that matches many PE files.
 const ONE_RULE: &str = r#"rule one_rule { strings: $a = "GetCurrentProcess" condition: $a }"#;
+/// A rule that matches many Linux files.
+const ONE_LINUX_RULE: &str = r#"rule one_rule { strings: $a = "Free Software" condition: $a }"#;
+const ONE_REGEX: &str = r"rule one_regex { strings: $a = /https?:\/\/[a-z0-9.-]{4,60}/ condition: $a }";
+const FREQUENT_RULES: &str = include_str!("frequent.yar");
+const LOOP_RULE: &str = "rule every_byte { condition: for all i in (0..filesize - 4) : (uint32(i) != 0x1badcafe) }";
 
 #[derive(Debug, clap::Args)]
 #[group(id = "whole_command_args")]
@@ -38,6 +43,9 @@ pub(super) struct Args {
     /// Broad rules that match ordinary programs, for the `capability` input of `whole-command`
     #[arg(long, value_name = "FOLDER|FILE")]
     capability_rules: Option<PathBuf>,
+    /// An earlier build of `dragnet` to compare with, in `whole-command` and `first-hunt`
+    #[arg(long, value_name = "PROGRAM")]
+    pub(super) earlier: Option<PathBuf>,
 }
 
 struct Workloads<'a> {
@@ -64,6 +72,10 @@ pub(super) fn run(args: &Args, options: &Options) -> Result<Vec<Row>> {
         }
     }
 
+    if args.earlier.is_some() {
+        sides.extend([Cache::Empty, Cache::Warm].map(Side::Earlier));
+    }
+
     let mut workloads = Workloads { args, options, dir, sides, main: None };
     let kinds = if args.inputs.is_empty() { InputKind::value_variants() } else { args.inputs.as_slice() };
     for kind in kinds {
@@ -75,22 +87,30 @@ pub(super) fn run(args: &Args, options: &Options) -> Result<Vec<Row>> {
 impl Workloads<'_> {
     fn measure(&mut self, kind: InputKind) -> Result<Vec<Row>> {
         let skipped = |reason: &str| vec![Row::skipped(&format!("whole command: skipped {kind}, because {reason}"))];
-        let commands = match kind {
+        let mut commands = match kind {
             InputKind::SmallFile
             | InputKind::SmallFolder
             | InputKind::Programs
             | InputKind::Libraries
+            | InputKind::Linux
             | InputKind::Pe => self.main_rules()?,
             InputKind::MostMatch => {
                 let rules = self.main_rules()?.rules;
                 WholeCommand::new(self.options, &self.dir, rules)?
             }
-            InputKind::Capability => match &self.args.capability_rules {
+            InputKind::Capability | InputKind::YaraX => match &self.args.capability_rules {
                 Some(source) => self.capability_rules(source)?,
                 None => return Ok(skipped("--capability-rules was not given")),
             },
-            InputKind::OneRule => self.one_rule()?,
+            InputKind::OneRule | InputKind::OneRuleSmallFile => self.own_rules("string.yar", ONE_RULE)?,
+            InputKind::OneRuleLinux => self.own_rules("linux.yar", ONE_LINUX_RULE)?,
+            InputKind::OneRegex | InputKind::OneRegexLinux => self.own_rules("regex.yar", ONE_REGEX)?,
+            InputKind::Frequent | InputKind::YaraXFrequent => self.own_rules("frequent.yar", FREQUENT_RULES)?,
+            InputKind::YaraXLoop => self.own_rules("loop.yar", LOOP_RULE)?,
         };
+        (commands.earlier, commands.uses_yara_x) = (self.args.earlier.clone(), kind.uses_yara_x());
+        let sides: Vec<_> =
+            self.sides.iter().copied().filter(|side| !kind.uses_yara_x() || side.has_yara_x()).collect();
         let Some(input) = Input::create(kind, self.options, &self.dir)? else {
             return Ok(skipped("no files were found"));
         };
@@ -104,8 +124,8 @@ impl Workloads<'_> {
             }
             flush(&input.path)?;
         }
-        let results = commands.measure(&self.sides, |commands, side| commands.run_once(side, &input.path));
-        let report = Report(command_report::rows(&label, kind, &self.sides, results)?);
+        let results = commands.measure(&sides, |commands, side| commands.run_once(side, &input.path));
+        let report = Report(command_report::rows(&label, kind, &sides, results)?);
         print!("{report}");
         Ok(report.0)
     }
@@ -128,9 +148,9 @@ impl Workloads<'_> {
         WholeCommand::new(self.options, &self.dir, rules)
     }
 
-    fn one_rule(&self) -> Result<WholeCommand> {
-        let rules = self.dir.join("one.yar");
-        fs::write(&rules, ONE_RULE).with_context(|| format!("failed to write {}", rules.display()))?;
+    fn own_rules(&self, name: &str, text: &str) -> Result<WholeCommand> {
+        let rules = self.dir.join(name);
+        fs::write(&rules, text).with_context(|| format!("failed to write {}", rules.display()))?;
         WholeCommand::new(self.options, &self.dir, rules)
     }
 }

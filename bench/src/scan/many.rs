@@ -65,9 +65,10 @@ impl Options<'_> {
 
 pub(super) fn run(options: &Options) -> Result<Vec<Row>> {
     use Benchmark::{
-        Archives, Examples, FewRules, FirstAnswer, Growth, Memory, Ordinary, Pe, Small, Sources, WholeCommand,
+        Archives, Examples, FewRules, FirstAnswer, FirstHunt, Growth, Memory, Ordinary, Pe, Small, Sources,
+        WholeCommand,
     };
-    if options.only.iter().all(|benchmark| matches!(benchmark, FewRules | WholeCommand | Archives)) {
+    if options.only.iter().all(|benchmark| matches!(benchmark, FewRules | FirstHunt | WholeCommand | Archives)) {
         return Ok(Vec::new());
     }
     let dir = tempfile::tempdir().context("failed to create a directory for files and rules")?;

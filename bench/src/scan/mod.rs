@@ -9,6 +9,7 @@ mod command_inputs;
 mod command_report;
 mod command_workloads;
 mod concatenate;
+mod first_hunt;
 mod libyara;
 mod many;
 mod mixture;
@@ -100,6 +101,8 @@ enum Benchmark {
     Examples,
     /// Time from pushing many rules to the first result
     FirstAnswer,
+    /// The first hunt of a new cluster, with the example rules
+    FirstHunt,
     /// Scanner memory with many rules
     Memory,
     /// `dragnet yara` and `dragnet scan` against `yara`, `yr` and `boreal`, from process start to exit
@@ -146,6 +149,9 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         cores,
     };
     rows.extend(many::run(&options)?);
+    if only.contains(&Benchmark::FirstHunt) {
+        rows.push(first_hunt::run(&options, args.whole_command.earlier.as_deref())?);
+    }
     if only.contains(&Benchmark::WholeCommand) {
         rows.extend(command_workloads::run(&args.whole_command, &options)?);
     }

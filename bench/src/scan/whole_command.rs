@@ -16,7 +16,7 @@ use serde_json::Value;
 use super::many::{GENERATED, Options, TIME_BUDGET_SECONDS, format_cores};
 use super::peers::Peer;
 use super::{concatenate, mixture};
-use crate::measure::timed;
+use crate::measure::{Cpu, exited_children, timed};
 use crate::{cluster, machine};
 
 /// Control rules that match many ordinary files. Malware rules match no ordinary files, so without the control rules
@@ -41,6 +41,8 @@ pub(super) enum Cache {
 pub(super) enum Side {
     DragnetYara(Cache),
     DragnetScan(Cache),
+    /// `dragnet yara` of an earlier build, or its `dragnet scan` on YARA-X.
+    Earlier(Cache),
     Yara,
     /// `yara` with rules that `yarac` has compiled.
     YaraCompiled,
@@ -56,12 +58,18 @@ pub(super) enum Side {
 pub(super) struct Rounds {
     pub(super) side: Side,
     pub(super) seconds: Vec<f64>,
+    /// The CPU time of all rounds, including that of child processes.
+    pub(super) cpu: Cpu,
     pub(super) findings: Vec<Findings>,
 }
 
 #[derive(Clone)]
 pub(super) struct WholeCommand {
     dragnet: PathBuf,
+    /// The program of [`Side::Earlier`].
+    pub(super) earlier: Option<PathBuf>,
+    /// Whether `dragnet scan` runs on YARA-X.
+    pub(super) uses_yara_x: bool,
     pub(super) rules: PathBuf,
     /// A file with `CONTROL_RULES`, or `None` if `rules` has enough findings to compare.
     control_rules: Option<PathBuf>,
@@ -72,6 +80,10 @@ pub(super) struct WholeCommand {
 }
 
 impl Side {
+    pub(super) fn has_yara_x(self) -> bool {
+        matches!(self, Self::DragnetScan(_) | Self::Earlier(_) | Self::Yr | Self::YrCompiled)
+    }
+
     pub(super) fn is_peer(self) -> bool {
         !matches!(self, Self::DragnetYara(_) | Self::DragnetScan(_))
     }
@@ -81,7 +93,16 @@ impl WholeCommand {
     /// Creates commands that use the source file `rules` and no control rules. Their caches are under `dir`.
     pub(super) fn new(options: &Options, dir: &Path, rules: PathBuf) -> Result<Self> {
         let (dragnet, caches) = (cluster::binary_dir()?.join("dragnet"), dir.join("caches"));
-        Ok(Self { dragnet, rules, control_rules: None, caches, rounds: options.rounds, cores: options.cores })
+        Ok(Self {
+            dragnet,
+            earlier: None,
+            uses_yara_x: false,
+            rules,
+            control_rules: None,
+            caches,
+            rounds: options.rounds,
+            cores: options.cores,
+        })
     }
 
     /// Writes one rule file under `dir` that Dragnet and all `peers` can compile.
@@ -115,7 +136,8 @@ impl WholeCommand {
         sides: &[Side],
         mut run_once: impl FnMut(&Self, Side) -> Result<(f64, Findings)>,
     ) -> Vec<Result<Rounds>> {
-        let start = |side: &Side| Ok(Rounds { side: *side, seconds: Vec::new(), findings: Vec::new() });
+        let start =
+            |side: &Side| Ok(Rounds { side: *side, seconds: Vec::new(), cpu: Cpu::default(), findings: Vec::new() });
         let mut results: Vec<Result<Rounds>> = sides.iter().map(start).collect();
         for _ in 0..self.rounds {
             for result in &mut results {
@@ -123,8 +145,9 @@ impl WholeCommand {
                 if rounds.seconds.iter().sum::<f64>() >= TIME_BUDGET_SECONDS {
                     continue;
                 }
-                match self.pinned(|| run_once(self, rounds.side)) {
-                    Ok((seconds, findings)) => {
+                match self.pinned(|| Ok((exited_children()?, run_once(self, rounds.side)?, exited_children()?))) {
+                    Ok((before, (seconds, findings), after)) => {
+                        rounds.cpu = rounds.cpu + (after - before);
                         rounds.seconds.push(seconds);
                         rounds.findings.push(findings);
                     }
@@ -135,7 +158,12 @@ impl WholeCommand {
         let control = self.control_rules.clone().map(|rules| Self { rules, ..self.clone() });
         let finish = |result: Result<Rounds>| -> Result<Rounds> {
             let mut rounds = result?;
-            println!("  {}: {:.2?} s", rounds.side, rounds.seconds);
+            println!(
+                "  {}: {:.3?} s, with {:.2} s of CPU time in total",
+                rounds.side,
+                rounds.seconds,
+                rounds.cpu.seconds()
+            );
             if let Some(control) = &control {
                 let (_, controls) = run_once(control, rounds.side)?;
                 rounds.findings.iter_mut().for_each(|found| found.extend(controls.iter().cloned()));
@@ -153,9 +181,13 @@ impl WholeCommand {
     /// Runs the command for `side` on `input`. Returns its time in seconds and its findings.
     pub(super) fn run_once(&self, side: Side, input: &Path) -> Result<(f64, Findings)> {
         let mut command = self.command(side, input)?;
-        if let Side::DragnetScan(_) = side {
+        if self.is_dragnet_scan(side) {
             // The other commands do not open archives.
             let (seconds, printed) = run_timed(command.arg("--no-archives"))?;
+            if self.uses_yara_x && side == Side::DragnetScan(Cache::Empty) {
+                // The second run fills the cache of compiled programs.
+                run_timed(&mut command)?;
+            }
             return Ok((seconds, parse_json(&printed, "/path")?));
         }
         let (seconds, printed) = if side.is_peer() { run_peer(&mut command)? } else { run_timed(&mut command)? };
@@ -169,13 +201,14 @@ impl WholeCommand {
         let threads = self.cores.to_string();
         let mut command;
         match side {
-            Side::DragnetYara(cache) => {
-                command = self.dragnet("yara", cache)?;
-                command.args(["-w", "-p", &threads]);
-            }
-            Side::DragnetScan(cache) => {
-                command = self.dragnet("scan", cache)?;
-                command.args(["--json", "--threads", &threads, "--rules"]);
+            Side::DragnetYara(cache) | Side::DragnetScan(cache) | Side::Earlier(cache) => {
+                command = self.dragnet(side, cache)?;
+                if self.is_dragnet_scan(side) {
+                    let engine = if self.uses_yara_x { "yara-x" } else { "libyara" };
+                    command.args(["--json", "--engine", engine, "--threads", &threads, "--rules"]);
+                } else {
+                    command.args(["-w", "-p", &threads]);
+                }
             }
             Side::Yara => {
                 command = Command::new("yara");
@@ -220,13 +253,19 @@ impl WholeCommand {
         Ok(command)
     }
 
-    fn dragnet(&self, subcommand: &str, cache: Cache) -> Result<Command> {
-        let dir = self.caches.join(subcommand);
+    fn is_dragnet_scan(&self, side: Side) -> bool {
+        matches!((side, self.uses_yara_x), (Side::DragnetScan(_), _) | (Side::Earlier(_), true))
+    }
+
+    fn dragnet(&self, side: Side, cache: Cache) -> Result<Command> {
+        let subcommand = if self.is_dragnet_scan(side) { "scan" } else { "yara" };
+        let earlier = self.earlier.as_ref().filter(|_| side.is_peer());
+        let dir = self.caches.join(earlier.map_or(subcommand, |_| "earlier"));
         if cache == Cache::Empty && dir.exists() {
             fs::remove_dir_all(&dir).with_context(|| format!("failed to remove {}", dir.display()))?;
         }
         fs::create_dir_all(&dir).with_context(|| format!("failed to create {}", dir.display()))?;
-        let mut command = Command::new(&self.dragnet);
+        let mut command = Command::new(earlier.unwrap_or(&self.dragnet));
         command.arg(subcommand).env("XDG_CACHE_HOME", dir);
         Ok(command)
     }
@@ -288,6 +327,8 @@ impl fmt::Display for Side {
             Self::DragnetYara(Cache::Warm) => "dragnet yara (warm cache)",
             Self::DragnetScan(Cache::Empty) => "dragnet scan (empty cache)",
             Self::DragnetScan(Cache::Warm) => "dragnet scan (warm cache)",
+            Self::Earlier(Cache::Empty) => "the earlier build (empty cache)",
+            Self::Earlier(Cache::Warm) => "the earlier build (warm cache)",
             Self::Yara => "yara",
             Self::YaraCompiled => "yara (precompiled)",
             Self::Yr => "yr",

@@ -148,7 +148,7 @@ mod tests {
         let verdicts = |ours: &[(&str, &str)]| {
             let rounds = |side, seconds, pairs: &[(&str, &str)]| {
                 let findings = pairs.iter().map(|&(rule, hash)| (rule.to_owned(), hash.to_owned())).collect();
-                Rounds { side, seconds: vec![seconds], findings: vec![findings] }
+                Rounds { side, seconds: vec![seconds], cpu: Default::default(), findings: vec![findings] }
             };
             let results = vec![rounds(SIDES[1], 1.0, ours), rounds(Side::Yara, 10.0, &[("one", "outer")])];
             let rows = compare("JARs", &BSDTAR, results, &BTreeSet::from(["outer".to_owned()]));

@@ -1,5 +1,7 @@
 //! Tunes glibc's allocator for loading and compiling rules.
 
+use rustix::process::{Resource, getrlimit};
+
 /// Size of the heap that [`reserve_heap`] prepares. Analyzing 10,000 rules takes about this much.
 const RESERVED_BYTES: i32 = 128 << 20;
 /// glibc's largest threshold above which a block gets a mapping of its own.
@@ -14,6 +16,10 @@ const DEFAULT_PADDING_BYTES: i32 = 128 << 10;
 /// only a hint.
 #[expect(unsafe_code, reason = "calls a C library")]
 pub fn reserve_heap() {
+    // Under a limit, the reservation would leave less room for mapped files and for the stacks of threads.
+    if [Resource::As, Resource::Data].into_iter().any(|resource| getrlimit(resource).current.is_some()) {
+        return keep_freed_memory();
+    }
     // SAFETY: the calls change no memory in use, and `sbrk(0)` only returns the end of the heap.
     unsafe {
         libc::mallopt(libc::M_MMAP_THRESHOLD, MAX_HEAP_BLOCK_BYTES);

@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use testkit::{Process, eventually, skip};
 
 use crate::{
-    cluster::{dragnet, stdout},
+    cluster::{PROGRAM, dragnet, stdout},
     faults::children_of,
 };
 
@@ -119,4 +119,13 @@ fn cached_yara_x_programs_follow_the_rules_and_survive_damage() {
     bytes[pattern] = b'N';
     fs::write(path, bytes).unwrap();
     assert!(matches("n=1"));
+}
+
+#[test]
+fn reserved_heap_does_not_use_up_a_memory_limit() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("r.yar"), "rule r { condition: true }").unwrap();
+    let args = ["--data=160000000", PROGRAM, "yara", "--no-cache", "--threads=24", "r.yar", "."];
+    let output = Command::new("prlimit").args(args).current_dir(&dir).output().unwrap();
+    assert_eq!(stdout(&output), "r ./r.yar\n", "{output:?}");
 }

@@ -14,7 +14,8 @@ const SHARDS: usize = 8;
 
 /// Returns the shards of `text`, or `None` if it must be checked as a whole.
 pub(super) fn split(text: &str) -> Option<Vec<String>> {
-    if !SOURCE_BYTES.contains(&text.len()) {
+    // A comment that suppresses a warning would apply to the next rule that remains.
+    if !SOURCE_BYTES.contains(&text.len()) || text.contains("suppress:") {
         return None;
     }
     let source = RulesetSource { namespace: String::new(), text: text.to_owned() };

@@ -128,6 +128,10 @@ fn yara_x_reports_the_same_problems_for_shards_as_for_the_whole_source() {
     let rule = |n| format!("rule r{n} {{\n meta: about = \"{}\"\n condition: slow and pe.is_pe }}\n", "é".repeat(2000));
     let slow = "condition: for all i in (0..filesize) : (uint8(i) > 0)";
     let text = format!("import \"pe\"\nrule slow {{ {slow} }}\n{}", (0..40).map(rule).collect::<String>());
+    let suppressed = text
+        .replace("rule r0 ", "// suppress: potentially_slow_loop\nrule r0 ")
+        .replace("slow and pe.is_pe", &slow[11..]);
+    assert_eq!(problems(Engine::YaraX, &suppressed).len(), 40);
     for (last, count) in [
         (format!("rule last {{ {slow} and r3 }}"), 2),
         ("rule r3 { condition: slow }".to_owned(), 2),

@@ -39,7 +39,10 @@ impl Program {
             method.get_or_init(|| saved);
         }
         let is_listed = |unit: &usize| self.part_of(*unit) == 0 && preload.units.binary_search(unit).is_ok();
-        let units: Vec<_> = self.yara_x_units.iter().copied().filter(is_listed).collect();
+        // YARA-X evaluates every unit of a program, so a long loop would also run on the files that the prefilter excludes.
+        let has_range_loop = |text: &str| rules::mentions(text, &["for"]) && text.contains("..");
+        let listed = self.yara_x_units.iter().copied().filter(is_listed);
+        let units: Vec<_> = listed.filter(|unit| !has_range_loop(&self.source_of(*unit).text)).collect();
         // The units of one part need at most one placement, which suits the others too.
         let mut placements = units.iter().map(|unit| self.describe(*unit).0.placement);
         let placement = placements.find(|it| *it != Placement::Anywhere).unwrap_or(Placement::Anywhere);

@@ -13,7 +13,8 @@ fn program(tag: &str) -> Program {
         r#"rule a : {tag} {{ strings: $a = "needle" condition: $a }}
         rule b {{ strings: $a = "absent" condition: $a }}
         rule c {{ condition: md5 matches /^[0-9a-f]{{32}}$/ }}
-        rule d {{ strings: $a = /thre.d/ condition: $a }}"#
+        rule d {{ strings: $a = /thre.d/ condition: $a }}
+        rule e {{ strings: $a = "absent" condition: for all i in (0..filesize) : (i >= 0) and $a }}"#
     );
     let units = rules::program(&rules::split_for(Engine::YaraX, vec![source("n", &text)]), None).units.into();
     Program::lazy(vec![ProgramPart { name: "rules".to_owned(), units }], PrefilterMode::Strict).unwrap()
@@ -35,4 +36,10 @@ fn compiled_and_loaded_programs_give_the_same_hits() {
     let for_other_units = program("new");
     for_other_units.preload(&Preload { units: vec![0, 3], ..preload });
     assert_eq!(program_hits(&for_other_units, FILE), program_hits(&program("new"), FILE));
+}
+
+#[test]
+fn unit_with_a_loop_is_not_preloaded() {
+    let saved = |unit| program("old").preload(&Preload { units: vec![unit], programs: Vec::new() }).len();
+    assert_eq!([1, 4].map(saved), [1, 0]);
 }

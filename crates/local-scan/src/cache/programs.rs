@@ -19,6 +19,9 @@ use super::RuleCache;
 const MAX_UNITS: usize = 1024;
 /// The list of units is renewed if the others took more than 1/4 of a run's time in the engine.
 const RENEWAL_RATIO: u128 = 4;
+/// After a run with this much time in the engine, the units that no file needed are dropped. They may have caused that
+/// time, and compiling again costs less.
+const LONG_RUN_NS: u128 = 2_000_000_000;
 
 /// The cached programs of one ruleset.
 #[derive(Debug)]
@@ -75,16 +78,17 @@ impl ProgramCache {
     }
 }
 
-/// Returns a new list of units if `listed` lacks many that ran. The costliest units come first, and the listed ones stay
-/// as far as there is room.
+/// Returns a new list of units if `listed` lacks many that ran, or if the run was long. The costliest units come first.
 fn renewed(listed: &[usize], times: &BTreeMap<usize, u128>) -> Option<Vec<usize>> {
+    let total: u128 = times.values().sum();
+    let is_long = total >= LONG_RUN_NS;
     let unlisted: u128 = times.iter().filter(|(unit, _)| listed.binary_search(unit).is_err()).map(|(_, it)| it).sum();
     let mut units: Vec<_> =
-        times.keys().chain(listed.iter().filter(|unit| !times.contains_key(unit))).copied().collect();
+        times.keys().chain(listed.iter().filter(|unit| !is_long && !times.contains_key(unit))).copied().collect();
     units.sort_by_key(|unit| std::cmp::Reverse(times.get(unit)));
     units.truncate(MAX_UNITS);
     units.sort_unstable();
-    (unlisted * RENEWAL_RATIO > times.values().sum() && units != listed).then_some(units)
+    ((is_long || unlisted * RENEWAL_RATIO > total) && units != listed).then_some(units)
 }
 
 #[cfg(test)]
@@ -92,10 +96,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn list_is_renewed_only_if_other_units_were_costly() {
+    fn list_is_renewed_only_if_other_units_were_costly_or_the_run_was_long() {
         assert_eq!(renewed(&[], &BTreeMap::new()), None);
         assert_eq!(renewed(&[1, 5], &[(1, 90), (3, 10)].into()), None);
         assert_eq!(renewed(&[1, 5], &[(1, 60), (3, 40)].into()), Some(vec![1, 3, 5]));
+        assert_eq!(renewed(&[1, 5], &[(1, LONG_RUN_NS)].into()), Some(vec![1]));
         let many = (1..=2 * MAX_UNITS).zip(1..).collect();
         assert_eq!(renewed(&[0], &many), Some((MAX_UNITS + 1..=2 * MAX_UNITS).collect()));
     }

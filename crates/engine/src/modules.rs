@@ -1,38 +1,39 @@
 //! Lists libyara's modules and passes data to them.
 
-use std::ffi::{CStr, c_char, c_int, c_void};
+use std::{
+    ffi::{CStr, c_char, c_void},
+    sync::atomic::AtomicPtr,
+};
 
 use yara::CallbackMsg;
-use yara_sys::YR_OBJECT_STRUCTURE;
-
-/// The function with which a module parses a file and sets its fields.
-pub(crate) type Load = unsafe extern "C" fn(*mut c_void, *mut YR_OBJECT_STRUCTURE, *mut c_void, usize) -> c_int;
 
 /// `YR_MODULE`, which the bindings omit.
 #[repr(C)]
 pub(crate) struct Module {
     name: *const c_char,
-    declarations: *const c_void,
-    pub(crate) load: Option<Load>,
+    /// The function that creates the fields.
+    pub(crate) declarations: AtomicPtr<c_void>,
+    /// The function that parses a file and sets the fields.
+    pub(crate) load: AtomicPtr<c_void>,
     other_functions: [*const c_void; 3],
 }
 
 /// Iterates over libyara's table of modules, with their names.
 #[expect(unsafe_code, reason = "calls a C library")]
-pub(crate) fn table() -> impl Iterator<Item = (&'static CStr, *mut Module)> {
+pub(crate) fn table() -> impl Iterator<Item = (&'static str, &'static Module)> {
     unsafe extern "C" {
         fn yr_modules_get_table() -> *mut Module;
     }
     // SAFETY: the table is static, and ends with a null name.
     (0..).map_while(|index| unsafe {
-        let module = yr_modules_get_table().add(index);
-        (!(*module).name.is_null()).then(|| (CStr::from_ptr((*module).name), module))
+        let module = &*yr_modules_get_table().add(index);
+        (!module.name.is_null()).then(|| (CStr::from_ptr(module.name).to_str().unwrap_or_default(), module))
     })
 }
 
 /// Returns the modules that the linked libyara can import. A system libyara may lack the optional ones.
 pub fn module_names() -> Vec<&'static str> {
-    table().filter_map(|(name, _)| name.to_str().ok()).collect()
+    table().map(|(name, _)| name).collect()
 }
 
 /// Extra input for one module, such as a sandbox report for `cuckoo`.

@@ -33,7 +33,7 @@ use crate::{
 };
 
 /// The modules that parse a file when they are imported.
-const PARSING_MODULES: [&str; 5] = ["pe", "elf", "dotnet", "macho", "dex"];
+pub(crate) const PARSING_MODULES: [&str; 5] = ["pe", "elf", "dotnet", "macho", "dex"];
 /// The further such modules of YARA-X.
 const YARA_X_PARSING_MODULES: [&str; 3] = ["crx", "lnk", "zip"];
 

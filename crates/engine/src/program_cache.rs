@@ -17,7 +17,7 @@ use crate::{
     Compiled,
     compile::SerializedProgram,
     guide::{Patterns, Selection},
-    module_fields::UsedLists,
+    module_fields::ModuleUsage,
     yara_x,
 };
 
@@ -56,13 +56,13 @@ impl Loaded {
             let RulesetSource { namespace, text } = source_of(unit);
             let rules =
                 rules::rule_names(&text).iter().filter_map(|name| patterns.rule_number(&namespace, name)).collect();
-            Selection { rules, lists: UsedLists::of(&text) }
+            Selection { rules, usage: ModuleUsage::of(&text) }
         };
         let (mut known, mut selected) = (self.rules.borrow_mut(), Selection::default());
         for unit in units {
-            let Selection { rules, lists } = known.entry(*unit).or_insert_with(|| look_up(*unit));
+            let Selection { rules, usage } = known.entry(*unit).or_insert_with(|| look_up(*unit));
             selected.rules.extend_from_slice(rules);
-            selected.lists = selected.lists.union(*lists);
+            selected.usage = selected.usage.union(*usage);
         }
         selected.rules.sort_unstable();
         selected.rules.dedup();

@@ -189,7 +189,7 @@ impl<'c> Scanner<'c> {
             modules::supply(module_data, &mut message);
             callback(message)
         };
-        let fields = self.fields.zip(guide).map(|(fields, guide)| fields.limited_to(guide.lists));
+        let fields = self.fields.zip(guide).map(|(fields, guide)| fields.limited_to(guide.usage));
         let result = module_fields::with(fields, || match guide {
             Some(guide) => guide::scan(&mut self.scanner, guide, bytes, deadline, callback),
             None => self.scanner.scan_mem_callback(bytes, callback).map_err(|error| scan_error(error.kind)),

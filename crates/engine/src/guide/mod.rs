@@ -14,7 +14,7 @@ use std::{cmp::Reverse, ops::ControlFlow};
 
 use prefilter::{Locator, Observer};
 
-use crate::{deadline::Deadline, module_fields::UsedLists};
+use crate::{deadline::Deadline, module_fields::ModuleUsage};
 pub(crate) use patterns::Patterns;
 use patterns::Probe;
 pub(crate) use tables::{is_supported, set_timeout};
@@ -28,7 +28,7 @@ const MAX_OCCURRENCES: usize = 4 << 20;
 pub(crate) struct Selection {
     /// The rules' numbers. [`search`] needs them in ascending order.
     pub(crate) rules: Vec<u32>,
-    pub(crate) lists: UsedLists,
+    pub(crate) usage: ModuleUsage,
 }
 
 /// The work that libyara has to do for one program and one file.
@@ -36,8 +36,8 @@ pub(crate) struct Selection {
 pub(crate) struct Guide {
     /// The numbers of the rules to evaluate, in ascending order.
     rules: Vec<u32>,
-    /// The lists of modules that those rules read.
-    pub(crate) lists: UsedLists,
+    /// The parts of modules that those rules read, unless the guide is exhaustive.
+    pub(crate) usage: Option<ModuleUsage>,
     /// The atoms to verify, in order.
     occurrences: Vec<Occurrence>,
     /// Whether all atoms and rules count, instead of the listed ones.
@@ -48,7 +48,7 @@ impl Guide {
     /// Returns a guide that skips nothing. Unlike libyara's own search, which checks its timeout once in 4,096 bytes, it
     /// can stop a slow pattern before the scanner counts as hung.
     pub(crate) fn exhaustive() -> Self {
-        Self { rules: Vec::new(), lists: UsedLists::ALL, occurrences: Vec::new(), is_exhaustive: true }
+        Self { rules: Vec::new(), usage: None, occurrences: Vec::new(), is_exhaustive: true }
     }
 }
 
@@ -72,7 +72,7 @@ pub(crate) fn search(
     deadline: Deadline,
 ) -> Option<Vec<Guide>> {
     let mut collector = Collector { file, deadline, probes: Vec::new(), guides: Vec::new(), count: 0 };
-    for (program, (patterns, Selection { rules, lists })) in programs.into_iter().enumerate() {
+    for (program, (patterns, Selection { rules, usage })) in programs.into_iter().enumerate() {
         let mut occurrences = Vec::new();
         for probe in rules.iter().flat_map(|rule| patterns.probes(*rule)) {
             match probe.fixed_start() {
@@ -83,7 +83,7 @@ pub(crate) fn search(
                 None => collector.probes.push((program, probe)),
             }
         }
-        collector.guides.push(Guide { rules, lists, occurrences, is_exhaustive: false });
+        collector.guides.push(Guide { rules, usage: Some(usage), occurrences, is_exhaustive: false });
     }
     let sequences: Vec<_> = collector.probes.iter().map(|(_, probe)| &probe.sequence).collect();
     locator.find_all(&sequences, file, &mut collector).continue_value()?;

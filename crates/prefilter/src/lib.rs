@@ -315,9 +315,11 @@ mod tests {
 
     #[test]
     fn searches_separately_only_if_that_can_change_the_result() {
+        // The 4 rare literals share the multi-literal filter.
         let text = r#"rule r {
             strings: $trigger = "xmrig-trigger-jq" $a = "a1" $b = "b2" $c = "c3" $d = "d4" $x = "zqxj" $y = "jxqz"
-            condition: $trigger and ($a or $b) and ($c and $x or $d and $y)
+                     $z = "qjzx"
+            condition: $trigger and ($a or $b) and ($c and $x or $d and $y and $z)
         }"#;
         let source = RulesetSource { namespace: "n".to_owned(), text: text.to_owned() };
         let prefilter =

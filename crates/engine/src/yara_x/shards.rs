@@ -14,8 +14,7 @@ const SHARDS: usize = 8;
 
 /// Returns the shards of `text`, or `None` if it must be checked as a whole.
 pub(super) fn split(text: &str) -> Option<Vec<String>> {
-    // A comment that suppresses a warning would apply to the next rule that remains.
-    if !SOURCE_BYTES.contains(&text.len()) || text.contains("suppress:") {
+    if !SOURCE_BYTES.contains(&text.len()) {
         return None;
     }
     let source = RulesetSource { namespace: String::new(), text: text.to_owned() };
@@ -30,6 +29,10 @@ pub(super) fn split(text: &str) -> Option<Vec<String>> {
     let mut blank = text.as_bytes().to_vec();
     for rule in rules {
         blank[rule].iter_mut().filter(|byte| **byte != b'\n').for_each(|byte| *byte = b' ');
+    }
+    // Such a comment between rules would apply to the next rule that remains.
+    if str::from_utf8(&blank).ok()?.contains("suppress:") {
+        return None;
     }
     let shards = units.chunks(units.len().div_ceil(SHARDS)).map(|units| {
         let mut ranges: Vec<_> = units.iter().flat_map(|unit| &unit.ranges).collect();

@@ -104,6 +104,8 @@ find_missing() {
     have java && have javac || missing+=(default-jdk-headless)
     have mvn || missing+=(maven)
     have promtool || missing+=(prometheus) # tests the alerts
+    have clamdscan || missing+=(clamdscan) # clients of `dragnet clamd`
+    /usr/bin/python3 -c 'import pyclamd' 2>/dev/null || missing+=(python3-pyclamd)
     have chromium || missing+=(chromium) # for the tests of the web UI
     # Nodes of the cluster that tests run on: containers, their networks, keys. The rest is from conda-forge.
     have containerd || missing+=(containerd)

@@ -9,9 +9,9 @@ use types::Tenant;
 
 use crate::{
     commands::{
-        alerts, approval, audit, cluster, completions, corpus, dataset, feeds, file, findings, host, hunt, identity,
-        lint, login, lookup, man, receipt, rules, scan, search, sql, storage, suppression, tenant, token, triage, ui,
-        user, yara,
+        alerts, approval, audit, clamd, cluster, completions, corpus, dataset, feeds, file, findings, host, hunt,
+        identity, lint, login, lookup, man, receipt, rules, scan, search, sql, storage, suppression, tenant, token,
+        triage, ui, user, yara,
     },
     parse,
 };
@@ -89,6 +89,8 @@ pub enum Command {
     Yarac(yara::YaracArgs),
     /// Scan files once, locally or at top priority on a cluster
     Scan(scan::Args),
+    /// Scan for applications that use ClamAV's clamd protocol
+    Clamd(clamd::Args),
     /// Manage corpora, the directories and buckets to scan
     #[command(subcommand, alias = "corpora")]
     Corpus(corpus::Command),
@@ -190,6 +192,7 @@ impl Command {
             Self::Rules(rules::Command::Explain(explain)) => !explain.is_local(),
             Self::Rules(command) => !matches!(command, rules::Command::Check { .. } | rules::Command::Examples { .. }),
             Self::Scan(scan) => scan.on_cluster,
+            Self::Clamd(clamd) => !clamd.rulesets.is_empty(),
             Self::Report(command) => command.needs_cluster(),
             Self::Alerts(_)
             | Self::Approval(_)

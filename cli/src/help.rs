@@ -4,7 +4,7 @@ use clap::Command;
 
 /// The headings, and the commands below each.
 const GROUPS: [(&str, &[&str]); 8] = [
-    ("Scan without a cluster", &["scan", "yara", "yarac"]),
+    ("Scan without a cluster", &["scan", "yara", "yarac", "clamd"]),
     ("Start and log in", &["up", WEB_LOGIN.0, "ui", "login"]),
     ("Add files and rules", &["corpus", "rules", "feeds", "hunt", "receipt"]),
     ("Investigate", &["report", "findings", "host", "lookup", "search", "file", "sql"]),

@@ -3,6 +3,7 @@
 pub mod alerts;
 pub mod approval;
 pub mod audit;
+pub mod clamd;
 pub mod cluster;
 pub mod completions;
 pub mod corpus;
@@ -86,6 +87,7 @@ pub async fn run(args: Args, tunnel: Option<Arc<dyn Tunnel>>, bundle: &Bundle) -
         Command::Yara(args) => args.run(),
         Command::Yarac(args) => args.run(),
         Command::Scan(args) => Box::pin(scan::run(args, &mut ctx)).await,
+        Command::Clamd(args) => Box::pin(clamd::run(args, &mut ctx)).await,
         Command::Corpus(command) => Box::pin(corpus::run(command, &mut ctx)).await,
         Command::Storage(command) => Box::pin(storage::run(command, ctx.cluster.tenant(), &mut ctx.out)).await,
         Command::Approval(command) => Box::pin(approval::run(command, &mut ctx)).await,

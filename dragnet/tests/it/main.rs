@@ -9,6 +9,7 @@ mod archives_scan;
 mod bucket_faults;
 mod cells;
 mod certificates;
+mod clamd;
 mod cluster;
 mod content_index;
 mod corpus_fixture;

@@ -26,7 +26,7 @@ pub struct Options {
     skip_invalid: bool,
     /// Follow symbolic links that point outside the rules directory
     #[arg(long)]
-    follow_links: bool,
+    pub follow_links: bool,
     /// Do not read or write the cache of analyzed rules
     #[arg(long)]
     pub no_cache: bool,

@@ -314,17 +314,16 @@ pub(super) fn compile_with_program(
     Ok((artifact, program))
 }
 
-/// Like [`compile_with_program`], but returns the units in the form that scanners load, and the unit of each rule.
+/// Like [`compile_with_program`], but returns the units in the form that scanners load.
 pub(super) fn compile_for_scanners(
     path: &Path,
     options: &Options,
     json: bool,
-) -> Result<(rules::EncodedUnits, rules::Owners)> {
-    let Compiled { artifact, program, skipped, unused, .. } =
-        compile::compile_with(path, options, json, rules::EncodedUnits::from_artifact)?;
-    warn_unused(&unused);
-    describe_skipped(&skipped).into_iter().for_each(notify);
-    Ok((program, rules::all_owners(&artifact)))
+) -> Result<Compiled<rules::EncodedUnits>> {
+    let compiled = compile::compile_with(path, options, json, rules::EncodedUnits::from_artifact)?;
+    warn_unused(&compiled.unused);
+    describe_skipped(&compiled.skipped).into_iter().for_each(notify);
+    Ok(compiled)
 }
 
 fn warn_unused(unused: &[String]) {

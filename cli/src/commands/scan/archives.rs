@@ -1,4 +1,4 @@
-//! The options of `dragnet scan` for looking inside archives.
+//! The options of `dragnet scan` and `dragnet clamd` for looking inside archives.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -13,7 +13,7 @@ use crate::{archive_args::ArchiveLimitArgs, report::UsageError};
 const DEFAULT_MAX_MEMBER_BYTES: u64 = 512 << 20;
 
 #[derive(Debug, clap::Args)]
-pub(super) struct ArchiveArgs {
+pub(crate) struct ArchiveArgs {
     /// Scan each archive as a single file, without unpacking it
     #[arg(long, conflicts_with_all = ["archive_passwords", "ArchiveLimitArgs", "max_member_size"])]
     no_archives: bool,
@@ -23,7 +23,7 @@ pub(super) struct ArchiveArgs {
     #[command(flatten)]
     limits: ArchiveLimitArgs,
     /// Maximum size of one archive member, which is held in memory [default: 512MiB]
-    #[arg(long, value_name = "SIZE", value_parser = types::parse::positive_size, conflicts_with = "on_cluster")]
+    #[arg(long, value_name = "SIZE", value_parser = types::parse::positive_size)]
     max_member_size: Option<u64>,
 }
 
@@ -49,7 +49,7 @@ impl ArchiveArgs {
     }
 
     /// Returns the settings for a local scan. Reads the password file.
-    pub(super) fn unpack(&self) -> Result<Option<Unpack>> {
+    pub(crate) fn unpack(&self) -> Result<Option<Unpack>> {
         let passwords = self.archive_passwords.as_deref().map(Passwords::read).transpose()?.unwrap_or_default();
         let max_member_bytes = self.max_member_size.unwrap_or(DEFAULT_MAX_MEMBER_BYTES);
         Ok(self.limits().map(|limits| Unpack::new(limits, max_member_bytes, Arc::new(passwords))))

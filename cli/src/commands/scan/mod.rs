@@ -20,13 +20,14 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
+use authoring::Compiled;
 use findings::{Finding, Match};
 use local_scan::{FileReport, Outcome, Queue, ScanPlan};
 use scanner::wire::{HashPolicy, Hit, PatternMatch, RuleFailure, Settings, metadata_as_json};
 use types::{ArchiveReport, Digest, Engine, Name, Skipped};
 
+pub(super) use self::archives::ArchiveArgs;
 use self::{
-    archives::ArchiveArgs,
     buckets::{Buckets, ObjectUrl},
     fail_on::FailOn,
     receipt::{Receipt, Unscanned},
@@ -92,7 +93,7 @@ pub struct Args {
     #[command(flatten)]
     fail_on: FailOn,
     /// Scan on a cluster worker, with the cluster's active rulesets
-    #[arg(long, conflicts_with_all = ["rules", "engine", "definitions", "skip_invalid", "follow_links", "no_cache", "threads", "timeout"])]
+    #[arg(long, conflicts_with_all = ["rules", "engine", "definitions", "skip_invalid", "follow_links", "no_cache", "threads", "timeout", "max_member_size"])]
     pub(crate) on_cluster: bool,
     /// Use only this ruleset of the cluster. May be repeated
     #[arg(long = "ruleset", value_name = "NAME", requires = "on_cluster")]
@@ -144,7 +145,7 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
     let scanners = threads.map_or_else(local_scan::cores, NonZeroUsize::get);
     // Start before compiling the rules, so that the first objects are ready for the scanners.
     let mut buckets = (!urls.is_empty()).then(|| Buckets::start(urls, selection, scanners)).transpose()?;
-    let (name, (units, owners)) = match rules {
+    let (name, Compiled { program: units, artifact, .. }) = match rules {
         Some(path) => (super::rules::default_name(path).ok(), compile_for_scanners(path, options, out.is_json())?),
         None => {
             let examples_dir = tempfile::tempdir().context("failed to create a temporary directory")?;
@@ -154,6 +155,8 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
         }
     };
     let name = name.map_or_else(|| "rules".to_owned(), |name: types::Name| name.to_string());
+    let owners = rules::all_owners(&artifact);
+    drop(artifact);
     let plan = ScanPlan {
         programs: crate::dirs::program_cache(&units, options.no_cache || *no_prefilter),
         units,

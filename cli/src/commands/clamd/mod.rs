@@ -1,0 +1,172 @@
+//! `dragnet clamd`: serves ClamAV's clients, and keeps the server's rules current.
+
+mod from_cluster;
+mod from_files;
+
+use std::{net::SocketAddr, num::NonZeroUsize, path::PathBuf, sync::Arc, time::Duration};
+
+use anyhow::{Context as _, Result};
+use clamd::{Config, Listener, Rules, Server, Verdict};
+use clap::ArgGroup;
+use scanner::{Launcher, Sandbox, wire::Settings};
+use tokio::{task::spawn_blocking, time::sleep};
+use types::Name;
+
+use self::{from_cluster::ClusterRules, from_files::FileRules};
+use super::{Context, rules::Options, scan::ArchiveArgs};
+use crate::{report::notify, signals::Interrupt};
+
+/// Interval between checks for new rules.
+const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
+/// The memory limit of a scanner, equal to a worker's default.
+const SCANNER_MEMORY_BYTES: u64 = 2 << 30;
+
+#[derive(Debug, clap::Args)]
+#[command(group = ArgGroup::new("source").required(true), group = ArgGroup::new("address").required(true).multiple(true))]
+#[command(after_help = "\
+Supports PING, VERSION, INSTREAM, IDSESSION and END. Streams are scanned on this machine, and nothing is stored. A \
+stream that was not fully scanned gets an error, never OK. New versions of the rules are loaded within seconds.
+
+Examples:
+  dragnet clamd --rules my-rules/ --socket /run/dragnet/clamd.sock
+  dragnet clamd --ruleset uploads --ruleset webshells --listen 127.0.0.1:3310")]
+pub struct Args {
+    /// YARA rule file, or a directory of them
+    #[arg(long, value_name = "PATH", group = "source")]
+    rules: Option<PathBuf>,
+    /// Use this ruleset of the cluster, with its disabled rules and suppressions. May be repeated
+    #[arg(long = "ruleset", value_name = "NAME", group = "source")]
+    #[arg(conflicts_with_all = ["engine", "definitions", "skip_invalid", "follow_links", "no_cache"])]
+    pub(crate) rulesets: Vec<Name>,
+    /// Unix socket to listen on. Every user who can reach its directory may connect
+    #[arg(long, value_name = "PATH", group = "address")]
+    socket: Option<PathBuf>,
+    /// TCP address to listen on. The protocol has no authentication or encryption
+    #[arg(long, value_name = "IP:PORT", group = "address")]
+    listen: Option<SocketAddr>,
+    /// Maximum size of a stream
+    #[arg(long, value_name = "SIZE", default_value = "100MiB", value_parser = types::parse::positive_size)]
+    max_stream_size: u64,
+    /// Maximum number of open connections. Further clients wait
+    #[arg(long, value_name = "N", default_value = "128")]
+    max_connections: NonZeroUsize,
+    /// Time that a client may be idle, or take to send one request
+    #[arg(long, value_name = "DURATION", default_value = "120s", value_parser = scanner::parse_file_timeout)]
+    client_timeout: Duration,
+    /// Number of streams to scan in parallel [default: one per core]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
+    threads: Option<u16>,
+    /// Timeout for scanning one stream
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = scanner::parse_file_timeout)]
+    timeout: Duration,
+    #[command(flatten)]
+    options: Options,
+    #[command(flatten)]
+    archives: ArchiveArgs,
+}
+
+/// The origin of the rules.
+enum Source<'a> {
+    Files(FileRules<'a>),
+    Cluster(ClusterRules<'a>),
+}
+
+/// A failure to get the current rules.
+enum UpdateError {
+    /// The last rules stay in use.
+    Keep(anyhow::Error),
+    /// The last rules may no longer be used.
+    Withdraw(anyhow::Error),
+}
+
+impl Source<'_> {
+    async fn current(&mut self) -> Result<Rules, UpdateError> {
+        match self {
+            Self::Files(files) => files.current().map_err(UpdateError::Keep),
+            Self::Cluster(cluster) => cluster.current().await,
+        }
+    }
+}
+
+pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
+    let config = config(&args)?;
+    let mut source = match &args.rules {
+        Some(path) => Source::Files(FileRules::new(path, &args.options, ctx.out.is_json())),
+        None => Source::Cluster(ClusterRules::new(&ctx.cluster, &args.rulesets)),
+    };
+    let rules = source.current().await.map_err(|(UpdateError::Keep(error) | UpdateError::Withdraw(error))| error)?;
+    service::process::raise_file_limit();
+    let interrupt = Interrupt::listen()?;
+    let listeners = [args.socket.as_deref().map(Listener::unix), args.listen.map(Listener::tcp)];
+    let listeners = listeners.into_iter().flatten().collect::<Result<_, _>>()?;
+    let server = Arc::new(Server::new(config, rules));
+    let mut serving = spawn_blocking({
+        let server = Arc::clone(&server);
+        move || server.serve(listeners)
+    });
+    tokio::select! {
+        served = &mut serving => return served?.context("failed to start the server's threads"),
+        () = follow(&mut source, &server) => {}
+        _ = interrupt.recv() => {}
+    }
+    server.stop();
+    notify("stopping after the requests that have begun");
+    Ok(serving.await??)
+}
+
+fn config(args: &Args) -> Result<Config> {
+    tempfile::tempfile()
+        .context("failed to create a temporary file for streams; set TMPDIR to a writable directory")?;
+    let launcher =
+        local_scan::launcher(args.timeout, Settings { rules_are_checked: true, ..Settings::default() }, true);
+    Ok(Config {
+        launcher: Launcher { sandbox: Sandbox { memory_limit_bytes: SCANNER_MEMORY_BYTES }, ..launcher },
+        scanners: args.threads.map_or_else(local_scan::cores, usize::from),
+        unpack: args.archives.unpack()?,
+        max_stream_bytes: args.max_stream_size,
+        max_connections: args.max_connections.get(),
+        client_timeout: args.client_timeout,
+        report: log_verdict,
+        report_false_negative: |rule| {
+            notify(format!(
+                "warning: prefilter false negative: rule {rule:?} may have missed streams; please report this bug"
+            ));
+        },
+    })
+}
+
+/// Gives the server each new version of the rules, and logs each change of state. Never returns.
+async fn follow(source: &mut Source<'_>, server: &Server) {
+    let mut logged = String::new();
+    loop {
+        let state = match source.current().await {
+            Ok(rules) => {
+                let state = format!("scanning with {}", rules.version());
+                server.set_rules(Some(rules));
+                state
+            }
+            Err(UpdateError::Keep(error)) => format!("warning: failed to update the rules: {error:#}"),
+            Err(UpdateError::Withdraw(error)) => {
+                server.set_rules(None);
+                format!("error: every stream fails until this is fixed: {error:#}")
+            }
+        };
+        if state != logged {
+            notify(&state);
+            logged = state;
+        }
+        sleep(UPDATE_INTERVAL).await;
+    }
+}
+
+fn log_verdict(verdict: &Verdict) {
+    match verdict {
+        Verdict::Clean => {}
+        Verdict::Matched { ruleset, rule, sha256 } => notify(format!("found: {ruleset}/{rule} in {sha256}")),
+        Verdict::TooLong => notify("not scanned: The stream exceeds --max-stream-size"),
+        Verdict::Incomplete { reason, details } => {
+            let separator = if details.is_empty() { "" } else { ": " };
+            notify(format!("not scanned: {reason}{separator}{}", corpus::display_key(details.as_bytes())));
+        }
+    }
+}

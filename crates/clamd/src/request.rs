@@ -1,0 +1,114 @@
+//! Parses clamd's commands and streams.
+//!
+//! A command starts with `z` and ends with NUL, or starts with `n` and ends with a newline. Its reply ends in the same
+//! way. A stream is a series of chunks, each after its length as a big-endian `u32`, and ends with the length 0.
+
+use std::io::{self, BufRead, ErrorKind, Read as _, Write};
+
+/// More than the length of any supported command.
+const MAX_COMMAND_BYTES: u64 = 32;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Command {
+    Ping,
+    Version,
+    Stream,
+    StartSession,
+    EndSession,
+    Unknown,
+}
+
+#[derive(Debug)]
+pub(crate) enum StreamError {
+    TooLong,
+    /// The client closed the connection or timed out.
+    Incomplete,
+    Write(io::Error),
+}
+
+/// Reads a command, and returns it with the byte that must end its reply.
+pub(crate) fn read_command(input: &mut impl BufRead) -> io::Result<(Command, u8)> {
+    let received = input.fill_buf()?;
+    let terminator = match received.first().ok_or(ErrorKind::UnexpectedEof)? {
+        b'z' => 0,
+        b'n' => b'\n',
+        // Health checks still use the old form, which has no prefix and may have no terminator.
+        _ => {
+            let command = Some(parse(received)).filter(|command| matches!(command, Command::Ping | Command::Version));
+            let length = received.len();
+            input.consume(length);
+            return Ok((command.unwrap_or(Command::Unknown), b'\n'));
+        }
+    };
+    let mut line = Vec::new();
+    input.take(MAX_COMMAND_BYTES).read_until(terminator, &mut line)?;
+    Ok((line[1..].strip_suffix(&[terminator]).map_or(Command::Unknown, parse), terminator))
+}
+
+fn parse(name: &[u8]) -> Command {
+    match name.trim_ascii_end() {
+        b"PING" => Command::Ping,
+        b"VERSION" => Command::Version,
+        b"INSTREAM" => Command::Stream,
+        b"IDSESSION" => Command::StartSession,
+        b"END" => Command::EndSession,
+        _ => Command::Unknown,
+    }
+}
+
+/// Copies a stream's content to `output`, and returns its size. Fails before the chunk that would exceed `max_bytes`.
+pub(crate) fn read_stream(
+    input: &mut impl BufRead,
+    output: &mut impl Write,
+    max_bytes: u64,
+) -> Result<u64, StreamError> {
+    let mut size = 0_u64;
+    loop {
+        let mut header = [0; size_of::<u32>()];
+        input.read_exact(&mut header).map_err(|_| StreamError::Incomplete)?;
+        let mut chunk = input.take(u32::from_be_bytes(header).into());
+        if chunk.limit() == 0 {
+            return output.flush().map(|()| size).map_err(StreamError::Write);
+        }
+        size = size.checked_add(chunk.limit()).filter(|size| *size <= max_bytes).ok_or(StreamError::TooLong)?;
+        while chunk.limit() > 0 {
+            let bytes = chunk.fill_buf().ok().filter(|bytes| !bytes.is_empty()).ok_or(StreamError::Incomplete)?;
+            output.write_all(bytes).map_err(StreamError::Write)?;
+            let length = bytes.len();
+            chunk.consume(length);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const STREAM: &[u8] = b"\0\0\0\x02ab\0\0\0\x01c\0\0\0\0";
+
+    #[test]
+    fn commands_end_as_their_prefix_says() {
+        for (text, expected) in [
+            ("zINSTREAM\0", (Command::Stream, 0)),
+            ("nIDSESSION\r\n", (Command::StartSession, b'\n')),
+            ("PING", (Command::Ping, b'\n')),
+            ("INSTREAM\n", (Command::Unknown, b'\n')),
+            ("zPING\n", (Command::Unknown, 0)),
+            ("nSCAN /etc/passwd\n", (Command::Unknown, b'\n')),
+        ] {
+            assert_eq!(read_command(&mut text.as_bytes()).unwrap(), expected, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn stream_must_be_complete_stored_and_within_the_limit() {
+        let mut content = Vec::new();
+        assert_eq!(read_stream(&mut io::BufReader::with_capacity(1, STREAM), &mut content, 3).unwrap(), 3);
+        assert_eq!(content, b"abc");
+        assert!(matches!(read_stream(&mut { STREAM }, &mut io::sink(), 2), Err(StreamError::TooLong)));
+        assert!(matches!(read_stream(&mut { STREAM }, &mut &mut [0; 2][..], 3), Err(StreamError::Write(_))));
+        for length in 0..STREAM.len() {
+            assert!(matches!(read_stream(&mut &STREAM[..length], &mut io::sink(), 3), Err(StreamError::Incomplete)));
+        }
+    }
+}

@@ -1,0 +1,256 @@
+//! `dragnet clamd` serves ClamAV's clients, follows its rules, and never answers OK without a full scan.
+
+use std::{
+    fs,
+    io::{BufRead as _, BufReader, Read as _, Write as _},
+    net::Shutdown,
+    os::unix::net::UnixStream,
+    path::PathBuf,
+    process::Command,
+};
+
+use rustix::process::{Pid, kill_process};
+use tempfile::TempDir;
+use testkit::{Process, Signal, TIMEOUT, eventually, free_port};
+use types::Digest;
+
+use crate::{
+    cluster::{Cluster, dragnet, stderr, stdout},
+    faults::children_of,
+};
+
+const NEEDLE: &str = "rule needle { strings: $a = \"needle\" condition: $a }\n";
+const THREAD: &str = "rule thread { strings: $a = \"thread\" condition: $a }\n";
+const SLOW: &str =
+    "rule slow { strings: $a = \"slow\" condition: $a and for all i in (0..0xffffffffffff) : (i + #a > 0) }";
+const OK: &str = "stream: OK\n";
+const FOUND: &str = "stream: YARA.needle.UNOFFICIAL FOUND\n";
+
+struct Server {
+    process: Process,
+    dir: TempDir,
+}
+
+impl Server {
+    fn with_rules(rules: &str, flags: &[&str]) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join("rules")).unwrap();
+        fs::write(dir.path().join("rules/a.yar"), rules).unwrap();
+        Self::start(dragnet(&["clamd", "--rules=rules", "--no-cache"]).args(flags), dir)
+    }
+
+    fn start(command: &mut Command, dir: TempDir) -> Self {
+        let mut process = Process::spawn(command.args(["--socket=socket", "--threads=2"]).current_dir(&dir));
+        process.wait_for_log("scanning with");
+        Self { process, dir }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    fn connect(&self, first_bytes: &[u8]) -> BufReader<UnixStream> {
+        let mut socket = UnixStream::connect(self.path("socket")).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+        socket.write_all(first_bytes).unwrap();
+        BufReader::new(socket)
+    }
+
+    /// Sends `bytes` on a new connection, and returns all replies.
+    fn send(&self, bytes: &[u8]) -> String {
+        rest(self.connect(bytes))
+    }
+
+    fn scan(&self, content: impl AsRef<[u8]>) -> String {
+        self.send(&stream(content))
+    }
+}
+
+fn stream(content: impl AsRef<[u8]>) -> Vec<u8> {
+    let chunks = content.as_ref().chunks(1000).chain([&[][..]]);
+    let framed = chunks.flat_map(|chunk| [&u32::try_from(chunk.len()).unwrap().to_be_bytes(), chunk].concat());
+    b"nINSTREAM\n".iter().copied().chain(framed).collect()
+}
+
+fn line(socket: &mut BufReader<UnixStream>) -> String {
+    socket.lines().next().unwrap().unwrap() + "\n"
+}
+
+fn rest(mut socket: BufReader<UnixStream>) -> String {
+    let mut replies = String::new();
+    socket.read_to_string(&mut replies).unwrap();
+    replies
+}
+
+#[test]
+fn answers_single_requests() {
+    let server = Server::with_rules(NEEDLE, &["--max-stream-size=1MiB"]);
+    assert_eq!([server.send(b"zPING\0"), server.send(b"PING\n")], ["PONG\0", "PONG\n"]);
+    assert_eq!(server.send(b"nVERSION\n"), format!("Dragnet {}/rules@1\n", env!("CARGO_PKG_VERSION")));
+    assert_eq!([server.send(b"nSHUTDOWN\n"), server.send(b"nSCAN /\n")], ["UNKNOWN COMMAND\n"; 2]);
+    let largest = "-".repeat((1 << 20) - 6) + "needle";
+    assert_eq!([server.scan(""), server.scan("hay"), server.scan(&largest)], [OK, OK, FOUND]);
+    assert_eq!(server.scan(largest.repeat(3)), "INSTREAM size limit exceeded. ERROR\n");
+}
+
+#[test]
+fn incomplete_scan_is_never_ok() {
+    let server = Server::with_rules(&[NEEDLE, SLOW].concat(), &["--timeout=3s"]);
+    assert_eq!([server.scan("slow"), server.scan("slow needle")], ["stream: A rule failed ERROR\n", FOUND]);
+
+    fs::write(server.path("member"), "needle").unwrap();
+    let zipped = |password: &str| {
+        let zip = Command::new("zip").args(["-P", password, password, "member"]).current_dir(&server.dir).output();
+        assert!(zip.unwrap().status.success());
+        server.scan(fs::read(server.path(&format!("{password}.zip"))).unwrap())
+    };
+    assert_eq!([zipped("infected"), zipped("other")], [FOUND, "stream: An archive was not fully scanned ERROR\n"]);
+
+    let truncated = server.connect(b"nINSTREAM\n\0\0\0\x03hay");
+    truncated.get_ref().shutdown(Shutdown::Write).unwrap();
+    assert_eq!(rest(truncated), "stream: The stream ended early or timed out ERROR\n");
+}
+
+#[test]
+fn session_numbers_its_replies_and_does_not_wait_for_a_slow_stream() {
+    let server = Server::with_rules(&[NEEDLE, SLOW].concat(), &["--timeout=1h"]);
+    let requests = [b"nIDSESSION\n".to_vec(), stream("slow"), b"nPING\n".to_vec(), stream("needle").repeat(300)];
+    let mut session = server.connect(&requests.concat());
+    assert_eq!(line(&mut session), "2: PONG\n");
+    (3..303).for_each(|number| assert_eq!(line(&mut session), format!("{number}: {FOUND}")));
+    assert_eq!(server.send(&[b"nIDSESSION\n", &stream("hay")[..], b"nEND\n"].concat()), format!("1: {OK}"));
+}
+
+#[test]
+fn client_beyond_the_limit_waits_until_a_stalled_one_times_out() {
+    let server = Server::with_rules(NEEDLE, &["--max-connections=1", "--client-timeout=2s"]);
+    let stalled = server.connect(b"nINSTREAM\n\0\0");
+    assert_eq!(server.scan("needle"), FOUND);
+    stalled.get_ref().set_nonblocking(true).unwrap();
+    assert_eq!(rest(stalled), "stream: The stream ended early or timed out ERROR\n");
+}
+
+#[test]
+fn follows_rule_files_within_a_session_and_keeps_the_last_valid_ones() {
+    let mut server = Server::with_rules(NEEDLE, &[]);
+    let mut session = server.connect(b"nIDSESSION\n");
+    let mut is_found = |content| {
+        session.get_ref().write_all(&stream(content)).unwrap();
+        let reply = line(&mut session);
+        assert!(!reply.contains("ERROR"), "{reply}");
+        reply.contains("FOUND")
+    };
+    fs::write(server.path("rules/part.inc"), THREAD).unwrap();
+    fs::write(server.path("rules/b.yar"), "include \"part.inc\"").unwrap();
+    eventually("the new file is loaded", || is_found("thread"));
+    fs::write(server.path("rules/part.inc"), "rule broken {").unwrap();
+    server.process.wait_for_log("rules@2 stays in use");
+    assert!(is_found("thread") && is_found("needle"));
+    fs::remove_file(server.path("rules/b.yar")).unwrap();
+    eventually("the file is dropped", || !is_found("thread"));
+}
+
+#[test]
+fn loads_a_skipped_file_once_its_include_exists() {
+    let mut server = Server::with_rules(THREAD, &["--skip-invalid"]);
+    fs::write(server.path("rules/b.yar"), "include \"late.inc\"").unwrap();
+    server.process.wait_for_log("skipped");
+    fs::write(server.path("rules/late.inc"), NEEDLE).unwrap();
+    eventually("the include is loaded", || server.scan("needle") == FOUND);
+}
+
+#[test]
+fn stream_of_a_client_that_has_gone_is_not_scanned() {
+    let server = Server::with_rules(&[NEEDLE, SLOW].concat(), &["--timeout=1h", "--max-connections=1"]);
+    let holder = server.connect(b"nIDSESSION\n");
+    drop((server.connect(&stream("slow")), holder));
+    assert_eq!(server.scan("needle"), FOUND);
+}
+
+#[test]
+fn survives_dead_scanners_and_finishes_a_begun_request_when_stopped() {
+    let mut server = Server::with_rules(NEEDLE, &[]);
+    let scanners = eventually("both run", || Some(children_of(server.process.id())).filter(|all| all.len() == 2));
+    for pid in scanners {
+        kill_process(Pid::from_raw(pid.cast_signed()).unwrap(), Signal::KILL).unwrap();
+    }
+    assert_eq!([server.scan("needle"), server.scan("hay")], [FOUND, OK]);
+
+    let second = dragnet(&["clamd", "--rules=rules", "--socket=socket"]).current_dir(&server.dir).output().unwrap();
+    assert!(stderr(&second).contains("failed to listen on socket"), "{second:?}");
+
+    let begun = server.connect(b"nIDSESSION\nnINSTREAM\n\0\0\0\x06nee");
+    assert_eq!(server.send(b"nPING\n"), "PONG\n", "connections are accepted in order");
+    server.process.signal(Signal::TERM);
+    eventually("the socket is removed", || !server.path("socket").exists());
+    begun.get_ref().write_all(b"dle\0\0\0\0nPING\n").unwrap();
+    let replies = rest(begun);
+    assert!(replies.contains(&format!("1: {FOUND}")) && replies.contains("2: PONG\n"), "{replies}");
+    assert!(server.process.wait().success());
+}
+
+#[test]
+fn follows_the_rulesets_and_policy_of_its_tenant() {
+    let mut cluster = Cluster::start();
+    let push = |name: &str, text: &str, flag: &str| {
+        let dir = cluster.write_dir(name, &[("a.yar", text)]);
+        cluster.ok(&["rules", "push", dir.to_str().unwrap(), "--name", name, flag]);
+    };
+    push("one", NEEDLE, "--engine=libyara");
+    push("two", "rule never { condition: false }", "--engine=yara-x");
+    push("one", THREAD, "--tenant=other");
+    let missing = cluster.run(&["clamd", "--ruleset=three", "--listen=127.0.0.1:0"]);
+    assert!(stderr(&missing).contains("there is no ruleset three"), "{missing:?}");
+    let mut command = cluster.command(&["clamd", "--ruleset=one", "--ruleset=two"]);
+    let server = Server::start(&mut command, tempfile::tempdir().unwrap());
+    let becomes = |content: &str, reply: &str| eventually(reply, || server.scan(content) == reply);
+    assert_eq!([server.scan("needle"), server.scan("thread")], [FOUND, OK]);
+
+    push("two", THREAD, "--engine=yara-x");
+    becomes("thread", &FOUND.replace("needle", "thread"));
+    cluster.ok(&["rules", "disable", "two", "thread", "--reason=noisy"]);
+    becomes("thread", OK);
+    cluster.ok(&["suppression", "add", "--sha256", &Digest::of(b"needle").to_string(), "--reason=known"]);
+    becomes("needle", OK);
+    assert_eq!(server.scan("another needle"), FOUND);
+    cluster.ok(&["rules", "pause", "one"]);
+    becomes("hay", "stream: The rules are not available ERROR\n");
+    cluster.ok(&["rules", "resume", "one"]);
+    becomes("hay", OK);
+    cluster.ok(&["rules", "disable", "one", "needle", "--reason=noisy"]);
+    becomes("hay", "stream: The rules are not available ERROR\n");
+    cluster.ok(&["rules", "enable", "one", "needle"]);
+    becomes("needles", FOUND);
+
+    cluster.ok(&["suppression", "add", "--sha256", &Digest::of(b"needles").to_string(), "--reason=a", "--expires=15s"]);
+    becomes("needles", OK);
+    cluster.stop();
+    becomes("needles", FOUND);
+}
+
+#[test]
+#[ignore = "needs clamdscan and python3-pyclamd"]
+fn real_clients_understand_the_replies() {
+    let port = free_port();
+    let server = Server::with_rules(NEEDLE, &["--max-stream-size=1MiB", &format!("--listen=127.0.0.1:{port}")]);
+    fs::write(server.path("clamd.conf"), format!("LocalSocket {}\n", server.path("socket").display())).unwrap();
+    fs::write(server.path("large"), vec![0; 2 << 20]).unwrap();
+    fs::create_dir(server.path("files")).unwrap();
+    for number in 0..200 {
+        fs::write(server.path(&format!("files/{number}")), if number == 77 { "needle" } else { "hay" }).unwrap();
+    }
+    let clamdscan = |args: &[&str]| {
+        let flags = ["--config-file=clamd.conf", "--stream"];
+        Command::new("clamdscan").args(flags).args(args).current_dir(&server.dir).output().unwrap()
+    };
+    assert_eq!(["files/0", "files/77", "large"].map(|file| clamdscan(&[file]).status.code().unwrap()), [0, 1, 2]);
+    let all = stdout(&clamdscan(&["--multiscan", "files"]));
+    assert!(all.contains("files/77: YARA.needle.UNOFFICIAL FOUND") && all.contains("Infected files: 1\n"), "{all}");
+
+    let script = format!(
+        "import pyclamd; c = pyclamd.ClamdNetworkSocket('127.0.0.1', {port}); \
+         print(c.ping(), c.scan_stream(b'hay'), c.scan_stream(b'needle'))"
+    );
+    let python = Command::new("/usr/bin/python3").args(["-c", &script]).output().unwrap();
+    assert_eq!(stdout(&python), "True None {'stream': ('FOUND', 'YARA.needle.UNOFFICIAL')}\n", "{python:?}");
+}

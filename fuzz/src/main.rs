@@ -4,6 +4,7 @@
 
 mod analysis;
 mod catalog;
+mod clamd;
 mod cron;
 mod csv_dialect;
 mod ctimes;
@@ -48,6 +49,7 @@ type Check = fn(&[u8]);
 const TARGETS: &[(&str, Check)] = &[
     ("analysis", |data| analysis::check(text(data))),
     ("catalog", catalog::check),
+    ("clamd", clamd::check),
     ("cron", |data| cron::check(text(data))),
     ("csv_dialect", csv_dialect::check),
     ("ctimes", ctimes::check),

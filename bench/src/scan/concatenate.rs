@@ -36,7 +36,7 @@ pub(super) fn rules(source: &Path, dir: &Path, peers: &[Peer], output: &Path) ->
 /// Each file must compile alone, without includes or external variables. It must not repeat the name of an earlier
 /// rule. It may have a global rule only if it is the only file, because that rule would disable the rules from other
 /// files.
-fn select(source: &Path, to: &Path) -> Result<(usize, usize)> {
+pub(super) fn select(source: &Path, to: &Path) -> Result<(usize, usize)> {
     fs::create_dir(to).with_context(|| format!("failed to create {}", to.display()))?;
     let files = rule_files(source)?;
     let (mut seen, mut kept) = (BTreeSet::new(), 0);
@@ -54,7 +54,7 @@ fn select(source: &Path, to: &Path) -> Result<(usize, usize)> {
 }
 
 /// Returns the names of a file's rules, or `None` if the file does not compile on its own.
-fn rule_names(file: &Path) -> Option<BTreeSet<String>> {
+pub(super) fn rule_names(file: &Path) -> Option<BTreeSet<String>> {
     let mut compiler = Compiler::new().ok()?;
     compiler.disable_include_directive();
     let rules = compiler.add_rules_file(file).ok()?.compile_rules().ok()?;

@@ -65,10 +65,11 @@ impl Options<'_> {
 
 pub(super) fn run(options: &Options) -> Result<Vec<Row>> {
     use Benchmark::{
-        Archives, Examples, FewRules, FirstAnswer, FirstHunt, Growth, Memory, Ordinary, Pe, Small, Sources,
+        Archives, Clamd, Examples, FewRules, FirstAnswer, FirstHunt, Growth, Memory, Ordinary, Pe, Small, Sources,
         WholeCommand,
     };
-    if options.only.iter().all(|benchmark| matches!(benchmark, FewRules | FirstHunt | WholeCommand | Archives)) {
+    if options.only.iter().all(|benchmark| matches!(benchmark, FewRules | FirstHunt | WholeCommand | Archives | Clamd))
+    {
         return Ok(Vec::new());
     }
     let dir = tempfile::tempdir().context("failed to create a directory for files and rules")?;

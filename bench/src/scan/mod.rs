@@ -5,6 +5,7 @@
 //! writing findings. It excludes listing the files.
 
 mod archives;
+mod clamd;
 mod command_inputs;
 mod command_report;
 mod command_workloads;
@@ -109,6 +110,8 @@ enum Benchmark {
     WholeCommand,
     /// `dragnet scan` against extracting and running `yara`, and the CPU time and memory of opening archives
     Archives,
+    /// `dragnet clamd` against ClamAV's `clamd`
+    Clamd,
 }
 
 pub(crate) fn run(args: &Args) -> Result<()> {
@@ -149,6 +152,9 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         cores,
     };
     rows.extend(many::run(&options)?);
+    if only.contains(&Benchmark::Clamd) {
+        rows.extend(clamd::run(&options)?);
+    }
     if only.contains(&Benchmark::FirstHunt) {
         rows.push(first_hunt::run(&options, args.whole_command.earlier.as_deref())?);
     }

@@ -6,8 +6,8 @@
 //!                        └──────────────────────────── Verdict ────────────────────────────┘
 //! ```
 //!
-//! The caller loads the rules, and may replace them at any time. A stream is scanned with the rules that are current when
-//! its scan starts.
+//! The caller loads the rules, and may replace them at any time. A stream is scanned with the rules that are current
+//! when its scan starts.
 
 mod connection;
 mod listener;

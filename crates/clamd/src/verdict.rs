@@ -23,7 +23,8 @@ pub struct Ruleset {
 pub struct Rules {
     pub rulesets: Vec<Arc<Ruleset>>,
     pub policy: Arc<Matcher>,
-    /// The cluster time and the local time at which `policy` was read. Its suppressions expire even if it is not replaced.
+    /// The cluster time and the local time at which `policy` was read. Its suppressions expire even if it is not
+    /// replaced.
     pub policy_read_at: Option<(Timestamp, Instant)>,
 }
 

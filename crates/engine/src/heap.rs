@@ -9,8 +9,8 @@ const MAX_HEAP_BLOCK_BYTES: i32 = 32 << 20;
 /// glibc's default for the amount by which the heap grows beyond a request.
 const DEFAULT_PADDING_BYTES: i32 = 128 << 10;
 
-/// Reserves address space for the main thread's heap, and requests huge pages for it. Page faults otherwise take a third
-/// of the time to load rules.
+/// Reserves address space for the main thread's heap, and requests huge pages for it. Page faults otherwise take a
+/// third of the time to load rules.
 ///
 /// The process keeps up to 256 MiB of freed memory afterwards, so this suits commands but not servers. Every step is
 /// only a hint.

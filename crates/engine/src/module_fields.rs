@@ -1,9 +1,9 @@
 //! Keeps libyara's modules from building fields that no rule reads.
 //!
-//! For each file, a module declares hundreds of fields, stores each symbol, import and resource as a tree of heap objects,
-//! and finds each field by comparing its name with all others. That takes far longer than parsing the file. Here, an unused
-//! module does nothing. The others get copies of their declarations without the unused constants and long lists, and
-//! ignore the fields that they cannot find.
+//! For each file, a module declares hundreds of fields, stores each symbol, import and resource as a tree of heap
+//! objects, and finds each field by comparing its name with all others. That takes far longer than parsing the file.
+//! Here, an unused module does nothing. The others get copies of their declarations without the unused constants and
+//! long lists, and ignore the fields that they cannot find.
 //!
 //! This relies on the modules' source, so it applies only to the bundled libyara. Self-checks use all fields.
 #![expect(unsafe_code, reason = "changes the data structures of a C library")]

@@ -220,7 +220,8 @@ impl Program {
         self.load_yara_x_program(units, None)
     }
 
-    /// Returns the cached YARA-X program for `units`. On a miss, loads its `saved` form if there is one, or compiles it.
+    /// Returns the cached YARA-X program for `units`. On a miss, loads its `saved` form if there is one, or compiles
+    /// it.
     pub(crate) fn load_yara_x_program(
         &self,
         units: &[usize],

@@ -20,8 +20,8 @@ pub(crate) struct RawCompiler {
     _library: Yara,
 }
 
-/// Size of the table of a rule's pattern names. libyara has 10,000 buckets, and spends a tenth of its time on clearing them
-/// after each rule.
+/// Size of the table of a rule's pattern names. libyara has 10,000 buckets, and spends a tenth of its time on clearing
+/// them after each rule.
 const PATTERN_NAME_BUCKETS: c_int = 509;
 
 unsafe extern "C" {
@@ -34,7 +34,8 @@ impl RawCompiler {
     pub(crate) fn new(strict_escape: bool) -> Result<Self, String> {
         let library = Yara::new().map_err(|error| format!("failed to initialize libyara: {}", error.kind))?;
         let mut compiler = ptr::null_mut();
-        // SAFETY: libyara is initialised, and the pointers are used only after a successful call. The replaced table is empty.
+        // SAFETY: libyara is initialised, and the pointers are used only after a successful call. The replaced table is
+        // empty.
         unsafe {
             succeeded(yara_sys::yr_compiler_create(&raw mut compiler), "create a compiler")?;
             yara_sys::yr_compiler_set_include_callback(compiler, None, None, ptr::null_mut());

@@ -120,8 +120,9 @@ impl<'a> Lexer<'a> {
         false
     }
 
-    /// Skips whole lines of `ahead`, the text at the current position, up to the first that may open a block comment or a
-    /// multi-line string. All other constructs end with their line. Returns the offset of the first byte not examined.
+    /// Skips whole lines of `ahead`, the text at the current position, up to the first that may open a block comment or
+    /// a multi-line string. All other constructs end with their line. Returns the offset of the first byte not
+    /// examined.
     fn skip_lines(&mut self, ahead: &[u8]) -> usize {
         static OPENERS: LazyLock<[memmem::Finder<'_>; 2]> =
             LazyLock::new(|| ["/*", TRIPLE_QUOTE].map(memmem::Finder::new));

@@ -43,8 +43,8 @@ impl<'a> FileRules<'a> {
         Self { path, options, json, rules, includes, seen, attempted, failed_checks: None }
     }
 
-    /// Returns the current rules. Changed files are loaded once two calls in a row have seen the same, so that an update
-    /// in progress is not.
+    /// Returns the current rules. Changed files are loaded once two calls in a row have seen the same, so that an
+    /// update in progress is not.
     pub(super) fn current(&mut self) -> Result<Rules> {
         let snapshot = self.snapshot();
         let is_settled = mem::replace(&mut self.seen, snapshot) == self.seen;

@@ -13,8 +13,8 @@ use crate::Part;
 /// Maximum number of atoms that YARA-X searches for with Teddy, indexed by the length of the shortest atom.
 const MAX_TEDDY_ATOMS: [usize; 5] =
     if cfg!(target_arch = "aarch64") { [0, 16, 32, 48, 64] } else { [0, 16, 64, 64, 64] };
-/// Number of rules with patterns that are compiled first to count the atoms. It is small, because one regular expression
-/// can have thousands.
+/// Number of rules with patterns that are compiled first to count the atoms. It is small, because one regular
+/// expression can have thousands.
 const FIRST_SAMPLE: usize = 4;
 
 /// The programs in which a unit gets the match lengths of its whole ruleset.

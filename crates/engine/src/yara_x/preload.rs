@@ -1,7 +1,7 @@
 //! Prepares YARA-X programs for the units that earlier scans needed.
 //!
-//! Compiling units as files need them yields many small programs, each of which is another pass over a file. With a list
-//! of likely units, a scanner starts with one program per class instead, and can load it rather than compile it.
+//! Compiling units as files need them yields many small programs, each of which is another pass over a file. With a
+//! list of likely units, a scanner starts with one program per class instead, and can load it rather than compile it.
 
 use rules::SearchMethod;
 use serde::{Deserialize, Serialize};
@@ -39,7 +39,8 @@ impl Program {
             method.get_or_init(|| saved);
         }
         let is_listed = |unit: &usize| self.part_of(*unit) == 0 && preload.units.binary_search(unit).is_ok();
-        // YARA-X evaluates every unit of a program, so a long loop would also run on the files that the prefilter excludes.
+        // YARA-X evaluates every unit of a program, so a long loop would also run on the files that the prefilter
+        // excludes.
         let has_range_loop = |text: &str| rules::mentions(text, &["for"]) && text.contains("..");
         let listed = self.yara_x_units.iter().copied().filter(is_listed);
         let units: Vec<_> = listed.filter(|unit| !has_range_loop(&self.source_of(*unit).text)).collect();

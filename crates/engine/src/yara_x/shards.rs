@@ -1,7 +1,7 @@
 //! Divides a large source into shards that YARA-X can check in parallel.
 //!
-//! A shard is the whole source with the other shards' rules replaced by spaces, so that positions stay the same. It keeps
-//! all imports, and the rules that its own depend on.
+//! A shard is the whole source with the other shards' rules replaced by spaces, so that positions stay the same. It
+//! keeps all imports, and the rules that its own depend on.
 
 use std::ops::RangeInclusive;
 

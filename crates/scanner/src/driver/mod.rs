@@ -372,8 +372,8 @@ impl<T> Driver<T> {
     }
 }
 
-/// Makes the kernel load a batch in parallel, while the scanner works on earlier files. Its own readahead takes over in a
-/// large file.
+/// Makes the kernel load a batch in parallel, while the scanner works on earlier files. Its own readahead takes over in
+/// a large file.
 ///
 /// If the last file is in the page cache, the others are assumed to be there too, which saves a system call for each.
 fn read_ahead<T>(batch: &[ScanInput<T>]) {

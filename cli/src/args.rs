@@ -258,7 +258,7 @@ mod tests {
 
     #[test]
     fn every_noun_works_in_singular_and_plural() {
-        let verbs_and_mass_nouns = "audit lint login man scan search sql status storage triage ui yara yarac";
+        let verbs_and_mass_nouns = "audit clamd lint login man scan search sql status storage triage ui yara yarac";
         let cli = Args::command();
         for name in cli.get_subcommands().map(clap::Command::get_name) {
             let other = match name {

@@ -152,7 +152,10 @@ pub(super) fn add_new_files(incoming: &Path, samples: &[PathBuf]) -> Result<u64>
         // Make each file's content unique, so that no earlier result could apply to it.
         let text = [text, format!("\n# arrived as number {number}\n").into_bytes()].concat();
         let to = dir.join(format!("arrived-{number:02}.txt"));
-        fs::write(&to, text).with_context(|| format!("failed to write {}", to.display()))?;
+        // A listing could otherwise see the file while it is empty, and store it twice.
+        let staged = incoming.with_extension("new");
+        let written = fs::write(&staged, text).and_then(|()| fs::rename(&staged, &to));
+        written.with_context(|| format!("failed to write {}", to.display()))?;
         added += 1;
     }
     Ok(added)

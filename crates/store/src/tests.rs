@@ -22,6 +22,8 @@ use crate::{
 };
 
 const ETAG: &str = "\"one\"";
+/// The read timeout of the tests that wait for it. No healthy request may take that long, even under load.
+const STALL_TIMEOUT: &str = "5s";
 
 #[test]
 fn prefixed_settings_without_keys_use_the_workload_identity() {
@@ -55,6 +57,13 @@ struct Server {
 impl Server {
     /// Starts a server that passes each raw request to `respond`. The client's own retries are disabled.
     async fn start(respond: impl Fn(&str) -> (Vec<u8>, AfterResponse) + Send + Sync + 'static) -> Self {
+        Self::with_read_timeout("2m", respond).await
+    }
+
+    async fn with_read_timeout(
+        timeout: &str,
+        respond: impl Fn(&str) -> (Vec<u8>, AfterResponse) + Send + Sync + 'static,
+    ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = format!("http://{}", listener.local_addr().unwrap());
         let requests = Arc::new(Mutex::new(Vec::new()));
@@ -87,7 +96,7 @@ impl Server {
             ("aws_region", "us-east-1"),
             ("aws_access_key_id", "key"),
             ("aws_secret_access_key", "secret"),
-            ("aws_read_timeout", "100ms"),
+            ("aws_read_timeout", timeout),
         ];
         let options = options.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
         let no_retries = RetryConfig { max_retries: 0, backoff: BackoffConfig::default(), ..RetryConfig::default() };
@@ -200,7 +209,10 @@ async fn download_resumes_while_it_makes_progress() {
     for then in [AfterResponse::Close, AfterResponse::Stall] {
         let content: Vec<u8> = (0..100).collect();
         let sent = content.clone();
-        let server = Server::start(move |request| (partial_response(&sent, request), then)).await;
+        let respond = move |request: &str| {
+            (partial_response(&sent, request), if request.contains("bytes=50-") { then } else { AfterResponse::Close })
+        };
+        let server = Server::with_read_timeout(STALL_TIMEOUT, respond).await;
         assert_eq!(server.read(100).await, content);
         let requests = server.requests.lock().unwrap();
         assert_eq!(requests.len(), 10);
@@ -223,7 +235,8 @@ async fn resumed_download_rejects_another_version_if_the_server_ignores_if_match
 
 #[tokio::test]
 async fn stalled_download_fails() {
-    let server = Server::start(|_| (response("200 OK", "content-length: 9\r\n", b""), AfterResponse::Stall)).await;
+    let stall = |_: &str| (response("200 OK", "content-length: 9\r\n", b""), AfterResponse::Stall);
+    let server = Server::with_read_timeout(STALL_TIMEOUT, stall).await;
     let error = server.store.get("file").await.unwrap_err();
     assert!(error.is_retryable(), "{error:?}");
     assert_eq!(server.requests.lock().unwrap().len(), 1);

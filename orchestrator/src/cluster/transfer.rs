@@ -45,8 +45,8 @@ async fn all_voters_unreachable(replica: &Replica, voters: &[u64]) {
 }
 
 fn most_up_to_date(replica: &Replica, voters: &[u64]) -> Option<u64> {
-    let metrics = replica.raft.metrics();
-    let metrics = metrics.borrow_watched();
+    // `responded_recently` also borrows the metrics. A nested borrow deadlocks if Raft updates them in between.
+    let metrics = replica.raft.metrics().borrow_watched().clone();
     let replication = metrics.replication.as_ref()?;
     let last_contact = metrics.heartbeat.as_ref()?;
     // Break ties by the most recent response.

@@ -133,6 +133,7 @@ spec:
                 - ecs
                 - splunk-hec
                 - slack
+                - s3-tags
                 type: string
               headers:
                 description: |-
@@ -285,6 +286,12 @@ spec:
                 required:
                 - key
                 type: object
+              verdicts:
+                default: false
+                description: |-
+                  Also sends the first verdict of each file, and every change. Of the filter, only `corpora` applies to them.
+                  Requires the format `json` or `splunk-hec`. The format `s3-tags` always writes verdicts, as tags.
+                type: boolean
               webUrl:
                 description: |-
                   Base URL of the web UI, for the links in alerts. Default: the URL of the web server in `spec.web` of the
@@ -303,7 +310,7 @@ spec:
               rule: '!has(self.orchestratorRef) || !has(self.siteRef)'
             - message: set either url or urlFrom
               rule: has(self.url) != has(self.urlFrom)
-            - message: 'secretFrom is required: it holds a webhook''s signing secret, or the token for splunk-hec'
+            - message: 'secretFrom is required: it holds a webhook''s signing secret, the token for splunk-hec, or ACCESS_KEY_ID:SECRET_ACCESS_KEY for s3-tags'
               rule: self.format == 'slack' || has(self.secretFrom)
             - message: the format slack takes only urlFrom, because the URL of a Slack webhook is its secret
               rule: self.format != 'slack' || (!has(self.url) && !has(self.secretFrom))

@@ -148,6 +148,17 @@ spec:
                   type: string
                 maxItems: 64
                 type: array
+              gatingRulesets:
+                description: |-
+                  Names of the rulesets that give each file a verdict. A new file is pending while one of them is missing or
+                  paused. Default: files have no verdicts.
+                items:
+                  maxLength: 63
+                  minLength: 1
+                  type: string
+                maxItems: 16
+                type: array
+                x-kubernetes-list-type: set
               hostPattern:
                 description: |-
                   The part of a file's path that names its host, relative to the URL, such as `collections/*/{host}/`. A change

@@ -11,7 +11,7 @@ use crate::{
     commands::{
         alerts, approval, audit, clamd, cluster, completions, corpus, dataset, feeds, file, findings, host, hunt,
         identity, lint, login, lookup, man, receipt, rules, scan, search, sql, storage, suppression, tenant, token,
-        triage, ui, user, yara,
+        triage, ui, user, verdict, yara,
     },
     parse,
 };
@@ -120,6 +120,9 @@ pub enum Command {
     /// Find stored files by SHA-256, SHA-1, MD5 or path, including clean and deleted ones
     #[command(alias = "lookups")]
     Lookup(lookup::Args),
+    /// Print whether a stored file is clean, or wait until that is known
+    #[command(alias = "verdicts")]
+    Verdict(verdict::Args),
     /// List hosts, and show a host's findings and coverage
     #[command(subcommand, alias = "hosts")]
     Host(host::Command),
@@ -205,6 +208,7 @@ impl Command {
             | Self::Host(_)
             | Self::Hunt(_)
             | Self::Lookup(_)
+            | Self::Verdict(_)
             | Self::Receipt(_)
             | Self::Search(_)
             | Self::Sql(_)

@@ -7,7 +7,7 @@ const GROUPS: [(&str, &[&str]); 8] = [
     ("Scan without a cluster", &["scan", "yara", "yarac", "clamd"]),
     ("Start and log in", &["up", WEB_LOGIN.0, "ui", "login"]),
     ("Add files and rules", &["corpus", "rules", "feeds", "hunt", "receipt"]),
-    ("Investigate", &["report", "findings", "host", "lookup", "search", "file", "sql"]),
+    ("Investigate", &["report", "findings", "host", "lookup", "search", "file", "verdict", "sql"]),
     ("Respond", &["triage", "suppression", "alerts"]),
     ("Control access", &["user", "token", "identity", "approval", "audit"]),
     ("Operate", &["status", "cluster", "storage", "tenant", "dataset", "lint"]),

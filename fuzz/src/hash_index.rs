@@ -26,9 +26,12 @@ pub(crate) fn check(data: &[u8]) {
 
     let entry = FileEntry { key: data.to_vec(), size: 1, etag: String::new() };
     let hashes = ContentHashes::new(Digest::of(data));
-    let identities = Identities {
-        files: vec![Some(Identity { hashes, first_seen: None, modified_at: None, contents: Contents::Unknown })],
-    };
+    let identities = Identities::new(vec![Some(Identity {
+        hashes,
+        first_seen: None,
+        modified_at: None,
+        contents: Contents::Unknown,
+    })]);
     let pack =
         SegmentPlaces::encode(1, 2, &Manifest { files: vec![entry], discriminator: 0 }, &identities).unwrap().bytes;
     let places = block.decode(&pack).unwrap();

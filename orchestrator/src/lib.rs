@@ -42,3 +42,4 @@ mod server;
 mod storage;
 #[cfg(test)]
 pub mod testing;
+mod verdicts;

@@ -198,6 +198,7 @@ static ROUTES: &[Route] = routes! {
     "Reports/GetReport" => read::<v1::GetReportRequest>(WithoutTenant::Invalid),
     "Search/Find" => read::<v1::SearchRequest>(WithoutTenant::Invalid),
     "Search/LookUp" => read::<v1::LookUpFilesRequest>(WithoutTenant::Invalid),
+    "Search/GetVerdict" => read::<v1::GetVerdictRequest>(WithoutTenant::Invalid),
     "Search/ListHosts" => read::<v1::ListHostsRequest>(WithoutTenant::Invalid),
     "Triage/ReadTriage" => read::<v1::ReadTriageRequest>(WithoutTenant::Invalid),
     "Triage/GetTriageHistory" => read::<v1::GetTriageHistoryRequest>(WithoutTenant::Invalid),

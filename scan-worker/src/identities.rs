@@ -134,14 +134,12 @@ mod tests {
         let members = names.iter().map(|name| MemberIdentity { path: vec![(*name).to_owned()], size: 1, hashes });
         let contents =
             Contents::Archive { settings: 1, is_complete: false, expanded_bytes: 2, members: members.collect() };
-        Identities {
-            files: vec![Some(Identity {
-                hashes,
-                first_seen: Some(Timestamp(first_seen)),
-                modified_at: None,
-                contents,
-            })],
-        }
+        Identities::new(vec![Some(Identity {
+            hashes,
+            first_seen: Some(Timestamp(first_seen)),
+            modified_at: None,
+            contents,
+        })])
     }
 
     async fn read(store: &Store) -> Result<StoredIdentities, Error> {

@@ -29,7 +29,7 @@ use crate::{
 
 /// Format version of the work-stealing messages. Increment it after any change to the message types below, including
 /// their nested types.
-const FORMAT: u32 = 7;
+const FORMAT: u32 = 8;
 /// Upper bound on the encoded size of [`StealResults`] without its files.
 const RESULTS_HEADER_BYTES: usize = 128;
 
@@ -177,7 +177,7 @@ mod tests {
         StolenFileResult {
             file: FileOrdinal(file),
             hashes: None,
-            modified_at: None,
+            reads: Default::default(),
             hits: vec![hit],
             archive: None,
             members,

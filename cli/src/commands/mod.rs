@@ -32,6 +32,7 @@ pub mod token;
 pub mod triage;
 pub mod ui;
 pub mod user;
+pub mod verdict;
 pub mod yara;
 
 use std::sync::Arc;
@@ -98,6 +99,7 @@ pub async fn run(args: Args, tunnel: Option<Arc<dyn Tunnel>>, bundle: &Bundle) -
         Command::Host(command) => Box::pin(host::run(command, &mut ctx)).await,
         Command::Report(command) => Box::pin(report::run(command, &mut ctx)).await,
         Command::Search(args) => Box::pin(search::run(args, &mut ctx)).await,
+        Command::Verdict(args) => verdict::run(args, &mut ctx).await,
         Command::Lookup(args) => Box::pin(lookup::run(args, &mut ctx)).await,
         Command::File(command) => Box::pin(file::run(command, &mut ctx)).await,
         Command::Suppression(command) => Box::pin(suppression::run(command, &mut ctx)).await,

@@ -9,7 +9,7 @@ use clap::{
     builder::{PossibleValuesParser, TypedValueParser},
 };
 use client::tokens::{Token, TokenSecret};
-use protocol::INGEST_ROLE;
+use protocol::{INGEST_ROLE, VERDICT_ROLE};
 use serde_json::{Value, json};
 use types::Timestamp;
 
@@ -26,12 +26,17 @@ const EXPIRY_WARNING_MS: u64 = 14 * 24 * 60 * 60 * 1000;
 #[derive(Clone, Copy, Debug)]
 pub enum TokenRole {
     Ingest,
+    Verdict,
     User(Role),
 }
 
 fn token_role() -> impl TypedValueParser<Value = TokenRole> {
-    PossibleValuesParser::new(std::iter::once(INGEST_ROLE).chain(USER_ROLES)).try_map(|name: String| {
-        if name == INGEST_ROLE { Ok(TokenRole::Ingest) } else { name.parse::<Role>().map(TokenRole::User) }
+    PossibleValuesParser::new([INGEST_ROLE, VERDICT_ROLE].into_iter().chain(USER_ROLES)).try_map(|name: String| {
+        match name.as_str() {
+            INGEST_ROLE => Ok(TokenRole::Ingest),
+            VERDICT_ROLE => Ok(TokenRole::Verdict),
+            name => name.parse::<Role>().map(TokenRole::User),
+        }
     })
 }
 
@@ -41,8 +46,8 @@ pub enum Command {
     #[command(after_help = "\
 Only the token goes to standard output. It cannot be shown again, because the cluster stores only its SHA-256.
 
-A token with the role ingest can only send events and upload files. Analysts and higher roles can create one. No token \
-has more rights than its owner had at their last login.
+A token with the role ingest can only send events and upload files, and one with the role verdict can only get \
+verdicts. Analysts and higher roles can create them. No token has more rights than its owner had at their last login.
 
 Examples:
   dragnet token create 'nightly export' --role analyst --expires 30d > token.txt
@@ -84,6 +89,7 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
 async fn create(name: &str, role: Option<TokenRole>, lifetime: Duration, ctx: &mut Context) -> Result<()> {
     let (secret, token) = match role {
         Some(TokenRole::Ingest) => ctx.cluster.create_ingest_token(name, lifetime).await?,
+        Some(TokenRole::Verdict) => ctx.cluster.create_verdict_token(name, lifetime).await?,
         Some(TokenRole::User(role)) => ctx.cluster.create_token(name, Some(role), lifetime).await?,
         None => ctx.cluster.create_token(name, None, lifetime).await?,
     };
@@ -117,10 +123,11 @@ async fn list(ctx: &mut Context) -> Result<()> {
 
 /// Formats a token's role, and the limit that its owner's last role puts on it.
 fn role_text(token: &Token) -> String {
-    let role = if token.ingest_only { INGEST_ROLE } else { token.role.as_str() };
+    let limited = token.ingest_only.then_some(INGEST_ROLE).or(token.verdict_only.then_some(VERDICT_ROLE));
+    let role = limited.unwrap_or(token.role.as_str());
     match token.effective_role {
         Some(effective) if effective == token.role => role.to_owned(),
-        Some(effective) if !token.ingest_only => format!("{role} (limited to {effective})"),
+        Some(effective) if limited.is_none() => format!("{role} (limited to {effective})"),
         Some(_) | None => format!("{role} (suspended)"),
     }
 }
@@ -144,10 +151,12 @@ async fn revoke(id_or_secret: String, ctx: &mut Context) -> Result<()> {
 }
 
 fn to_json(token: &Token) -> Value {
-    let Token { tenant, id, name, owner, role, created_at, expires_at, ingest_only, effective_role } = token;
+    let Token { tenant, id, name, owner, role, created_at, expires_at, ingest_only, verdict_only, effective_role } =
+        token;
     json!({
         "tenant": tenant.to_string(), "id": id, "name": name, "owner": owner, "role": role.as_str(),
         "created_at_ms": created_at.0, "expires_at_ms": expires_at.0, "ingest_only": ingest_only,
+        "verdict_only": verdict_only,
         "effective_role": effective_role.map(Role::as_str)
     })
 }
@@ -166,6 +175,7 @@ mod tests {
             created_at: Timestamp(1),
             expires_at: Timestamp(2),
             ingest_only,
+            verdict_only: false,
             effective_role,
         }
     }
@@ -187,7 +197,7 @@ mod tests {
     fn ingest_token_is_an_analyst_token_in_json() {
         let expected = json!({
             "tenant": "default", "id": "3fa85f6457174562", "name": "sender", "owner": "ada", "role": "analyst",
-            "created_at_ms": 1, "expires_at_ms": 2, "ingest_only": true, "effective_role": null
+            "created_at_ms": 1, "expires_at_ms": 2, "ingest_only": true, "verdict_only": false, "effective_role": null
         });
         assert_eq!(to_json(&analyst_token(true, None)), expected);
     }

@@ -72,6 +72,7 @@ by_key!(
     DeleteDestinationRequest.key,
     TestDestinationRequest.key,
     ReplayDestinationRequest.key,
+    GetVerdictRequest.corpus,
     ApproveDestinationRequest.key,
     PutFeedRequest.key,
     DeleteFeedRequest.key,

@@ -23,9 +23,9 @@ pub(crate) struct Endpoint {
     key: DestinationKey,
     spec: DestinationSpec,
     web_url: Option<String>,
-    secrets: DestinationSecrets,
+    pub(crate) secrets: DestinationSecrets,
     secret_headers: HeaderMap,
-    client: Client,
+    pub(crate) client: Client,
     /// Set if the receiver is Splunk.
     collector: Option<Collector>,
 }

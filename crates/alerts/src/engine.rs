@@ -16,7 +16,7 @@ use tokio::{
     task::{AbortHandle, JoinSet},
     time::{Instant, sleep, timeout},
 };
-use types::{DestinationKey, FindingPolicy};
+use types::{CorpusKey, DestinationKey, DestinationSpec, FindingPolicy};
 
 use crate::{
     Host, Status, counter,
@@ -27,6 +27,7 @@ use crate::{
     response::Attempt,
     sender::Sender,
     shared::{Context, Shared, Signal},
+    verdicts::{Bucket, VerdictSender},
 };
 
 /// Minimum interval between checks of the replicated state, which can change thousands of times per second.
@@ -37,6 +38,8 @@ const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_CONCURRENT_TESTS: usize = 16;
 /// Time after sending a test alert by which Splunk must confirm that it was indexed. A user is waiting for the result.
 const TEST_CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(20);
+/// Timeout for checking a bucket. Other changes of destinations and feeds wait for it.
+const BUCKET_CHECK_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Delivers the alerts of all tenants.
 pub struct Engine {
@@ -48,7 +51,7 @@ pub struct Engine {
 struct Task {
     /// Indexed by [`Lane`].
     lanes: Arc<[Shared; 2]>,
-    handles: [AbortHandle; 2],
+    handles: [AbortHandle; 3],
     severities: SeverityWatch,
 }
 
@@ -94,8 +97,8 @@ pub enum TestError {
 impl Engine {
     /// Creates an engine. Links in alerts point to `web_url`, unless the destination sets its own web UI address.
     pub fn new(host: Arc<dyn Host>, store: Store, keyring: Keyring, web_url: Option<String>, proxy: Proxy) -> Self {
-        let (sender_readers, counter_readers) = (Reader::for_lanes(store.clone()), Reader::for_lanes(store));
-        let context = Arc::new(Context { host, sender_readers, counter_readers, keyring, web_url, proxy });
+        let (sender_readers, counter_readers) = (Reader::for_lanes(store.clone()), Reader::for_lanes(store.clone()));
+        let context = Arc::new(Context { host, sender_readers, counter_readers, store, keyring, web_url, proxy });
         Self { context, running: Mutex::default(), tests: Semaphore::new(MAX_CONCURRENT_TESTS) }
     }
 
@@ -130,12 +133,15 @@ impl Engine {
             let destination = state.destination(key)?;
             let observed = observed.filter(|(generation, ..)| *generation == destination.generation);
             let (_, observed, last_loss) = observed.unwrap_or_default();
-            Some(Status { last_loss, ..Status::new(destination, state.alerts(&key.tenant)?, observed) })
+            Some(
+                Status { last_loss, ..Status::new(destination, state.alerts(&key.tenant)?, observed) }
+                    .with_verdicts(state, key),
+            )
         })
     }
 
     /// Sends one test alert, without retries. Works even if the destination is paused. The alert is not included in the
-    /// destination's delivery counts.
+    /// destination's delivery counts. For a destination that writes tags, [checks its bucket](Self::check_bucket).
     pub async fn test(&self, key: &DestinationKey) -> Result<TestOutcome, TestError> {
         let _permit = self.tests.try_acquire().map_err(|_| TestError::Busy)?;
         let spec = self.context.host.read(|state| {
@@ -145,6 +151,15 @@ impl Engine {
         let alert = Arc::new(Alert { at: self.context.host.now(), subject: Subject::Test });
         let (id, started) = (alert.id(key.tenant.0.as_str()).to_string(), Instant::now());
         let attempt = match Endpoint::open(&self.context, key, &spec).await {
+            Ok(_) if spec.writes_tags() => match self.check_bucket(key, &spec).await {
+                Ok(()) => Attempt {
+                    reply: Reply::Accepted,
+                    http_status: Some(200),
+                    message: String::new(),
+                    retry_after: None,
+                },
+                Err(message) => Attempt::unavailable(message),
+            },
             Ok(endpoint) => endpoint.send(vec![alert], sleep(TEST_CONFIRMATION_TIMEOUT)).await,
             Err(message) => Attempt::unavailable(message),
         };
@@ -153,6 +168,18 @@ impl Engine {
             lanes.iter().for_each(|shared| shared.signal.send_modify(|signal| signal.passed_tests += 1));
         }
         Ok(TestOutcome { id, http_status: attempt.http_status, error, elapsed: started.elapsed() })
+    }
+
+    /// Checks that a destination that writes tags can reach its corpus's bucket, and that the bucket has versioning.
+    /// The caller must have an administrator's approval. The error is a message for users.
+    pub async fn check_bucket(&self, key: &DestinationKey, spec: &DestinationSpec) -> Result<(), String> {
+        let Some(name) = spec.tagged_corpus() else { return Ok(()) };
+        let corpus = CorpusKey { tenant: key.tenant.clone(), name: name.clone() };
+        let url = self.context.host.read(|state| Some(state.gate(state.corpus_id(&corpus)?)?.corpus.spec.url.clone()));
+        let url = url.ok_or_else(|| format!("corpus {name} does not exist, or has no gating ruleset"))?;
+        let endpoint = Endpoint::open(&self.context, key, spec).await?;
+        let checked = timeout(BUCKET_CHECK_TIMEOUT, Bucket::new(&endpoint, &url)?.check_versioning()).await;
+        checked.map_err(|_| format!("{} did not respond in time; check the URL", spec.origin))?
     }
 
     /// Starts, wakes and stops delivery tasks to match the destinations in the replicated state.
@@ -180,14 +207,17 @@ impl Engine {
 
     fn spawn(&self, tasks: &mut JoinSet<()>, key: &DestinationKey, generation: u64) -> Task {
         let lanes = Arc::new(Shared::of_lanes(key, generation));
-        let handles = Lane::ALL.map(|lane| {
+        let [retroactive, live] = Lane::ALL.map(|lane| {
             let (context, lanes) = (Arc::clone(&self.context), Arc::clone(&lanes));
             tasks.spawn(async move {
                 let own = &lanes[lane as usize];
                 tokio::join!(Box::pin(Sender::new(&context, own).run()), Box::pin(counter::run(&context, own)));
             })
         });
-        Task { lanes, handles, severities: SeverityWatch::default() }
+        let (context, shared) = (Arc::clone(&self.context), Arc::clone(&lanes));
+        let verdicts = tasks
+            .spawn(async move { Box::pin(VerdictSender::new(&context, &shared[Lane::Live as usize]).run()).await });
+        Task { lanes, handles: [retroactive, live, verdicts], severities: SeverityWatch::default() }
     }
 
     fn lanes(&self, key: &DestinationKey) -> Option<Arc<[Shared; 2]>> {

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use findings::Finding;
 use futures::future::BoxFuture;
-use scheduling::{Progress, State};
+use scheduling::{Progress, State, VerdictCommand};
 use tokio::sync::watch;
-use types::{DestinationKey, Tenant, Timestamp};
+use types::{CorpusId, DestinationKey, Tenant, Timestamp};
 
 use crate::Replacements;
 
@@ -37,6 +37,9 @@ pub trait Host: Send + Sync {
     /// Commits a destination's delivery progress to the Raft log and applies it. After an error, the progress may or
     /// may not have been committed.
     fn commit(&self, progress: Progress) -> BoxFuture<'_, Result<(), String>>;
+
+    /// Like [`Self::commit`], for the delivery of a corpus's verdicts.
+    fn commit_verdicts(&self, corpus: CorpusId, command: VerdictCommand) -> BoxFuture<'_, Result<(), String>>;
 
     /// Commits and applies that a destination's receiver responded with 410 Gone, which pauses the destination.
     ///

@@ -94,7 +94,11 @@ fn summarize(tallies: &mut Tallies, candidate: &Candidate) -> bool {
         Subject::Unscanned { file, .. } => {
             (tally.version, tally.unscanned) = (RulesetVersion(file.version), tally.unscanned + 1);
         }
-        Subject::Triage(_) | Subject::CapNotice(_) | Subject::RetrohuntSummary(_) | Subject::Test => {}
+        Subject::Triage(_)
+        | Subject::Verdict(_)
+        | Subject::CapNotice(_)
+        | Subject::RetrohuntSummary(_)
+        | Subject::Test => {}
     }
     if let Some(rule) = rule_of(candidate)
         && (tally.rules.len() < Tallies::MAX_RULES_PER_HUNT || tally.rules.contains_key(rule))

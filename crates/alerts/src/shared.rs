@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use outbound::{Keyring, Proxy};
 use scheduling::{Cursor, Destination, Lane, Outbox, State};
+use store::Store;
 use tokio::sync::watch;
 use types::DestinationKey;
 
@@ -19,6 +20,7 @@ pub(crate) struct Context {
     /// retrohunt nor counting a backlog delays live alerts.
     pub(crate) sender_readers: [Reader; 2],
     pub(crate) counter_readers: [Reader; 2],
+    pub(crate) store: Store,
     pub(crate) keyring: Keyring,
     /// The default address of the web UI.
     pub(crate) web_url: Option<String>,
@@ -69,6 +71,8 @@ pub(crate) struct Observed {
     /// The number of times that `count` was discarded.
     pub(crate) recounts: u64,
     pub(crate) failure: Option<Failure>,
+    /// The failure of the destination's sender of verdicts, which shares the state of [`Lane::Live`].
+    pub(crate) verdict_failure: Option<Failure>,
 }
 
 impl Shared {

@@ -51,6 +51,7 @@ pub const RPC_RULES: &[RpcRule] = &[
     tenant_scoped("Search/Find", ANALYST_ROLES),
     tenant_scoped("Search/LookUp", ANALYST_ROLES),
     tenant_scoped("Search/ListHosts", ANALYST_ROLES),
+    tenant_scoped("Search/GetVerdict", ANALYST_ROLES),
     tenant_scoped("Discovery/NotifyChanges", ANALYST_ROLES),
     tenant_scoped("Scan/HuntAgain", &[Analyst, Curator, Admin, Worker]),
     tenant_scoped("Scan/ListFindings", ANALYST_ROLES),

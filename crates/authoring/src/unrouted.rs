@@ -10,7 +10,7 @@ use client::{
 };
 use findings::Matcher;
 use serde::Serialize;
-use types::{AlertFilter, Name, RulesetArtifact};
+use types::{AlertFilter, AlertFormat, Name, RulesetArtifact};
 use utoipa::ToSchema;
 
 use crate::catalog::units_by_source;
@@ -69,7 +69,8 @@ impl Routes {
             let is_active = !matches!(status.state, DeliveryState::AwaitingApproval | DeliveryState::Paused);
             Route { destination: name, filter: settings.filter, is_active }
         };
-        let routes = destinations.into_iter().map(route).collect();
+        let routes =
+            destinations.into_iter().filter(|it| it.settings.format != AlertFormat::S3Tags).map(route).collect();
         Ok(Some(Self::new(ruleset, &corpora, routes, cluster.policy().await?.matcher)))
     }
 

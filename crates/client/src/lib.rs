@@ -61,6 +61,7 @@ pub mod text;
 pub mod tokens;
 pub mod triage;
 mod users;
+pub mod verdicts;
 mod watch;
 
 pub use cluster::Cluster;

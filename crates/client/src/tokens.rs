@@ -7,7 +7,7 @@ use std::{fmt, str::FromStr, time::Duration};
 use auth::identity::Role;
 use futures::future::BoxFuture;
 use protocol::{
-    Channel, ConvertError, INGEST_ROLE,
+    Channel, ConvertError, INGEST_ROLE, VERDICT_ROLE,
     client::Error as CallError,
     v1::{self, tokens_client::TokensClient},
 };
@@ -48,6 +48,8 @@ pub struct Token {
     pub expires_at: Timestamp,
     /// Whether the token can only send events and upload files. Its role is then `analyst`.
     pub ingest_only: bool,
+    /// Whether the token can only get verdicts.
+    pub verdict_only: bool,
     /// The lower of `role` and the owner's last role. `None` if the token is suspended because its owner has no role.
     pub effective_role: Option<Role>,
 }
@@ -83,6 +85,15 @@ impl Cluster {
         Box::pin(async move { self.register_token(name, INGEST_ROLE, lifetime).await.map_err(explain_unknown_role) })
     }
 
+    /// Creates a token that can only get verdicts. The caller must be at least an analyst.
+    pub fn create_verdict_token<'a>(
+        &'a self,
+        name: &'a str,
+        lifetime: Duration,
+    ) -> BoxFuture<'a, Result<(TokenSecret, Token)>> {
+        Box::pin(async move { self.register_token(name, VERDICT_ROLE, lifetime).await.map_err(explain_unknown_role) })
+    }
+
     async fn register_token(&self, name: &str, role: &str, lifetime: Duration) -> Result<(TokenSecret, Token)> {
         let secret = TokenSecret::generate(self.tenant().clone());
         let request = v1::CreateTokenRequest {
@@ -115,14 +126,19 @@ impl Cluster {
         })
     }
 
-    /// Looks up a token in the tenant that `secret` names. The caller must enforce [`Token::ingest_only`].
+    /// Looks up a token in the tenant that `secret` names. The caller must enforce [`Token::ingest_only`] and
+    /// [`Token::verdict_only`].
     ///
     /// The client must have the role `router`, and must not be calling on behalf of a user.
     pub fn token_status<'a>(&'a self, secret: &'a TokenSecret) -> BoxFuture<'a, Result<TokenStatus>> {
         Box::pin(async move {
             let sha256 = secret.digest().as_bytes().to_vec();
-            let request =
-                v1::LookUpTokenRequest { tenant: secret.tenant.to_string(), sha256, enforces_ingest_only: true };
+            let request = v1::LookUpTokenRequest {
+                tenant: secret.tenant.to_string(),
+                sha256,
+                enforces_ingest_only: true,
+                enforces_verdict_only: true,
+            };
             let call = async |channel: Channel, request| TokensClient::new(channel).look_up_token(request).await;
             match self.call_new_service("look up the token", request, call).await {
                 Err(error) if error.kind() == ErrorKind::Unsupported => Ok(TokenStatus::Unknown),
@@ -157,11 +173,11 @@ impl Cluster {
     }
 }
 
-/// Replaces the error of a release that lacks ingest-only tokens with one that says so.
+/// Replaces the error of a release that lacks ingest-only or verdict-only tokens with one that says so.
 fn explain_unknown_role(error: Error) -> Error {
     if matches!(&error, Error::Request { source: CallError::Rejected(status), .. } if status.message() == UNKNOWN_ROLE)
     {
-        return Error::Unsupported { operation: "create an ingest-only token".to_owned() };
+        return Error::Unsupported { operation: "create a token with this role".to_owned() };
     }
     error
 }
@@ -174,8 +190,18 @@ fn parse_status(response: v1::LookUpTokenResponse) -> Result<TokenStatus> {
 }
 
 fn parse_token(wire: v1::ApiToken) -> Result<Token> {
-    let v1::ApiToken { tenant, id, name, owner, role, created_at_ms, expires_at_ms, ingest_only, effective_role } =
-        wire;
+    let v1::ApiToken {
+        tenant,
+        id,
+        name,
+        owner,
+        role,
+        created_at_ms,
+        expires_at_ms,
+        ingest_only,
+        verdict_only,
+        effective_role,
+    } = wire;
     let tenant = tenant.parse().ok().ok_or_else(ConvertError::missing("tenant"))?;
     let role = user_role(&role).ok_or_else(ConvertError::missing("role"))?;
     let effective_role = match effective_role.as_str() {
@@ -184,7 +210,7 @@ fn parse_token(wire: v1::ApiToken) -> Result<Token> {
         text => Some(user_role(text).ok_or_else(ConvertError::missing("effective_role"))?),
     };
     let (created_at, expires_at) = (Timestamp(created_at_ms), Timestamp(expires_at_ms));
-    Ok(Token { tenant, id, name, owner, role, created_at, expires_at, ingest_only, effective_role })
+    Ok(Token { tenant, id, name, owner, role, created_at, expires_at, ingest_only, verdict_only, effective_role })
 }
 
 fn user_role(text: &str) -> Option<Role> {

@@ -30,7 +30,7 @@ use crate::{OrchestratorRef, SiteRef, schemas};
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = ("!has(self.orchestratorRef) || !has(self.siteRef)", "set either orchestratorRef or siteRef, not both"))]
 #[x_kube(validation = ("has(self.url) != has(self.urlFrom)", "set either url or urlFrom"))]
-#[x_kube(validation = ("self.format == 'slack' || has(self.secretFrom)", "secretFrom is required: it holds a webhook's signing secret, or the token for splunk-hec"))]
+#[x_kube(validation = ("self.format == 'slack' || has(self.secretFrom)", "secretFrom is required: it holds a webhook's signing secret, the token for splunk-hec, or ACCESS_KEY_ID:SECRET_ACCESS_KEY for s3-tags"))]
 #[x_kube(validation = ("self.format != 'slack' || (!has(self.url) && !has(self.secretFrom))", "the format slack takes only urlFrom, because the URL of a Slack webhook is its secret"))]
 pub struct AlertDestinationSpec {
     /// Orchestrator that sends the alerts. Default: the only Orchestrator in the namespace.
@@ -73,6 +73,10 @@ pub struct AlertDestinationSpec {
     /// Also sends an event for each change to the state, note or assignee of a selected finding.
     #[serde(default)]
     pub triage: bool,
+    /// Also sends the first verdict of each file, and every change. Of the filter, only `corpora` applies to them.
+    /// Requires the format `json` or `splunk-hec`. The format `s3-tags` always writes verdicts, as tags.
+    #[serde(default)]
+    pub verdicts: bool,
     /// Includes the matched bytes in alerts.
     #[serde(default)]
     pub include_matches: bool,
@@ -105,6 +109,7 @@ pub enum AlertFormat {
     Ecs,
     SplunkHec,
     Slack,
+    S3Tags,
 }
 
 // This type has no doc comment, because in the CRD schema it would replace the description of every field of this type.

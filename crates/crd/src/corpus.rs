@@ -93,6 +93,11 @@ pub struct CorpusSpec {
     #[schemars(length(max = 256))]
     #[x_kube(validation = ("self.contains('{host}')", "hostPattern must contain {host}, as in collections/*/{host}/"))]
     pub host_pattern: Option<String>,
+    /// Names of the rulesets that give each file a verdict. A new file is pending while one of them is missing or
+    /// paused. Default: files have no verdicts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16), inner(length(min = 1, max = 63)), extend("x-kubernetes-list-type" = "set"))]
+    pub gating_rulesets: Vec<String>,
     /// Names of the BatchDatasets in which scanned files are looked up. The datasets must be in this namespace, or in
     /// the Site's namespace if `siteRef` is set. If several datasets contain a file, rules see the values from the
     /// first such dataset in this list.

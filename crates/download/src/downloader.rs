@@ -13,7 +13,7 @@ use futures::{
     StreamExt as _, TryStreamExt as _,
     stream::{self, BoxStream},
 };
-use store::{Entry, Read, ReadEvent, ReadObserver, Store};
+use store::{Entry, Read, ReadEvent, ReadObserver, Store, Version};
 use tracing::warn;
 
 use crate::{Usage, concurrency::Concurrency, hedge::Hedger, memfd};
@@ -27,8 +27,8 @@ const MAX_CONCURRENT_RANGES: usize = 16;
 #[derive(Debug)]
 pub struct Downloaded {
     pub file: File,
-    /// The response's `Last-Modified` in Unix milliseconds, if it had one.
-    pub modified_ms: Option<u64>,
+    /// The version that the responses described.
+    pub version: Version,
 }
 
 /// The reason why an object was not downloaded.
@@ -75,11 +75,11 @@ impl Downloader {
     ///
     /// The file has the listed size, and never mixes two versions.
     pub async fn download(&self, entry: &Entry, usage: &Usage) -> Result<File, Failure> {
-        Ok(self.download_with_time(entry, usage).await?.file)
+        Ok(self.download_with_version(entry, usage).await?.file)
     }
 
-    /// Like [`Downloader::download`], but also returns the object's modification time. That costs no further request.
-    pub async fn download_with_time(&self, entry: &Entry, usage: &Usage) -> Result<Downloaded, Failure> {
+    /// Like [`Downloader::download`], but also returns the object's version. That costs no further request.
+    pub async fn download_with_version(&self, entry: &Entry, usage: &Usage) -> Result<Downloaded, Failure> {
         // The second attempt reads the whole object at once, in case the server does not support ranges.
         let attempt = |is_first| self.read(entry, if is_first { RANGE_BYTES } else { u64::MAX }, usage);
         match self.try_twice(&entry.key, attempt).await {
@@ -125,14 +125,14 @@ impl Downloader {
     }
 
     async fn read(&self, entry: &Entry, range_bytes: u64, usage: &Usage) -> Result<Downloaded, AttemptError> {
-        let (file, modified_ms) = (memfd::create(entry.bytes)?, OnceLock::new());
-        let read_range = |range| self.read_range(entry, range, &file, &modified_ms, usage);
+        let (file, version) = (memfd::create(entry.bytes)?, OnceLock::new());
+        let read_range = |range| self.read_range(entry, range, &file, &version, usage);
         stream::iter(ranges(entry.bytes, range_bytes))
             .map(Ok)
             .try_for_each_concurrent(MAX_CONCURRENT_RANGES, read_range)
             .await?;
         memfd::seal(&file);
-        Ok(Downloaded { file, modified_ms: modified_ms.into_inner().flatten() })
+        Ok(Downloaded { file, version: version.into_inner().unwrap_or_default() })
     }
 
     async fn read_range(
@@ -140,7 +140,7 @@ impl Downloader {
         entry: &Entry,
         range: Range<u64>,
         file: &File,
-        modified_ms: &OnceLock<Option<u64>>,
+        first: &OnceLock<Version>,
         usage: &Usage,
     ) -> Result<(), AttemptError> {
         let _permit = self.concurrency.acquire().await;
@@ -150,7 +150,10 @@ impl Downloader {
             let part = (bytes < entry.bytes).then(|| range.clone());
             let (version, read) = self.store.read_range_if_unchanged(entry, part, Some(self.observer(usage))).await?;
             let content = content(read)?;
-            modified_ms.get_or_init(|| version.modified_ms());
+            // Two versions can have the same ETag.
+            if first.get_or_init(|| version.clone()).id != version.id {
+                return Err(AttemptError::Final(Failure::Gone));
+            }
             write(content, file, range.clone(), usage).await
         };
         self.hedger.run(bytes, || !self.concurrency.is_throttled(), request).await?;
@@ -273,10 +276,10 @@ mod tests {
         objects.put(&key, old.clone().into()).await.unwrap();
         let entry = downloader.store().entries().next().await.unwrap().unwrap();
 
-        let Downloaded { file, modified_ms } = downloader.download_with_time(&entry, &usage).await.unwrap();
+        let Downloaded { file, version } = downloader.download_with_version(&entry, &usage).await.unwrap();
         assert!(read_all(file) == old);
         let modified_secs = objects.head(&key).await.unwrap().last_modified.timestamp();
-        assert_eq!(modified_ms, Some(modified_secs.cast_unsigned() * 1000));
+        assert_eq!(version.modified_ms(), Some(modified_secs.cast_unsigned() * 1000));
         assert_eq!(usage.bytes(), 11 << 20);
 
         objects.put(&key, vec![0; old.len()].into()).await.unwrap();

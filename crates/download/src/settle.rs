@@ -32,7 +32,7 @@ impl Downloader {
         }
         let failure = match save(content, returned.bytes, entry.bytes, usage).await {
             Ok((file, size)) if size == entry.bytes => {
-                return Ok(Downloaded { file, modified_ms: returned.modified_ms() });
+                return Ok(Downloaded { file, version: returned });
             }
             Ok(_) => Failure::Unreadable(SHORTER.to_owned()),
             Err(AttemptError::Final(Failure::TooLarge)) => Failure::Unsettled(LONGER.to_owned()),

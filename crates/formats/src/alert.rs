@@ -3,7 +3,7 @@
 use std::fmt;
 
 use findings::{Finding, FindingId};
-use types::{Digest, Exception, Timestamp};
+use types::{Digest, Exception, FileVerdict, Timestamp};
 
 use crate::{RequestOptions, TriageChange, link};
 
@@ -27,6 +27,7 @@ pub enum Subject {
         discovery: Discovery,
     },
     Triage(Box<TriageChange>),
+    Verdict(Box<VerdictChange>),
     CapNotice(CapNotice),
     RetrohuntSummary(RetrohuntSummary),
     /// A test that a user requested.
@@ -58,6 +59,26 @@ pub struct UnscannedFile {
     /// File size in bytes.
     pub size: u64,
     pub exception: Exception,
+}
+
+/// The first or a changed verdict of one version of a file.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct VerdictChange {
+    pub verdict: FileVerdict,
+    /// Orders the verdicts of one version of a file.
+    pub sequence: u64,
+    pub corpus: String,
+    /// The file's path relative to the corpus's URL.
+    pub key: Vec<u8>,
+    /// The file's location, as in [`Finding::path`].
+    pub path: Vec<u8>,
+    /// File size in bytes.
+    pub size: u64,
+    /// The ETag, without quotes.
+    pub etag: String,
+    pub version_id: Option<String>,
+    /// `None` if the file was not read.
+    pub sha256: Option<Digest>,
 }
 
 /// A notice that a rule exceeded the destination's hourly cap, with the number of findings that were held back.
@@ -122,6 +143,11 @@ impl Alert {
             ),
             // The time is part of the ID, because a restored cluster reuses the revisions since its backup.
             Subject::Triage(change) => id(&[change.finding_id.as_bytes()], &[change.revision, self.at.0]),
+            Subject::Verdict(file) => {
+                let version = file.version_id.as_deref().unwrap_or_default().as_bytes();
+                let verdict = file.verdict.as_str().as_bytes();
+                id(&[file.corpus.as_bytes(), &file.key, file.etag.as_bytes(), version, verdict], &[file.sequence])
+            }
             // The counts are part of the ID. If a count grows before a retry, the updated notice gets a new ID, so the
             // receiver does not drop it as a duplicate.
             Subject::CapNotice(notice) => {
@@ -148,6 +174,7 @@ impl Subject {
             Self::Finding { .. } => "finding",
             Self::Unscanned { .. } => "unscanned_file",
             Self::Triage(_) => "triage",
+            Self::Verdict(_) => "file_verdict",
             Self::CapNotice(_) => "cap_notice",
             Self::RetrohuntSummary(_) => "retrohunt_summary",
             Self::Test => "test",

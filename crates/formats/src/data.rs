@@ -47,6 +47,18 @@ pub(crate) fn of(event: &Event<'_>) -> Map<String, Value> {
             ("size", file.size.into()),
             ("reason", file.exception.as_str().into()),
         ]),
+        Body::Verdict(file) => fields([
+            ("verdict", file.verdict.as_str().into()),
+            ("sequence", file.sequence.into()),
+            ("corpus", file.corpus.as_str().into()),
+            ("key", text::path(&file.key).into()),
+            ("path", text::path(&file.path).into()),
+            ("path_hex", path_hex(&file.path).into()),
+            ("size", file.size.into()),
+            ("etag", file.etag.as_str().into()),
+            ("version_id", file.version_id.as_deref().into()),
+            ("sha256", file.sha256.map(|sha256| sha256.to_string()).into()),
+        ]),
         Body::CapNotice(notice) => fields([
             ("ruleset", notice.ruleset.as_str().into()),
             ("rule", notice.rule.as_str().into()),

@@ -20,7 +20,11 @@ pub(crate) fn document(event: &Event<'_>) -> Value {
     let file = match event.body {
         Body::Finding(finding) => file(&finding.path, finding.size, Some(finding.sha256)),
         Body::Unscanned(unscanned) => file(&unscanned.path, unscanned.size, None),
-        Body::UnknownFinding(_) | Body::CapNotice(_) | Body::RetrohuntSummary(_) | Body::Test { .. } => Value::Null,
+        Body::UnknownFinding(_)
+        | Body::Verdict(_)
+        | Body::CapNotice(_)
+        | Body::RetrohuntSummary(_)
+        | Body::Test { .. } => Value::Null,
     };
     object([
         ("@timestamp", rfc3339(event.at).into()),
@@ -44,9 +48,11 @@ fn event_fields(event: &Event<'_>) -> Value {
         Body::Finding(_) if event.change.is_some() => ("event", None, None),
         Body::Finding(_) => ("alert", Some(vec!["malware", "file"]), None),
         Body::Unscanned(_) => ("alert", Some(vec!["file"]), Some("failure")),
-        Body::UnknownFinding(_) | Body::CapNotice(_) | Body::RetrohuntSummary(_) | Body::Test { .. } => {
-            ("event", None, None)
-        }
+        Body::UnknownFinding(_)
+        | Body::Verdict(_)
+        | Body::CapNotice(_)
+        | Body::RetrohuntSummary(_)
+        | Body::Test { .. } => ("event", None, None),
     };
     object([
         ("id", event.id.to_string().into()),

@@ -7,7 +7,7 @@ use types::{Exception, Severity, Timestamp};
 
 use crate::{
     Alert, AlertId, CapNotice, Decision, Discovery, ReportOptions, RequestOptions, RetrohuntSummary, Subject,
-    TriageChange, UnscannedFile,
+    TriageChange, UnscannedFile, VerdictChange,
     text::{plural, printable, shorten},
 };
 
@@ -42,6 +42,7 @@ pub(crate) enum Body<'a> {
     /// A finding whose triage changed, and that is not in storage.
     UnknownFinding(FindingId),
     Unscanned(&'a UnscannedFile),
+    Verdict(&'a VerdictChange),
     CapNotice(&'a CapNotice),
     RetrohuntSummary(&'a RetrohuntSummary),
     Test {
@@ -77,6 +78,7 @@ impl<'a> Event<'a> {
                 None => (Body::UnknownFinding(change.finding_id), None, None),
             },
             Subject::Unscanned { file, discovery } => (Body::Unscanned(file), Some(Severity::Low), Some(*discovery)),
+            Subject::Verdict(file) => (Body::Verdict(file), None, None),
             Subject::CapNotice(notice) => (Body::CapNotice(notice), Some(Severity::Informational), None),
             Subject::RetrohuntSummary(hunt) => (Body::RetrohuntSummary(hunt), Some(Severity::Informational), None),
             Subject::Test => (Body::Test { destination: options.destination }, Some(Severity::Informational), None),
@@ -137,6 +139,7 @@ impl<'a> Event<'a> {
             Body::Finding(finding) => format!("Rule {} matched {}", rule(&finding.rule), path(&finding.full_path())),
             Body::UnknownFinding(id) => format!("Finding {id}"),
             Body::Unscanned(file) => format!("File {} was not scanned: {}", path(&file.path), reason(file.exception)),
+            Body::Verdict(file) => format!("File {} is {}", path(&file.path), file.verdict),
             Body::CapNotice(notice) => format!(
                 "Held back {} of rule {}, which exceeded {} per hour",
                 plural(notice.held_back, "finding"),
@@ -160,7 +163,11 @@ impl<'a> Event<'a> {
         match self.body {
             Body::Finding(finding) => finding.host.as_deref(),
             Body::Unscanned(file) => file.host.as_deref(),
-            Body::UnknownFinding(_) | Body::CapNotice(_) | Body::RetrohuntSummary(_) | Body::Test { .. } => None,
+            Body::UnknownFinding(_)
+            | Body::Verdict(_)
+            | Body::CapNotice(_)
+            | Body::RetrohuntSummary(_)
+            | Body::Test { .. } => None,
         }
     }
 

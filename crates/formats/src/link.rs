@@ -19,6 +19,7 @@ pub(crate) fn to(subject: &Subject, web_url: &str, tenant: &str, destination: &s
             format!("hunts/{}/{}", encode(&file.ruleset), encode(&file.corpus)),
             format!("&outcome={}", file.exception),
         ),
+        Subject::Verdict(file) => ("findings".to_owned(), format!("&corpus={}", encode(&file.corpus))),
         Subject::CapNotice(notice) => {
             ("findings".to_owned(), format!("&ruleset={}&rule={}", encode(&notice.ruleset), encode(&notice.rule)))
         }

@@ -22,9 +22,11 @@ pub(crate) fn detection_finding(event: &Event<'_>) -> Value {
     let (evidences, observables) = match event.body {
         Body::Finding(finding) => (evidences(finding), observables(finding)),
         Body::Unscanned(file) => (vec![evidence("file", &text::path(&file.path), file.size, None)], Vec::new()),
-        Body::UnknownFinding(_) | Body::CapNotice(_) | Body::RetrohuntSummary(_) | Body::Test { .. } => {
-            (Vec::new(), Vec::new())
-        }
+        Body::UnknownFinding(_)
+        | Body::Verdict(_)
+        | Body::CapNotice(_)
+        | Body::RetrohuntSummary(_)
+        | Body::Test { .. } => (Vec::new(), Vec::new()),
     };
     object([
         ("category_uid", 2.into()),

@@ -37,7 +37,9 @@ pub struct Request {
 /// Returns the maximum number of alerts that the format allows in one request.
 pub const fn max_batch_size(format: AlertFormat) -> usize {
     match format {
-        AlertFormat::Json | AlertFormat::Ocsf | AlertFormat::Ecs | AlertFormat::SplunkHec => usize::MAX,
+        AlertFormat::Json | AlertFormat::Ocsf | AlertFormat::Ecs | AlertFormat::SplunkHec | AlertFormat::S3Tags => {
+            usize::MAX
+        }
         AlertFormat::Slack => slack::MAX_ALERTS,
     }
 }
@@ -75,6 +77,7 @@ impl Request {
             AlertFormat::Ecs => one_or_array(ecs::document),
             AlertFormat::SplunkHec => join(splunk_event, "\n"),
             AlertFormat::Slack => sorted_json(slack::message(events)),
+            AlertFormat::S3Tags => String::new(), // its destinations write tags, and post nothing
         };
         Self { id, content_type: "application/json", body: body.into_bytes() }
     }

@@ -39,7 +39,11 @@ fn notification(events: &[Event<'_>]) -> String {
         }
         Body::Finding(finding) => format!("Rule {} matched a file in {}", printable(&finding.rule), finding.corpus),
         Body::Unscanned(file) => format!("A file in {} was not scanned", file.corpus),
-        Body::UnknownFinding(_) | Body::CapNotice(_) | Body::RetrohuntSummary(_) | Body::Test { .. } => event.title(),
+        Body::UnknownFinding(_)
+        | Body::Verdict(_)
+        | Body::CapNotice(_)
+        | Body::RetrohuntSummary(_)
+        | Body::Test { .. } => event.title(),
     }
 }
 
@@ -52,6 +56,7 @@ fn section(event: &Event<'_>) -> Value {
             vec![format!("Ruleset {}, in the hour from {}", notice.ruleset, rfc3339(notice.since))]
         }
         Body::RetrohuntSummary(hunt) => summary_lines(hunt),
+        Body::Verdict(_) => Vec::new(),
         Body::Test { .. } => vec!["Dragnet can reach this channel.".to_owned()],
     };
     let details = details.iter().map(|line| shorten(&printable(line), MAX_LINE_CHARS).into_owned());

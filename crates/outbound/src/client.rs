@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use reqwest::{
-    ClientBuilder, RequestBuilder, Response, StatusCode,
+    ClientBuilder, Method, RequestBuilder, Response, StatusCode,
     dns::{Addrs, Name, Resolve, Resolving},
     header::SERVER,
     redirect::Policy,
@@ -96,6 +96,14 @@ impl Client {
         let mut url = self.url.clone();
         url.set_path(path);
         self.http.post(url)
+    }
+
+    /// Starts a request to the URL's origin. `path` and `query` must be percent-encoded.
+    pub fn request(&self, method: Method, path: &str, query: &str) -> RequestBuilder {
+        let mut url = self.url.clone();
+        url.set_path(path);
+        url.set_query(Some(query));
+        self.http.request(method, url)
     }
 
     /// Sends a request that this client started. Before the first proxied request, checks the host's addresses.

@@ -61,11 +61,44 @@ pub fn origin(url: &Url) -> String {
     url.origin().ascii_serialization()
 }
 
+/// Returns the signing region of an S3 endpoint, or `None` if the URL has more than an origin and `?region=NAME`.
+///
+/// The default is the region in an AWS host name, or else `us-east-1`.
+pub fn s3_region(url: &Url) -> Option<&str> {
+    let aws_labels = url.host_str()?.split_once(".amazonaws.com").map_or("", |(labels, _)| labels);
+    let region = match url.query() {
+        Some(query) => query.strip_prefix("region=")?,
+        None => aws_labels
+            .rsplit('.')
+            .find(|label| label.ends_with(|it: char| it.is_ascii_digit()) && label.contains('-'))
+            .unwrap_or("us-east-1"),
+    };
+    let is_name =
+        !region.is_empty() && region.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    (is_name && url.path() == "/" && url.username().is_empty() && url.password().is_none()).then_some(region)
+}
+
 #[cfg(test)]
 mod tests {
     use testkit::Rng;
 
     use super::*;
+
+    #[test]
+    fn s3_region_comes_from_the_query_or_the_host() {
+        for (url, region) in [
+            ("https://s3.eu-west-1.amazonaws.com", Some("eu-west-1")),
+            ("https://bucket.vpce-1a2.s3.cn-north-1.vpce.amazonaws.com.cn", Some("cn-north-1")),
+            ("https://s3.amazonaws.com", Some("us-east-1")),
+            ("http://minio-1:9000", Some("us-east-1")),
+            ("http://minio:9000?region=home", Some("home")),
+            ("http://minio:9000/bucket", None),
+            ("http://key:secret@minio:9000", None),
+            ("http://minio:9000?region=a&b", None),
+        ] {
+            assert_eq!(s3_region(&parse_url(url).unwrap()), region, "{url}");
+        }
+    }
 
     #[test]
     fn origin_omits_everything_that_can_be_secret() {

@@ -16,7 +16,7 @@ mod tls;
 
 pub use address::{Reach, resolve};
 pub use client::{Client, configure};
-pub use endpoint::{MAX_URL_BYTES, UrlError, origin, parse_url};
+pub use endpoint::{MAX_URL_BYTES, UrlError, origin, parse_url, s3_region};
 pub use error::RequestError;
 pub use keyring::{CURRENT_KEY_FILE, Keyring, KeyringError, generate_key};
 pub use proxy::{Proxy, ProxyArgs, ProxyError, Via};

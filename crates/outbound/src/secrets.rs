@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use types::{AlertFormat, DestinationSpec, Timestamp, check_header_name};
 use url::Url;
 
-use crate::{SigningKey, SigningKeyError, UrlError, generate_signing_secret, origin, parse_url};
+use crate::{SigningKey, SigningKeyError, UrlError, generate_signing_secret, origin, parse_url, s3_region};
 
 /// Maximum length of a token, password or user name.
 pub const MAX_SECRET_BYTES: usize = 1024;
@@ -47,6 +47,15 @@ pub enum SecretsError {
     MissingUrl,
     #[error("a splunk-hec destination needs its HEC token as the secret; set it again if the host or port changes")]
     MissingToken,
+    #[error(
+        "an s3-tags destination needs ACCESS_KEY_ID:SECRET_ACCESS_KEY as the secret; set it again if the host changes"
+    )]
+    MissingAccessKey,
+    #[error(
+        "an s3-tags destination's URL is the S3 endpoint without a bucket, such as \
+         https://s3.eu-west-1.amazonaws.com or https://s3.example.com?region=NAME"
+    )]
+    InvalidS3Endpoint,
     #[error("a slack destination takes no secret, because its URL contains one")]
     UnusedSecret,
     #[error("the {field} must be one line of 1 to {MAX_SECRET_BYTES} bytes")]
@@ -84,6 +93,7 @@ enum Credential {
     None,
     Signing { secret: Secret, previous: Option<PreviousSecret> },
     Token(Secret),
+    AccessKey { id: Secret, secret: Secret },
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -135,6 +145,8 @@ impl DestinationSecrets {
         let (credential, generated) = match change.format {
             AlertFormat::Json | AlertFormat::Ocsf | AlertFormat::Ecs => signing_credential(kept, given, now)?,
             AlertFormat::SplunkHec => (token_credential(kept, given)?, None),
+            AlertFormat::S3Tags if s3_region(&url).is_none() => return Err(SecretsError::InvalidS3Endpoint),
+            AlertFormat::S3Tags => (access_key(kept, given).ok_or(SecretsError::MissingAccessKey)?, None),
             AlertFormat::Slack if given.is_some() => return Err(SecretsError::UnusedSecret),
             AlertFormat::Slack => (Credential::None, None),
         };
@@ -165,8 +177,14 @@ impl DestinationSecrets {
     pub fn token(&self) -> Option<&Secret> {
         match &self.credential {
             Credential::Token(token) => Some(token),
-            Credential::None | Credential::Signing { .. } => None,
+            Credential::None | Credential::Signing { .. } | Credential::AccessKey { .. } => None,
         }
+    }
+
+    /// Returns the access key ID and the secret access key of a destination that writes tags.
+    pub fn access_key(&self) -> Option<(&Secret, &Secret)> {
+        let Credential::AccessKey { id, secret } = &self.credential else { return None };
+        Some((id, secret))
     }
 
     /// Returns the keys that sign a webhook at `now`. These are the current key and, for 24 hours after a rotation, the
@@ -186,7 +204,7 @@ fn signing_credential(
 ) -> Result<(Credential, Option<Secret>), SecretsError> {
     let old = match kept {
         Credential::Signing { secret, .. } => Some(secret),
-        Credential::None | Credential::Token(_) => None,
+        Credential::None | Credential::Token(_) | Credential::AccessKey { .. } => None,
     };
     match given {
         Some(secret) if old != Some(&secret) => {
@@ -208,8 +226,17 @@ fn token_credential(kept: &Credential, given: Option<Secret>) -> Result<Credenti
         (Some(token), _) if token.expose().bytes().all(|byte| byte.is_ascii_graphic()) => Ok(Credential::Token(token)),
         (Some(_), _) => Err(SecretsError::InvalidToken),
         (None, Credential::Token(_)) => Ok(kept.clone()),
-        (None, Credential::None | Credential::Signing { .. }) => Err(SecretsError::MissingToken),
+        (None, Credential::None | Credential::Signing { .. } | Credential::AccessKey { .. }) => {
+            Err(SecretsError::MissingToken)
+        }
     }
+}
+
+fn access_key(kept: &Credential, given: Option<Secret>) -> Option<Credential> {
+    let Some(given) = given else { return matches!(kept, Credential::AccessKey { .. }).then(|| kept.clone()) };
+    let (id, secret) = given.expose().split_once(':')?;
+    let is_valid = !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_graphic()) && !secret.is_empty();
+    is_valid.then(|| Credential::AccessKey { id: Secret::new(id), secret: Secret::new(secret) })
 }
 
 fn parse_headers(given: &[(&str, &str)]) -> Result<BTreeMap<String, Secret>, SecretsError> {

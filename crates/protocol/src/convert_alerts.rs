@@ -12,6 +12,7 @@ impl From<AlertFormat> for v1::AlertFormat {
             AlertFormat::Ecs => Self::Ecs,
             AlertFormat::SplunkHec => Self::SplunkHec,
             AlertFormat::Slack => Self::Slack,
+            AlertFormat::S3Tags => Self::S3Tags,
         }
     }
 }
@@ -74,6 +75,7 @@ impl From<&DestinationSpec> for v1::DestinationSettings {
             web_url: spec.web_url.clone().unwrap_or_default(),
             paused: spec.paused,
             triage: Some(spec.triage),
+            verdicts: Some(spec.verdicts),
         }
     }
 }
@@ -107,6 +109,7 @@ impl v1::DestinationSettings {
             paused: self.paused,
             header_names: Vec::new(),
             triage: self.triage.unwrap_or(false),
+            verdicts: self.verdicts.unwrap_or(false),
         })
     }
 }

@@ -32,6 +32,7 @@ impl TryFrom<v1::UpdateCorpusRequest> for CorpusPatch {
             all_hashes: request.all_hashes,
             read_budget: read_budget(request.read_budget.as_deref())?,
             host_pattern: host_pattern(request.host_pattern.as_deref())?,
+            gating_rulesets: request.gating_rulesets.map(|list| names("gating_rulesets", list.values)).transpose()?,
         })
     }
 }
@@ -61,6 +62,7 @@ impl v1::PutCorpusRequest {
             all_hashes: self.all_hashes,
             read_budget: read_budget(self.read_budget.as_deref())?,
             host_pattern: host_pattern(self.host_pattern.as_deref())?,
+            gating_rulesets: self.gating_rulesets.map(|list| names("gating_rulesets", list.values)).transpose()?,
         })
     }
 }
@@ -96,6 +98,7 @@ mod tests {
             all_hashes: false,
             read_budget: Some(types::ReadBudget::Bytes(7)),
             host_pattern: Some("{host}".parse().unwrap()),
+            gating_rulesets: vec!["gate".parse().unwrap()],
             ..CorpusSpec::new(String::new())
         };
         let before = CorpusSpec {

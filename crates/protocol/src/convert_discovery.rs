@@ -42,6 +42,7 @@ impl From<&CorpusSpec> for v1::CorpusFeatures {
             all_hashes: spec.all_hashes,
             read_budget: crate::read_budget_text(spec.read_budget),
             host_pattern: crate::host_pattern_text(spec.host_pattern.as_ref()),
+            gating_rulesets: spec.gating_rulesets.iter().map(ToString::to_string).collect(),
         }
     }
 }

@@ -101,6 +101,9 @@ pub fn ruleset_allowance(bytes: usize) -> std::time::Duration {
 /// leader buffers one such message for each worker that steals work.
 pub const MAX_PIECE_BYTES: usize = 4 << 20;
 
+/// The role that a client requests to create a verdict-only API token.
+pub const VERDICT_ROLE: &str = "verdict";
+
 /// The role that a client requests to create an ingest-only API token.
 pub const INGEST_ROLE: &str = "ingest";
 

@@ -13,7 +13,8 @@ use crate::{
     DELIVERY_FORMAT, DISABLED_RULES_FORMAT, FeedCommand, HASH_INDEX_FORMAT, HELD_REVIEW_FORMAT, HashIndexCommand,
     IDENTITIES_FORMAT, INGEST_FORMAT, IndexReport, IndexResult, NewRange, PINS_FORMAT, POLICY_FORMAT,
     PREDECESSORS_FORMAT, PinFindings, PolicyCommand, Priority, READ_BUDGET_FORMAT, Reasons, RulesetState, SetTriage,
-    Share, TRIAGE_FORMAT, TokenCommand, UNIT_CHANGES_FORMAT, UnitChanges, UpdateTriage,
+    Share, TRIAGE_FORMAT, TokenCommand, UNIT_CHANGES_FORMAT, UnitChanges, UpdateTriage, VERDICTS_FORMAT,
+    VerdictCommand,
 };
 
 /// Maximum number of grants per command. The limit ensures that lease IDs are unique within a log entry.
@@ -265,6 +266,11 @@ pub enum Command {
         corpus: CorpusId,
         command: HashIndexCommand,
     },
+    /// Records a corpus's verdicts, or their delivery. Added in log format 13.
+    Verdicts {
+        corpus: CorpusId,
+        command: VerdictCommand,
+    },
     /// Decides or releases the rules that a read budget holds. Added in log format 13.
     Budget(BudgetCommand),
     /// Creates, changes or deletes a report. Added in log format 13.
@@ -307,6 +313,13 @@ impl Command {
     pub fn format(&self) -> u32 {
         match self {
             Self::EnableFormat13 => 13,
+            Self::Verdicts { .. } | Self::Tokens(TokenCommand::Create { verdict_only: true, .. }) => VERDICTS_FORMAT,
+            Self::Alerts(AlertCommand::Put { spec, .. }) if spec.receives_verdicts() => VERDICTS_FORMAT,
+            Self::PutCorpus { spec, .. } | Self::Approvals(ApprovalCommand::PutCorpus { spec, .. })
+                if spec.is_gated() =>
+            {
+                VERDICTS_FORMAT
+            }
             Self::Budget(_) => READ_BUDGET_FORMAT,
             Self::Report(_) => crate::REPORTS_FORMAT,
             Self::PutCorpus { spec, .. } | Self::Approvals(ApprovalCommand::PutCorpus { spec, .. })
@@ -502,6 +515,7 @@ impl Command {
             | Self::ReplaceManifests { .. }
             | Self::RecordLostManifests { .. }
             | Self::HashIndex { .. }
+            | Self::Verdicts { .. }
             | Self::RescanArchives { .. }
             | Self::SettleCompact { .. }
             | Self::SetShare { .. }
@@ -542,6 +556,7 @@ impl Command {
             Self::Alerts(command) => BASE_BYTES + command.estimated_size(),
             Self::Feeds(command) => BASE_BYTES + command.estimated_size(),
             Self::Compaction(command) => BASE_BYTES + command.estimated_size(),
+            Self::Verdicts { command, .. } => BASE_BYTES + command.estimated_size(),
             Self::HashIndex { command, .. } => BASE_BYTES + command.estimated_size(),
             Self::OpenSession { worker } => BASE_BYTES + worker.len(),
             Self::EndSessions { sessions } => BASE_BYTES + sessions.len() * 32,

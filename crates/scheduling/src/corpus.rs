@@ -10,8 +10,8 @@ use types::{
 };
 
 use crate::{
-    Compaction, Discovery, HashIndex, IdentityLevels, IndexState, PendingWork, Predecessors, compaction::Expiry,
-    gone_times::GoneTimes, manifest_set::ManifestSet, paged::PagedMap, segment_list::SegmentList,
+    Compaction, Discovery, HashIndex, IdentityLevels, IndexState, PendingWork, Predecessors, Verdicts,
+    compaction::Expiry, gone_times::GoneTimes, manifest_set::ManifestSet, paged::PagedMap, segment_list::SegmentList,
 };
 
 /// A corpus: its segments and listing status.
@@ -65,6 +65,9 @@ pub struct Corpus {
     /// The times at which the gone files were reported. Added in log format 13.
     #[serde(default, skip_serializing_if = "GoneTimes::is_empty")]
     pub(crate) gone_times: GoneTimes,
+    /// The verdicts of the files. Added in log format 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub verdicts: Verdicts,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -121,6 +124,7 @@ impl Corpus {
             predecessors: Predecessors::default(),
             hash_index: HashIndex::default(),
             gone_times: GoneTimes::default(),
+            verdicts: Verdicts::default(),
         }
     }
 
@@ -299,6 +303,7 @@ impl Corpus {
             self.identities.forget(*ordinal);
             self.hash_index.uncover(*ordinal);
             self.predecessors.forget(*ordinal);
+            self.verdicts.forget(*ordinal);
         }
     }
 }
@@ -371,6 +376,9 @@ impl Corpus {
         }
         if !self.predecessors.is_within(self) {
             return Err("its lost or shared manifests do not match its segments");
+        }
+        if !self.are_verdicts_valid() {
+            return Err("its verdicts do not match its segments");
         }
         self.discovery.check_exported(next)
     }

@@ -67,6 +67,7 @@ mod token;
 mod transfer;
 mod triage;
 mod unit_changes;
+mod verdicts;
 mod view;
 
 #[cfg(test)]
@@ -141,4 +142,8 @@ pub use triage::{
     TriageChange, TriageState, UpdateTriage,
 };
 pub use unit_changes::{UNIT_CHANGES_FORMAT, UnitChanges};
+pub use verdicts::{
+    Evidence, Gate, GatingHunt, HandledVerdicts, QueuedVerdicts, SegmentVerdicts, VERDICTS_FORMAT, VerdictCause,
+    VerdictCommand, VerdictCounts, VerdictQueue, Verdicts,
+};
 pub use view::{Backlog, HuntState, HuntView, Retries, WorkClass, WorkerShare};

@@ -75,8 +75,12 @@ impl<K: Key, V: Clone> PagedMap<K, V> {
         value
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (K, &V)> {
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = (K, &V)> {
         self.0.values().flat_map(|page| page.iter()).map(|(key, value)| (*key, value))
+    }
+
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &K> {
+        self.0.values().flat_map(|page| page.keys())
     }
 
     pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {

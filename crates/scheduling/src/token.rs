@@ -32,6 +32,9 @@ pub struct Token {
     /// Whether the token can only send events and upload files. The web server enforces this. Added in log format 12.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ingest_only: bool,
+    /// Whether the token can only get verdicts. The web server enforces this. Added in log format 13.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub verdict_only: bool,
 }
 
 /// A change to a tenant's API tokens. Every command also drops the tenant's expired tokens.
@@ -48,6 +51,9 @@ pub enum TokenCommand {
         /// Added in log format 12.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         ingest_only: bool,
+        /// Added in log format 13.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        verdict_only: bool,
     },
     Revoke {
         tenant: Tenant,

@@ -17,13 +17,15 @@ use crate::{
 };
 
 /// An object in a listing.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Entry {
     /// The exact key on the server, which may be unusual, such as `a//b` or `a/`.
     pub key: String,
     pub bytes: u64,
     /// The ETag. For a given key, equal ETags mean equal content.
     pub etag: String,
+    /// The modification time in Unix seconds, or 0 if it is unknown. Reads ignore it.
+    pub modified_secs: i64,
 }
 
 /// The result of a conditional read.
@@ -56,6 +58,17 @@ impl Store {
         }
     }
 
+    /// Returns the current version of a listed object, or `None` if it does not exist. Costs one `HEAD` request.
+    pub async fn current_version(&self, key: &str) -> Result<Option<Version>, Error> {
+        let name = if self.is_local() { key.to_owned() } else { key_escaping::escape(key) };
+        let Ok(path) = Path::parse(name) else { return Ok(None) };
+        match self.inner.objects.head(&path).await {
+            Ok(found) => Ok(Some(Version::of(&found))),
+            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            Err(source) => Err(Error::Get { key: key.to_owned(), source: Box::new(source) }),
+        }
+    }
+
     /// Reads an object if it is unchanged since it was listed. Use [`Store::is_outage`] to classify an error.
     pub async fn read_if_unchanged(&self, entry: &Entry) -> Result<Read, Error> {
         Ok(self.read_range_if_unchanged(entry, None, None).await?.1)
@@ -69,7 +82,7 @@ impl Store {
         range: Option<Range<u64>>,
         observer: Option<ReadObserver>,
     ) -> Result<(Version, Read), Error> {
-        let Entry { key, bytes, etag } = entry;
+        let Entry { key, bytes, etag, .. } = entry;
         if !etag.bytes().all(|byte| (b' '..=b'~').contains(&byte)) {
             return Ok((Version::default(), Read::Unreadable(UNSENDABLE.to_owned())));
         }
@@ -154,5 +167,5 @@ fn any_version() -> GetOptions {
 pub(crate) fn entry(object: &ObjectMeta, is_local: bool) -> Entry {
     let name = object.location.as_ref();
     let key = if is_local { name.to_owned() } else { key_escaping::unescape(name) };
-    Entry { key, bytes: object.size, etag: etag_of(object) }
+    Entry { key, bytes: object.size, etag: etag_of(object), modified_secs: object.last_modified.timestamp() }
 }

@@ -50,4 +50,4 @@ pub use error::{Error, summarize};
 pub use http_client::{ReadEvent, ReadObserver};
 pub use list::{ListedObject, ObjectInfo};
 pub use store::Store;
-pub use version::Version;
+pub use version::{Version, opaque as opaque_etag};

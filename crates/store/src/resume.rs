@@ -27,6 +27,7 @@ struct Download {
     path: Path,
     /// The ETag, if the download can be resumed safely. That requires a strong one, and a known length.
     etag: Option<String>,
+    version_id: Option<String>,
     offset: u64,
     end: u64,
     chunks: BoxStream<'static, Result<Bytes, object_store::Error>>,
@@ -59,6 +60,7 @@ impl Store {
                 .e_tag
                 .clone()
                 .filter(|etag| !self.is_local() && is_strong(etag) && found.meta.size != UNKNOWN_SIZE),
+            version_id: found.meta.version.clone(),
             offset: found.range.start,
             end: found.range.end,
             chunks: found.into_stream(),
@@ -98,8 +100,8 @@ impl Download {
         }
         let found = self.store.inner.objects.get_opts(&self.path, options).await;
         let found = found.map_err(|error| self.convert_error(error))?;
-        // Some servers ignore `If-Match`.
-        if found.meta.e_tag.is_some() && found.meta.e_tag != self.etag {
+        // Some servers ignore `If-Match`, and two versions can have the same ETag.
+        if (found.meta.e_tag.is_some() && found.meta.e_tag != self.etag) || found.meta.version != self.version_id {
             return Err(Error::NotFound { key: self.key.clone() });
         }
         self.chunks = found.into_stream();

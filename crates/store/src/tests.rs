@@ -120,7 +120,7 @@ impl Server {
     }
 
     async fn read(&self, bytes: usize) -> Vec<u8> {
-        let entry = Entry { key: "file".to_owned(), bytes: bytes as u64, etag: ETAG.to_owned() };
+        let entry = Entry { key: "file".to_owned(), bytes: bytes as u64, etag: ETAG.to_owned(), modified_secs: 0 };
         match self.store.read_if_unchanged(&entry).await.unwrap() {
             Read::Content(chunks) => resume::collect(chunks).await.unwrap().to_vec(),
             Read::Gone => panic!("gone"),
@@ -228,7 +228,7 @@ async fn resumed_download_rejects_another_version_if_the_server_ignores_if_match
         (response.replace(ETAG, etag).into_bytes(), AfterResponse::Close)
     })
     .await;
-    let entry = Entry { key: "file".to_owned(), bytes: 20, etag: ETAG.to_owned() };
+    let entry = Entry { key: "file".to_owned(), bytes: 20, etag: ETAG.to_owned(), modified_secs: 0 };
     let Read::Content(chunks) = server.store.read_if_unchanged(&entry).await.unwrap() else { panic!("no content") };
     assert!(matches!(resume::collect(chunks).await, Err(Error::NotFound { .. })));
 }

@@ -19,6 +19,8 @@ pub struct Version {
     pub bytes: Option<u64>,
     /// The modification time in Unix seconds, or 0 if the server sent none.
     pub modified_secs: i64,
+    /// The version ID, if the bucket has versioning. Listings have none.
+    pub id: Option<String>,
 }
 
 impl Version {
@@ -27,6 +29,8 @@ impl Version {
             bytes: Some(object.size).filter(|size| *size != UNKNOWN_SIZE),
             modified_secs: object.last_modified.timestamp(),
             etag: etag_of(object),
+            // S3 reuses `null` for every upload while versioning is off.
+            id: object.version.clone().filter(|id| !id.is_empty() && id != "null"),
         }
     }
 
@@ -69,8 +73,8 @@ pub(crate) fn is_strong(etag: &str) -> bool {
     !etag.starts_with("W/") && !etag.starts_with(SYNTHETIC_ETAG_PREFIX) && !opaque(etag).is_empty()
 }
 
-/// Removes `W/` and the quotes.
-fn opaque(etag: &str) -> &str {
+/// Removes `W/` and the quotes from an ETag.
+pub fn opaque(etag: &str) -> &str {
     etag.strip_prefix("W/").unwrap_or(etag).trim_matches('"')
 }
 

@@ -64,6 +64,11 @@ impl Checkout {
         self.program("versitygw")
     }
 
+    /// Returns the path of MinIO.
+    pub fn minio(&self) -> Result<PathBuf> {
+        self.program("minio")
+    }
+
     /// Returns the reason why this machine cannot run an API server, or `None` if it can.
     #[must_use]
     pub fn api_server_skip_reason(&self) -> Option<String> {

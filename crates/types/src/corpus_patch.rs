@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::{ArchiveLimits, CorpusSpec, EventSource, HostPattern, IndexSpec, MAX_DATASETS, Name, ReadBudget};
+use crate::{
+    ArchiveLimits, CorpusSpec, EventSource, HostPattern, IndexSpec, MAX_DATASETS, MAX_GATING_RULESETS, Name, ReadBudget,
+};
 
 const DEFAULT_MAX_FILE_BYTES: u64 = 512 << 20;
 const DEFAULT_LISTING_INTERVAL_MS: u64 = 5_000;
@@ -32,6 +34,7 @@ pub struct CorpusPatch {
     pub read_budget: Option<Option<ReadBudget>>,
     /// `Some(None)` removes the pattern.
     pub host_pattern: Option<Option<HostPattern>>,
+    pub gating_rulesets: Option<Vec<Name>>,
 }
 
 /// A change to the archive setting of a corpus.
@@ -91,6 +94,7 @@ impl CorpusPatch {
             all_hashes: self.all_hashes.unwrap_or(spec.all_hashes),
             read_budget: self.read_budget.unwrap_or(spec.read_budget),
             host_pattern: self.host_pattern.unwrap_or(spec.host_pattern),
+            gating_rulesets: self.gating_rulesets.map_or(Ok(spec.gating_rulesets), gating_rulesets)?,
         })
     }
 }
@@ -128,6 +132,14 @@ fn datasets(names: Vec<Name>) -> Result<Vec<Name>, String> {
         return Err(format!("a corpus names at most {MAX_DATASETS} datasets, each once"));
     }
     Ok(names)
+}
+
+fn gating_rulesets(names: Vec<Name>) -> Result<Vec<Name>, String> {
+    let names = BTreeSet::from_iter(names);
+    if names.len() > MAX_GATING_RULESETS {
+        return Err(format!("a corpus can have at most {MAX_GATING_RULESETS} gating rulesets"));
+    }
+    Ok(Vec::from_iter(names))
 }
 
 fn patterns(field: &str, patterns: Vec<String>) -> Result<Vec<String>, String> {
@@ -179,6 +191,7 @@ mod tests {
             (CorpusPatch { max_file_bytes: Some(2_000_000_001), ..empty() }, "choose a smaller limit"),
             (CorpusPatch { datasets: Some(names(17)), ..empty() }, "at most 16 datasets"),
             (CorpusPatch { datasets: Some([names(1), names(1)].concat()), ..empty() }, "each once"),
+            (CorpusPatch { gating_rulesets: Some(names(17)), ..empty() }, "at most 16 gating rulesets"),
             (CorpusPatch { include: Some(vec![String::new()]), ..empty() }, "include accepts"),
             (CorpusPatch { exclude: Some(vec!["*".to_owned(); 65]), ..empty() }, "exclude accepts"),
             (CorpusPatch { archives: depth(65), ..empty() }, "max_depth must be at most 64"),

@@ -5,7 +5,7 @@ use std::{fmt, str::FromStr};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AlertFilter, Sealed, check_header_name,
+    AlertFilter, Name, Sealed, check_header_name,
     endpoint::{check_ca_pem, check_url},
 };
 
@@ -24,10 +24,12 @@ pub enum AlertFormat {
     SplunkHec,
     /// Messages for a Slack incoming webhook.
     Slack,
+    /// Verdicts as tags on the objects of an S3 bucket. It receives no other alerts. Added in log format 13.
+    S3Tags,
 }
 
 impl AlertFormat {
-    pub const ALL: [Self; 5] = [Self::Json, Self::Ocsf, Self::Ecs, Self::SplunkHec, Self::Slack];
+    pub const ALL: [Self; 6] = [Self::Json, Self::Ocsf, Self::Ecs, Self::SplunkHec, Self::Slack, Self::S3Tags];
 
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -36,6 +38,7 @@ impl AlertFormat {
             Self::Ecs => "ecs",
             Self::SplunkHec => "splunk-hec",
             Self::Slack => "slack",
+            Self::S3Tags => "s3-tags",
         }
     }
 
@@ -67,7 +70,7 @@ impl FromStr for AlertFormat {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let found = Self::ALL.into_iter().find(|format| format.as_str() == text);
-        found.ok_or_else(|| "unknown alert format; use json, ocsf, ecs, splunk-hec or slack".to_owned())
+        found.ok_or_else(|| "unknown alert format; use json, ocsf, ecs, splunk-hec, slack or s3-tags".to_owned())
     }
 }
 
@@ -100,6 +103,10 @@ pub struct DestinationSpec {
     /// Whether changes to the triage of the selected findings are sent too. Added in log format 13.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub triage: bool,
+    /// Whether the verdicts of files are sent too. Of the filter, only `corpora` applies to them.
+    /// [`AlertFormat::S3Tags`] ignores this setting. Added in log format 13.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub verdicts: bool,
 }
 
 impl DestinationSpec {
@@ -122,7 +129,32 @@ impl DestinationSpec {
             paused: false,
             header_names: Vec::new(),
             triage: false,
+            verdicts: false,
         }
+    }
+
+    pub fn writes_tags(&self) -> bool {
+        self.format == AlertFormat::S3Tags
+    }
+
+    /// Returns whether the destination receives verdicts, as events or as tags.
+    pub fn receives_verdicts(&self) -> bool {
+        self.verdicts || self.writes_tags()
+    }
+
+    /// Returns whether the destination receives the verdicts of this corpus.
+    pub fn selects_verdicts_of(&self, corpus: &Name) -> bool {
+        self.receives_verdicts() && (self.filter.corpora.is_empty() || self.filter.corpora.contains(corpus))
+    }
+
+    /// Returns whether the destination may receive the findings and unscanned files of this hunt.
+    pub fn selects_hunt(&self, ruleset: &Name, corpus: &Name) -> bool {
+        !self.writes_tags() && self.filter.selects_hunt(ruleset, corpus)
+    }
+
+    /// Returns the corpus whose objects the destination tags, if it writes tags.
+    pub fn tagged_corpus(&self) -> Option<&Name> {
+        self.filter.corpora.first().filter(|_| self.writes_tags())
     }
 
     /// Checks the form and size of every field. Error messages never quote a URL, which may hold a secret.
@@ -139,7 +171,26 @@ impl DestinationSpec {
         self.sealed.validate()?;
         self.filter.validate()?;
         self.check_header_names()?;
+        self.check_verdicts().map_err(str::to_owned)?;
         check_ca_pem(self.ca_pem.as_deref())
+    }
+
+    fn check_verdicts(&self) -> Result<(), &'static str> {
+        let is_filtered = AlertFilter { corpora: Vec::new(), ..self.filter.clone() } != AlertFilter::default();
+        let wants_alerts = self.unscanned || self.triage || self.include_matches || self.max_per_rule_per_hour > 0;
+        match self.format {
+            AlertFormat::S3Tags if self.filter.corpora.len() != 1 => {
+                Err("an s3-tags destination needs exactly one corpus; name the one whose objects it tags")
+            }
+            AlertFormat::S3Tags if is_filtered || wants_alerts || !self.header_names.is_empty() => Err(
+                "an s3-tags destination writes only verdicts; remove its headers, its filters other than the corpus, \
+                 and its settings for findings, triage and unscanned files",
+            ),
+            AlertFormat::Ocsf | AlertFormat::Ecs | AlertFormat::Slack if self.verdicts => {
+                Err("verdict events need the format json or splunk-hec")
+            }
+            _ => Ok(()),
+        }
     }
 
     fn check_header_names(&self) -> Result<(), String> {
@@ -159,6 +210,7 @@ impl DestinationSpec {
     pub fn keeps_approval_of(&self, approved: &Self) -> bool {
         (&self.origin, &self.ca_pem, self.include_matches, &self.header_names)
             == (&approved.origin, &approved.ca_pem, approved.include_matches, &approved.header_names)
+            && self.tagged_corpus() == approved.tagged_corpus()
     }
 }
 
@@ -210,6 +262,17 @@ mod tests {
         }
     }
 
+    fn tagging(corpus: &str) -> DestinationSpec {
+        let filter = AlertFilter { corpora: vec![corpus.parse().unwrap()], ..AlertFilter::default() };
+        DestinationSpec { format: AlertFormat::S3Tags, filter, ..with_headers(&[]) }
+    }
+
+    #[test]
+    fn tagging_another_corpus_needs_a_new_approval() {
+        let approved = [tagging("a"), tagging("b"), DestinationSpec { format: AlertFormat::Json, ..tagging("a") }];
+        assert_eq!(approved.map(|it| tagging("a").keeps_approval_of(&it)), [true, false, false]);
+    }
+
     #[test]
     fn each_field_is_validated() {
         let valid = DestinationSpec::new(AlertFormat::Slack, "https://example.org:443".to_owned(), Sealed::new([1]));
@@ -221,6 +284,9 @@ mod tests {
             (DestinationSpec { web_url: Some("javascript:alert(1)".to_owned()), ..valid.clone() }, "web URL"),
             (DestinationSpec { sealed: Sealed::new([]), ..valid.clone() }, "encrypted"),
             (DestinationSpec { ca_pem: Some("text".to_owned()), ..valid.clone() }, "PEM"),
+            (DestinationSpec { verdicts: true, ..valid.clone() }, "json or splunk-hec"),
+            (DestinationSpec { format: AlertFormat::S3Tags, ..valid.clone() }, "exactly one corpus"),
+            (DestinationSpec { unscanned: true, ..tagging("a") }, "only verdicts"),
         ] {
             assert!(spec.validate().unwrap_err().contains(expected), "{spec:?}");
         }

@@ -75,7 +75,7 @@ fn every_setting_changes_alone_and_is_read_back_through_a_router() {
     let mut expected = json!({
         "max_file_bytes": 512 << 20, "listing_interval_ms": 5_000, "datasets": [], "include": [], "exclude": [],
         "archives": limits(8, 100_000, 4 << 30), "adaptive_listing": true, "events": null, "index_percent": null,
-        "compaction": true, "all_hashes": true, "read_budget": null, "host_pattern": null,
+        "compaction": true, "all_hashes": true, "read_budget": null, "host_pattern": null, "gating_rulesets": [],
     });
     for (flags, changes) in [
         ("--max-file-size 1KiB", json!({"max_file_bytes": 1024})),
@@ -90,6 +90,7 @@ fn every_setting_changes_alone_and_is_read_back_through_a_router() {
         ("--no-compaction", json!({"compaction": false})),
         ("--no-all-hashes", json!({"all_hashes": false})),
         ("--read-budget 2048MiB", json!({"read_budget": "2GiB"})),
+        ("--gating-ruleset b --gating-ruleset a", json!({"gating_rulesets": ["a", "b"]})),
         ("--host-pattern cases/*/{host}", json!({"host_pattern": "cases/*/{host}/"})),
         ("--list-every auto", json!({"listing_interval_ms": 5_000, "adaptive_listing": true})),
         ("--no-include --no-events", json!({"include": [], "events": null})),

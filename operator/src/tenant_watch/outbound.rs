@@ -13,7 +13,7 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl TenantClient {
     pub(crate) async fn destination(&self, name: &str) -> Result<Option<v1::Destination>, Error> {
-        let request = v1::ListDestinationsRequest { tenant: self.key().namespace.clone() };
+        let request = v1::ListDestinationsRequest { tenant: self.key().namespace.clone(), knows_s3_tags: true };
         let call = async |channel, request| AlertsClient::new(channel).list_destinations(request).await;
         let listed = self.send(self.timeout(), request, call).await?.destinations;
         Ok(listed.into_iter().find(|it| it.key.as_ref().is_some_and(|key| key.name == name)))

@@ -6,9 +6,9 @@ use ::alerts::{Engine, Host, Replacements, Status, TestError, TestOutcome};
 use findings::Finding;
 use futures::future::BoxFuture;
 use outbound::Keyring;
-use scheduling::{AlertCommand, AuditAction, Command, Progress, State};
+use scheduling::{AlertCommand, AuditAction, Command, Progress, State, VerdictCommand};
 use tokio::sync::watch;
-use types::{DestinationKey, Tenant, Timestamp};
+use types::{CorpusId, DestinationKey, DestinationSpec, Tenant, Timestamp};
 
 use crate::{cluster::Replica, config::Config, maintenance::pins::Locator, proposer::Proposer, storage::Storage};
 
@@ -43,6 +43,15 @@ impl Alerts {
     /// holding the lock on the replicated state.
     pub(crate) fn status(&self, key: &DestinationKey) -> Status {
         self.engine.status(key).unwrap_or_default()
+    }
+
+    /// See [`Engine::check_bucket`].
+    pub(crate) fn check_bucket<'a>(
+        &'a self,
+        key: &'a DestinationKey,
+        spec: &'a DestinationSpec,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(self.engine.check_bucket(key, spec))
     }
 
     /// Sends a test alert to an approved destination.
@@ -95,6 +104,13 @@ impl Host for RaftHost {
     fn commit(&self, progress: Progress) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
             let proposed = self.proposer.propose(Command::Alerts(AlertCommand::Progress(progress)), None).await;
+            proposed.map(drop).map_err(|status| status.message().to_owned())
+        })
+    }
+
+    fn commit_verdicts(&self, corpus: CorpusId, command: VerdictCommand) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            let proposed = self.proposer.propose(Command::Verdicts { corpus, command }, None).await;
             proposed.map(drop).map_err(|status| status.message().to_owned())
         })
     }

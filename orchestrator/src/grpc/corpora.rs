@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use protocol::v1;
 use scheduling::{
     ARCHIVES_FORMAT, AuditAction, Command, Event, FORMATS_RESCAN_FORMAT, HOSTS_FORMAT, IDENTITIES_FORMAT,
-    READ_BUDGET_FORMAT, SCALE_FORMAT, State,
+    READ_BUDGET_FORMAT, SCALE_FORMAT, State, VERDICTS_FORMAT,
 };
 use tonic::{Code, Status};
 use tracing::Instrument as _;
@@ -95,6 +95,9 @@ impl Change {
     pub(super) async fn delete(self) -> Result<v1::DeleteCorpusResponse, Status> {
         let Self { node, caller, key } = &self;
         gate::ensure_writable(node, &key.tenant).await?;
+        if caller.role() == Some(Role::Analyst) && self.current_spec().await?.is_some_and(|spec| spec.is_gated()) {
+            return Err(Status::permission_denied("removing a corpus with gating rulesets requires the curator role"));
+        }
         let command = node.approvals.delete_corpus_command(caller, key.clone()).await?;
         let events = node.proposer.propose(command, Some(self.audit_action("Scan/DeleteCorpus"))).await?;
         let deleted = events.iter().any(|event| matches!(event, Event::CorpusDeleted { .. }));
@@ -134,6 +137,16 @@ impl Change {
         if spec.read_budget != before.and_then(|before| before.read_budget) {
             authorize_budget_change(&self.caller, before.and_then(|before| before.read_budget))?;
             log_versions.require_format(READ_BUDGET_FORMAT).await.map_err(|it| explain("set a read budget", it))?;
+        }
+        // Other settings also decide what is clean, such as whether archives are opened.
+        let affects_verdicts = before != Some(&spec) && (spec.is_gated() || before.is_some_and(CorpusSpec::is_gated));
+        if affects_verdicts && self.caller.role() == Some(Role::Analyst) {
+            return Err(Status::permission_denied(
+                "choosing gating rulesets, or changing a corpus that has any, requires the curator role",
+            ));
+        }
+        if spec.is_gated() {
+            log_versions.require_format(VERDICTS_FORMAT).await.map_err(|it| explain("set gating rulesets", it))?;
         }
         if spec.host_pattern.is_some() {
             log_versions.require_format(HOSTS_FORMAT).await.map_err(|it| explain("set a host pattern", it))?;

@@ -40,6 +40,7 @@ mod tenancies;
 mod tokens;
 mod triage;
 mod users;
+mod verdicts;
 mod views;
 mod worker;
 

@@ -5,7 +5,7 @@ use std::{cmp::Reverse, sync::Arc};
 use admission::Caller;
 use auth::identity::Role;
 use protocol::{
-    INGEST_ROLE,
+    INGEST_ROLE, VERDICT_ROLE,
     v1::{self, tokens_server},
 };
 use scheduling::{AuditAction, Command, State, Token, TokenCommand};
@@ -29,12 +29,21 @@ impl tokens_server::Tokens for Service {
         request: Request<v1::CreateTokenRequest>,
     ) -> Result<Response<v1::CreateTokenResponse>, Status> {
         let (caller, v1::CreateTokenRequest { tenant, sha256, name, role, lifetime_ms }) = admit(request)?;
-        let ingest_only = role == INGEST_ROLE;
-        let granted = grantable_role(&caller, if ingest_only { Role::Analyst.as_str() } else { role.as_str() })?;
+        let (ingest_only, verdict_only) = (role == INGEST_ROLE, role == VERDICT_ROLE);
+        let granted =
+            grantable_role(&caller, if ingest_only || verdict_only { Role::Analyst.as_str() } else { role.as_str() })?;
         let role = Name::new(granted.as_str()).map_err(|error| Status::internal(error.to_string()))?;
         let (tenant, digest, owner) = (parse_tenant(&tenant)?, parse_digest(&sha256)?, caller.user_name());
-        let command =
-            TokenCommand::Create { tenant: tenant.clone(), digest, name, owner, role, lifetime_ms, ingest_only };
+        let command = TokenCommand::Create {
+            tenant: tenant.clone(),
+            digest,
+            name,
+            owner,
+            role,
+            lifetime_ms,
+            ingest_only,
+            verdict_only,
+        };
         command.check().map_err(Status::invalid_argument)?;
         gate::ensure_writable(&self.0, &tenant).await?;
         // The token limit is per tenant. Reject unknown tenants, or a viewer with access to all tenants could grow the
@@ -100,11 +109,13 @@ impl tokens_server::Tokens for Service {
         &self,
         request: Request<v1::LookUpTokenRequest>,
     ) -> Result<Response<v1::LookUpTokenResponse>, Status> {
-        let (_, v1::LookUpTokenRequest { tenant, sha256, enforces_ingest_only }) = admit(request)?;
+        let (_, v1::LookUpTokenRequest { tenant, sha256, enforces_ingest_only, enforces_verdict_only }) =
+            admit(request)?;
         let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
         let (tenant, digest) = (parse_tenant(&tenant)?, parse_digest(&sha256)?);
-        // A web server that does not know ingest-only tokens would give them all rights of an analyst.
+        // A web server that does not know a token's limit would give it all rights of an analyst.
         let token = state.token(&tenant, &digest).filter(|token| enforces_ingest_only || !token.ingest_only);
+        let token = token.filter(|token| enforces_verdict_only || !token.verdict_only);
         let token = token.filter(|token| !state.is_token_dead(&tenant, &digest, token));
         let mut response = v1::LookUpTokenResponse::default();
         if let Some(token) = token
@@ -227,6 +238,7 @@ fn to_wire(state: &State, tenant: &Tenant, digest: &Digest, token: &Token) -> v1
         created_at_ms: token.created_at.0,
         expires_at_ms: token.expires_at.0,
         ingest_only: token.ingest_only,
+        verdict_only: token.verdict_only,
         effective_role: roles::name_of(roles::of_token(state.access(), tenant, token)).to_owned(),
     }
 }

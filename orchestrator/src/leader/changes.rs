@@ -48,7 +48,8 @@ impl ChangedFiles {
             return None;
         };
         let corpus = state.corpus(id)?;
-        self.backoff.record(id, stored, postponed, now);
+        // A backoff would keep the verdict of a replaced file, and delay that of its new version.
+        self.backoff.record(id, if corpus.spec.is_gated() { Vec::new() } else { stored }, postponed, now);
         for v1::UnverifiedFiles { segment, keys } in unverified {
             if corpus.segment(SegmentOrdinal(segment)).is_some() {
                 self.unverified.record(state, id, SegmentOrdinal(segment), keys);

@@ -77,12 +77,13 @@ impl Planning {
             identities,
             backfills,
             large_segments,
+            object_versions,
             watches: _,
             scoped_manifests: _,
         } = capabilities;
         self.planner.set_capabilities(
             session,
-            Capabilities { incremental, index_format, yara_x, identities, backfills, large_segments },
+            Capabilities { incremental, index_format, yara_x, identities, backfills, large_segments, object_versions },
         );
         self.identities.attach(session, capabilities);
         self.planner.dedicate(session, tenant.clone());

@@ -115,9 +115,12 @@ impl Tasks {
         }
     }
 
-    /// Spawns the jobs that deliver alerts, poll feeds and estimate reads. They are idle unless the node is the leader.
+    /// Spawns the jobs for verdicts, alerts, feeds and read estimates. They are idle unless the node is the leader.
     pub(super) fn spawn_outbound_jobs(&mut self, node: &Arc<Node>) {
         self.spawn_job(node, |node| async move { Box::pin(node.alerts.run()).await });
+        self.spawn_job(node, |node| async move {
+            Box::pin(crate::verdicts::run(&node.replica, &node.proposer, &node.storage.store)).await
+        });
         self.spawn_job(node, |node| async move { Box::pin(node.feeds.run()).await });
         self.spawn_job(node, |node| async move { Box::pin(node.read_budgets.run()).await });
     }

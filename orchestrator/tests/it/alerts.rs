@@ -32,7 +32,7 @@ async fn destination_is_contacted_only_with_approval_and_keeps_its_secrets() {
     sensitive_changes_withdraw_the_approval(&team, &second).await;
     header_is_sent_but_only_its_name_is_shown(&team, &second).await;
 
-    assert_eq!(team.analyst.replay_destination(&name()).await.unwrap(), 0);
+    assert_eq!(team.analyst.replay_destination(&name()).await.unwrap().findings, 0);
     assert!(team.analyst.delete_destination(&name()).await.unwrap());
     assert!(!team.analyst.delete_destination(&name()).await.unwrap());
     assert_eq!(team.viewer.destinations().await.unwrap(), []);

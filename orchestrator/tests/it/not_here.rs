@@ -145,6 +145,8 @@ async fn reads(cell: &Cluster) -> Replies {
             ReportsClient::new(channel(cell)).get_report(v1::GetReportRequest { key: Some(key("one")) }),
         "Search/Find" => SearchClient::new(channel(cell)).find(of_tenant!(SearchRequest)),
         "Search/LookUp" => SearchClient::new(channel(cell)).look_up(look_up),
+        "Search/GetVerdict" => SearchClient::new(channel(cell))
+            .get_verdict(v1::GetVerdictRequest { corpus: Some(key("one")), ..Default::default() }),
         "Search/ListHosts" => SearchClient::new(channel(cell)).list_hosts(of_tenant!(ListHostsRequest)),
         "Storage/ListDamage" => storage.list_damage(of_tenant!(ListDamageRequest)),
         "Storage/VerifySegment" => storage.verify_segment(of_tenant!(VerifySegmentRequest)),

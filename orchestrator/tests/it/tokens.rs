@@ -43,8 +43,12 @@ impl WebServer {
     }
 
     async fn look_up(&mut self, tenant: &str, text: &str) -> Option<v1::ApiToken> {
-        let request =
-            v1::LookUpTokenRequest { tenant: tenant.to_owned(), sha256: sha256(text), enforces_ingest_only: false };
+        let request = v1::LookUpTokenRequest {
+            tenant: tenant.to_owned(),
+            sha256: sha256(text),
+            enforces_ingest_only: false,
+            enforces_verdict_only: false,
+        };
         self.0.look_up_token(request).await.unwrap().into_inner().token
     }
 }
@@ -115,8 +119,12 @@ async fn ingest_tokens_are_hidden_from_older_web_servers_and_refusals_are_audite
     let token = web.create(ADMIN, "events", "ingest", DAY_MS).await.unwrap();
     assert_eq!((token.role.as_str(), token.effective_role.as_str(), token.ingest_only), ("analyst", "analyst", true));
     assert_eq!(web.look_up("red", "events").await, None);
-    let request =
-        v1::LookUpTokenRequest { tenant: "red".to_owned(), sha256: sha256("events"), enforces_ingest_only: true };
+    let request = v1::LookUpTokenRequest {
+        tenant: "red".to_owned(),
+        sha256: sha256("events"),
+        enforces_ingest_only: true,
+        enforces_verdict_only: false,
+    };
     assert_eq!(web.0.look_up_token(request).await.unwrap().into_inner().token, Some(token));
 
     let (caller, call) = ("anonymous".to_owned(), "Web/Login".to_owned());

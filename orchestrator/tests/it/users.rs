@@ -49,8 +49,12 @@ impl Web {
 
     /// Returns the role with which a token acts, or an empty string if it is not accepted.
     async fn role_of(&self, name: &str) -> String {
-        let request =
-            v1::LookUpTokenRequest { tenant: TENANT.to_owned(), sha256: sha256(name), enforces_ingest_only: true };
+        let request = v1::LookUpTokenRequest {
+            tenant: TENANT.to_owned(),
+            sha256: sha256(name),
+            enforces_ingest_only: true,
+            enforces_verdict_only: false,
+        };
         let response = TokensClient::new(self.0.clone()).look_up_token(request).await.unwrap().into_inner();
         response.token.unwrap_or_default().role
     }

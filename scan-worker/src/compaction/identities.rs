@@ -32,6 +32,7 @@ impl MergedIdentities {
             let mut stored = object.rows.map(Arc::unwrap_or_clone).unwrap_or_default();
             for (old, new) in source.moves() {
                 rows.files[new.0 as usize] = stored.files.get_mut(old.0 as usize).and_then(Option::take);
+                rows.versions.extend(stored.versions.remove(&old).map(|id| (new, id)));
             }
         }
         if !rows.fits(MemberBudget::OBJECT) {

@@ -41,6 +41,7 @@ mod unmatchable;
 mod unsettled;
 pub mod variables;
 mod verdict;
+mod versions;
 
 pub use disk_cache::RulesetDiskCache;
 pub use inputs::{Error as InputError, Inputs};
@@ -159,6 +160,9 @@ impl Runner {
         };
 
         scanned.superseded = changes::superseded(stored_hashes.as_ref(), &scanned.result);
+        if job.corpus.is_gated {
+            scanned.superseded.extend(versions::replaced(&identities.known, &scanned));
+        }
         Box::pin(unsettled::record_reasons(&scanned, prepared)).await;
         scanned.excluded_archives = index.excluded_archives(&identities.known);
         // The leader requests identities only once every member reads log format 12.

@@ -53,6 +53,8 @@ pub struct Corpus {
     pub patterns: GlobFilter,
     /// Mounts recorded by the last complete listing, root first.
     pub mounts: Vec<types::Mount>,
+    /// Whether the files have verdicts.
+    pub is_gated: bool,
 }
 
 /// One ruleset version to scan with.
@@ -126,6 +128,7 @@ impl Corpus {
             identity_level,
             backoff: _,
             created_at_ms,
+            is_gated,
         } = corpus;
         let index_percent = u8::try_from(index_percent).ok().filter(|percent| *percent > 0);
         let archives = archives.map(TryInto::try_into).transpose()?;
@@ -147,6 +150,7 @@ impl Corpus {
             datasets,
             patterns,
             mounts,
+            is_gated,
         })
     }
 }

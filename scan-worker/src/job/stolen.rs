@@ -9,7 +9,7 @@ use protocol::v1::ruleset_result::Verdict;
 use telemetry::chain;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use types::{ArchiveProblem, Digest, Timestamp};
+use types::{ArchiveProblem, Digest};
 
 use super::{
     Runner, ScanJob,
@@ -17,6 +17,7 @@ use super::{
     prepare::{PreparedTarget, false_negative_count},
 };
 use crate::{
+    origin::ObjectReads,
     pool::{
         FileOutcome, FileResult, FindingsBudget, Meter, ScannedArchive, SegmentFiles, StolenFileResult, Task,
         TaskOwner,
@@ -96,8 +97,8 @@ impl Runner {
         }
         let complete = |result: FileResult| {
             let signature = scanned.signatures.get(&result.file);
-            let modified_at = origin.object_modified_at(&entries.files[result.file.0 as usize]);
-            complete_result(result, modified_at, signature, parts.len(), same_passwords)
+            let reads = origin.object_reads(&entries.files[result.file.0 as usize]);
+            complete_result(result, reads, signature, parts.len(), same_passwords)
         };
         // Only the job's owner can tell whether a touched file was rewritten.
         let untouched = scanned.results.into_iter().filter(|result| !scanned.touched.contains(&result.file));
@@ -137,7 +138,7 @@ impl Runner {
 /// might unpack more of an archive.
 fn complete_result(
     result: FileResult,
-    modified_at: Option<Timestamp>,
+    reads: ObjectReads,
     signature: Option<&Signature>,
     parts: usize,
     same_passwords: bool,
@@ -157,7 +158,7 @@ fn complete_result(
     is_complete.then(|| StolenFileResult {
         file,
         hashes,
-        modified_at,
+        reads,
         hits,
         archive,
         members: members.unwrap_or_default(),

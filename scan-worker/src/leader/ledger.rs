@@ -81,6 +81,7 @@ impl Ledger {
                 scoped_manifests: true,
                 backfills: true,
                 large_segments: true,
+                object_versions: true,
             }),
         })
     }

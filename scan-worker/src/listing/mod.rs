@@ -23,6 +23,7 @@ mod replace;
 mod rewrites;
 mod segments;
 mod tail;
+mod uploads;
 mod walk;
 mod whole;
 
@@ -230,7 +231,10 @@ impl Lister {
         let (buckets, url, approved) =
             (Arc::clone(&self.buckets), job.corpus.url.clone(), job.corpus.approved_urls.clone());
         let tenant = job.corpus.key.tenant.clone();
-        let origin = tokio::task::spawn_blocking(move || buckets.open(&tenant, &url, &approved)).await??;
+        let mut origin = tokio::task::spawn_blocking(move || buckets.open(&tenant, &url, &approved)).await??;
+        if job.corpus.is_gated {
+            origin.track_uploads(crate::leader::cluster_time());
+        }
         Ok(origin.exclude(self.excluded_dirs.clone(), self.store.url()))
     }
 

@@ -10,7 +10,7 @@ const SEGMENTS_FOR_BASE_SIZE: usize = 256;
 #[derive(Debug)]
 pub(super) struct NewSegment {
     pub(super) manifest: Manifest,
-    /// The files' change times. `None` for objects in a bucket.
+    /// The files' change times. `None` for objects in a bucket, unless the corpus is gated.
     pub(super) ctimes: Option<Ctimes>,
 }
 

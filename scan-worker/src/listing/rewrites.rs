@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use corpus::{Ctimes, FileEntry, Hashes, ListedFile, Manifest, TouchedFile};
+use corpus::{Ctimes, FileEntry, Hashes, Identities, ListedFile, Manifest, TouchedFile};
 use protocol::{client::LeaderClient, v1};
 use store::{Store, keys};
 use tokio::{task::spawn_blocking, time::Instant};
@@ -23,10 +23,11 @@ use super::{
     Error, Job, LIST_SEGMENTS_TIMEOUT, Lister,
     changes::{Changes, Decision},
     index,
+    uploads::ScannedVersions,
 };
 use crate::{
     job::Corpus,
-    origin::{OpenError, Origin},
+    origin::{Bucket, OpenError, Origin},
 };
 
 /// Time that one listing may spend verifying files that have no recorded change time, as after an upgrade. Later
@@ -76,7 +77,7 @@ struct Check<'a> {
     cancel: &'a CancellationToken,
 }
 
-enum Content {
+pub(super) enum Content {
     Same,
     Different,
     Unreadable,
@@ -209,6 +210,10 @@ impl Check<'_> {
         if suspects.is_empty() {
             return Ok(Vec::new());
         }
+        if let Origin::Bucket(bucket) = self.origin {
+            let compared = self.cancel.run_until_cancelled(Box::pin(self.compare_objects(bucket, status, &suspects)));
+            return compared.await.unwrap_or(Err(Error::Dropped));
+        }
         let digest = status.descriptor.manifest;
         let hashes = self.hashes(digest).await?;
         // A file with a hash is checked even if it has no result, because scans and look-ups rely on that hash.
@@ -246,6 +251,29 @@ impl Check<'_> {
             Ok(compared)
         };
         spawn_blocking(compare).await?
+    }
+
+    async fn compare_objects(
+        &self,
+        bucket: &Bucket,
+        status: &Status,
+        suspects: &[TouchedFile],
+    ) -> Result<Vec<(TouchedFile, FileEntry, Content)>, Error> {
+        let (digest, is_being_read) = (status.descriptor.manifest, status.is_being_read);
+        let (manifest_key, identities_key) =
+            (keys::manifest(&digest), keys::identities(&self.corpus.key.tenant, &digest));
+        let (manifest, identities, hashes) = tokio::join!(
+            self.store.get_optional(&manifest_key),
+            self.store.get_optional(&identities_key),
+            self.hashes(digest)
+        );
+        let (manifest, identities, hashes) = (manifest?, identities?, &hashes?);
+        let decode = move || {
+            let identities = identities.and_then(|bytes| Identities::decode(&digest, &bytes).ok());
+            Some((Manifest::decode(&digest, &manifest?).ok()?, identities.unwrap_or_default()))
+        };
+        let Some((manifest, identities)) = &spawn_blocking(decode).await? else { return Ok(Vec::new()) };
+        ScannedVersions { bucket, manifest, hashes, identities, is_being_read }.compare(suspects).await
     }
 }
 

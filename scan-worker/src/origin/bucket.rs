@@ -6,10 +6,11 @@ use std::{
     sync::{Arc, Mutex, PoisonError, atomic::AtomicBool},
 };
 
-use corpus::{FileEntry, ListingSummary};
+use corpus::{Ctime, FileEntry, ListingSummary};
 use download::{Downloaded, Downloader, Failure, Usage};
 use futures::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream::BoxStream};
-use store::{Entry, Store};
+use serde::{Deserialize, Serialize};
+use store::{Entry, Store, Version};
 use tokio::runtime::Handle;
 use types::{Exception, Skipped, Timestamp};
 
@@ -17,6 +18,25 @@ use super::OpenError;
 
 /// Number of keys that [`Bucket::still_listed`] looks up at once.
 const CONCURRENT_LISTINGS: usize = 16;
+/// Number of concurrent `HEAD` requests. At 30 ms each, a job checks 4,000 keys per second.
+pub(crate) const CONCURRENT_HEADS: usize = 128;
+/// Minimum age of a modification time that no later upload can share. The clocks may differ.
+const SETTLED_SECS: i64 = 10;
+
+/// The facts that a job's downloads of one object have revealed.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct ObjectReads {
+    pub modified_at: Option<Timestamp>,
+    /// The ID of each version that was read. `None` stands for any version without one.
+    pub version_ids: BTreeSet<Option<String>>,
+}
+
+impl ObjectReads {
+    /// Returns the ID of the version that was read, unless there were several.
+    pub fn version_id(mut self) -> Option<String> {
+        self.version_ids.pop_first()?.filter(|_| self.version_ids.is_empty())
+    }
+}
 
 /// A corpus in object storage.
 #[derive(Clone, Debug)]
@@ -30,8 +50,10 @@ pub struct Bucket {
     /// The read error for each unreadable object, by key. The map cannot grow beyond one segment's objects, because
     /// each job opens its own `Bucket`.
     unreadable: Arc<Mutex<BTreeMap<Vec<u8>, String>>>,
-    /// The modification time of each downloaded object, by key. Bounded like `unreadable`.
-    modified: Arc<Mutex<BTreeMap<Vec<u8>, Timestamp>>>,
+    /// The downloaded objects, by key. Bounded like `unreadable`.
+    reads: Arc<Mutex<BTreeMap<Vec<u8>, ObjectReads>>>,
+    /// The start of the job, if its listings report an [`upload_time`].
+    pub(super) tracks_uploads_since: Option<Timestamp>,
     /// See [`Bucket::is_unordered`].
     pub(super) is_unordered: Arc<AtomicBool>,
 }
@@ -48,8 +70,18 @@ impl Bucket {
 
     pub(crate) fn new(downloader: Downloader) -> Self {
         let (store, runtime) = (downloader.store().clone(), Handle::current());
-        let (usage, unreadable, modified, is_unordered) = Default::default();
-        Self { store, downloader, usage, runtime, storage_prefix: None, unreadable, modified, is_unordered }
+        let (usage, unreadable, reads, tracks_uploads_since, is_unordered) = Default::default();
+        Self {
+            store,
+            downloader,
+            usage,
+            runtime,
+            storage_prefix: None,
+            unreadable,
+            reads,
+            tracks_uploads_since,
+            is_unordered,
+        }
     }
 
     pub(super) fn exclude(mut self, storage_url: &str) -> Self {
@@ -64,6 +96,8 @@ impl Bucket {
             storage_prefix: self.storage_prefix.clone(),
             skipped: Skipped::default(),
             failed: None,
+            tracks_uploads_since: self.tracks_uploads_since,
+            last_ctime: None,
         }
     }
 
@@ -75,9 +109,9 @@ impl Bucket {
         let Ok(key) = String::from_utf8(entry.key.clone()) else {
             return Err(self.record_unreadable(entry, "the key is not UTF-8".to_owned()));
         };
-        let listed = Entry { key, bytes: entry.size, etag: entry.etag.clone() };
-        let downloaded = self.downloader.download_with_time(&listed, &self.usage).await;
-        let Downloaded { file, modified_ms } = downloaded.map_err(|failure| match failure {
+        let listed = Entry { key, bytes: entry.size, etag: entry.etag.clone(), modified_secs: 0 };
+        let downloaded = self.downloader.download_with_version(&listed, &self.usage).await;
+        let Downloaded { file, version } = downloaded.map_err(|failure| match failure {
             Failure::Gone => OpenError::Outcome(Exception::Gone),
             // The scan reads a copy, as for a replaced object, so that matches are still found.
             Failure::Unsettled(reason) => {
@@ -88,19 +122,32 @@ impl Bucket {
             Failure::Unreadable(reason) => self.record_unreadable(entry, reason),
             Failure::Transient(reason) => OpenError::Transient(reason),
         })?;
-        if let Some(ms) = modified_ms {
-            self.record_modified_at(entry, Timestamp(ms));
-        }
+        let modified_at = version.modified_ms().map(Timestamp);
+        self.record_reads(entry, ObjectReads { modified_at, version_ids: [version.id].into() });
         Ok(file)
     }
 
-    pub(crate) fn record_modified_at(&self, entry: &FileEntry, time: Timestamp) {
-        self.modified.lock().unwrap_or_else(PoisonError::into_inner).insert(entry.key.clone(), time);
+    pub(crate) fn record_reads(&self, entry: &FileEntry, more: ObjectReads) {
+        let mut all = self.reads.lock().unwrap_or_else(PoisonError::into_inner);
+        let reads = all.entry(entry.key.clone()).or_default();
+        reads.modified_at = more.modified_at.or(reads.modified_at);
+        reads.version_ids.extend(more.version_ids);
     }
 
-    /// Returns an object's modification time, if the job has downloaded it and the storage sent one.
-    pub(crate) fn modified_at(&self, entry: &FileEntry) -> Option<Timestamp> {
-        self.modified.lock().unwrap_or_else(PoisonError::into_inner).get(&entry.key).copied()
+    pub(super) fn reads_of(&self, entry: &FileEntry) -> ObjectReads {
+        self.reads.lock().unwrap_or_else(PoisonError::into_inner).get(&entry.key).cloned().unwrap_or_default()
+    }
+
+    /// Returns an object's current version, or `None` if it no longer has the listed ETag.
+    pub(crate) async fn current_version(&self, entry: &FileEntry) -> Result<Option<Version>, store::Error> {
+        let current = Box::pin(self.store.current_version(&String::from_utf8_lossy(&entry.key))).await?;
+        Ok(current.filter(|version| version.has_etag(&entry.etag)))
+    }
+
+    /// Returns whether a request for an object failed because of the storage, and may succeed later.
+    pub(crate) async fn is_outage(&self, error: &store::Error, entry: &FileEntry) -> bool {
+        let key = String::from_utf8_lossy(&entry.key);
+        error.is_throttled() || (error.is_retryable() && Box::pin(self.store.is_outage(error, &key)).await)
     }
 
     fn record_unreadable(&self, entry: &FileEntry, reason: String) -> OpenError {
@@ -127,7 +174,7 @@ impl Bucket {
         } else {
             let (keys, mut listing): (BTreeSet<_>, _) =
                 (entries.iter().map(|it| &it.key[..]).collect(), self.store.entries());
-            while let Some(Entry { key, etag, bytes: _ }) = listing.try_next().await? {
+            while let Some(Entry { key, etag, .. }) = listing.try_next().await? {
                 if keys.contains(key.as_bytes()) {
                     etags.insert(key.into_bytes(), etag);
                 }
@@ -156,6 +203,8 @@ pub struct Listing {
     storage_prefix: Option<String>,
     skipped: Skipped,
     failed: Option<store::Error>,
+    tracks_uploads_since: Option<Timestamp>,
+    pub(super) last_ctime: Option<Ctime>,
 }
 
 impl Iterator for Listing {
@@ -173,6 +222,7 @@ impl Iterator for Listing {
                     return None;
                 }
             };
+            self.last_ctime = self.tracks_uploads_since.map(|started| upload_time(Some(entry.modified_secs), started));
             if let Some(file) = classify(entry, self.storage_prefix.as_deref(), &mut self.skipped) {
                 return Some(file);
             }
@@ -180,9 +230,19 @@ impl Iterator for Listing {
     }
 }
 
+/// Returns the value that serves as an object's change time in a job that `started` then.
+///
+/// Several uploads can share a second. A recent or unknown time therefore gives a value that is unique to the job, so
+/// that both this job and the next compare the object's version with the scanned one.
+pub(super) fn upload_time(modified_secs: Option<i64>, started: Timestamp) -> Ctime {
+    let started_ms = started.0.cast_signed();
+    let settled = modified_secs.filter(|secs| *secs < started_ms / 1_000 - SETTLED_SECS);
+    Ctime { ns: settled.map_or(-started_ms, |secs| secs.saturating_mul(1_000_000_000)), is_mtime: false }
+}
+
 /// Converts a bucket object to a `FileEntry`. If the object must be skipped, counts it in `skipped` and returns `None`.
 pub(super) fn classify(entry: Entry, storage_prefix: Option<&str>, skipped: &mut Skipped) -> Option<FileEntry> {
-    let Entry { key, bytes, etag } = entry;
+    let Entry { key, bytes, etag, modified_secs: _ } = entry;
     // Bucket consoles create empty objects as folder placeholders.
     let is_placeholder = bytes == 0 && (key.is_empty() || key.ends_with('/'));
     if is_placeholder || storage_prefix.is_some_and(|storage_prefix| key.starts_with(storage_prefix)) {

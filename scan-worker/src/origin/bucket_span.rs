@@ -8,7 +8,7 @@ use store::{Entry, Error};
 use types::Skipped;
 
 use super::{
-    bucket::{Bucket, classify},
+    bucket::{Bucket, CONCURRENT_HEADS, classify, upload_time},
     bucket_order::{self, FirstEntries, LOOKAHEAD},
 };
 
@@ -16,8 +16,6 @@ use super::{
 const ORDER_SAMPLE: usize = 2_000;
 /// Maximum number of requests used to find split points in the unlisted part of a range.
 const MAX_PROBES: usize = 32;
-/// Number of concurrent `HEAD` requests. At 30 ms each, a look-up checks 4,000 keys per second.
-const CONCURRENT_LOOK_UPS: usize = 128;
 
 impl Bucket {
     /// Returns whether the server lists the first keys in byte order.
@@ -47,8 +45,11 @@ impl Bucket {
         };
         let mut listing = SpanListing { rest, ..SpanListing::default() };
         let (storage_prefix, skipped) = (self.storage_prefix.as_deref(), &mut listing.summary.skipped);
-        let files = entries.into_iter().filter_map(|entry| classify(entry, storage_prefix, skipped));
-        listing.files = files.map(|entry| ListedFile { entry, ctime: None }).collect();
+        let file = |entry: Entry| {
+            let ctime = self.tracks_uploads_since.map(|started| upload_time(Some(entry.modified_secs), started));
+            Some(ListedFile { entry: classify(entry, storage_prefix, skipped)?, ctime })
+        };
+        listing.files = entries.into_iter().filter_map(file).collect();
         Ok(listing)
     }
 
@@ -72,15 +73,15 @@ impl Bucket {
             "the bucket is not listed in key order, so each range job must list the whole bucket"
         );
         let (mut stream, mut smallest) = (self.store.entries(), Smallest::new(limit + 1));
-        while let Some(Entry { key, bytes, etag }) = stream.try_next().await? {
-            if span.contains(key.as_bytes()) {
-                smallest.push((key, bytes, etag));
+        while let Some(entry) = stream.try_next().await? {
+            if span.contains(entry.key.as_bytes()) {
+                smallest.push(entry);
             }
         }
         let Selection { mut items, .. } = smallest.finish();
-        let rest = items.drain(limit.min(items.len())..).map(|(key, ..)| key.into_bytes()).collect();
-        items.dedup_by(|a, b| a.0 == b.0);
-        Ok((items.into_iter().map(|(key, bytes, etag)| Entry { key, bytes, etag }).collect(), rest))
+        let rest = items.drain(limit.min(items.len())..).map(|entry| entry.key.into_bytes()).collect();
+        items.dedup_by(|a, b| a.key == b.key);
+        Ok((items, rest))
     }
 
     /// Finds keys at which to split the unlisted part of `span`, which starts at `next`.
@@ -109,7 +110,7 @@ impl Bucket {
     }
 
     pub(super) async fn look_up(&self, keys: Vec<Vec<u8>>) -> Result<Vec<Presence>, Error> {
-        let found = stream::iter(keys).map(|key| self.look_up_one(key)).buffered(CONCURRENT_LOOK_UPS);
+        let found = stream::iter(keys).map(|key| self.look_up_one(key)).buffered(CONCURRENT_HEADS);
         let found: Vec<_> = found.try_collect().await?;
         if found.contains(&Presence::Absent) {
             // A missing bucket gives the same response as a missing object. Send a list request, which fails if the
@@ -123,10 +124,11 @@ impl Bucket {
         let file = |entry| classify(entry, self.storage_prefix.as_deref(), &mut Skipped::default());
         // Never request a key that listings would skip. A key with `..` could address an object outside the corpus.
         let key = String::from_utf8(key).ok();
-        let key = key.filter(|key| file(Entry { key: key.clone(), bytes: 1, etag: String::new() }).is_some());
+        let key = key.filter(|key| file(Entry { key: key.clone(), bytes: 1, ..Entry::default() }).is_some());
         let Some(key) = key else { return Ok(Presence::Absent) };
         let found = self.store.entry(&key).await?.and_then(file);
-        Ok(found.map_or(Presence::Absent, |entry| Presence::Present(ListedFile { entry, ctime: None })))
+        let ctime = self.tracks_uploads_since.map(|started| upload_time(None, started));
+        Ok(found.map_or(Presence::Absent, |entry| Presence::Present(ListedFile { entry, ctime })))
     }
 }
 

@@ -25,7 +25,8 @@ use download::Usage;
 use tokio::task::spawn_blocking;
 use types::{Mount, Timestamp};
 
-pub use bucket::Bucket;
+pub(crate) use bucket::CONCURRENT_HEADS;
+pub use bucket::{Bucket, ObjectReads};
 pub use buckets::Buckets;
 pub use copy::Copied;
 pub use corpus::OpenError;
@@ -79,6 +80,13 @@ impl Origin {
             Self::Directory(source) => Self::Directory(source.exclude_dirs(dirs)),
             Self::Bucket(bucket) => Self::Bucket(bucket.exclude(storage_url)),
             Self::Uploaded(upload) => Self::Uploaded(upload),
+        }
+    }
+
+    /// Makes the listings and look-ups of a bucket report change times, which reveal an upload with an equal ETag.
+    pub(crate) fn track_uploads(&mut self, now: Timestamp) {
+        if let Self::Bucket(bucket) = self {
+            bucket.tracks_uploads_since = Some(now);
         }
     }
 
@@ -138,11 +146,11 @@ impl Origin {
         }
     }
 
-    /// Returns the modification time of an object that the job has downloaded. Returns `None` for a local file.
-    pub fn object_modified_at(&self, entry: &FileEntry) -> Option<Timestamp> {
+    /// Returns the job's downloads of an object. There are none for a local file.
+    pub fn object_reads(&self, entry: &FileEntry) -> ObjectReads {
         match self {
-            Self::Bucket(bucket) => bucket.modified_at(entry),
-            Self::Directory(_) | Self::Uploaded(_) => None,
+            Self::Bucket(bucket) => bucket.reads_of(entry),
+            Self::Directory(_) | Self::Uploaded(_) => ObjectReads::default(),
         }
     }
 
@@ -198,12 +206,13 @@ impl Listing {
         matches!(self, Self::Directory(listing) if listing.is_too_large())
     }
 
-    /// Returns the change time of the entry that was returned last. Objects in a bucket have no change time, and need
-    /// none because their etag changes with their content.
+    /// Returns the change time of the entry that was returned last. Objects in a bucket have one only in a
+    /// gated corpus.
     pub fn last_ctime(&self) -> Option<corpus::Ctime> {
         match self {
             Self::Directory(listing) => listing.last_ctime(),
-            Self::Bucket(_) | Self::Empty => None,
+            Self::Bucket(listing) => listing.last_ctime,
+            Self::Empty => None,
         }
     }
 

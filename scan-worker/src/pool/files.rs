@@ -10,10 +10,10 @@ use std::{
 use content_index::Unpacking;
 use corpus::{Ctimes, Hashes, Manifest};
 use scanner::wire::{EnrichmentVars, HashPolicy, Unpack};
-use types::{Digest, Exception, FileOrdinal, SegmentDescriptor, Timestamp, UnpackSettings};
+use types::{Digest, Exception, FileOrdinal, SegmentDescriptor, UnpackSettings};
 
 use crate::{
-    origin::{Copied, OpenError, Origin},
+    origin::{Copied, ObjectReads, OpenError, Origin},
     passwords,
 };
 
@@ -118,9 +118,9 @@ impl SegmentFiles {
         self.manifest.files.iter().map(|entry| entry.size).collect()
     }
 
-    /// See [`Origin::object_modified_at`].
-    pub fn object_modified_at(&self, file: FileOrdinal) -> Option<Timestamp> {
-        self.source.object_modified_at(&self.manifest.files[file.0 as usize])
+    /// See [`Origin::object_reads`].
+    pub fn object_reads(&self, file: FileOrdinal) -> ObjectReads {
+        self.source.object_reads(&self.manifest.files[file.0 as usize])
     }
 
     pub(super) fn enrichment(&self, file: FileOrdinal) -> Option<EnrichmentVars> {

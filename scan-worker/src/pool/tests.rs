@@ -75,7 +75,7 @@ fn complete_steal(pool: &Handle, steal_id: u64, files: &[u32]) -> usize {
     let clean = |file: &u32| StolenFileResult {
         file: FileOrdinal(*file),
         hashes: None,
-        modified_at: None,
+        reads: Default::default(),
         hits: Vec::new(),
         archive: None,
         members: Vec::new(),
@@ -110,7 +110,7 @@ fn task_that_waits_for_memory_is_stolen_from_and_needs_signatures() {
         StolenFileResult {
             file: FileOrdinal(file),
             hashes: None,
-            modified_at: None,
+            reads: Default::default(),
             hits,
             archive: None,
             members,
@@ -251,16 +251,18 @@ async fn stalled_bucket_blocks_neither_other_jobs_nor_the_buffer() {
 }
 
 #[tokio::test]
-async fn stolen_object_keeps_its_modification_time() {
+async fn stolen_object_keeps_its_modification_time_and_version() {
     let pool = pool();
     let task = submit_objects(&pool, 1, 20, true).await;
     let (steal_id, files) = offer_steal(&pool, &[lease(1)]);
     let (file, modified_at) = (FileOrdinal(files[0]), Some(types::Timestamp(7)));
     let (hits, members, signature) = Default::default();
-    let result = StolenFileResult { file, hashes: None, modified_at, hits, archive: None, members, signature };
-    assert_eq!(task.files.object_modified_at(file), None);
+    let reads = crate::origin::ObjectReads { modified_at, version_ids: [Some("v1".to_owned())].into() };
+    let result = StolenFileResult { file, hashes: None, reads, hits, archive: None, members, signature };
+    assert_eq!(task.files.object_reads(file).modified_at, None);
     assert_eq!(pool.complete_steal(lease(1), steal_id, vec![result], Duration::ZERO), 1);
-    assert_eq!(task.files.object_modified_at(file), modified_at);
+    assert_eq!(task.files.object_reads(file).modified_at, modified_at);
+    assert_eq!(task.files.object_reads(file).version_id().unwrap(), "v1");
 }
 
 #[tokio::test]

@@ -22,6 +22,7 @@ mod search;
 mod session;
 mod tokens;
 mod users;
+pub(crate) mod verdicts;
 
 use std::{error::Error, path::Path};
 
@@ -68,6 +69,7 @@ fn routes() -> OpenApiRouter<AppState> {
         session::routes(),
         findings::routes(),
         hosts::routes(),
+        verdicts::routes(),
         files::routes(),
         rules::routes(),
         search::routes(),

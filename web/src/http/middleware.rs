@@ -115,9 +115,12 @@ async fn run(
                 origins::check_csrf_header(&parts)?;
             }
             guards.push(Box::new(state.rate_limits.start_request(user)?));
+            let route = parts.extensions.get::<MatchedPath>().map_or("", MatchedPath::as_str);
             if user.is_ingest_only() {
-                let route = parts.extensions.get::<MatchedPath>();
-                api::ingest::check(&parts.method, route.map_or("", MatchedPath::as_str))?;
+                api::ingest::check(&parts.method, route)?;
+            }
+            if user.is_verdict_only() {
+                api::verdicts::check(&parts.method, route)?;
             }
             // Only authenticated requests protect a connection from eviction, so that anonymous clients cannot occupy
             // every connection.

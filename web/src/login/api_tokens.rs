@@ -175,6 +175,7 @@ mod tests {
             role: Role::Analyst,
             effective_role: Some(Role::Analyst),
             ingest_only: false,
+            verdict_only: false,
             created_at: types::Timestamp(0),
             expires_at: types::Timestamp(u64::MAX),
         })

@@ -114,6 +114,10 @@ impl Authenticated {
         matches!(&self.credential, Credential::Token { token, .. } if token.ingest_only)
     }
 
+    pub(crate) fn is_verdict_only(&self) -> bool {
+        matches!(&self.credential, Credential::Token { token, .. } if token.verdict_only)
+    }
+
     /// Completes when the session or the token has expired, was revoked, or has lost a role.
     pub(crate) async fn invalidated(&self, state: &AppState) {
         while self.token_id().is_some() || Timestamp::now() < self.expires_at {

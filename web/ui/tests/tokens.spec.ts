@@ -53,7 +53,7 @@ test("an ingest-only token cannot read, and its refusal is audited", async ({ pa
 
 test("a token says when its owner's role limits it", async ({ page, signIn }) => {
   const times = { created_at: "2025-01-01T00:00:00Z", expires_at: "2999-01-01T00:00:00Z" };
-  const token = { owner: "oncall", role: "curator", ingest_only: false, ...times };
+  const token = { owner: "oncall", role: "curator", ingest_only: false, verdict_only: false, ...times };
   const items = ["curator", "viewer", null].map((effective_role, id) => ({
     ...token,
     id: `${id}`,

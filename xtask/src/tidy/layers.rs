@@ -14,7 +14,7 @@ const LAYERS: &[&[&str]] = &[
     &["raft"],
     &["cluster", "storage", "backup"],
     &["leader", "proposer"],
-    &["auth", "audit", "maintenance", "artifacts", "rule_test", "read_budget", "alerts", "feeds", "cell"],
+    &["auth", "audit", "maintenance", "artifacts", "rule_test", "read_budget", "verdicts", "alerts", "feeds", "cell"],
     &["node", "grpc"],
     &["server", "program"],
 ];

@@ -60,15 +60,17 @@ fn report(destination: &Destination, message: &str, ctx: &mut Context) -> Result
 }
 
 pub(super) async fn replay(name: &Name, ctx: &mut Context) -> Result<()> {
-    let findings = ctx.cluster.replay_destination(name).await?;
+    let protocol::v1::ReplayDestinationResponse { findings, verdicts } = ctx.cluster.replay_destination(name).await?;
     if ctx.out.is_json() {
-        return ctx.out.value(&json!({ "name": name.as_str(), "findings": findings }));
+        return ctx.out.value(&json!({ "name": name.as_str(), "findings": findings, "verdicts": verdicts }));
     }
-    if findings == 0 {
-        return ctx.out.line("there are no findings to replay");
-    }
-    let findings = plural(findings, "finding");
-    ctx.out.line(format!("queued {findings}, before filtering; `dragnet alerts show {name}` shows the progress"))
+    let queued = match (findings, verdicts) {
+        (0, 0) => return ctx.out.line("there are no findings to replay"),
+        (0, _) => plural(verdicts, "verdict"),
+        (_, 0) => format!("{}, before filtering", plural(findings, "finding")),
+        _ => format!("{} and {}, before filtering", plural(verdicts, "verdict"), plural(findings, "finding")),
+    };
+    ctx.out.line(format!("queued {queued}; `dragnet alerts show {name}` shows the progress"))
 }
 
 pub(super) async fn remove(name: &Name, ctx: &mut Context) -> Result<()> {

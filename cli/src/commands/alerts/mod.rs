@@ -16,7 +16,7 @@ use super::Context;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Add a destination: a webhook, Splunk or Slack
+    /// Add a destination: a webhook, Splunk, Slack or the tags of an S3 bucket
     #[command(after_help = "\
 The destination receives the findings that are committed from now on; `dragnet alerts replay` sends the earlier ones. \
 Nothing is sent until an admin approves it. If an admin adds it, it is approved at once.
@@ -28,7 +28,8 @@ Examples:
   dragnet alerts add siem --format ocsf --url https://siem.example.com/in --secret-file siem.secret
   dragnet alerts add splunk --format splunk-hec --url https://splunk.example.com:8088 --secret-env HEC_TOKEN
   dragnet alerts add logs --url https://logs.example.com/in --header-env X-Api-Key=LOGS_KEY
-  dragnet alerts add chat --format slack --url-file slack.url --min-severity high")]
+  dragnet alerts add chat --format slack --url-file slack.url --min-severity high
+  dragnet alerts add tags --format s3-tags --corpus incoming --url https://s3.amazonaws.com --secret-file tagger.key")]
     Add(Box<save::AddArgs>),
     /// Change a destination's settings, URL or secrets
     #[command(after_help = "\
@@ -57,7 +58,7 @@ Example:
     /// Send a test alert
     #[command(after_help = "\
 The leader sends one alert, without retries. The command fails unless the receiver accepts it. Tests do not count in \
-the receipt.
+the receipt. For s3-tags, the leader instead checks the access key and the bucket's versioning.
 
 Example:
   dragnet alerts test soar")]
@@ -89,7 +90,8 @@ Example:
     /// Send all current findings to a destination
     #[command(after_help = "\
 The alerts keep their IDs and are marked as retroactive. The destination's filter and cap apply, and false positives \
-and suppressed findings are held back. A destination with --triage also gets the current triage of the findings.
+and suppressed findings are held back. A destination with --triage also gets the current triage of the findings. \
+One with --verdicts or s3-tags gets the verdict of every existing file. Tagging takes 2 requests per object.
 
 Example:
   dragnet alerts replay siem")]

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     commands::Context,
-    render::one_line,
+    render::{one_line, plural},
     report::{UsageError, notify},
 };
 
@@ -70,7 +70,25 @@ pub(super) async fn add(args: AddArgs, ctx: &mut Context) -> Result<()> {
         notify(format!("{}\nits signing secret cannot be shown again; to replace it: {rotate}", summary(&saved)));
         return Ok(());
     }
-    report(saved, ctx).await
+    let settings = saved.destination.settings.clone();
+    report(saved, ctx).await?;
+    ctx.out.flush()?;
+    note_existing_objects(&args.name, &settings, ctx).await;
+    Ok(())
+}
+
+/// Prints the number of objects that a new destination for tags leaves to a replay.
+async fn note_existing_objects(name: &Name, settings: &DestinationSettings, ctx: &Context) {
+    if let (AlertFormat::S3Tags, [tagged]) = (settings.format, &settings.filter.corpora[..])
+        && let Ok(corpora) = ctx.cluster.corpora().await
+        && let Some(corpus) = corpora.iter().find(|it| names::has_name(it.key.as_ref(), tagged.as_str()))
+    {
+        let objects = plural(corpus.files.saturating_sub(corpus.gone_files), "existing object");
+        notify(format!(
+            "note: only new objects and changed verdicts are tagged. Corpus {tagged} has {objects} so far; to tag \
+             them once they are scanned, with 2 requests each: dragnet alerts replay {name}"
+        ));
+    }
 }
 
 pub(super) async fn set(args: SetArgs, ctx: &mut Context) -> Result<()> {
@@ -92,6 +110,7 @@ fn new_secret(format: AlertFormat) -> Result<Secret, UsageError> {
     match format {
         AlertFormat::Json | AlertFormat::Ocsf | AlertFormat::Ecs => Ok(generate_signing_secret()),
         AlertFormat::SplunkHec => Err(UsageError("Splunk issues its tokens; set one with --secret-file".to_owned())),
+        AlertFormat::S3Tags => Err(UsageError("S3 issues its access keys; set one with --secret-file".to_owned())),
         AlertFormat::Slack => Err(UsageError("a Slack webhook's secret is its URL; set it with --url-file".to_owned())),
     }
 }
@@ -99,11 +118,16 @@ fn new_secret(format: AlertFormat) -> Result<Secret, UsageError> {
 /// Returns whether to approve a destination again as part of an admin's edit.
 ///
 /// This is done only for edits that can withdraw an existing approval: setting the URL or headers, or changing the
-/// CAs or `include_matches`. An unrelated edit, such as a new filter, must not approve an unreviewed receiver.
+/// CAs, `include_matches` or the tagged corpus. An unrelated edit, such as a new filter, must not approve an
+/// unreviewed receiver.
 fn renews_approval(current: &Destination, settings: &DestinationSettings, has_url_or_headers: bool) -> bool {
     let old = &current.settings;
+    let is_retargeted = [old.format, settings.format] == [AlertFormat::S3Tags; 2] && old.filter != settings.filter;
     current.approval.is_some()
-        && (has_url_or_headers || settings.ca_pem != old.ca_pem || settings.include_matches != old.include_matches)
+        && (has_url_or_headers
+            || is_retargeted
+            || settings.ca_pem != old.ca_pem
+            || settings.include_matches != old.include_matches)
 }
 
 async fn report(saved: SavedDestination, ctx: &mut Context) -> Result<()> {

@@ -38,10 +38,11 @@ pub(super) struct SecretArgs {
     /// Read the URL from this environment variable
     #[arg(long, value_name = "VARIABLE", group = "url_source")]
     url_env: Option<String>,
-    /// Read the webhook's signing secret or the Splunk token from a file, or from standard input with -
+    /// Read the webhook's signing secret, the Splunk token or S3's ACCESS_KEY_ID:SECRET_ACCESS_KEY from a file, or from
+    /// standard input with -
     #[arg(long, value_name = "FILE", group = "secret_source")]
     secret_file: Option<PathBuf>,
-    /// Read the signing secret or the token from this environment variable
+    /// Read the secret from this environment variable
     #[arg(long, value_name = "VARIABLE", group = "secret_source")]
     secret_env: Option<String>,
     #[command(flatten)]

@@ -59,6 +59,9 @@ pub(super) struct SettingArgs {
     /// Also send each change to the state, note or assignee of a selected finding, so that tickets can close
     #[arg(long, help_heading = "Filter")]
     triage: bool,
+    /// Also send the first verdict of each file, and every change. Of the filters, only --corpus applies to them
+    #[arg(long, help_heading = "Filter")]
+    verdicts: bool,
 }
 
 /// A setting that `--clear` can reset, named after its option.
@@ -71,6 +74,7 @@ pub(super) enum Setting {
     MinSeverity,
     Unscanned,
     Triage,
+    Verdicts,
     IncludeMatches,
     MaxPerRulePerHour,
     BatchSize,
@@ -88,6 +92,7 @@ impl Setting {
             Self::MinSeverity => settings.filter.min_severity = None,
             Self::Unscanned => settings.unscanned = false,
             Self::Triage => settings.triage = false,
+            Self::Verdicts => settings.verdicts = false,
             Self::IncludeMatches => settings.include_matches = false,
             Self::MaxPerRulePerHour => settings.max_per_rule_per_hour = None,
             Self::BatchSize => settings.batch_size = None,
@@ -113,6 +118,7 @@ impl SettingArgs {
         }
         settings.unscanned |= self.unscanned;
         settings.triage |= self.triage;
+        settings.verdicts |= self.verdicts;
         settings.include_matches |= self.include_matches;
         settings.max_per_rule_per_hour = self.max_per_rule_per_hour.or(settings.max_per_rule_per_hour);
         settings.batch_size = self.batch_size.or(settings.batch_size);
@@ -163,7 +169,7 @@ mod tests {
 
     fn configured() -> DestinationSettings {
         let line = "--ruleset a --corpus b --rule c* --tag d --min-severity high --unscanned --include-matches \
-                    --max-per-rule-per-hour 5 --batch-size 7 --web-url https://ui --triage";
+                    --max-per-rule-per-hour 5 --batch-size 7 --web-url https://ui --triage --verdicts";
         apply(line, DestinationSettings::new(AlertFormat::Json))
     }
 

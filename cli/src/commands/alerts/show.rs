@@ -63,9 +63,14 @@ fn details(destination: &Destination) -> Vec<(&'static str, String)> {
     if destination.settings.triage {
         details.push(("triage", "changes of state, note and assignee are sent".to_owned()));
     }
-    let matches = if *include_matches { "with" } else { "without" };
-    let batch = plural(batch_size.unwrap_or(1).into(), "alert");
-    details.push(("requests", format!("at most {batch} each, {matches} matched bytes")));
+    if destination.settings.format == types::AlertFormat::S3Tags {
+        details.push(("verdicts", "written as the tag dragnet-verdict".to_owned()));
+    } else {
+        details.extend(destination.settings.verdicts.then(|| ("verdicts", "sent as events".to_owned())));
+        let matches = if *include_matches { "with" } else { "without" };
+        let batch = plural(batch_size.unwrap_or(1).into(), "alert");
+        details.push(("requests", format!("at most {batch} each, {matches} matched bytes")));
+    }
     if let Some(cap) = max_per_rule_per_hour.filter(|cap| *cap > 0) {
         details.push(("cap", format!("{} per rule per hour", plural(cap.into(), "alert"))));
     }

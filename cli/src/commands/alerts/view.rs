@@ -24,7 +24,7 @@ pub(crate) fn to_json(destination: &Destination) -> Value {
         "state": status.state, "error": status.error, "failing_since_ms": ms(status.failing_since),
         "next_attempt_at_ms": ms(status.next_attempt_at), "last_delivered_at_ms": ms(status.last_delivered_at),
         "oldest_pending_at_ms": ms(status.oldest_pending_at), "last_loss": status.last_loss, "receipt": receipt,
-        "header_names": header_names, "gone_at_ms": ms(status.gone_at)
+        "header_names": header_names, "verdicts": settings.verdicts, "gone_at_ms": ms(status.gone_at)
     })
 }
 

@@ -79,6 +79,13 @@ pub(super) struct FeatureArgs {
     /// 'Collection-{host}-????-??-??T*.zip', or none. A change needs no rescan
     #[arg(long, value_name = "PATTERN", value_parser = parse::host_pattern)]
     host_pattern: Option<String>,
+    /// Give each file a verdict from this ruleset; see `dragnet verdict`. May be repeated, and replaces the earlier
+    /// gating rulesets. Requires the curator role
+    #[arg(long = "gating-ruleset", value_name = "NAME")]
+    gating_rulesets: Vec<Name>,
+    /// Turn verdicts off, and discard the undelivered ones. Existing tags stay
+    #[arg(long, conflicts_with = "gating_rulesets")]
+    no_gating_rulesets: bool,
 }
 
 fn index_size(text: &str) -> Result<IndexSpec, String> {
@@ -125,8 +132,31 @@ impl FeatureArgs {
         self.host_pattern.clone()
     }
 
-    /// Fails if the cluster ignored `--all-hashes`, `--read-budget` or `--host-pattern`, as older releases do.
+    pub(super) fn gating_rulesets(&self) -> Option<v1::StringList> {
+        (self.no_gating_rulesets || !self.gating_rulesets.is_empty()).then(|| self.gating_rulesets.iter().collect())
+    }
+
+    /// Warns about the gating rulesets that do not exist. A misspelled name would keep every new file pending.
+    pub(super) async fn warn_about_unknown_rulesets(&self, cluster: &client::Cluster) {
+        // The corpus is saved by now, so a failed lookup must not fail the command.
+        if !self.gating_rulesets.is_empty()
+            && let Ok(rulesets) = cluster.rulesets().await
+        {
+            let exists =
+                |name: &Name| rulesets.iter().any(|it| client::names::has_name(it.key.as_ref(), name.as_str()));
+            for name in self.gating_rulesets.iter().filter(|name| !exists(name)) {
+                crate::report::notify(format!(
+                    "warning: ruleset {name} does not exist; new files are pending until you push it"
+                ));
+            }
+        }
+    }
+
+    /// Fails if the cluster ignored an option, as older releases do.
     pub(super) fn confirm_support(&self, settings: &Settings) -> Result<()> {
+        if !self.gating_rulesets.is_empty() && settings.gating_rulesets.is_empty() {
+            bail!("the corpus was saved, but the cluster's release has no verdicts; upgrade the cluster");
+        }
         if self.host_pattern.as_ref().is_some_and(|pattern| !pattern.is_empty()) && settings.host_pattern.is_none() {
             bail!(
                 "the corpus was saved, but the cluster's release does not support --host-pattern; upgrade the cluster"
@@ -182,6 +212,7 @@ pub(super) struct Settings {
     pub(super) all_hashes: bool,
     pub(super) read_budget: Option<String>,
     pub(super) host_pattern: Option<String>,
+    pub(super) gating_rulesets: Vec<String>,
 }
 
 impl Settings {
@@ -196,6 +227,7 @@ impl Settings {
             all_hashes: features.all_hashes,
             read_budget: protocol::non_empty(features.read_budget.clone()),
             host_pattern: protocol::non_empty(features.host_pattern.clone()),
+            gating_rulesets: features.gating_rulesets.clone(),
         })
     }
 
@@ -322,6 +354,9 @@ impl Status {
         lines.push(format!("hashes       {}", settings.hashes()));
         lines.extend(settings.read_budget.iter().map(|budget| format!("read budget  {budget} per ruleset version")));
         lines.extend(settings.host_pattern.iter().map(|pattern| format!("host pattern {}", one_line(pattern))));
+        if !settings.gating_rulesets.is_empty() {
+            lines.push(format!("gated by     {}", settings.gating_rulesets.join(", ")));
+        }
         if let Some(index) = self.hash_index {
             let (covered, runs) = (count(index.segments.into()), plural(index.runs.into(), "run"));
             lines.push(format!("hash index   {covered} of {} in {runs}", plural(segments.into(), "segment")));

@@ -212,12 +212,14 @@ async fn add(args: Add, ctx: &mut Context) -> Result<()> {
         all_hashes: features.all_hashes(),
         read_budget: features.read_budget(),
         host_pattern: features.host_pattern(),
+        gating_rulesets: features.gating_rulesets(),
     };
     let response = ctx.cluster.put_corpus(request).await?;
     let (limits, settings) = (archives.confirmed(&response)?, features.confirmed(&response)?);
     for warning in archives.warning(&name, &response).into_iter().chain(features.hashes_warning(&name, &response)) {
         notify(warning);
     }
+    features.warn_about_unknown_rulesets(&ctx.cluster).await;
     let warnings = report_dataset_warnings(&name, response.dataset_notes, ctx).await?;
     if ctx.out.is_json() {
         let created = response.created;
@@ -226,7 +228,8 @@ async fn add(args: Add, ctx: &mut Context) -> Result<()> {
             "dataset_notes": dataset_warnings(&warnings), "archives": limits,
             "adaptive_listing": settings.adaptive_listing, "events": settings.events,
             "index_percent": settings.index_percent, "compaction": settings.compaction,
-            "all_hashes": settings.all_hashes, "read_budget": settings.read_budget, "host_pattern": settings.host_pattern
+            "all_hashes": settings.all_hashes, "read_budget": settings.read_budget,
+            "host_pattern": settings.host_pattern, "gating_rulesets": settings.gating_rulesets
         });
         return ctx.out.value(&response);
     }

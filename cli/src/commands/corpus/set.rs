@@ -76,13 +76,15 @@ pub(super) async fn run(args: Set, ctx: &mut Context) -> Result<()> {
     }
     let settings = Settings::new(after.features.as_ref());
     args.features.confirm_support(&settings)?;
+    args.features.warn_about_unknown_rulesets(&ctx.cluster).await;
     if ctx.out.is_json() {
         return ctx.out.value(&serde_json::json!({
             "name": args.name, "max_file_bytes": after.max_file_bytes, "listing_interval_ms": after.listing_interval_ms,
             "datasets": after.datasets, "include": after.include, "exclude": after.exclude,
             "archives": limits_of(&after), "adaptive_listing": settings.adaptive_listing, "events": settings.events,
             "index_percent": settings.index_percent, "compaction": settings.compaction,
-            "all_hashes": settings.all_hashes, "read_budget": settings.read_budget, "host_pattern": settings.host_pattern
+            "all_hashes": settings.all_hashes, "read_budget": settings.read_budget,
+            "host_pattern": settings.host_pattern, "gating_rulesets": settings.gating_rulesets
         }));
     }
     let list = |values: &[String]| if values.is_empty() { "none".to_owned() } else { one_line(&join_names(values)) };
@@ -97,6 +99,7 @@ pub(super) async fn run(args: Set, ctx: &mut Context) -> Result<()> {
         (request.all_hashes.is_some(), format!("hashes {}", settings.hashes())),
         (request.read_budget.is_some(), format!("read budget {}", settings.read_budget.as_deref().unwrap_or("none"))),
         (request.host_pattern.is_some(), format!("host pattern {}", list(settings.host_pattern.as_slice()))),
+        (request.gating_rulesets.is_some(), format!("gating rulesets {}", list(&settings.gating_rulesets))),
         (args.list_every.is_some() || args.features.is_set(), settings.summary(after.listing_interval_ms)),
     ] {
         if is_changed {
@@ -125,6 +128,7 @@ impl Set {
             all_hashes: self.features.all_hashes(),
             read_budget: self.features.read_budget(),
             host_pattern: self.features.host_pattern(),
+            gating_rulesets: self.features.gating_rulesets(),
         })
     }
 
@@ -155,6 +159,7 @@ impl Set {
             all_hashes: update.all_hashes,
             read_budget: update.read_budget.clone(),
             host_pattern: update.host_pattern.clone(),
+            gating_rulesets: update.gating_rulesets.clone(),
         };
         let response = ctx.cluster.put_corpus(request).await?;
         let archives = self.archives.confirmed(&response)?.map(Into::into);

@@ -164,7 +164,7 @@ fn discovery_of(entry: &OutboxEntry) -> Discovery {
 }
 
 /// Returns the path prefix that workers use for a corpus's files: the corpus's directory or URL, followed by a slash.
-fn root_path(corpus_url: &str) -> Vec<u8> {
+pub(crate) fn root_path(corpus_url: &str) -> Vec<u8> {
     let local = Url::parse(corpus_url).ok().filter(|url| url.scheme() == "file");
     let directory = local.and_then(|url| url.to_file_path().ok());
     let mut root = directory.map_or_else(|| corpus_url.as_bytes().to_vec(), |path| path.into_os_string().into_vec());

@@ -23,7 +23,7 @@ use types::{CorpusKey, RulesetKey, SegmentOrdinal};
 
 use crate::{Host, replacements::Predecessors};
 use decoder::Decoder;
-pub(crate) use items::{Candidate, Content, Item};
+pub(crate) use items::{Candidate, Content, Item, root_path};
 pub(crate) use plan::ReadPlan;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(60);

@@ -88,7 +88,9 @@ fn describe(alert: &Alert) -> String {
         Subject::Finding { finding, .. } => finding.rule.clone(),
         Subject::CapNotice(notice) => format!("{} of {} held back", notice.held_back, notice.rule),
         Subject::RetrohuntSummary(it) => format!("{} in {:?}, complete: {}", it.findings, it.rules, it.is_complete),
-        Subject::Unscanned { .. } | Subject::Triage(_) | Subject::Test => panic!("unexpected alert {alert:?}"),
+        Subject::Unscanned { .. } | Subject::Triage(_) | Subject::Verdict(_) | Subject::Test => {
+            panic!("unexpected alert {alert:?}")
+        }
     }
 }
 

@@ -23,8 +23,9 @@ use crate::{
     round::{Round, RoundResult},
     shared::{Context, Shared},
 };
+pub(crate) use waves::confirmation_deadline;
 
-const CONCURRENT_REQUESTS: usize = 4;
+pub(crate) const CONCURRENT_REQUESTS: usize = 4;
 /// The pause after all pending alerts have been handled. Under a steady stream of scan results, the pause limits each
 /// lane of a destination to 50 Raft commits per second.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(20);

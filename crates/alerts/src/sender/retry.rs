@@ -1,15 +1,12 @@
 //! Records a failed delivery attempt, and backs off before retrying.
 
-use std::{
-    hash::{BuildHasher as _, RandomState},
-    time::Duration,
-};
+use std::time::Duration;
 
 use scheduling::Lane;
 use tokio::time::{sleep, timeout};
 
 use super::Sender;
-use crate::{Failure, backoff, ledger::Reply, queue::Queue, response::Attempt, shared::Signal};
+use crate::{Failure, ledger::Reply, queue::Queue, response::Attempt, shared::Signal};
 
 /// Longest retry delay for which queued alerts stay in memory. Before a longer delay the queue is freed, so that an
 /// unavailable destination does not tie up memory.
@@ -70,18 +67,11 @@ impl Sender<'_> {
         }
     }
 
-    /// Records a failed attempt in the destination's status, and returns the retry delay. Logs only the first of a
-    /// series of equal errors.
+    /// Records a failed attempt in the destination's status, and returns the retry delay.
     fn record_failure(&self, attempt: &Attempt) -> Duration {
-        let now = self.context.host.now();
         let last = self.shared.observed().failure.clone();
-        let (since, attempts) = last.as_ref().map_or((now, 1), |last| (last.since, last.attempts.saturating_add(1)));
-        let delay = backoff::delay(attempts, attempt.retry_after, RandomState::new().hash_one(attempts));
-        if last.is_none_or(|last| last.message != attempt.message) {
-            tracing::warn!(destination = %self.shared.key, error = attempt.message, "alert delivery failed; retrying");
-        }
-        let retry_at = now.plus_ms(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));
-        self.shared.observed().failure = Some(Failure { message: attempt.message.clone(), since, attempts, retry_at });
+        let (failure, delay) = Failure::after(last.as_ref(), attempt, &self.shared.key, self.context.host.now());
+        self.shared.observed().failure = Some(failure);
         delay
     }
 }

@@ -129,7 +129,7 @@ impl Sender<'_> {
 }
 
 /// Completes when the wait for Splunk's confirmation should end: after a timeout, or when the destination changes.
-async fn confirmation_deadline(mut signal: watch::Receiver<Signal>, revision: u64) {
+pub(crate) async fn confirmation_deadline(mut signal: watch::Receiver<Signal>, revision: u64) {
     let changed = async { signal.wait_for(|signal| signal.revision > revision).await.is_ok() };
     let _ = timeout(CONFIRMATION_TIMEOUT, changed).await;
 }

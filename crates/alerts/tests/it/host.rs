@@ -11,9 +11,9 @@ use std::{
 use alerts::Host;
 use findings::Finding;
 use futures::future::BoxFuture;
-use scheduling::{AlertCommand, Command, Event, Progress, Stamp, State};
+use scheduling::{AlertCommand, Command, Event, Progress, Stamp, State, VerdictCommand};
 use tokio::sync::watch;
-use types::{DestinationKey, Tenant, Timestamp};
+use types::{CorpusId, DestinationKey, Tenant, Timestamp};
 
 #[derive(Default)]
 pub(crate) struct Member {
@@ -84,6 +84,15 @@ impl Host for Member {
                 return Err("no quorum".to_owned());
             }
             self.try_apply(Command::Alerts(AlertCommand::Progress(progress))).map(drop)
+        })
+    }
+
+    fn commit_verdicts(&self, corpus: CorpusId, command: VerdictCommand) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            if self.lacks_quorum.load(Ordering::SeqCst) {
+                return Err("no quorum".to_owned());
+            }
+            self.try_apply(Command::Verdicts { corpus, command }).map(drop)
         })
     }
 

@@ -17,6 +17,8 @@ pub struct DestinationSettings {
     pub unscanned: bool,
     /// Whether to also send the changes to the triage of the selected findings.
     pub triage: bool,
+    /// Whether to also send the verdicts of the files in the selected corpora.
+    pub verdicts: bool,
     /// Whether alerts include the matched bytes.
     pub include_matches: bool,
     /// Maximum number of alerts per rule per hour. `Some(0)` means no limit, and `None` means the alert format's
@@ -99,6 +101,7 @@ impl DestinationSettings {
             filter: AlertFilter::default(),
             unscanned: false,
             triage: false,
+            verdicts: false,
             include_matches: false,
             max_per_rule_per_hour: None,
             batch_size: None,
@@ -128,6 +131,7 @@ impl From<DestinationSettings> for v1::DestinationSettings {
             filter: Some((&settings.filter).into()),
             unscanned: settings.unscanned,
             triage: Some(settings.triage),
+            verdicts: Some(settings.verdicts),
             include_matches: settings.include_matches,
             max_per_rule_per_hour: settings.max_per_rule_per_hour,
             batch_size: settings.batch_size,
@@ -147,6 +151,7 @@ impl TryFrom<v1::DestinationSettings> for DestinationSettings {
             filter: wire.filter.unwrap_or_default().try_into()?,
             unscanned: wire.unscanned,
             triage: wire.triage.unwrap_or(false),
+            verdicts: wire.verdicts.unwrap_or(false),
             include_matches: wire.include_matches,
             max_per_rule_per_hour: wire.max_per_rule_per_hour,
             batch_size: wire.batch_size,

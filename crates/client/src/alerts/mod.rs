@@ -87,7 +87,7 @@ impl Cluster {
     /// Creates a destination or replaces its settings.
     ///
     /// Fails with [`Error::Unsupported`] if the leader's release has saved the destination but ignored its headers or
-    /// its request for triage changes.
+    /// its request for triage changes or verdicts.
     pub fn put_destination<'a>(
         &'a self,
         name: &'a Name,
@@ -95,7 +95,7 @@ impl Cluster {
     ) -> BoxFuture<'a, Result<SavedDestination>> {
         Box::pin(async move {
             let has_headers = put.headers.as_ref().is_some_and(|headers| !headers.is_empty());
-            let wants_triage = put.settings.triage;
+            let (wants_triage, wants_verdicts) = (put.settings.triage, put.settings.verdicts);
             let request = v1::PutDestinationRequest {
                 key: Some(self.key(name)),
                 settings: Some(put.settings.into()),
@@ -117,6 +117,10 @@ impl Cluster {
             }
             if wants_triage && !destination.settings.triage {
                 let operation = format!("send triage changes to destination {name}, which was saved without them");
+                return Err(Error::Unsupported { operation });
+            }
+            if wants_verdicts && !destination.settings.verdicts {
+                let operation = format!("send verdicts to destination {name}, which was saved without them");
                 return Err(Error::Unsupported { operation });
             }
             Ok(SavedDestination { destination, created, changed, generated_secret })
@@ -149,7 +153,7 @@ impl Cluster {
     /// Lists the tenant's destinations, sorted by name. Returns an empty list if the cluster's release predates alerts.
     pub fn destinations(&self) -> BoxFuture<'_, Result<Vec<Destination>>> {
         Box::pin(async move {
-            let request = v1::ListDestinationsRequest { tenant: self.tenant().to_string() };
+            let request = v1::ListDestinationsRequest { tenant: self.tenant().to_string(), knows_s3_tags: true };
             let call = async |channel: Channel, request| {
                 AlertsClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).list_destinations(request).await
             };
@@ -193,13 +197,12 @@ impl Cluster {
         })
     }
 
-    /// Queues all current findings for a destination. Returns the number of findings queued, counted before the
-    /// destination's rule, tag and severity filters are applied.
-    pub fn replay_destination<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<u64>> {
+    /// Queues all current findings for a destination, and the verdicts that it receives. Returns their numbers.
+    pub fn replay_destination<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<v1::ReplayDestinationResponse>> {
         Box::pin(async move {
             let request = v1::ReplayDestinationRequest { key: Some(self.key(name)) };
             let call = async |channel: Channel, request| AlertsClient::new(channel).replay_destination(request).await;
-            Ok(self.call_new_service(&format!("replay findings to destination {name}"), request, call).await?.findings)
+            self.call_new_service(&format!("replay findings to destination {name}"), request, call).await
         })
     }
 }

@@ -68,8 +68,7 @@ fn each_row_leads_to_its_file_or_member() {
     let etag = |number: u32| if number.is_multiple_of(2) { format!("1-{:x}-2", 9_000_000) } else { String::new() };
     let entry = |number| FileEntry { key: format!("f{number}").into_bytes(), size: 2, etag: etag(number) };
     let manifest = Manifest { files: (0..100).map(entry).collect(), discriminator: 0 };
-    let places =
-        SegmentPlaces::encode(1, 7, &manifest, &Identities { files: (0..100).map(identity).collect() }).unwrap();
+    let places = SegmentPlaces::encode(1, 7, &manifest, &Identities::new((0..100).map(identity).collect())).unwrap();
     assert_eq!(places.rows.len(), 399);
     for number in (0..400).filter(|number| *number != 9) {
         let key = key_of(&FileHash::Sha256(hashes(number).sha256));

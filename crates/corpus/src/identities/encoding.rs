@@ -15,7 +15,7 @@
 use bytes::Bytes;
 use types::{ContentHashes, Digest, MAX_SEGMENT_FILES, Timestamp};
 
-use super::{Contents, Identities, Identity, MemberBudget, MemberIdentity, Summary, modified_times};
+use super::{Contents, Identities, Identity, MemberBudget, MemberIdentity, Summary, modified_times, versions};
 use crate::{
     Error,
     frame::{self, FieldReader, Kind},
@@ -57,6 +57,7 @@ impl Identities {
         let mut object = Summary::of(self).encode(manifest);
         let (digest, rows) = frame::pack(KIND, &payload);
         object.extend_from_slice(&rows);
+        object.extend(versions::encode(&digest, &self.versions));
         object.extend(modified_times::encode(&digest, &self.files));
         object.into()
     }
@@ -70,7 +71,8 @@ impl Identities {
         let (digest, payload) = frame::unpack(KIND, MAX_PAYLOAD_BYTES, &object[Summary::encoded_len(object)?..])?;
         let rows = payload.strip_prefix(manifest.as_bytes());
         let mut identities = rows.and_then(parse).ok_or(Error::Corrupt { reason: "invalid list of identities" })?;
-        modified_times::decode_into(&mut identities.files, &digest, object);
+        let before_times = modified_times::decode_into(&mut identities.files, &digest, object);
+        identities.versions = versions::decode(&digest, before_times).unwrap_or_default();
         Ok(identities)
     }
 }
@@ -126,7 +128,7 @@ fn parse(rows: &[u8]) -> Option<Identities> {
     let mut fields = FieldReader(rows);
     let count = read_len(&mut fields).filter(|count| *count <= MAX_SEGMENT_FILES)?;
     let files = (0..count).map(|_| read_optional(&mut fields, read_identity)).collect::<Option<_>>()?;
-    fields.is_empty().then_some(Identities { files })
+    fields.is_empty().then_some(Identities::new(files))
 }
 
 pub(crate) fn read_len(fields: &mut FieldReader<'_>) -> Option<usize> {

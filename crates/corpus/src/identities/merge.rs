@@ -14,9 +14,18 @@ impl Identities {
     /// Adds the results of a later scan.
     ///
     /// A file with another SHA-256 is replaced. Otherwise it keeps its first-seen and modification times, even unknown
-    /// ones, and every hash that either side has. Members are removed only by a complete result.
+    /// ones, its version ID, and every hash that either side has. Members are removed only by a complete result.
     pub fn merge(&mut self, newer: Self) {
         self.extend_to(newer.files.len());
+        let sha256 = |all: &Self, file| all.get(file).map(|identity| identity.hashes.sha256);
+        let mut versions = mem::take(&mut self.versions);
+        versions.retain(|file, _| newer.get(*file).is_none() || sha256(&newer, *file) == sha256(self, *file));
+        // A version that was not read must not join the identity of one that was.
+        for (file, id) in newer.versions.iter().filter(|(it, _)| newer.get(**it).is_some() || self.get(**it).is_none())
+        {
+            versions.entry(*file).or_insert_with(|| id.clone());
+        }
+        self.versions = versions;
         for (stored, newer) in self.files.iter_mut().zip(newer.files) {
             let Some(newer) = newer else { continue };
             *stored = Some(match stored.take() {
@@ -40,6 +49,9 @@ impl Identities {
         for (file, row) in (0..).map(FileOrdinal).zip(&mut self.files) {
             let Some(sha256) = hashes.get(file) else { continue };
             row.take_if(|identity| identity.hashes.sha256 != sha256);
+            if row.is_none() {
+                self.versions.remove(&file);
+            }
             let identity = row.get_or_insert(Identity {
                 hashes: ContentHashes::new(sha256),
                 first_seen: None,

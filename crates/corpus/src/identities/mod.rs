@@ -1,9 +1,9 @@
 //! The identities of a segment's files: their hashes, the times they were first seen, and their archive members.
 //!
-//! The stored object has up to three parts. Most look-ups read only the first.
+//! The stored object has up to four parts. Most look-ups read only the first.
 //!
 //! ```text
-//! summary (counts and hash prefixes) | frame with one row per file | modification times, if any
+//! summary (counts and hash prefixes) | frame with one row per file | version IDs, if any | modification times, if any
 //! ```
 
 mod budget;
@@ -13,6 +13,9 @@ mod modified_times;
 mod summary;
 #[cfg(test)]
 mod tests;
+mod versions;
+
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use types::{ARCHIVE_FORMATS_VERSION, ArchiveLimits, ArchiveReport, ContentHashes, FileOrdinal, Timestamp};
@@ -25,6 +28,8 @@ pub use summary::Summary;
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Identities {
     pub files: Vec<Option<Identity>>,
+    /// The version IDs of objects in a bucket with versioning. If the file has an identity, that version was read.
+    pub versions: BTreeMap<FileOrdinal, String>,
 }
 
 /// The facts that identify the content of a stored file.
@@ -68,9 +73,14 @@ pub struct MemberIdentity {
 }
 
 impl Identities {
+    /// Creates identities without version IDs.
+    pub fn new(files: Vec<Option<Identity>>) -> Self {
+        Self { files, versions: BTreeMap::new() }
+    }
+
     /// Creates the identities of a segment with `files` files. All are initially unknown.
     pub fn unknown(files: usize) -> Self {
-        Self { files: vec![None; files] }
+        Self::new(vec![None; files])
     }
 
     pub fn get(&self, file: FileOrdinal) -> Option<&Identity> {

@@ -27,19 +27,20 @@ pub(super) fn encode(rows: &Digest, files: &[Option<Identity>]) -> Vec<u8> {
     frame(rows, &times().flat_map(|time| time.map_or(0, |time| time.0).to_le_bytes()).collect::<Vec<_>>())
 }
 
-/// Gives `files` the times in the frame at the end of `object`, if it has an intact one.
-pub(super) fn decode_into(files: &mut [Option<Identity>], rows: &Digest, object: &[u8]) {
+/// Gives `files` the times in the frame at the end of `object`, if it has an intact one. Returns the rest of `object`.
+pub(super) fn decode_into<'o>(files: &mut [Option<Identity>], rows: &Digest, object: &'o [u8]) -> &'o [u8] {
     let time_bytes = files.len() * TIME_BYTES;
-    let Some(start) = object.len().checked_sub(HEADER_BYTES + time_bytes + CHECKSUM_BYTES) else { return };
+    let Some(start) = object.len().checked_sub(HEADER_BYTES + time_bytes + CHECKSUM_BYTES) else { return object };
     let times = &object[start + HEADER_BYTES..][..time_bytes];
     if !object[start..].starts_with(&SKIPPABLE_MAGIC.to_le_bytes()) || object[start..] != frame(rows, times)[..] {
-        return;
+        return object;
     }
     for (file, time) in files.iter_mut().zip(times.as_chunks::<TIME_BYTES>().0) {
         if let Some(file) = file {
             file.modified_at = Some(u64::from_le_bytes(*time)).filter(|ms| *ms != 0).map(Timestamp);
         }
     }
+    &object[..start]
 }
 
 fn frame(rows: &Digest, times: &[u8]) -> Vec<u8> {

@@ -36,7 +36,7 @@ fn sample() -> Identities {
         file(all_hashes(2), Some(20), Contents::NOT_ARCHIVE),
         file(sha256_only(3), Some(30), archive(SETTINGS, false, &[all_hashes(4), sha256_only(1)])),
     ];
-    Identities { files }
+    Identities::new(files)
 }
 
 #[test]
@@ -50,8 +50,7 @@ fn identities_round_trip() {
 #[test]
 fn stored_layout_does_not_change() {
     let hashes = ContentHashes { md5: Some([2; 16]), ..sha256_only(1) };
-    let object =
-        Identities { files: vec![file(hashes, Some(3), archive(4, true, &[sha256_only(6)]))] }.encode(&MANIFEST);
+    let object = Identities::new(vec![file(hashes, Some(3), archive(4, true, &[sha256_only(6)]))]).encode(&MANIFEST);
     let words = [85, 1, 1, 0, 1, 0, 1, 1, 0, 0, 0, 1, 0x0202_0202, 0, 2, 0x0101_0101, 0x0606_0606];
     let summary = [&b"dragnetS\x01"[..], words.map(u32::to_le_bytes).as_flattened()].concat();
     assert_eq!(object[..77], summary[..]);
@@ -124,7 +123,7 @@ fn members_are_all_known_only_if_complete_and_current() {
 #[test]
 fn merge_keeps_the_longer_list_of_members() {
     let [short, long] = [&[sha256_only(1)][..], &[sha256_only(1), sha256_only(2)]]
-        .map(|members| Identities { files: vec![file(sha256_only(9), None, archive(SETTINGS, true, members))] });
+        .map(|members| Identities::new(vec![file(sha256_only(9), None, archive(SETTINGS, true, members))]));
     for (mut older, newer) in [(short.clone(), long.clone()), (long.clone(), short)] {
         older.merge(newer);
         assert_eq!(older, long);
@@ -140,7 +139,7 @@ fn merge_keeps_times_and_hashes_unless_the_content_changed() {
         file(sha256_only(2), Some(90), Contents::Unknown),
         file(sha256_only(8), None, Contents::Unknown),
     ];
-    merged.merge(Identities { files: newer.clone() });
+    merged.merge(Identities::new(newer.clone()));
     let filled = file(all_hashes(1), None, Contents::NOT_ARCHIVE);
     let expected = [newer[0].clone(), filled, sample().files[2].clone(), newer[3].clone()];
     assert_eq!(merged.files, expected);
@@ -151,8 +150,8 @@ fn merge_keeps_times_and_hashes_unless_the_content_changed() {
 #[test]
 fn merge_loses_no_member_or_member_hash() {
     let merged = |older, newer| {
-        let mut identities = Identities { files: vec![file(sha256_only(9), None, older)] };
-        identities.merge(Identities { files: vec![file(sha256_only(9), None, newer)] });
+        let mut identities = Identities::new(vec![file(sha256_only(9), None, older)]);
+        identities.merge(Identities::new(vec![file(sha256_only(9), None, newer)]));
         identities.files.remove(0).unwrap().contents
     };
     let (a, b, full_a, full_b) = (sha256_only(1), sha256_only(2), all_hashes(1), all_hashes(2));
@@ -179,8 +178,7 @@ fn stored_hashes_fill_gaps_and_replace_stale_identities() {
 
 #[test]
 fn members_beyond_the_budget_make_their_archive_incomplete() {
-    let segment =
-        |archives: [Contents; 2]| Identities { files: archives.map(|it| file(sha256_only(9), None, it)).into() };
+    let segment = |archives: [Contents; 2]| Identities::new(archives.map(|it| file(sha256_only(9), None, it)).into());
     let (first, second) = ([sha256_only(1), sha256_only(2)], archive(1, true, &[all_hashes(3)]));
     // Each path counts 15 bytes.
     for budget in [MemberBudget { members: 2, path_bytes: 100 }, MemberBudget { members: 9, path_bytes: 44 }] {
@@ -241,5 +239,42 @@ fn merge_keeps_the_first_modification_time_even_if_unknown() {
         merged.merge(sample_modified_at(2, 8));
         merged.merge(sample());
         assert_eq!(merged, older);
+    }
+}
+
+fn versioned(content: Option<u8>, id: Option<&str>) -> Identities {
+    let row = content.and_then(|content| file(sha256_only(content), None, Contents::Unknown));
+    Identities { files: vec![row], versions: id.map(|id| (types::FileOrdinal(0), id.to_owned())).into_iter().collect() }
+}
+
+#[test]
+fn version_ids_round_trip_and_damage_never_changes_one() {
+    for rows in [sample(), sample_modified_at(2, 7)] {
+        let identities = Identities { versions: versioned(None, Some("v1")).versions, ..rows };
+        let object = identities.encode(&MANIFEST);
+        assert_eq!(Identities::decode(&MANIFEST, &object).unwrap(), identities);
+        for position in 0..object.len() {
+            let mut damaged = object.to_vec();
+            damaged[position] ^= 1;
+            let versions = Identities::decode(&MANIFEST, &damaged).unwrap_or_default().versions;
+            assert!(versions.is_empty() || versions == identities.versions, "byte {position}");
+        }
+    }
+}
+
+#[test]
+fn version_id_stays_with_the_content_that_was_read_from_it() {
+    for (older, newer, expected) in [
+        ((Some(1), Some("a")), (Some(1), Some("b")), Some("a")),
+        ((Some(1), None), (Some(1), Some("b")), Some("b")),
+        ((Some(1), Some("a")), (Some(2), Some("b")), Some("b")),
+        ((Some(1), Some("a")), (Some(2), None), None),
+        ((None, Some("unread")), (Some(1), None), None),
+        ((Some(1), None), (None, Some("unread")), None),
+        ((None, None), (None, Some("unread")), Some("unread")),
+    ] {
+        let mut merged = versioned(older.0, older.1);
+        merged.merge(versioned(newer.0, newer.1));
+        assert_eq!(merged.versions, versioned(None, expected).versions, "{older:?} {newer:?}");
     }
 }

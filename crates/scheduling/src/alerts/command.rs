@@ -33,8 +33,8 @@ pub enum AlertCommand {
         origin: String,
         by: String,
     },
-    /// Queues all current findings for one destination, and their triage if it receives that. Has no effect if an
-    /// identical replay is already queued and has not started.
+    /// Queues all current findings for one destination, and the triage and verdicts that it receives. Queues no
+    /// findings or triage if an identical replay is already queued and has not started.
     Replay {
         key: DestinationKey,
     },

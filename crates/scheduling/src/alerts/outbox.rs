@@ -63,7 +63,7 @@ impl OutboxEntry {
     /// entry's objects from storage.
     pub fn is_for(&self, name: &Name, spec: &DestinationSpec) -> bool {
         self.replay_for.as_ref().is_none_or(|only| only == name)
-            && spec.filter.selects_hunt(&self.ruleset, &self.corpus)
+            && spec.selects_hunt(&self.ruleset, &self.corpus)
             && (self.findings.is_some() || spec.unscanned)
     }
 

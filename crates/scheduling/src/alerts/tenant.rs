@@ -9,7 +9,7 @@ use super::{
     Cursor, Destination, HuntKey, Lane, MAX_DESTINATIONS, MAX_OUTBOX_WEIGHT, Outbox, OutboxEntry, Progress,
     SegmentHistory, TriageEntry, is_default,
 };
-use crate::{Approval, FindingsObject, Rejection, cell::MAX_LEASE_FLOOR};
+use crate::{Approval, FindingsObject, Rejection, VerdictCounts, cell::MAX_LEASE_FLOOR};
 
 /// Maximum value of the counters in an imported outbox. It leaves room to increment them without overflow.
 const MAX_IMPORTED_NUMBER: u64 = 1 << 62;
@@ -27,6 +27,9 @@ pub struct Alerts {
     #[serde(default, skip_serializing_if = "is_default")]
     live_outbox: Outbox,
     history: BTreeMap<HuntKey, Arc<HuntHistory>>,
+    /// The handled verdicts, by destination. Added in log format 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) verdicts: BTreeMap<Name, VerdictCounts>,
 }
 
 impl Alerts {
@@ -36,6 +39,7 @@ impl Alerts {
             outbox: Outbox::default(),
             live_outbox: Outbox::default(),
             history: BTreeMap::new(),
+            verdicts: BTreeMap::new(),
         }
     }
 
@@ -68,6 +72,15 @@ impl Alerts {
     /// Returns whether [`Lane::Live`] has been used, which requires log format 13.
     pub(crate) fn uses_live_lane(&self) -> bool {
         !is_default(&self.live_outbox) || self.destinations.values().any(|it| !is_default(&it.live))
+    }
+
+    pub fn verdict_counts(&self, destination: &Name) -> VerdictCounts {
+        self.verdicts.get(destination).copied().unwrap_or_default()
+    }
+
+    /// Returns whether storing the state requires [`VERDICTS_FORMAT`](crate::VERDICTS_FORMAT).
+    pub(crate) fn uses_verdicts(&self) -> bool {
+        !self.verdicts.is_empty() || self.destinations.values().any(|it| it.spec.receives_verdicts())
     }
 
     /// Returns whether any destination receives triage changes.
@@ -150,6 +163,7 @@ impl Alerts {
 
     pub(crate) fn delete(&mut self, name: &Name) {
         self.destinations.remove(name);
+        self.verdicts.remove(name);
         self.drop_handled();
     }
 
@@ -331,6 +345,7 @@ impl Alerts {
     pub(crate) fn visit_times(&mut self, visit: &impl Fn(&mut Timestamp)) {
         self.outbox.visit_times(visit);
         self.live_outbox.visit_times(visit);
+        self.verdicts.values_mut().flat_map(|counts| &mut counts.last_delivered_at).for_each(visit);
         for destination in self.destinations.values_mut().map(Arc::make_mut) {
             visit(&mut destination.created_at);
             visit(&mut destination.updated_at);

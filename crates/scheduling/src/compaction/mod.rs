@@ -25,7 +25,7 @@ use crate::Corpus;
 pub use command::{CompactionCommand, CompactionResult, MergedResult};
 pub(crate) use expiry::Expiry;
 pub use job::{CompactionJob, MergeInput, MergeSource, MergeTarget};
-pub(crate) use layout::Layout;
+pub(crate) use layout::{Layout, PlacedSource};
 pub use planner::MergePlanner;
 
 /// The log format from which a merge may produce a [large](types::SegmentDescriptor::is_large) segment.

@@ -57,7 +57,7 @@ impl Coverage {
             }
             rule_failures += self.rule_failures_of(source);
             let is_kept = |file: &FileOrdinal| part.renumber(*file).is_some();
-            let is_excepted = |file: &FileOrdinal| self.excepted.get(&source).is_some_and(|it| it.contains_key(file));
+            let is_excepted = |file: &FileOrdinal| self.excepted.get(source).is_some_and(|it| it.contains_key(file));
             excepted += self.excepted_of(source).filter(|(file, _)| is_kept(file)).count() as u64;
             let incomplete: BTreeSet<_> =
                 self.incomplete_of(source).chain(self.partly_scanned_of(source).map(|(file, _)| file)).collect();
@@ -130,7 +130,7 @@ impl Coverage {
         }
         self.set_partly_scanned(merged, partly_scanned);
         if !excepted.is_empty() {
-            Arc::make_mut(&mut self.excepted).insert(merged, excepted);
+            self.excepted.insert(merged, excepted);
         }
         if !reasons.is_empty() {
             Arc::make_mut(&mut self.reasons).insert(merged, reasons);
@@ -227,8 +227,8 @@ impl Coverage {
             archive_formats: _,
         } = self;
         done.retain(|_, segments| !segments.remove(segment.0) || !segments.is_empty());
-        remove_shared(excepted, segment);
-        remove_shared(partly_scanned, segment);
+        excepted.remove(segment);
+        partly_scanned.remove(segment);
         remove_shared(reasons, segment);
         if archives.get(segment).is_some() {
             archives.remove(segment);

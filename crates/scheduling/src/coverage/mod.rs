@@ -42,10 +42,10 @@ pub struct Coverage {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     unchanged: BTreeMap<RulesetVersion, RoaringBitmap>,
     /// The files that have an exception in each segment's latest result.
-    excepted: Arc<BTreeMap<SegmentOrdinal, BTreeMap<FileOrdinal, Exception>>>,
+    excepted: PagedMap<SegmentOrdinal, BTreeMap<FileOrdinal, Exception>>,
     /// The [partly scanned](ScanDone::partly_scanned) files of each segment's latest result. Added in log format 13.
-    #[serde(default, skip_serializing_if = "is_empty")]
-    partly_scanned: Arc<BTreeMap<SegmentOrdinal, BTreeMap<FileOrdinal, Exception>>>,
+    #[serde(default, skip_serializing_if = "PagedMap::is_empty")]
+    partly_scanned: PagedMap<SegmentOrdinal, BTreeMap<FileOrdinal, Exception>>,
     /// The scan attempts that each segment has had since its last result.
     pub(crate) attempts: AttemptTable,
     /// The segments whose latest scan was abandoned, each with the reason.
@@ -259,11 +259,11 @@ impl Coverage {
     }
 
     pub fn excepted(&self) -> impl Iterator<Item = (SegmentOrdinal, &BTreeMap<FileOrdinal, Exception>)> {
-        self.excepted.iter().map(|(segment, files)| (*segment, files))
+        self.excepted.iter()
     }
 
     pub fn excepted_of(&self, segment: SegmentOrdinal) -> impl Iterator<Item = (FileOrdinal, Exception)> {
-        self.excepted.get(&segment).into_iter().flatten().map(|(file, exception)| (*file, *exception))
+        self.excepted.get(segment).into_iter().flatten().map(|(file, exception)| (*file, *exception))
     }
 
     pub fn attempts(&self) -> impl Iterator<Item = (SegmentOrdinal, Attempts)> {
@@ -429,8 +429,8 @@ impl Coverage {
         self.marked_for_rescan.clear();
         self.automatic_retries = 0;
         self.reset_at = reset_at;
-        self.excepted = Arc::default();
-        self.partly_scanned = Arc::default();
+        self.excepted = PagedMap::default();
+        self.partly_scanned = PagedMap::default();
         self.missing.clear();
         self.rule_failures.clear();
         self.reasons = Arc::default();
@@ -517,7 +517,7 @@ impl Coverage {
         let held = corpus.segment(segment).and_then(|descriptor| self.held_part(segment, descriptor.files));
         let (Some(hunt), Some(descriptor)) = (self.hunts.get_mut(&version), corpus.segment(segment)) else { return };
         let (matched, findings) = self.findings.get(segment).map_or((0, 0), |found| (found.files, found.findings));
-        let excepted: Vec<_> = self.excepted.get(&segment).into_iter().flat_map(BTreeMap::values).copied().collect();
+        let excepted: Vec<_> = self.excepted.get(segment).into_iter().flat_map(BTreeMap::values).copied().collect();
         let clean = u64::from(descriptor.files) - u64::from(matched) - excepted.len() as u64;
         let rule_failures = self.rule_failures.get(&segment).copied().unwrap_or_default();
         let outcomes = [(Outcome::Matched, u64::from(matched)), (Outcome::Clean, clean)];
@@ -628,9 +628,9 @@ impl Coverage {
         }
         self.record_findings(ordinal, version, lease, done);
         if !excepted.is_empty() {
-            Arc::make_mut(&mut self.excepted).insert(ordinal, excepted.iter().copied().collect());
-        } else if self.excepted.contains_key(&ordinal) {
-            Arc::make_mut(&mut self.excepted).remove(&ordinal);
+            self.excepted.insert(ordinal, excepted.iter().copied().collect());
+        } else if self.excepted.get(ordinal).is_some() {
+            self.excepted.remove(ordinal);
         }
         let held = self.held_part(ordinal, segment.files);
         self.hunts.entry(version).or_default().hold(held);

@@ -2,7 +2,7 @@
 //!
 //! Such a file is retried and alerted like a file with an exception. Only the receipt's sum treats it differently.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 use roaring::RoaringBitmap;
 use types::{Exception, FileOrdinal, SegmentOrdinal};
@@ -13,7 +13,7 @@ impl Coverage {
     /// Returns a segment's matched files that were not fully scanned, each with the outcome that it would have without
     /// its findings.
     pub fn partly_scanned_of(&self, segment: SegmentOrdinal) -> impl Iterator<Item = (FileOrdinal, Exception)> {
-        self.partly_scanned.get(&segment).into_iter().flatten().map(|(file, exception)| (*file, *exception))
+        self.partly_scanned.get(segment).into_iter().flatten().map(|(file, exception)| (*file, *exception))
     }
 
     /// Returns a segment's exceptions, followed by its [partly scanned](Self::partly_scanned_of) files.
@@ -34,9 +34,9 @@ impl Coverage {
 
     pub(super) fn set_partly_scanned(&mut self, segment: SegmentOrdinal, files: BTreeMap<FileOrdinal, Exception>) {
         if !files.is_empty() {
-            Arc::make_mut(&mut self.partly_scanned).insert(segment, files);
-        } else if self.partly_scanned.contains_key(&segment) {
-            Arc::make_mut(&mut self.partly_scanned).remove(&segment);
+            self.partly_scanned.insert(segment, files);
+        } else if self.partly_scanned.get(segment).is_some() {
+            self.partly_scanned.remove(segment);
         }
     }
 }

@@ -27,8 +27,8 @@ impl Coverage {
             first_fresh: SegmentOrdinal(first_fresh),
             findings: PagedMap::default(),
             unchanged: copy_groups(&self.unchanged, segments.clone()),
-            excepted: Arc::new(copy_rows(&self.excepted, segments.clone())),
-            partly_scanned: Arc::new(copy_rows(&self.partly_scanned, segments.clone())),
+            excepted: copy_pages(&self.excepted, segments.clone()),
+            partly_scanned: copy_pages(&self.partly_scanned, segments.clone()),
             attempts: attempts.into(),
             abandoned: copy_rows(&self.abandoned, segments.clone()),
             hunts: hunts.collect(),
@@ -83,4 +83,12 @@ fn copy_bits(bits: &RoaringBitmap, segments: impl Renumbering) -> RoaringBitmap 
 
 fn copy_rows<T: Clone>(rows: &BTreeMap<SegmentOrdinal, T>, segments: impl Renumbering) -> BTreeMap<SegmentOrdinal, T> {
     segments.filter_map(|(segment, position)| Some((position, rows.get(&segment)?.clone()))).collect()
+}
+
+fn copy_pages<T: Clone>(rows: &PagedMap<SegmentOrdinal, T>, segments: impl Renumbering) -> PagedMap<SegmentOrdinal, T> {
+    let mut copy = PagedMap::new();
+    for (position, row) in segments.filter_map(|(segment, position)| Some((position, rows.get(segment)?))) {
+        copy.insert(position, row.clone());
+    }
+    copy
 }

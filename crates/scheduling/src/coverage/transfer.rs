@@ -16,8 +16,9 @@ impl Coverage {
             changed |= earlier.done.get(version).map_or_else(|| done.clone(), |before| done - before);
         }
         changed.extend(self.findings.differing(&earlier.findings).map(|segment| segment.0));
-        changed.extend(differing(&self.excepted, &earlier.excepted));
-        changed.extend(differing(&self.partly_scanned, &earlier.partly_scanned));
+        changed.extend(self.archives.differing(&earlier.archives).map(|segment| segment.0));
+        changed.extend(self.excepted.differing(&earlier.excepted).map(|segment| segment.0));
+        changed.extend(self.partly_scanned.differing(&earlier.partly_scanned).map(|segment| segment.0));
         changed
     }
 
@@ -101,7 +102,7 @@ impl Coverage {
         }
         let fits = |segment: &SegmentOrdinal| {
             let Some(descriptor) = corpus.segment(*segment) else { return false };
-            let (files, excepted) = (u64::from(descriptor.files), self.excepted.get(segment));
+            let (files, excepted) = (u64::from(descriptor.files), self.excepted.get(*segment));
             let matched = self.findings_of(*segment).map_or(0, |found| u64::from(found.files));
             matched + excepted.map_or(0, |it| it.len() as u64) + u64::from(self.index_excluded_of(*segment)) <= files
                 && excepted.and_then(BTreeMap::last_key_value).is_none_or(|(file, _)| file.0 < descriptor.files)
@@ -155,13 +156,4 @@ fn totals(hunt: &Hunt) -> impl Iterator<Item = u64> {
     let others =
         [u64::from(hunt.segments), hunt.findings, hunt.rule_failures.files, hunt.index_excluded, hunt.partly_scanned];
     outcomes(&hunt.outcomes).chain(others).chain([hunt.held_files])
-}
-
-/// Returns the segments that differ between two maps. This includes segments that are in only one map.
-fn differing<'a, T: PartialEq>(
-    first: &'a BTreeMap<SegmentOrdinal, T>,
-    second: &'a BTreeMap<SegmentOrdinal, T>,
-) -> impl Iterator<Item = u32> {
-    let changed = first.iter().filter(|(segment, value)| second.get(*segment) != Some(*value)).map(|(it, _)| it);
-    changed.chain(second.keys().filter(|segment| !first.contains_key(*segment))).map(|segment| segment.0)
 }

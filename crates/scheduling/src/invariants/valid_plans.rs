@@ -29,6 +29,7 @@ pub(super) fn check(step: &Step<'_>) {
                 identities: true,
                 backfills: true,
                 large_segments: true,
+                object_versions: true,
             },
         );
         planner.want_look_ups(step.after.corpora().map(|(id, _)| id).filter(|id| id.0 % 2 == 0).collect());

@@ -89,6 +89,7 @@ impl Model {
             | Command::RescanArchives { corpus, .. }
             | Command::Relist { corpus }
             | Command::HashIndex { corpus, .. }
+            | Command::Verdicts { corpus, .. }
             | Command::ReplaceManifests { corpus, .. }
             | Command::RecordLostManifests { corpus, .. }
             | Command::RaiseArchiveFormats { corpus, .. } => of_corpus(corpus),

@@ -52,8 +52,8 @@ impl Model {
             Command::EnableScale | Command::EnableRecovery | Command::EnableFormat13 => Ok(Vec::new()),
             Command::Rewind { from, to } => Ok(self.rewind(from, to)),
             Command::Relist { corpus } => self.relist(corpus),
-            // No other rule depends on a hash index, so the model has none.
-            Command::HashIndex { corpus, .. } => {
+            // No other rule depends on a hash index or on verdicts, so the model has neither.
+            Command::HashIndex { corpus, .. } | Command::Verdicts { corpus, .. } => {
                 self.corpora.get(&corpus).map(|_| Vec::new()).ok_or(Rejection::UnknownCorpus)
             }
             Command::ReplaceManifests { corpus, manifests } => self.replace_manifests(corpus, &manifests),

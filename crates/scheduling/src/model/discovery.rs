@@ -152,7 +152,10 @@ impl Model {
         if row.spec.index.is_none() {
             row.index = Default::default();
         }
-        if row.spec.adaptive_listing && (old.include != row.spec.include || old.exclude != row.spec.exclude) {
+        let starts_gating = row.spec.is_gated() && !old.is_gated();
+        if row.spec.adaptive_listing
+            && (starts_gating || old.include != row.spec.include || old.exclude != row.spec.exclude)
+        {
             self.request_listing(corpus);
         }
     }

@@ -48,7 +48,7 @@ impl Model {
 
         let mut entry = OutboxEntry { findings, previous, live, ..self.empty_entry(key, version) };
         let specs = self.alerts.tenants[&tenant].destinations.values().map(|row| &row.spec);
-        let specs: Vec<_> = specs.filter(|spec| spec.filter.selects_hunt(&entry.ruleset, &entry.corpus)).collect();
+        let specs: Vec<_> = specs.filter(|spec| spec.selects_hunt(&entry.ruleset, &entry.corpus)).collect();
         if specs.iter().any(|spec| spec.unscanned) {
             entry = self.with_unscanned(corpus, entry, unscanned);
         }
@@ -102,7 +102,7 @@ impl Model {
             if self.corpora[&corpus].key.tenant == key.tenant
                 && !self.has_ended(corpus, ruleset)
                 && !self.is_inactive_report(ruleset)
-                && row.spec.filter.selects_hunt(&entry.ruleset, &entry.corpus)
+                && row.spec.selects_hunt(&entry.ruleset, &entry.corpus)
                 && (findings.is_some() || !entry.unscanned.is_empty())
             {
                 entries.push(entry);

@@ -235,7 +235,7 @@ impl Model {
             TokenCommand::Revoke { tenant, digest } => {
                 rows.remove(&(tenant, digest)).ok_or(Rejection::UnknownToken)?;
             }
-            TokenCommand::Create { tenant, digest, name, owner, role, lifetime_ms, ingest_only } => {
+            TokenCommand::Create { tenant, digest, name, owner, role, lifetime_ms, ingest_only, verdict_only } => {
                 let own: Vec<_> = rows.iter().filter(|(key, _)| key.0 == tenant).map(|(key, it)| (key.1, it)).collect();
                 let owned = own.iter().filter(|(_, token)| token.owner == owner).count();
                 match own.iter().find(|(other, _)| Token::id(other) == Token::id(&digest)) {
@@ -244,14 +244,17 @@ impl Model {
                             && it.name == name
                             && it.owner == owner
                             && it.role == role
-                            && it.ingest_only == ingest_only => {}
+                            && (it.ingest_only, it.verdict_only) == (ingest_only, verdict_only) => {}
                     Some(_) => return Err(malformed("another token has the same ID")),
                     None if own.len() >= MAX_TOKENS || owned >= MAX_TOKENS_PER_OWNER => {
                         return Err(Rejection::TooManyTokens);
                     }
                     None => {
                         let (created_at, expires_at) = (self.now, self.now.plus_ms(lifetime_ms));
-                        rows.insert((tenant, digest), Token { name, owner, role, created_at, expires_at, ingest_only });
+                        rows.insert(
+                            (tenant, digest),
+                            Token { name, owner, role, created_at, expires_at, ingest_only, verdict_only },
+                        );
                     }
                 }
             }

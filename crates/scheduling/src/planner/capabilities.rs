@@ -22,6 +22,8 @@ pub struct Capabilities {
     pub backfills: bool,
     /// Whether the worker prepares large merges, and raises its limits for large segments.
     pub large_segments: bool,
+    /// Whether the worker records and keeps the version IDs of objects, which a gated corpus needs.
+    pub object_versions: bool,
 }
 
 #[derive(Clone, Debug, Default)]

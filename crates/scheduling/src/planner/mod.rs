@@ -196,6 +196,7 @@ impl Planner {
             let Some(corpus) = state.corpus(id) else { return false };
             let can_serve = |session| {
                 dedicated.get(&session).is_none_or(|tenant| *tenant == corpus.key.tenant)
+                    && (!corpus.spec.is_gated() || fleet.of(session).object_versions)
                     && archive_formats.can_run(session, corpus, work)
                     && !dataset_waits.holds(session, id, work)
                     && match work {

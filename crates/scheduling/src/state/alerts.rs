@@ -47,6 +47,7 @@ impl State {
         match command {
             AlertCommand::Put { key, spec, by, approve } => {
                 self.put_destination(stamp, &key, *spec, by.clone())?;
+                self.drop_verdict_queues(&key);
                 if approve {
                     self.alerts_with(&key)?.approve(&key.name, Approval { by, at });
                 }
@@ -57,6 +58,7 @@ impl State {
                 if alerts.destinations().next().is_none() {
                     self.alerts.remove(&key.tenant);
                 }
+                self.drop_verdict_queues(&key);
             }
             AlertCommand::Approve { key, origin, by } => {
                 let current = &self.destination(&key).ok_or(Rejection::UnknownDestination)?.spec.origin;
@@ -70,6 +72,7 @@ impl State {
                 let findings = entries.iter().filter_map(|it| it.findings).map(|it| u64::from(it.findings)).sum();
                 let triage = self.replay_triage(&key);
                 self.alerts_with(&key)?.replay(&key.name, entries, triage)?;
+                self.replay_verdicts(stamp, &key);
                 events.push(Event::ReplayQueued { findings });
             }
             AlertCommand::Progress(progress) => self.alerts_with(&progress.key)?.advance(progress, at)?,

@@ -14,7 +14,7 @@ use types::{CorpusId, CorpusSpec, LeaseId, Mount, SegmentOrdinal, Timestamp};
 
 use super::{State, malformed, truncate_error};
 use crate::{
-    Corpus, NewRange, Rejection,
+    Corpus, NewRange, Rejection, Verdicts,
     discovery::{RangeJob, contains},
 };
 
@@ -71,10 +71,15 @@ impl Corpus {
         } else if spec.max_file_bytes != self.spec.max_file_bytes {
             self.hash_index.uncover_lacking();
         }
+        // A listing finds the uploads with equal ETags, and the objects whose version IDs are unknown.
+        let starts_gating = spec.is_gated() && !self.spec.is_gated();
+        if spec.is_gated() != self.spec.is_gated() {
+            self.verdicts = Verdicts::default();
+        }
         self.spec = spec;
         // Apply a shorter interval immediately, so that an accidental `u64::MAX` can be undone.
         self.listing.due_at = self.listing.due_at.min(now.plus_ms(self.listing_interval_ms()));
-        if selects_other_files && self.spec.adaptive_listing {
+        if (selects_other_files || starts_gating) && self.spec.adaptive_listing {
             self.request_listing(now); // the next one may be days away
         }
         if self.spec.index.is_none() {

@@ -95,6 +95,7 @@ impl State {
             | Command::RescanArchives { corpus, .. }
             | Command::Relist { corpus }
             | Command::HashIndex { corpus, .. }
+            | Command::Verdicts { corpus, .. }
             | Command::ReplaceManifests { corpus, .. }
             | Command::RecordLostManifests { corpus, .. }
             | Command::RaiseArchiveFormats { corpus, .. } => self.owner_of(*corpus),

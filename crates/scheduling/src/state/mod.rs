@@ -36,6 +36,7 @@ mod tokens;
 mod transfer;
 mod triage;
 mod unit_changes;
+mod verdicts;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -183,6 +184,7 @@ impl State {
             Command::Feeds(command) => self.apply_feed(stamp, command, &mut events),
             Command::Relist { corpus } => self.relist(corpus),
             Command::HashIndex { corpus, command } => self.apply_to_hash_index(corpus, command),
+            Command::Verdicts { corpus, command } => self.apply_verdicts(stamp, corpus, command),
             Command::ReplaceManifests { corpus, manifests } => self.replace_manifests(corpus, &manifests, &mut events),
             Command::RecordLostManifests { corpus, segments } => self.record_lost_manifests(corpus, &segments),
             Command::RaiseArchiveFormats { corpus, version } => self.raise_archive_formats(corpus, version),

@@ -123,7 +123,7 @@ impl State {
         let Some(spec) = self.destination(key).map(|destination| &destination.spec) else { return Vec::new() };
         let hunts = self.coverage.keys().filter(|it| self.owner_of(it.0) == Some(&key.tenant) && !self.has_ended(**it));
         let hunts = hunts.filter_map(|(corpus, ruleset)| self.alerted_hunt(*corpus, *ruleset));
-        let selected = hunts.filter(|hunt| spec.filter.selects_hunt(&hunt.key.ruleset, &hunt.key.corpus));
+        let selected = hunts.filter(|hunt| spec.selects_hunt(&hunt.key.ruleset, &hunt.key.corpus));
         selected.flat_map(|hunt| hunt.replay(&key.name, spec.unscanned)).collect()
     }
 

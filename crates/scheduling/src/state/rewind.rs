@@ -9,7 +9,7 @@ use std::sync::Arc;
 use types::Timestamp;
 
 use super::State;
-use crate::Corpus;
+use crate::{Corpus, VerdictQueue};
 
 impl State {
     pub(super) fn rewind(&mut self, from: Timestamp, to: Timestamp) {
@@ -63,5 +63,6 @@ impl Corpus {
         Arc::make_mut(&mut self.index.backoffs).values_mut().for_each(|backoff| visit(&mut backoff.until));
         Arc::make_mut(&mut self.expiry).values_mut().for_each(|expiry| visit(&mut expiry.stamped_at));
         self.gone_times.visit_times(visit);
+        self.verdicts.queues.values_mut().flat_map(VerdictQueue::times).for_each(visit);
     }
 }

@@ -27,9 +27,13 @@ impl State {
         let valid = self.tokens(&tenant).filter(|(_, token)| !token.is_expired(self.now));
         let mut tokens: Tokens = valid.map(|(digest, token)| (*digest, token.clone())).collect();
         match command {
-            TokenCommand::Create { tenant: _, digest, name, owner, role, lifetime_ms, ingest_only } => {
+            TokenCommand::Create { tenant: _, digest, name, owner, role, lifetime_ms, ingest_only, verdict_only } => {
                 let (created_at, expires_at) = (self.now, self.now.plus_ms(lifetime_ms));
-                add(&mut tokens, digest, Token { name, owner, role, created_at, expires_at, ingest_only })?;
+                add(
+                    &mut tokens,
+                    digest,
+                    Token { name, owner, role, created_at, expires_at, ingest_only, verdict_only },
+                )?;
             }
             TokenCommand::Revoke { tenant: _, digest } => {
                 tokens.remove(&digest).ok_or(Rejection::UnknownToken)?;
@@ -47,6 +51,7 @@ impl State {
 fn add(tokens: &mut Tokens, digest: Digest, new: Token) -> Result<(), Rejection> {
     let is_same = |old: &Token| {
         (&old.name, &old.owner, &old.role, old.ingest_only) == (&new.name, &new.owner, &new.role, new.ingest_only)
+            && old.verdict_only == new.verdict_only
     };
     if tokens.get(&digest).is_some_and(is_same) {
         return Ok(());

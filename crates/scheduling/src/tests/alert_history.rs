@@ -71,7 +71,13 @@ fn destination_spec(rng: &mut Rng) -> Box<DestinationSpec> {
         min_severity: rng.one_in(2).then_some(Severity::High),
     };
     Box::new(DestinationSpec {
-        format: rng.pick(&AlertFormat::ALL),
+        format: rng.pick(&[
+            AlertFormat::Json,
+            AlertFormat::Ocsf,
+            AlertFormat::Ecs,
+            AlertFormat::SplunkHec,
+            AlertFormat::Slack,
+        ]),
         origin: origin(rng),
         sealed: sealed(rng),
         filter,
@@ -84,6 +90,7 @@ fn destination_spec(rng: &mut Rng) -> Box<DestinationSpec> {
         paused: rng.one_in(4),
         header_names: Vec::new(),
         triage: false,
+        verdicts: false,
     })
 }
 

@@ -382,7 +382,16 @@ pub(super) fn put_destination(key: &str, spec: DestinationSpec, approve: bool) -
 pub(super) fn create_token(ingest_only: bool) -> Command {
     let (tenant, digest, role) = (Tenant::default(), Digest::of(b"token"), "analyst".parse().unwrap());
     let (name, owner) = ("events".to_owned(), "ada".to_owned());
-    Command::Tokens(TokenCommand::Create { tenant, digest, name, owner, role, lifetime_ms: 60_000, ingest_only })
+    Command::Tokens(TokenCommand::Create {
+        tenant,
+        digest,
+        name,
+        owner,
+        role,
+        lifetime_ms: 60_000,
+        ingest_only,
+        verdict_only: false,
+    })
 }
 
 /// Parses `tenant/name`, or `name` in the default tenant.

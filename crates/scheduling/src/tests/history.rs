@@ -173,6 +173,7 @@ impl Leader {
                     backfills: identities,
                     identities,
                     large_segments: identities,
+                    object_versions: identities,
                 },
             );
         }
@@ -402,7 +403,16 @@ fn token_command(rng: &mut Rng) -> Command {
     let (name, owner) = (rng.pick(&["export", "dashboard"]).to_owned(), rng.pick(&["analyst", "admin"]).to_owned());
     let role = rng.pick(&["viewer", "analyst"]).parse().unwrap();
     let lifetime_ms = rng.pick(&[5_000, 1 << 30, 1 << 30, 1 << 30, u64::MAX]);
-    Command::Tokens(TokenCommand::Create { tenant, digest, name, owner, role, lifetime_ms, ingest_only: false })
+    Command::Tokens(TokenCommand::Create {
+        tenant,
+        digest,
+        name,
+        owner,
+        role,
+        lifetime_ms,
+        ingest_only: false,
+        verdict_only: false,
+    })
 }
 
 /// Returns the next retention command, or occasionally an invalid one.

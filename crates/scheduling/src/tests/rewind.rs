@@ -64,6 +64,7 @@ fn tokens_keep_their_remaining_lifetime() {
             role,
             lifetime_ms: 90 * DAY_MS,
             ingest_only: false,
+            verdict_only: false,
         };
         assert_eq!(state.apply(stamp(at), Command::Tokens(command)), []);
         (tenant, digest)

@@ -160,6 +160,11 @@ impl Contents {
         let mut hunts = self.corpora.iter().flat_map(|corpus| corpus.hunts.values());
         if self.rulesets.iter().any(|ruleset| ruleset.report.is_some()) {
             crate::REPORTS_FORMAT
+        } else if self.corpora.iter().any(|it| it.corpus.spec.is_gated())
+            || self.alerts.as_deref().is_some_and(Alerts::uses_verdicts)
+            || self.tokens.iter().flat_map(|tokens| tokens.values()).any(|token| token.verdict_only)
+        {
+            crate::VERDICTS_FORMAT
         } else if self.rulesets.iter().any(|ruleset| !ruleset.disabled.is_empty()) {
             crate::DISABLED_RULES_FORMAT
         } else if self.alerts.as_deref().is_some_and(Alerts::uses_live_lane)

@@ -176,7 +176,7 @@ async fn token_with_a_control_character_skips_no_keys() {
 async fn unreadable(key: &str, status: &'static str, header: &str) -> Option<String> {
     let headers = format!("{header}: x\r\ncontent-length: 1\r\n");
     let server = Server::start(move |_| (response(status, &headers, b"x"), AfterResponse::Close)).await;
-    let entry = Entry { key: key.to_owned(), bytes: 1, etag: ETAG.to_owned() };
+    let entry = Entry { key: key.to_owned(), bytes: 1, etag: ETAG.to_owned(), modified_secs: 0 };
     match server.store.read_if_unchanged(&entry).await.unwrap() {
         Read::Unreadable(reason) => Some(reason),
         Read::Content(_) | Read::Gone => None,
@@ -202,6 +202,6 @@ async fn object_encrypted_by_the_client_is_unreadable() {
 #[tokio::test]
 async fn deleted_object_with_a_replacement_character_is_gone_in_a_cloud() {
     let store = crate::Store::with_backend("s3://bucket", Box::new(object_store::memory::InMemory::new()));
-    let entry = Entry { key: "a\u{fffd}".to_owned(), bytes: 1, etag: ETAG.to_owned() };
+    let entry = Entry { key: "a\u{fffd}".to_owned(), bytes: 1, etag: ETAG.to_owned(), modified_secs: 0 };
     assert!(matches!(store.read_if_unchanged(&entry).await.unwrap(), Read::Gone));
 }

@@ -12,12 +12,12 @@ use crate::{
     router::start_site,
 };
 
-fn signal(pid: u32, signal: Signal) {
+pub(super) fn signal(pid: u32, signal: Signal) {
     kill_process(Pid::from_raw(pid.cast_signed()).unwrap(), signal).unwrap();
 }
 
 /// Returns the number of the member that leads, counting from 1.
-fn leader(cluster: &Cluster) -> Option<u16> {
+pub(super) fn leader(cluster: &Cluster) -> Option<u16> {
     let address = text(&cluster.try_objects(&["status"])?[0]["cluster"]["leader_address"]);
     Some(address.rsplit_once(':')?.1.parse::<u16>().ok()? - cluster.port + 1)
 }

@@ -11,8 +11,10 @@ mod reports;
 mod secrets;
 mod standard_webhooks;
 mod suppressions;
+mod tags;
 mod triage;
 mod unrouted;
+mod verdicts;
 
 use std::{collections::BTreeSet, fs};
 

@@ -1,5 +1,7 @@
 //! Converts and checks a Corpus's settings for discovery, compaction, hashes and the content index.
 
+use std::collections::BTreeSet;
+
 use crd::{CorpusSpec, EventSourceKind};
 use protocol::v1;
 
@@ -20,6 +22,8 @@ pub(super) fn apply(spec: &CorpusSpec, request: &mut v1::PutCorpusRequest) {
     request.all_hashes = spec.all_hashes;
     request.read_budget = Some(read_budget(spec.read_budget.as_deref()));
     request.host_pattern = Some(host_pattern(spec.host_pattern.as_deref().unwrap_or_default()));
+    // The orchestrator reports them sorted.
+    request.gating_rulesets = Some(BTreeSet::from_iter(&spec.gating_rulesets).into_iter().collect());
 }
 
 /// Returns a budget as the orchestrator reports it. Invalid text is left for the orchestrator to reject.
@@ -51,6 +55,7 @@ pub(super) fn is_same(wanted: &v1::PutCorpusRequest, existing: Option<&v1::Corpu
         all_hashes: wanted.all_hashes.unwrap_or(existing.is_some_and(|features| features.all_hashes)),
         read_budget: wanted.read_budget.clone().unwrap_or_default(),
         host_pattern: wanted.host_pattern.clone().unwrap_or_default(),
+        gating_rulesets: wanted.gating_rulesets.clone().unwrap_or_default().values,
     };
     wanted == existing.cloned().unwrap_or_default()
 }
@@ -65,6 +70,9 @@ pub(super) fn check_supported(spec: &CorpusSpec, stored: Option<&v1::CorpusFeatu
     }
     if spec.read_budget.is_some() && stored.is_none_or(|features| features.read_budget.is_empty()) {
         return Err("spec.readBudget needs a newer release of the Orchestrator; upgrade it, or remove the field");
+    }
+    if !spec.gating_rulesets.is_empty() && stored.is_none_or(|features| features.gating_rulesets.is_empty()) {
+        return Err("spec.gatingRulesets needs a newer release of the Orchestrator; upgrade it, or remove the field");
     }
     if spec.host_pattern.is_some() && stored.is_none_or(|features| features.host_pattern.is_empty()) {
         return Err("spec.hostPattern needs a newer release of the Orchestrator; upgrade it, or remove the field");
@@ -118,6 +126,7 @@ mod tests {
             all_hashes: false,
             read_budget: String::new(),
             host_pattern: String::new(),
+            gating_rulesets: Vec::new(),
         };
         let without = v1::CorpusFeatures { adaptive_listing: true, ..Default::default() };
         let clusters = [Some(&with), Some(&without), None];

@@ -24,6 +24,7 @@ pub(super) fn request(
         AlertFormat::Ecs => v1::AlertFormat::Ecs,
         AlertFormat::SplunkHec => v1::AlertFormat::SplunkHec,
         AlertFormat::Slack => v1::AlertFormat::Slack,
+        AlertFormat::S3Tags => v1::AlertFormat::S3Tags,
     };
     // `unsigned_abs` only converts the type here, because the schema rejects negative numbers.
     let settings = v1::DestinationSettings {
@@ -31,6 +32,7 @@ pub(super) fn request(
         filter: Some(filter(&spec.filter)),
         unscanned: spec.unscanned,
         triage: Some(spec.triage),
+        verdicts: Some(spec.verdicts),
         include_matches: spec.include_matches,
         max_per_rule_per_hour: spec.max_per_rule_per_hour.map(i32::unsigned_abs),
         batch_size: spec.batch_size.map(i32::unsigned_abs),

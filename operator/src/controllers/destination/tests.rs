@@ -26,7 +26,7 @@ fn every_field_of_the_spec_reaches_the_request() {
         "format": "splunk-hec", "url": "https://siem.example/event", "secretFrom": { "key": "token" },
         "caBundle": "PEM", "unscanned": true, "includeMatches": true, "maxPerRulePerHour": 0, "batchSize": 7,
         "filter": { "rulesets": ["a"], "corpora": ["b"], "rules": ["c*"], "tags": ["d"], "minSeverity": "high" },
-        "webUrl": "https://own.example", "paused": true, "triage": true,
+        "webUrl": "https://own.example", "paused": true, "triage": true, "verdicts": true,
     });
     let headers = vec![v1::SecretHeader { name: "x-api-key".to_owned(), value: Some(v1::Secret::new("key")) }];
     let secrets = Secrets { url: None, secret: Some(v1::Secret::new("token")), headers: headers.clone() };
@@ -37,6 +37,7 @@ fn every_field_of_the_spec_reaches_the_request() {
         filter: Some(v1::AlertFilter { rulesets, corpora, rules, tags, min_severity: v1::Severity::High.into() }),
         unscanned: true,
         triage: Some(true),
+        verdicts: Some(true),
         include_matches: true,
         max_per_rule_per_hour: Some(0),
         batch_size: Some(7),

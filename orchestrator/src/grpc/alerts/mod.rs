@@ -1,13 +1,14 @@
 //! The service that manages alert destinations. Delivery itself is in [`crate::alerts`].
 
 mod put;
+mod tags;
 mod view;
 
 use std::sync::Arc;
 
 use admission::Caller;
 use protocol::v1::{self, alerts_server};
-use scheduling::{AlertCommand, AuditAction, Command, Destination, Event, Rejection};
+use scheduling::{AlertCommand, AuditAction, Command, Corpus, Destination, Event, Rejection};
 use tonic::{Request, Response, Status};
 use types::{DestinationKey, DestinationSpec};
 
@@ -15,7 +16,7 @@ use super::{
     gate,
     outbound::{approves, lock_for_put, parse_key, parse_mode, sees_details, with_keyring, writable_state},
 };
-use crate::{auth::admit, node::Node, proposer::rejection_status, raft::clock};
+use crate::{auth::admit, low_priority::run_blocking, node::Node, proposer::rejection_status, raft::clock};
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
 
@@ -30,6 +31,7 @@ impl alerts_server::Alerts for Service {
         let (approve, resume) = (approves(&caller, request.request_approval), request.resume);
         let (_lock, state) = lock_for_put(&self.0, &key.tenant).await?;
         let stored = state.destination(&key);
+        tags::authorize_change(&caller, stored)?;
         if mode == v1::PutMode::Update && stored.is_none() {
             return Err(unknown());
         }
@@ -42,6 +44,11 @@ impl alerts_server::Alerts for Service {
                 "destination {} already exists; update it, or choose another name",
                 key.name
             )));
+        }
+        // A destination can be paused while its server is down.
+        let keeps_approval = stored.is_some_and(|it| it.is_approved() && spec.keeps_approval_of(&it.spec));
+        if changed && !(keeps_approval && stored.is_some_and(|it| it.spec.sealed == spec.sealed)) {
+            tags::check(&self.0, &key, &spec, approve || keeps_approval).await?;
         }
         if changed {
             let command = AlertCommand::Put { key: key.clone(), spec: Box::new(spec), by: caller.user_name(), approve };
@@ -59,6 +66,7 @@ impl alerts_server::Alerts for Service {
         let key: DestinationKey = parse_key(request.key)?;
         writable_state(&self.0, &key.tenant).await?;
         let _lock = self.0.outbound_writes.lock().await;
+        self.0.replica.view.read(|state| tags::authorize_change(&caller, state.destination(&key)))?;
         let deleted = self.0.replica.view.read(|state| state.destination(&key).is_some());
         if deleted {
             self.propose(&caller, "Alerts/DeleteDestination", AlertCommand::Delete { key }).await?;
@@ -70,11 +78,11 @@ impl alerts_server::Alerts for Service {
         &self,
         request: Request<v1::ListDestinationsRequest>,
     ) -> Result<Response<v1::ListDestinationsResponse>, Status> {
-        let (caller, v1::ListDestinationsRequest { tenant }) = admit(request)?;
+        let (caller, v1::ListDestinationsRequest { tenant, knows_s3_tags }) = admit(request)?;
         let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
         let mut destinations = Vec::new();
         for (owner, alerts) in state.all_alerts().filter(|(owner, _)| gate::is_listed(&state, &tenant, owner)) {
-            for (name, destination) in alerts.destinations() {
+            for (name, destination) in alerts.destinations().filter(|(_, it)| knows_s3_tags || !it.spec.writes_tags()) {
                 let key = DestinationKey { tenant: owner.clone(), name: name.clone() };
                 let status = self.0.alerts.status(&key);
                 destinations.push(view::destination(&key, destination, status, sees_details(&caller)));
@@ -96,6 +104,7 @@ impl alerts_server::Alerts for Service {
             return Err(rejection_status(&Rejection::ApprovalMismatch { current: stored.spec.origin }));
         }
         if !stored.is_approved() {
+            tags::check(&self.0, &key, &stored.spec, true).await?;
             let command = AlertCommand::Approve { key: key.clone(), origin, by: caller.user_name() };
             self.propose(&caller, "Alerts/ApproveDestination", command).await?;
         }
@@ -126,10 +135,18 @@ impl alerts_server::Alerts for Service {
     ) -> Result<Response<v1::ReplayDestinationResponse>, Status> {
         let (caller, request) = admit(request)?;
         let key = parse_key(request.key)?;
-        self.stored(&key).await?;
+        let spec = self.stored(&key).await?.spec;
+        let (_, state) = self.0.replica.view.clone_state();
+        let own = state.corpora().map(|(_, corpus)| corpus).filter(|corpus| corpus.key.tenant == key.tenant);
+        let selected = own.filter(|corpus| spec.selects_verdicts_of(&corpus.key.name));
+        let verdicts =
+            run_blocking(|| selected.flat_map(Corpus::files_with_verdicts).map(|(_, files)| files.len()).sum());
         let events = self.propose(&caller, "Alerts/ReplayDestination", AlertCommand::Replay { key }).await?;
         let queued = |event| if let Event::ReplayQueued { findings } = event { Some(findings) } else { None };
-        Ok(Response::new(v1::ReplayDestinationResponse { findings: events.into_iter().filter_map(queued).sum() }))
+        Ok(Response::new(v1::ReplayDestinationResponse {
+            findings: events.into_iter().filter_map(queued).sum(),
+            verdicts,
+        }))
     }
 }
 

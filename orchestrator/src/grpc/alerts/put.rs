@@ -23,8 +23,9 @@ pub(super) fn plan(
     now: Timestamp,
 ) -> Result<Plan, Status> {
     let mut settings = request.settings.ok_or_else(ConvertError::missing("settings"))?;
-    // An older client does not know this setting, and must not turn it off.
+    // An older client does not know these settings, and must not turn them off.
     settings.triage = settings.triage.or(stored.map(|stored| stored.triage));
+    settings.verdicts = settings.verdicts.or(stored.map(|stored| stored.verdicts));
     let [url, secret, default_secret] =
         [&request.url, &request.secret, &request.default_secret].map(|it| it.as_ref().map(v1::Secret::expose));
     let headers = request.headers.as_ref().map(header_pairs);

@@ -46,6 +46,7 @@ pub(crate) struct Service {
     snapshots: Snapshots,
     read_ahead: ReadAhead,
     hosts: Arc<hosts::Cache>,
+    verdicts: verdicts::Queries,
 }
 
 /// The files that one call covers.
@@ -60,7 +61,14 @@ struct Scope {
 
 impl Service {
     pub(crate) fn new(node: Arc<Node>) -> Self {
-        Self { node, snapshots: Snapshots::default(), read_ahead: ReadAhead::default(), hosts: Arc::default() }
+        let verdicts = verdicts::Queries::new(node.storage.store.clone());
+        Self {
+            node,
+            snapshots: Snapshots::default(),
+            read_ahead: ReadAhead::default(),
+            hosts: Arc::default(),
+            verdicts,
+        }
     }
 
     /// Selects the corpora, and parses `cursor`.
@@ -177,6 +185,14 @@ impl search_server::Search for Service {
             response.errors.extend(coverage::as_errors(&gaps));
         }
         Ok(Response::new(v1::LookUpFilesResponse { gaps: Some(gaps), ..response }))
+    }
+
+    async fn get_verdict(
+        &self,
+        request: Request<v1::GetVerdictRequest>,
+    ) -> Result<Response<v1::GetVerdictResponse>, Status> {
+        let (_, request) = admit(request)?;
+        Box::pin(super::verdicts::get(&self.node, &self.verdicts, request)).await.map(Response::new)
     }
 
     type ListHostsStream = BoxStream<'static, Result<v1::ListHostsResponse, Status>>;

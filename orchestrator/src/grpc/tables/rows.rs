@@ -73,6 +73,7 @@ pub(super) const TABLES: &[Table] = &[
             "all_hashes#",
             "read_budget",
             "host_pattern",
+            "gating_rulesets",
         ],
         rows: corpora,
     },
@@ -287,6 +288,7 @@ fn corpora(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
             integer(spec.all_hashes),
             or_null(spec.read_budget, text),
             or_null(spec.host_pattern.as_ref(), text),
+            text(json!(spec.gating_rulesets)),
         ])?;
     }
     ControlFlow::Continue(())

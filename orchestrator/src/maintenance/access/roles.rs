@@ -66,8 +66,8 @@ pub(crate) fn limit(ledger: &Ledger, tenant: &Tenant, user: &str) -> Option<Role
 /// Returns the role with which a token acts, or `None` if it is suspended.
 pub(crate) fn of_token(ledger: &Ledger, tenant: &Tenant, token: &Token) -> Option<Role> {
     let (own, limit) = (parse(token.role.as_str())?, limit(ledger, tenant, &token.owner)?);
-    // An ingest-only token can do nothing with a lower role.
-    (!token.ingest_only || own <= limit).then_some(own.min(limit))
+    // An ingest-only or verdict-only token can do nothing with a lower role.
+    (!(token.ingest_only || token.verdict_only) || own <= limit).then_some(own.min(limit))
 }
 
 #[cfg(test)]
@@ -91,7 +91,8 @@ mod tests {
             let state = state_with(last.map(|role| fact(None, "ada", role, NOW, NOW)).into_iter().collect());
             [false, true].map(|ingest_only| {
                 let (name, owner, role) = ("export".to_owned(), "ada".to_owned(), "analyst".parse().unwrap());
-                let token = Token { name, owner, role, created_at: NOW, expires_at: NOW, ingest_only };
+                let token =
+                    Token { name, owner, role, created_at: NOW, expires_at: NOW, ingest_only, verdict_only: false };
                 of_token(state.access(), &Tenant::default(), &token)
             })
         };

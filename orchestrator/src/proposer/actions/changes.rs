@@ -73,12 +73,12 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         Command::Policy(command) => describe_policy(state, command),
         Command::Budget(command) => describe_budget(state, command),
         Command::Report(command) => describe_report(state, command),
-        Command::Tokens(TokenCommand::Create { name, role, lifetime_ms, ingest_only, .. }) => {
+        Command::Tokens(TokenCommand::Create { name, role, lifetime_ms, ingest_only, verdict_only, .. }) => {
             let lifetime = match lifetime_ms / 1_000 {
                 seconds if seconds > 0 && seconds % 86_400 == 0 => format!("{}d", seconds / 86_400),
                 seconds => format!("{seconds}s"),
             };
-            let limit = if *ingest_only { "; ingest only" } else { "" };
+            let limit = if *ingest_only { "; ingest only" } else if *verdict_only { "; verdicts only" } else { "" };
             format!("created; name {name:?}; role {role}; lifetime {lifetime}{limit}")
         }
         Command::Tokens(TokenCommand::Revoke { tenant, digest }) => match state.token(tenant, digest) {
@@ -98,6 +98,7 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         | Command::ReplaceManifests { .. }
         | Command::RecordLostManifests { .. }
         | Command::HashIndex { .. }
+        | Command::Verdicts { .. }
         | Command::RescanArchives { .. }
         | Command::Cell(_) // described by the caller
         | Command::Access(_) // described by the caller
@@ -207,6 +208,7 @@ fn corpus_settings(spec: &CorpusSpec) -> Vec<Setting> {
         ("no_compaction", if spec.no_compaction { "on" } else { "off" }.to_owned()),
         ("all_hashes", if spec.all_hashes { "on" } else { "off" }.to_owned()),
         ("read_budget", spec.read_budget.map_or_else(|| "off".to_owned(), |budget| budget.to_string())),
+        ("gating_rulesets", list(&spec.gating_rulesets)),
         ("host_pattern", spec.host_pattern.as_ref().map_or_else(|| "off".to_owned(), ToString::to_string)),
     ]
 }

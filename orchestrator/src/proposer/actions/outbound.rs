@@ -89,6 +89,7 @@ fn destination_settings(spec: &DestinationSpec) -> Vec<Setting> {
         ("headers", list(&spec.header_names)),
         ("paused", switch(spec.paused)),
         ("unscanned", switch(spec.unscanned)),
+        ("verdicts", switch(spec.verdicts)),
         ("max_per_rule_per_hour", or_off(Some(spec.max_per_rule_per_hour).filter(|cap| *cap > 0))),
         ("batch_size", spec.batch_size.to_string()),
         ("min_severity", or_off(*min_severity)),

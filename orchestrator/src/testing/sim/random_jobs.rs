@@ -35,6 +35,7 @@ impl Workload for Shared {
             scoped_manifests: is_new,
             backfills: is_new,
             large_segments: false,
+            object_versions: false,
         }
     }
 }

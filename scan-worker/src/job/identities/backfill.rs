@@ -54,7 +54,10 @@ impl Runner {
         let level = job.identity_level | job.corpus.identity_level;
         let all_hashes = |file: &FileOrdinal| level.contains(IdentityLevel::ALL_HASHES) || matched.contains(file);
         let settings = files.unpack_fingerprint();
+        // A tag cannot be withdrawn without the version ID, which a lost object took with it.
+        let needs_versions = job.corpus.is_gated && files.source.usage().is_some() && job.identity_level.is_none();
         let is_wanted = |file: &FileOrdinal| match hashes.get(*file) {
+            Some(_) if needs_versions && !known.versions.contains_key(file) => files.is_opened(*file),
             Some(_) => files.is_opened(*file) && may_gain(known.get(*file), all_hashes(file), settings),
             None => unscanned.contains(file),
         };
@@ -107,7 +110,7 @@ impl Runner {
         let (mut rows, first_seen) = (take_rows(files, results, &hashes), Some(cluster_time()));
         for (file, _) in &new {
             if let Some(row) = &mut rows.files[file.0 as usize] {
-                (row.first_seen, row.modified_at) = (first_seen, files.object_modified_at(*file));
+                (row.first_seen, row.modified_at) = (first_seen, files.object_reads(*file).modified_at);
             }
         }
         Box::pin(self.inherit_first_seen(job, &mut rows)).await.map_err(|error| chain(&error))?;

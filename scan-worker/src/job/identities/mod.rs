@@ -95,6 +95,9 @@ fn take_rows(files: &SegmentFiles, results: &mut [FileResult], hashes: &Hashes) 
         else {
             continue;
         };
+        if computed.is_some_and(|computed| computed.sha256 == sha256) {
+            rows.versions.extend(files.object_reads(*file).version_id().map(|id| (*file, id)));
+        }
         // A scan does not hash a file again unless it may have changed.
         let computed = computed.unwrap_or(ContentHashes::new(sha256));
         if computed.sha256 != sha256 {
@@ -110,10 +113,13 @@ fn take_rows(files: &SegmentFiles, results: &mut [FileResult], hashes: &Hashes) 
         };
         // A file has several results if it was retried with each ruleset.
         let row = &mut rows.files[file.0 as usize];
-        let mut merged = Identities { files: vec![row.take()] };
-        merged.merge(Identities {
-            files: vec![Some(Identity { hashes: computed, first_seen: None, modified_at: None, contents })],
-        });
+        let mut merged = Identities::new(vec![row.take()]);
+        merged.merge(Identities::new(vec![Some(Identity {
+            hashes: computed,
+            first_seen: None,
+            modified_at: None,
+            contents,
+        })]));
         *row = merged.files.pop().flatten();
     }
     rows

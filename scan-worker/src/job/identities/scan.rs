@@ -10,7 +10,7 @@ use types::{ContentHashes, Digest, FileOrdinal, IdentityLevel};
 use super::{IdentityUpdate, SegmentIdentities, is_away, is_incomplete, take_rows};
 use crate::{
     identities::{Error, StoredIdentities},
-    job::{Runner, ScanJob, prepare::PreparedTarget, scan::ScannedSegment, verdict::transient_failure},
+    job::{Runner, ScanJob, prepare::PreparedTarget, scan::ScannedSegment, verdict::transient_failure, versions},
     leader::cluster_time,
     pool::{FileOutcome, FileResult, SegmentFiles},
 };
@@ -49,10 +49,18 @@ impl Runner {
         let mut rows = take_rows(&scanned.files, &mut scanned.result.results, hashes);
         let first_seen = Some(cluster_time());
         for (file, sha256) in self.first_seen_files(job, &stored, before, hashes).await? {
-            let (hashes, modified_at) = (ContentHashes::new(sha256), scanned.files.object_modified_at(file));
+            let reads = scanned.files.object_reads(file);
+            let (hashes, modified_at) = (ContentHashes::new(sha256), reads.modified_at);
+            rows.versions
+                .extend(reads.version_id().filter(|_| !scanned.superseded.contains(&file)).map(|id| (file, id)));
             let unread = Identity { hashes, first_seen, modified_at, contents: Contents::Unknown };
             let row = rows.files[file.0 as usize].get_or_insert(unread);
             (row.first_seen, row.modified_at) = (first_seen, modified_at);
+        }
+        if job.corpus.is_gated {
+            let unscanned = Box::pin(versions::of_unscanned(&identities.known, scanned)).await;
+            let unscanned = unscanned.map_err(|error| transient_failure(job, "failed to get version IDs", &error))?;
+            rows.versions.extend(unscanned.into_iter().filter(|(file, _)| hashes.get(*file).is_none()));
         }
         let inherited = Box::pin(self.inherit_first_seen(job, &mut rows)).await;
         inherited.map_err(|error| transient_failure(job, "failed to load earlier first-seen times", &error))?;

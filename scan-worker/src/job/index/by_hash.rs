@@ -90,7 +90,7 @@ mod tests {
         let text = iter::once("import \"hash\"\n".to_owned()).chain(conditions.iter().enumerate().map(rule)).collect();
         let units = rules::program(&rules::split(vec![RulesetSource { namespace: "n".to_owned(), text }]), None).units;
         let ordinals: Vec<_> = (0..9).map(FileOrdinal).collect();
-        let excluded = excluded(&units, &ordinals, &Identities { files }, settings);
+        let excluded = excluded(&units, &ordinals, &Identities::new(files), settings);
         (0..9).filter(|file| !excluded.contains(&FileOrdinal(*file))).collect()
     }
 

@@ -76,7 +76,7 @@ impl Fixture {
         let hashes = Hashes::new(names.iter().map(|name| Some(hashes_of(name).sha256)).collect());
         store.put(&keys::hashes(&digest), hashes.encode()).await.unwrap();
         if !rows.is_empty() {
-            let object = Identities { files: rows }.encode(&digest);
+            let object = Identities::new(rows).encode(&digest);
             store.put(&keys::identities(&Tenant::default(), &digest), object).await.unwrap();
         }
         digest

@@ -66,7 +66,7 @@ pub(super) async fn read(server: &dyn Server, span: &KeySpan, limit: usize) -> R
     if reader.is_end_skipped().await? {
         return Ok(None);
     }
-    let entries = reader.entries.into_iter().map(|(key, (bytes, etag))| Entry { key, bytes, etag }).collect();
+    let entries = reader.entries.into_iter().map(|(key, entry)| Entry { key, ..entry }).collect();
     let next = reader.next.filter(|next| span.contains(next.as_bytes()));
     Ok(Some(FirstEntries { entries, next, remaining: reader.remaining }))
 }
@@ -126,7 +126,7 @@ struct Reader<'a> {
     span: KeySpan,
     limit: usize,
     /// The size and ETag of each object found in `span`.
-    entries: BTreeMap<String, (u64, String)>,
+    entries: BTreeMap<String, Entry>,
     /// The smallest key seen past the end of `span`.
     next: Option<String>,
     /// Number of keys seen in `whole` past the end of `span`.
@@ -190,12 +190,13 @@ impl Reader<'_> {
     }
 
     /// Records a listed object. Returns whether it is new and within the span.
-    fn add(&mut self, Entry { key, bytes, etag }: Entry) -> bool {
+    fn add(&mut self, mut entry: Entry) -> bool {
+        let key = std::mem::take(&mut entry.key);
         if !self.span.ends_after(key.as_bytes()) {
             self.add_past_end(key);
             return false;
         }
-        let is_new = self.span.contains(key.as_bytes()) && self.entries.insert(key.clone(), (bytes, etag)).is_none();
+        let is_new = self.span.contains(key.as_bytes()) && self.entries.insert(key.clone(), entry).is_none();
         if self.entries.len() > self.limit
             && let Some((last, _)) = self.entries.pop_last()
         {

@@ -49,7 +49,7 @@ impl Server for Simulated {
         let keys = (0..keys.len()).map(move |at| keys[at].clone()).filter(move |key| order(key) > offset);
         let entry = move |key| {
             listed.fetch_add(1, Ordering::Relaxed);
-            Ok(Entry { key, bytes: 1, etag: String::new() })
+            Ok(Entry { key, bytes: 1, etag: String::new(), modified_secs: 0 })
         };
         stream::iter(keys.map(entry)).boxed()
     }

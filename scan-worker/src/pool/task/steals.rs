@@ -12,10 +12,13 @@ use std::{
 use corpus::MemberIdentity;
 use scanner::wire::Hit;
 use serde::{Deserialize, Serialize};
-use types::{ArchiveReport, BASE_SEGMENT_BYTES, ContentHashes, FileOrdinal, Timestamp};
+use types::{ArchiveReport, BASE_SEGMENT_BYTES, ContentHashes, FileOrdinal};
 
 use super::{Batch, FileOutcome, FileResult, PassState, PassTarget, Program, State, Task, Work};
-use crate::{origin::Origin, pool::ScannedArchive};
+use crate::{
+    origin::{ObjectReads, Origin},
+    pool::ScannedArchive,
+};
 
 /// Size of the signatures that a thief is expected to return at once. It leaves half of its message for the findings
 /// and for archive members.
@@ -49,8 +52,8 @@ pub struct StealOffer {
 pub struct StolenFileResult {
     pub file: FileOrdinal,
     pub hashes: Option<ContentHashes>,
-    /// See [`crate::pool::SegmentFiles::object_modified_at`].
-    pub modified_at: Option<Timestamp>,
+    /// See [`crate::pool::SegmentFiles::object_reads`].
+    pub reads: ObjectReads,
     /// The rule hits. Each hit's `part` is the index of its ruleset in [`StealOffer::program`].
     pub hits: Vec<Hit>,
     /// `None` unless the file was opened as an archive.
@@ -130,9 +133,9 @@ impl Task {
         if !steal.files.is_empty() {
             state.steals.insert(index, steal);
         }
-        for StolenFileResult { file, hashes, modified_at, hits, archive, members, signature: _ } in results {
-            if let (Origin::Bucket(bucket), Some(time)) = (&self.files.source, modified_at) {
-                bucket.record_modified_at(&self.files.manifest.files[file.0 as usize], time);
+        for StolenFileResult { file, hashes, reads, hits, archive, members, signature: _ } in results {
+            if let Origin::Bucket(bucket) = &self.files.source {
+                bucket.record_reads(&self.files.manifest.files[file.0 as usize], reads);
             }
             let archive =
                 archive.map(|report| Box::new(ScannedArchive { report, members, ..ScannedArchive::default() }));

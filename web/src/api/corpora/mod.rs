@@ -27,10 +27,10 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
-struct CorpusPath {
+pub(super) struct CorpusPath {
     /// The name of the corpus.
     #[param(value_type = String, example = "samples")]
-    name: Name,
+    pub(super) name: Name,
 }
 
 /// List corpora
@@ -170,6 +170,7 @@ fn put_request(key: v1::Key, settings: PutCorpus) -> Result<v1::PutCorpusRequest
         all_hashes: settings.all_hashes,
         read_budget: settings.read_budget,
         host_pattern: settings.host_pattern,
+        gating_rulesets: settings.gating_rulesets.map(v1::StringList::from_iter),
     })
 }
 
@@ -192,6 +193,7 @@ fn update_request(settings: UpdateCorpus) -> Result<v1::UpdateCorpusRequest, Api
         all_hashes: settings.all_hashes,
         read_budget: settings.read_budget,
         host_pattern: settings.host_pattern,
+        gating_rulesets: settings.gating_rulesets.map(v1::StringList::from_iter),
     })
 }
 
@@ -267,6 +269,7 @@ impl From<v1::Corpus> for Corpus {
             all_hashes: features.all_hashes,
             read_budget: non_empty(features.read_budget),
             host_pattern: non_empty(features.host_pattern),
+            gating_rulesets: features.gating_rulesets,
             segments: corpus.segments.into(),
             indexed_segments: corpus.indexed_segments.into(),
             outdated_index_segments: corpus.outdated_index_segments.into(),

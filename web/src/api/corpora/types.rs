@@ -48,6 +48,8 @@ pub(crate) struct Corpus {
     /// The part of a path that names the host. Null if files have no host.
     #[schema(required)]
     pub(crate) host_pattern: Option<String>,
+    /// The rulesets that give each file a verdict.
+    pub(crate) gating_rulesets: Vec<String>,
     pub(crate) segments: u64,
     /// The number of segments that have a content index.
     pub(crate) indexed_segments: u64,
@@ -195,6 +197,10 @@ pub(crate) struct PutCorpus {
     /// The part of a path that names the host, such as `collections/*/{host}/`, or an empty string for none. If
     /// omitted, an existing corpus keeps its setting.
     pub(crate) host_pattern: Option<String>,
+    /// The rulesets that give each file a verdict, or `[]` for none. Default: keep the setting.
+    /// Requires the curator role.
+    #[schema(value_type = Option<Vec<String>>, max_items = 16)]
+    pub(crate) gating_rulesets: Option<Vec<Name>>,
 }
 
 /// Changes to the settings of a corpus. A setting that is omitted or null keeps its value. A list replaces the current
@@ -236,6 +242,10 @@ pub(crate) struct UpdateCorpus {
     /// The part of a path that names the host, such as `collections/*/{host}/`, or an empty string for none. A change
     /// needs no rescan.
     pub(crate) host_pattern: Option<String>,
+    /// The rulesets that give each file a verdict, or `[]` for none. Default: keep the setting.
+    /// Requires the curator role.
+    #[schema(value_type = Option<Vec<String>>, max_items = 16)]
+    pub(crate) gating_rulesets: Option<Vec<Name>>,
 }
 
 /// The effect of removing a corpus.

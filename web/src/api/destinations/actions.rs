@@ -60,7 +60,8 @@ pub(super) async fn replay(
     scope: Scope,
     Path(path): Path<DestinationPath>,
 ) -> Result<Json<DestinationReplay>, ApiError> {
-    Ok(Json(DestinationReplay { findings: scope.cluster().replay_destination(&path.name).await? }))
+    let queued = scope.cluster().replay_destination(&path.name).await?;
+    Ok(Json(DestinationReplay { findings: queued.findings, verdicts: queued.verdicts }))
 }
 
 /// Rotate a signing secret

@@ -17,6 +17,7 @@ impl From<PutDestination> for alerts::PutDestination {
             filter: types::AlertFilter { rulesets, corpora, rules, tags, min_severity: min_severity.map(Into::into) },
             unscanned: request.unscanned,
             triage: request.triage,
+            verdicts: request.verdicts,
             include_matches: request.include_matches,
             max_per_rule_per_hour: request.max_per_rule_per_hour,
             batch_size: request.batch_size,
@@ -52,6 +53,7 @@ impl From<alerts::Destination> for Destination {
             filter_problem,
             unscanned: settings.unscanned,
             triage: settings.triage,
+            verdicts: settings.verdicts,
             include_matches: settings.include_matches,
             max_per_rule_per_hour: settings.max_per_rule_per_hour.unwrap_or_default(),
             batch_size: settings.batch_size.unwrap_or_default(),
@@ -96,6 +98,7 @@ impl From<AlertFormat> for types::AlertFormat {
             AlertFormat::Ecs => Self::Ecs,
             AlertFormat::SplunkHec => Self::SplunkHec,
             AlertFormat::Slack => Self::Slack,
+            AlertFormat::S3Tags => Self::S3Tags,
         }
     }
 }
@@ -108,6 +111,7 @@ impl From<types::AlertFormat> for AlertFormat {
             types::AlertFormat::Ecs => Self::Ecs,
             types::AlertFormat::SplunkHec => Self::SplunkHec,
             types::AlertFormat::Slack => Self::Slack,
+            types::AlertFormat::S3Tags => Self::S3Tags,
         }
     }
 }

@@ -17,6 +17,8 @@ pub(super) enum AlertFormat {
     Ecs,
     SplunkHec,
     Slack,
+    /// Verdicts as tags. The URL is the S3 endpoint, and the secret is `ACCESS_KEY_ID:SECRET_ACCESS_KEY`.
+    S3Tags,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
@@ -64,6 +66,8 @@ pub(super) struct Destination {
     pub(super) unscanned: bool,
     /// Whether changes to the triage of the selected findings are sent.
     pub(super) triage: bool,
+    /// Whether the verdicts of the files in the selected corpora are sent as events.
+    pub(super) verdicts: bool,
     pub(super) include_matches: bool,
     /// Maximum number of alerts per rule per hour, or 0 for no limit.
     #[schema(value_type = u64)]
@@ -157,6 +161,9 @@ pub(super) struct PutDestination {
     /// Also send an event for each change to the state, note or assignee of a selected finding.
     #[serde(default)]
     pub(super) triage: bool,
+    /// Also send the first verdict of each file, and every change. Of the filter, only `corpora` applies to them.
+    #[serde(default)]
+    pub(super) verdicts: bool,
     /// Include the matched bytes in alerts.
     #[serde(default)]
     pub(super) include_matches: bool,
@@ -221,6 +228,8 @@ pub(super) struct DestinationTest {
 pub(super) struct DestinationReplay {
     /// The number of findings that were queued, before filtering by rule, tag and severity.
     pub(super) findings: u64,
+    /// The number of verdicts that were queued.
+    pub(super) verdicts: u64,
 }
 
 #[derive(Serialize, ToSchema)]

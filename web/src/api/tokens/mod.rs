@@ -43,10 +43,11 @@ async fn create_token(
 ) -> Result<(StatusCode, Json<CreatedToken>), ApiError> {
     let lifetime = DAY * request.expires_in_days.unwrap_or(DEFAULT_LIFETIME_DAYS);
     let (cluster, name) = (scope.cluster(), &request.name);
-    let (secret, token) = match (request.ingest_only.unwrap_or(false), request.role) {
-        (false, role) => cluster.create_token(name, role.map(Into::into), lifetime).await?,
-        (true, None | Some(UserRole::Analyst)) => cluster.create_ingest_token(name, lifetime).await?,
-        (true, Some(_)) => return Err(ApiError::invalid("an ingest-only token has the role analyst; omit `role`")),
+    let (secret, token) = match (request.ingest_only == Some(true), request.verdict_only == Some(true), request.role) {
+        (false, false, role) => cluster.create_token(name, role.map(Into::into), lifetime).await?,
+        (true, false, None | Some(UserRole::Analyst)) => cluster.create_ingest_token(name, lifetime).await?,
+        (false, true, None | Some(UserRole::Analyst)) => cluster.create_verdict_token(name, lifetime).await?,
+        _ => return Err(ApiError::invalid("set only one of `role`, `ingest_only` and `verdict_only`")),
     };
     Ok((StatusCode::CREATED, Json(CreatedToken { token: token.into(), secret: secret.expose() })))
 }

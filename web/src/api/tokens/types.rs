@@ -21,6 +21,8 @@ pub(super) struct Token {
     pub(super) effective_role: Option<UserRole>,
     /// Whether the token can only send events and upload files.
     pub(super) ingest_only: bool,
+    /// Whether the token can only get verdicts.
+    pub(super) verdict_only: bool,
     pub(super) created_at: Time,
     pub(super) expires_at: Time,
 }
@@ -35,6 +37,8 @@ pub(super) struct CreateToken {
     pub(super) role: Option<UserRole>,
     /// Limit the token to sending events and uploading files. Its role is then `analyst`. Default: false.
     pub(super) ingest_only: Option<bool>,
+    /// Create a token that can only get verdicts. Its owner must be at least an analyst.
+    pub(super) verdict_only: Option<bool>,
     /// The token's lifetime in days. Default: 90.
     #[schema(minimum = 1, maximum = 366)]
     pub(super) expires_in_days: Option<u32>,
@@ -64,6 +68,7 @@ impl From<client::tokens::Token> for Token {
             role: UserRole::from_role(token.role).unwrap_or(UserRole::Viewer),
             effective_role: token.effective_role.and_then(UserRole::from_role),
             ingest_only: token.ingest_only,
+            verdict_only: token.verdict_only,
             created_at: Time::from_ms(token.created_at.0),
             expires_at: Time::from_ms(token.expires_at.0),
         }

@@ -57,6 +57,7 @@ export function DestinationDialog({ destination, onClose }: { destination?: Dest
       <ReceiverFields form={form} destination={destination} />
       <Checkbox label="Alert on files that could not be scanned" {...form.flag("unscanned")} />
       <Checkbox label="Send changes of state, note and assignee, so that tickets close" {...form.flag("triage")} />
+      <Checkbox label="Send the verdict of each file" {...form.flag("verdicts")} />
       <Checkbox label="Include the matched bytes, which may be confidential" {...form.flag("includeMatches")} />
       <FilterFields form={form} />
       <HeaderFields form={form} storedNames={destination?.header_names ?? []} />
@@ -104,6 +105,11 @@ function ReceiverFields({ form, destination }: { form: Form<Values>; destination
         {secret === "signing" && (
           <Field label="Signing secret" hint={keepHint || "Leave empty to generate one."}>
             <input {...SECRET_INPUT} placeholder="whsec_…" {...form.text("secret")} />
+          </Field>
+        )}
+        {secret === "access-key" && (
+          <Field label="Access key" hint={keepHint || "ACCESS_KEY_ID:SECRET_ACCESS_KEY"}>
+            <input {...SECRET_INPUT} required={!hasSecret} {...form.text("secret")} />
           </Field>
         )}
         {secret === "token" && (

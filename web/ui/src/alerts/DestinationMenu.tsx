@@ -40,10 +40,11 @@ export function DestinationMenu({ destination }: { destination: Destination }) {
   );
 }
 
-function ReplayDialog({ destination: { name, format }, onClose }: DialogProps) {
+function ReplayDialog({ destination: { name, format, verdicts }, onClose }: DialogProps) {
   const replay = useDestinationAction(name, async (params) => {
-    const { findings } = await unwrap(api.POST("/tenants/{tenant}/destinations/{name}/replay", { params }));
-    toast(findings > 0 ? `Queued the current findings for ${name}` : "There are no findings to replay");
+    const queued = await unwrap(api.POST("/tenants/{tenant}/destinations/{name}/replay", { params }));
+    if (queued.verdicts > 0) toast(`Queued ${plural(queued.verdicts, "verdict")} for ${name}`);
+    else toast(queued.findings > 0 ? `Queued the current findings for ${name}` : "There are no findings to replay");
     onClose();
   });
   return (
@@ -55,10 +56,17 @@ function ReplayDialog({ destination: { name, format }, onClose }: DialogProps) {
       onConfirm={replay.mutate}
       onClose={onClose}
     >
-      Every current finding that passes the filter is queued, including those that were already delivered.{" "}
-      {format === "slack"
-        ? "Slack gets a summary of them."
-        : "They keep their IDs, so the receiver can drop duplicates."}
+      {format === "s3-tags" ? (
+        "Every existing object of the corpus is tagged with its verdict. That takes 2 requests each, and S3 charges for tags."
+      ) : (
+        <>
+          Every current finding that passes the filter is queued, including those that were already delivered.{" "}
+          {format === "slack"
+            ? "Slack gets a summary of them."
+            : "They keep their IDs, so the receiver can drop duplicates."}
+          {verdicts && " The verdict of every file is queued too."}
+        </>
+      )}
     </ConfirmDialog>
   );
 }

@@ -115,6 +115,10 @@ function FilterCard({ destination }: { destination: Destination }) {
           ["Cap", cap > 0 ? `${formatCount(cap)} per rule per hour` : "None"],
           ["Unscanned files", unscanned ? "Sent" : "Not sent"],
           ["Triage changes", triage ? "Sent" : "Not sent"],
+          [
+            "Verdicts",
+            destination.format === "s3-tags" ? "Written as tags" : destination.verdicts ? "Sent" : "Not sent",
+          ],
           ["Matched bytes", include_matches ? "Sent" : "Not sent"],
         ]}
       />

@@ -9,7 +9,7 @@ interface FormatInfo {
   description: string;
   exampleUrl: string;
   /** The kind of secret that the format takes besides its URL. */
-  secret?: "signing" | "token";
+  secret?: "signing" | "token" | "access-key";
 }
 
 const WEBHOOK = { exampleUrl: "https://siem.example/hooks/dragnet", secret: "signing" } as const;
@@ -28,5 +28,11 @@ export const FORMATS: Record<Format, FormatInfo> = {
     label: "Slack",
     description: "Messages for an incoming webhook. Retrohunts are summarized.",
     exampleUrl: "https://hooks.slack.com/services/…",
+  },
+  "s3-tags": {
+    label: "S3 tags",
+    description: "Verdicts as tags on the objects of one corpus. Name it in the filter.",
+    exampleUrl: "https://s3.eu-west-1.amazonaws.com",
+    secret: "access-key",
   },
 };

@@ -28,6 +28,7 @@ export function initialValues(destination: Destination | undefined) {
     minSeverity: (filter?.min_severity ?? "") as Schemas["AlertSeverity"] | "",
     unscanned: destination?.unscanned ?? false,
     triage: destination?.triage ?? false,
+    verdicts: destination?.verdicts ?? false,
     includeMatches: destination?.include_matches ?? false,
     cap: String(destination?.max_per_rule_per_hour ?? ""),
     batchSize: String(destination?.batch_size ?? ""),
@@ -50,6 +51,8 @@ export function needsApproval(values: Values, destination: Destination | undefin
   if (!destination || optional(values.url)) return true;
   const headerNames = values.headers?.map(headerName).sort() ?? destination.header_names;
   const changed =
+    // An edit of the format must not approve tags on a server whose URL another user chose.
+    (destination.format === "s3-tags" && words(values.corpora).join() !== destination.filter.corpora?.join()) ||
     values.includeMatches !== destination.include_matches ||
     caPem(values, destination) !== destination.ca_pem ||
     headerNames.join() !== destination.header_names.join();
@@ -88,6 +91,7 @@ export function putRequest(values: Values, destination: Destination | undefined)
     },
     unscanned: values.unscanned,
     triage: values.triage,
+    verdicts: values.verdicts,
     include_matches: values.includeMatches,
     max_per_rule_per_hour: optionalNumber(values.cap),
     batch_size: optionalNumber(values.batchSize),

@@ -291,6 +291,27 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/tenants/{tenant}/corpora/{name}/verdict": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get a file's verdict
+         * @description Returns whether the corpus's gating rulesets found a file clean. An unknown key or version is `pending`. Name the
+         *     version that you will use, because the file may have been replaced since its last listing or event.
+         */
+        get: operations["get_verdict"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/tenants/{tenant}/destinations": {
         parameters: {
             query?: never;
@@ -1892,7 +1913,7 @@ export interface components {
          * @description The protocol and payload. `json`, `ocsf` and `ecs` are webhooks, signed as Standard Webhooks specifies.
          * @enum {string}
          */
-        AlertFormat: "json" | "ocsf" | "ecs" | "splunk-hec" | "slack";
+        AlertFormat: "json" | "ocsf" | "ecs" | "splunk-hec" | "slack" | "s3-tags";
         /** @enum {string} */
         AlertSeverity: "informational" | "low" | "medium" | "high" | "critical";
         /** @description The reason why a request failed. */
@@ -2058,6 +2079,8 @@ export interface components {
              * @description The number of listed files that still exist.
              */
             files: number;
+            /** @description The rulesets that give each file a verdict. */
+            gating_rulesets: string[];
             /**
              * Format: int64
              * @description The number of files that were deleted or changed after they were listed.
@@ -2212,6 +2235,8 @@ export interface components {
             /** @description A description of the token's purpose. */
             name: string;
             role?: components["schemas"]["UserRole"] | null;
+            /** @description Create a token that can only get verdicts. Its owner must be at least an analyst. */
+            verdict_only?: boolean | null;
         };
         CreatedToken: {
             /** @description The value for `Authorization: Bearer`. It cannot be retrieved again. */
@@ -2268,6 +2293,8 @@ export interface components {
             /** @description Whether changes to the triage of the selected findings are sent. */
             triage: boolean;
             unscanned: boolean;
+            /** @description Whether the verdicts of the files in the selected corpora are sent as events. */
+            verdicts: boolean;
             web_url: string | null;
         };
         /** @description Accounts for a destination's alerts: `due = delivered + pending + held_back + failed`. */
@@ -2304,6 +2331,11 @@ export interface components {
              * @description The number of findings that were queued, before filtering by rule, tag and severity.
              */
             findings: number;
+            /**
+             * Format: int64
+             * @description The number of verdicts that were queued.
+             */
+            verdicts: number;
         };
         /** @description The outcome of sending a test alert. */
         DestinationTest: {
@@ -3849,6 +3881,8 @@ export interface components {
                  * @description The number of listed files that still exist.
                  */
                 files: number;
+                /** @description The rulesets that give each file a verdict. */
+                gating_rulesets: string[];
                 /**
                  * Format: int64
                  * @description The number of files that were deleted or changed after they were listed.
@@ -3930,6 +3964,8 @@ export interface components {
                 /** @description Whether changes to the triage of the selected findings are sent. */
                 triage: boolean;
                 unscanned: boolean;
+                /** @description Whether the verdicts of the files in the selected corpora are sent as events. */
+                verdicts: boolean;
                 web_url: string | null;
             }[];
             /** @description The `cursor` parameter that requests the next page, or null on the last page. */
@@ -4167,6 +4203,8 @@ export interface components {
                 /** @description The user who created the token. */
                 owner: string;
                 role: components["schemas"]["UserRole"];
+                /** @description Whether the token can only get verdicts. */
+                verdict_only: boolean;
             }[];
             /** @description The `cursor` parameter that requests the next page, or null on the last page. */
             next_cursor: string | null;
@@ -4228,6 +4266,11 @@ export interface components {
             events?: components["schemas"]["CorpusEvents"] | null;
             /** @description Glob patterns for the relative paths to skip. They take precedence over `include`. */
             exclude?: string[];
+            /**
+             * @description The rulesets that give each file a verdict, or `[]` for none. Default: keep the setting.
+             *     Requires the curator role.
+             */
+            gating_rulesets?: string[] | null;
             /**
              * @description The part of a path that names the host, such as `collections/*\/{host}/`, or an empty string for none. If
              *     omitted, an existing corpus keeps its setting.
@@ -4313,6 +4356,8 @@ export interface components {
              * @example https://siem.example/hooks/dragnet
              */
             url?: string | null;
+            /** @description Also send the first verdict of each file, and every change. Of the filter, only `corpora` applies to them. */
+            verdicts?: boolean;
             /** @description The address of the web UI, for links in alerts. Default: the orchestrator's `--web-url`. */
             web_url?: string | null;
         };
@@ -5462,6 +5507,8 @@ export interface components {
             /** @description The user who created the token. */
             owner: string;
             role: components["schemas"]["UserRole"];
+            /** @description Whether the token can only get verdicts. */
+            verdict_only: boolean;
         };
         /** @description The number of findings in each triage state. */
         TriageCounts: {
@@ -5538,6 +5585,11 @@ export interface components {
             /** @description Glob patterns for the relative paths to skip. They take precedence over `include`. */
             exclude?: string[] | null;
             /**
+             * @description The rulesets that give each file a verdict, or `[]` for none. Default: keep the setting.
+             *     Requires the curator role.
+             */
+            gating_rulesets?: string[] | null;
+            /**
              * @description The part of a path that names the host, such as `collections/*\/{host}/`, or an empty string for none. A change
              *     needs no rescan.
              */
@@ -5611,6 +5663,29 @@ export interface components {
          * @enum {string}
          */
         Verdict: "seen" | "not_seen" | "unknown";
+        /** @description The verdict of one version of a file. */
+        VerdictAnswer: {
+            corpus: string;
+            /** @description The ETag of the version that has the verdict, without quotes. Null if the version is unknown. */
+            etag: string | null;
+            /** @description The file's path relative to the corpus's URL. */
+            key: string;
+            /** @description Explanations for people, such as the rules that matched. */
+            reasons: string[];
+            /** @description The version of each gating ruleset that last scanned the file. It omits those that have no result. */
+            rulesets: {
+                [key: string]: number;
+            };
+            /** @description Null if the file was not read. */
+            sha256: string | null;
+            /**
+             * @description Only `clean` allows the file's use.
+             * @enum {string}
+             */
+            verdict: "pending" | "clean" | "matched" | "incomplete";
+            /** @description Null unless the bucket has versioning. */
+            version_id: string | null;
+        };
         /** @description A rule that does not run on a corpus's existing files yet. */
         WithheldRule: {
             /**
@@ -7323,6 +7398,129 @@ export interface operations {
                 };
             };
             /** @description The corpus's event source is not `webhook` */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    get_verdict: {
+        parameters: {
+            query: {
+                /** @description The file's path relative to the corpus's URL, or its whole path or URL. */
+                key: string;
+                /** @description The version's ETag, with or without quotes. */
+                etag?: string;
+                /** @description The version's ID, in a bucket with versioning. */
+                version_id?: string;
+                /** @description The SHA-256 of the version's content. */
+                sha256?: string;
+                /** @description Time to wait while the verdict is pending. Default: 0. */
+                wait_ms?: number;
+            };
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /**
+                 * @description The name of the corpus.
+                 * @example samples
+                 */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The verdict, whichever it is. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["VerdictAnswer"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such corpus. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The corpus has no gating ruleset. */
             409: {
                 headers: {
                     [name: string]: unknown;

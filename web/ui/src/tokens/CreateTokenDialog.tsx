@@ -17,21 +17,26 @@ const ROLES: Record<Role, string> = {
   curator: "Also adds corpora anywhere and downloads files.",
   admin: "Also reads the audit log and manages the tenant's tokens.",
 };
-const INGEST_HINT = "Only sends change events and uploads files. It cannot read anything.";
+const HINTS = {
+  ...ROLES,
+  ingest: "Only sends change events and uploads files. It cannot read anything.",
+  verdict: "Only gets the verdict of a file.",
+};
 const LIFETIME_DAYS = [1, 7, 30, 90, 365];
 
 export function CreateTokenDialog({ onClose }: { onClose: () => void }) {
   const { tenant, role: ownRole } = useTenant();
   const roles = Object.keys(ROLES).slice(0, Object.keys(ROLES).indexOf(ownRole) + 1);
   const [name, setName] = useState("");
-  const [role, setRole] = useState<Role | "ingest">(ownRole === "viewer" ? "viewer" : "analyst");
+  const [role, setRole] = useState<keyof typeof HINTS>(ownRole === "viewer" ? "viewer" : "analyst");
   const [days, setDays] = useState(90);
+  const rights = role === "ingest" ? { ingest_only: true } : role === "verdict" ? { verdict_only: true } : { role };
   const create = useMutation({
     mutationFn: () =>
       unwrap(
         api.POST("/tenants/{tenant}/tokens", {
           params: { path: { tenant } },
-          body: { name: name.trim(), expires_in_days: days, ...(role === "ingest" ? { ingest_only: true } : { role }) },
+          body: { name: name.trim(), expires_in_days: days, ...rights },
         }),
       ),
     onSuccess: () => void queryClient.invalidateQueries({ queryKey: [tenant, "tokens"] }),
@@ -64,12 +69,13 @@ export function CreateTokenDialog({ onClose }: { onClose: () => void }) {
           onChange={({ target }) => setName(target.value)}
         />
       </Field>
-      <Field label="Role" hint={role === "ingest" ? INGEST_HINT : ROLES[role]}>
+      <Field label="Role" hint={HINTS[role]}>
         <select value={role} onChange={({ target }) => setRole(target.value as typeof role)}>
           {roles.map((role) => (
             <option key={role}>{role}</option>
           ))}
           {ownRole !== "viewer" && <option value="ingest">Ingest only (events and uploads)</option>}
+          {ownRole !== "viewer" && <option value="verdict">Verdicts only</option>}
         </select>
       </Field>
       <Field label="Expires after">
@@ -96,7 +102,9 @@ function SecretDialog({
   const { tenant } = useTenant();
   const example = token.ingest_only
     ? `-H "Content-Type: application/octet-stream" --data-binary @sample.bin \\\n  "${location.origin}${tenantUrl(tenant, "/uploads", { name: "sample.bin" })}"`
-    : `${location.origin}${tenantUrl(tenant, "/hunts")}`;
+    : token.verdict_only
+      ? `"${location.origin}${tenantUrl(tenant, "/corpora")}/CORPUS/verdict?key=KEY&etag=ETAG"`
+      : `${location.origin}${tenantUrl(tenant, "/hunts")}`;
   return (
     <Dialog
       title="Token created"

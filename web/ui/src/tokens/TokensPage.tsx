@@ -99,10 +99,10 @@ function TokenTable({ tokens, onRevoke }: { tokens: Token[]; onRevoke: (token: T
   );
 }
 
-function TokenRole({ token: { role, effective_role, ingest_only } }: { token: Token }) {
+function TokenRole({ token: { role, effective_role, ingest_only, verdict_only } }: { token: Token }) {
   return (
     <div className="row">
-      <Badge>{ingest_only ? "ingest only" : role}</Badge>
+      <Badge>{ingest_only ? "ingest only" : verdict_only ? "verdicts only" : role}</Badge>
       {effective_role !== role && (
         <span className="row" title="A token has no more rights than its owner last had.">
           <Badge tone="warning">{effective_role ? `limited to ${effective_role}` : "suspended"}</Badge>

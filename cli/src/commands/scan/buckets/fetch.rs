@@ -60,7 +60,7 @@ impl Fetcher {
 
     /// Returns the event for an entry that must not be downloaded, or `None` for any other.
     fn skip(&self, url: &ObjectUrl, entry: &Entry) -> Option<Event> {
-        let Entry { key, bytes, etag: _ } = entry;
+        let Entry { key, bytes, .. } = entry;
         // Bucket consoles create empty objects as folder placeholders.
         if *bytes == 0 && (key.is_empty() || key.ends_with('/')) {
             Some(Event::Placeholder)

@@ -99,7 +99,7 @@ async fn find_object(url: &str) -> Option<RemoteObject> {
     let etag = store.etag(&key).await.ok()??;
     // Storage with real directories reports them as empty objects.
     let bytes = store.size(&key).await.ok()?.filter(|bytes| *bytes > 0)?;
-    Some(RemoteObject { store, entry: Entry { key, bytes, etag } })
+    Some(RemoteObject { store, entry: Entry { key, bytes, etag, modified_secs: 0 } })
 }
 
 /// Returns the download directory, which is inside a build's temporary directory. The name of each downloaded file or
@@ -136,7 +136,7 @@ pub(crate) async fn download(
 
 impl RemoteObject {
     fn into_file(self, path: PathBuf) -> FoundFile {
-        let Entry { key, bytes, etag } = &self.entry;
+        let Entry { key, bytes, etag, .. } = &self.entry;
         let revision = (!etag.is_empty()).then(|| format!("{bytes} {etag}"));
         FoundFile { path, name: key.into(), revision, object: Some(self) }
     }

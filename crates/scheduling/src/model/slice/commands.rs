@@ -71,8 +71,10 @@ impl Slice {
                 let segments = segments.iter().filter_map(|it| self.position(*corpus, *it)).collect();
                 Some(Command::RecordLostManifests { corpus: *corpus, segments })
             }
-            // A slice has no hash index, but must follow the log format.
-            Command::HashIndex { .. } => effect.events.is_empty().then_some(Command::EnableFormat13),
+            // A slice has no hash index and no verdicts, but must follow the log format.
+            Command::HashIndex { .. } | Command::Verdicts { .. } => {
+                effect.events.is_empty().then_some(Command::EnableFormat13)
+            }
             Command::DeleteExpired { .. } => Some(deletions(effect.events)),
             // Skip a command that the whole state rejected. The cause may be a job in another slice, which this slice
             // cannot see.

@@ -75,6 +75,8 @@ fn snapshots_backups_and_moves_keep_all_tenant_state() {
             cell_with_hosts(),
             cell_with_removed_corpus(),
             cell_with_triage_events(),
+            cell_with_verdicts(1),
+            cell_with_verdicts(2),
         ])
         .enumerate()
     {
@@ -232,6 +234,13 @@ fn cell_with_triage_events() -> Scenario {
         scenario.wait_ms(1);
     }
     scenario.accept(Command::Alerts(AlertCommand::Replay { key: destination_key("hook") }));
+    scenario.accept(join("source"));
+    scenario
+}
+
+/// Returns a cell with verdicts, a queue of them, and a verdict-only token.
+fn cell_with_verdicts(number: u32) -> Scenario {
+    let mut scenario = Scenario::with_queued_verdicts(number);
     scenario.accept(join("source"));
     scenario
 }

@@ -109,7 +109,15 @@ fn last_role_is_the_newest_and_then_the_narrowest_and_lowest() {
 fn token_is_dead_if_it_is_revoked_or_its_owner_was_removed() {
     let (digest, name, owner) = (Digest::of(b"token"), "siem".to_owned(), "ada".to_owned());
     let (created_at, expires_at) = (Timestamp(10), Timestamp(u64::MAX));
-    let token = Token { name, owner, role: "viewer".parse().unwrap(), created_at, expires_at, ingest_only: false };
+    let token = Token {
+        name,
+        owner,
+        role: "viewer".parse().unwrap(),
+        created_at,
+        expires_at,
+        ingest_only: false,
+        verdict_only: false,
+    };
     let removed = |scope, at| fact(FactKind::Removed, scope, "ada", at);
     let restored = |scope, at| fact(FactKind::Restored, scope, "ada", at);
     for (facts, is_dead) in [

@@ -51,4 +51,5 @@ mod triage_events;
 mod triage_history;
 mod unchanged;
 mod unit_changes;
+mod verdicts;
 mod versions;

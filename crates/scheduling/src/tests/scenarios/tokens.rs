@@ -17,6 +17,7 @@ fn create(digest: Digest, owner: &str, lifetime_ms: u64) -> Command {
         role,
         lifetime_ms,
         ingest_only: false,
+        verdict_only: false,
     })
 }
 

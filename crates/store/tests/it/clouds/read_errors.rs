@@ -55,7 +55,10 @@ fn open(prefix: &str) -> Store {
 
 async fn outcome(prefix: &str, key: &str) -> String {
     let store = open(prefix);
-    match store.read_if_unchanged(&Entry { key: key.to_owned(), bytes: 7, etag: "\"0x1\"".to_owned() }).await {
+    match store
+        .read_if_unchanged(&Entry { key: key.to_owned(), bytes: 7, etag: "\"0x1\"".to_owned(), modified_secs: 0 })
+        .await
+    {
         Ok(Read::Content(_)) => "content".to_owned(),
         Ok(Read::Gone) => "gone".to_owned(),
         Ok(Read::Unreadable(reason)) => reason,

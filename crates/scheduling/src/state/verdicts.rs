@@ -1,0 +1,95 @@
+//! Applies verdict commands, and answers queries about verdicts.
+
+use std::sync::Arc;
+
+use types::{CorpusId, DestinationKey, Name, RulesetKey};
+
+use super::{State, selects};
+use crate::{Corpus, Gate, GatingHunt, Rejection, RulesetState, Stamp, VerdictCommand, VerdictQueue};
+
+impl State {
+    /// Returns the inputs of a corpus's verdicts, or `None` if it does not exist or has no gating ruleset.
+    pub fn gate(&self, id: CorpusId) -> Option<Gate> {
+        let corpus = self.corpora.get(&id).filter(|corpus| corpus.spec.is_gated())?;
+        Some(Gate {
+            corpus: Arc::clone(corpus),
+            hunts: corpus.spec.gating_rulesets.iter().map(|name| self.gating_hunt(id, corpus, name)).collect(),
+            triage: self.triage.get(&corpus.key.tenant).cloned(),
+            policy: self.policies.get(&corpus.key.tenant).cloned(),
+        })
+    }
+
+    fn gating_hunt(&self, id: CorpusId, corpus: &Corpus, name: &Name) -> GatingHunt {
+        let key = RulesetKey { tenant: corpus.key.tenant.clone(), name: name.clone() };
+        let ruleset = self.ruleset_id(&key);
+        let obstacle = match ruleset.and_then(|id| self.ruleset(id)).map(|it| (it.state, selects(it, corpus))) {
+            None => Some("does not exist"),
+            Some((_, false)) => Some("does not select the corpus"),
+            Some((RulesetState::Paused, _)) => Some("is paused"),
+            Some((RulesetState::Retired, _)) => Some("is retired"),
+            Some((RulesetState::Active, _)) => None,
+        };
+        GatingHunt { ruleset: key, obstacle, coverage: ruleset.and_then(|it| self.coverage.get(&(id, it))).cloned() }
+    }
+
+    /// Returns a destination's queues of verdicts, sorted by corpus ID.
+    pub fn verdict_queues(&self, key: &DestinationKey) -> impl Iterator<Item = (CorpusId, &VerdictQueue)> {
+        let own = self.corpora().filter(|(_, corpus)| corpus.key.tenant == key.tenant);
+        own.filter_map(|(id, corpus)| Some((id, corpus.verdicts.queue(&key.name)?)))
+    }
+
+    pub(super) fn apply_verdicts(
+        &mut self,
+        stamp: Stamp,
+        id: CorpusId,
+        command: VerdictCommand,
+    ) -> Result<(), Rejection> {
+        let sequence = self.lease_index(stamp.index);
+        let corpus = self.corpora.get_mut(&id).map(Arc::make_mut).ok_or(Rejection::UnknownCorpus)?;
+        let alerts = self.alerts.get_mut(&corpus.key.tenant);
+        match command {
+            VerdictCommand::Decide { after, segments } => {
+                if corpus.spec.is_gated() && after == corpus.verdicts.sequence() {
+                    let all = alerts.iter().flat_map(|alerts| alerts.destinations());
+                    let receivers = all.filter(|(_, it)| it.spec.selects_verdicts_of(&corpus.key.name));
+                    let receivers: Vec<_> = receivers.map(|(name, _)| name.clone()).collect();
+                    corpus.decide(segments, &receivers, sequence, self.now);
+                }
+            }
+            VerdictCommand::Delivered { destination, handled } => {
+                if let (Some(alerts), Some(queue)) = (alerts, corpus.verdicts.queues.get_mut(&destination)) {
+                    let counts = Arc::make_mut(alerts).verdicts.entry(destination).or_default();
+                    let delivered = counts.delivered;
+                    handled.iter().for_each(|handled| queue.remove(handled, counts));
+                    if counts.delivered > delivered {
+                        counts.last_delivered_at = Some(self.now);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Queues the current verdicts of the corpora that a destination selects.
+    pub(super) fn replay_verdicts(&mut self, stamp: Stamp, key: &DestinationKey) {
+        let (sequence, now) = (self.lease_index(stamp.index), self.now);
+        for corpus in self.gated_corpora(key, true) {
+            corpus.replay_verdicts(&key.name, sequence, now);
+        }
+    }
+
+    /// Drops a destination's queues for the corpora that it no longer selects, or all of them if it was deleted.
+    pub(super) fn drop_verdict_queues(&mut self, key: &DestinationKey) {
+        for corpus in self.gated_corpora(key, false) {
+            corpus.verdicts.queues.remove(&key.name);
+        }
+    }
+
+    /// Returns the tenant's gated corpora that a destination selects, or else those that it does not.
+    fn gated_corpora(&mut self, key: &DestinationKey, are_selected: bool) -> impl Iterator<Item = &mut Corpus> {
+        let destination = self.alerts.get(&key.tenant).and_then(|alerts| alerts.destination(&key.name));
+        let is_selected = move |name: &Name| destination.is_some_and(|it| it.spec.selects_verdicts_of(name));
+        let gated = self.corpora.values_mut().filter(|it| it.spec.is_gated() && it.key.tenant == key.tenant);
+        gated.filter(move |corpus| is_selected(&corpus.key.name) == are_selected).map(Arc::make_mut)
+    }
+}

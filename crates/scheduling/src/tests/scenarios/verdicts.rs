@@ -1,0 +1,216 @@
+//! Tests the rules for verdicts, and their queues. A segment's verdicts are written as their first letters.
+
+use types::{CorpusId, CorpusSpec, DestinationSpec, Exception, FileOrdinal, SegmentOrdinal, Timestamp};
+
+use crate::{
+    AlertCommand, Capabilities, Command, Evidence, HandledVerdicts, RescanScope, RulesetState, SegmentVerdicts, State,
+    TokenCommand, VERDICTS_FORMAT, VerdictCommand,
+    tests::harness::{
+        Scenario, clean, create_token, destination_key, destination_spec, found, partly_scanned, put_destination,
+    },
+};
+
+const CORPUS: CorpusId = CorpusId(1);
+
+impl Scenario {
+    /// Sets up segments of 10 files that the ruleset `rules` gates, and the destination `hook` for their verdicts.
+    fn gated(segments: usize) -> Self {
+        let (mut scenario, ..) = Self::with_segments(segments);
+        scenario.gate_by(&["rules"]);
+        for worker in ["scanner", "finisher"] {
+            let session = scenario.session(worker);
+            scenario.planner.set_capabilities(session, Capabilities { object_versions: true, ..Default::default() });
+        }
+        scenario.accept(put_destination("hook", DestinationSpec { verdicts: true, ..destination_spec() }, true));
+        scenario
+    }
+
+    /// Sets up a state in which every field for verdicts depends on `number`, which is 1 or 2.
+    pub(in crate::tests) fn with_queued_verdicts(number: u32) -> Self {
+        let (mut scenario, mut token) = (Self::gated(1), create_token(false));
+        let files = |first: u32| (first..first + number).collect();
+        scenario.wait_ms(number.into());
+        scenario.record(0, SegmentVerdicts { pending: files(0), matched: files(2), incomplete: files(4) });
+        let (segment, sequence) = (SegmentOrdinal(0), scenario.sequence());
+        scenario.handle(HandledVerdicts {
+            segment,
+            sequence,
+            delivered: files(2),
+            held_back: files(4),
+            failed: files(6),
+        });
+        if let (2, Command::Tokens(TokenCommand::Create { verdict_only, .. })) = (number, &mut token) {
+            *verdict_only = true;
+            scenario.accept(Command::Alerts(AlertCommand::Replay { key: destination_key("hook") }));
+        }
+        scenario.accept(token);
+        scenario
+    }
+
+    fn gate_by(&mut self, rulesets: &[&str]) {
+        let stored = self.state.corpus(CORPUS).unwrap().clone();
+        let gating_rulesets = rulesets.iter().map(|name| name.parse().unwrap()).collect();
+        self.accept(Command::PutCorpus { key: stored.key, spec: CorpusSpec { gating_rulesets, ..stored.spec } });
+    }
+
+    fn sequence(&self) -> u64 {
+        self.state.corpus(CORPUS).unwrap().verdicts.sequence()
+    }
+
+    fn record(&mut self, segment: u32, verdicts: SegmentVerdicts) {
+        let command =
+            VerdictCommand::Decide { after: self.sequence(), segments: vec![(SegmentOrdinal(segment), verdicts)] };
+        self.accept(Command::Verdicts { corpus: CORPUS, command });
+    }
+
+    fn handle(&mut self, handled: HandledVerdicts) {
+        let command = VerdictCommand::Delivered { destination: "hook".parse().unwrap(), handled: vec![handled] };
+        self.accept(Command::Verdicts { corpus: CORPUS, command });
+    }
+
+    fn deliver(&mut self, segment: u32, sequence: u64) {
+        let (segment, delivered) = (SegmentOrdinal(segment), (0..30).collect());
+        self.handle(HandledVerdicts { segment, sequence, delivered, ..HandledVerdicts::default() });
+    }
+
+    /// Records and returns a segment's verdicts, as the leader would if the `blocking` files had such findings.
+    fn judge(&mut self, segment: u32, blocking: &[u32]) -> String {
+        let evidence = Evidence { blocking: blocking.iter().collect(), ..Evidence::default() };
+        self.record(segment, self.state.gate(CORPUS).unwrap().verdicts(SegmentOrdinal(segment), &evidence));
+        self.recorded(segment)
+    }
+
+    fn recorded(&self, segment: u32) -> String {
+        let (corpus, segment) = (self.state.corpus(CORPUS).unwrap(), SegmentOrdinal(segment));
+        let files = (0..corpus.segment(segment).unwrap().files).map(FileOrdinal);
+        files.map(|file| &corpus.verdicts_of(segment).of(file).as_str()[..1]).collect()
+    }
+
+    /// Returns the segments and files in the queue, in the order of delivery.
+    fn queued_verdicts(&self) -> Vec<(u32, Vec<u32>)> {
+        let key = destination_key("hook");
+        let entries = self.state.verdict_queues(&key).flat_map(|(_, queue)| queue.iter());
+        entries.map(|(segment, queued)| (segment.0, queued.files.iter().collect())).collect()
+    }
+}
+
+#[test]
+fn worker_that_would_lose_version_ids_gets_no_job() {
+    let mut scenario = Scenario::gated(1);
+    assert_eq!(["old", "scanner"].map(|worker| scenario.plan(worker, 1).len()), [0, 1]);
+}
+
+#[test]
+fn only_a_full_scan_is_clean() {
+    let mut scenario = Scenario::gated(1);
+    assert_eq!((scenario.judge(0, &[]).as_str(), scenario.state.format()), ("pppppppppp", VERDICTS_FORMAT));
+    scenario.scan_next(&found(1, 2, &Vec::from_iter((1..).zip(Exception::ALL))));
+    // File 5 is gone, so its finding came from the content that replaced it.
+    assert_eq!(scenario.judge(0, &[0, 5]), "miiiipiccc");
+
+    let mut scenario = Scenario::gated(1);
+    scenario.scan_next(&partly_scanned(&[(3, Exception::TimedOut)]));
+    assert_eq!([scenario.judge(0, &[3]), scenario.judge(0, &[])], ["cccmcccccc", "cccicccccc"]);
+}
+
+#[test]
+fn new_file_is_not_clean_while_a_ruleset_is_missing_or_paused() {
+    let mut scenario = Scenario::gated(1);
+    scenario.gate_by(&["later", "rules"]);
+    scenario.scan_next(&found(1, 1, &[]));
+    assert_eq!([scenario.judge(0, &[0]), scenario.judge(0, &[])], ["mppppppppp", "pppppppppp"]);
+    scenario.push("later", &["b"]);
+    scenario.scan_next(&clean());
+    for (state, expected) in [(RulesetState::Paused, "p"), (RulesetState::Active, "c"), (RulesetState::Paused, "c")] {
+        scenario.set_state("later", state);
+        assert_eq!(scenario.judge(0, &[]), expected.repeat(10));
+    }
+}
+
+#[test]
+fn held_rules_keep_a_file_from_its_first_clean_verdict() {
+    let (mut scenario, ..) = Scenario::with_held_rules();
+    scenario.gate_by(&["rules"]);
+    let segment = scenario.state.coverage_of(CORPUS).next().unwrap().1.segments_lacking_rules().min().unwrap();
+    assert!(!scenario.judge(segment, &[]).contains('c'));
+}
+
+#[test]
+fn verdicts_stay_during_a_retrohunt_and_only_changes_are_queued() {
+    let mut scenario = Scenario::gated(1);
+    scenario.scan_next(&found(1, 1, &[(1, Exception::TimedOut)]));
+    assert_eq!(scenario.judge(0, &[0]), "micccccccc");
+    scenario.deliver(0, scenario.sequence());
+
+    let hunts = vec![(CORPUS, scenario.push("rules", &["a", "b"]))];
+    assert_eq!(scenario.judge(0, &[0]), "micccccccc");
+    scenario.accept(Command::Rescan { hunts, scope: RescanScope::Everything { before: Timestamp(u64::MAX) } });
+    assert_eq!((scenario.judge(0, &[0]).as_str(), scenario.queued_verdicts()), ("micccccccc", Vec::new()));
+
+    scenario.remove_files(CORPUS, 0, [9]);
+    scenario.scan_next(&found(2, 2, &[(9, Exception::Gone)]));
+    assert_eq!(
+        (scenario.judge(0, &[0, 2]).as_str(), scenario.queued_verdicts()),
+        ("mcmccccccc", vec![(0, vec![1, 2])])
+    );
+}
+
+#[test]
+fn late_commands_undo_no_change() {
+    let mut scenario = Scenario::gated(1);
+    scenario.scan_next(&found(1, 1, &[]));
+    scenario.judge(0, &[]);
+    let first = scenario.sequence();
+    scenario.judge(0, &[4]);
+    (0..2).for_each(|_| scenario.deliver(0, first));
+    let command =
+        VerdictCommand::Decide { after: first, segments: vec![(SegmentOrdinal(0), SegmentVerdicts::default())] };
+    scenario.accept(Command::Verdicts { corpus: CORPUS, command });
+    assert_eq!((scenario.recorded(0).as_str(), scenario.queued_verdicts()), ("ccccmccccc", vec![(0, vec![4])]));
+    let key = destination_key("hook");
+    assert_eq!(scenario.state.alerts(&key.tenant).unwrap().verdict_counts(&key.name).delivered, 9);
+}
+
+#[test]
+fn merge_renumbers_verdicts_and_queues() {
+    let mut scenario = Scenario::gated(3);
+    (0..3).for_each(|_| scenario.scan_next(&found(1, 1, &[])));
+    for segment in [0, 2] {
+        scenario.judge(segment, &[1]);
+        scenario.deliver(segment, scenario.sequence());
+    }
+    scenario.judge(2, &[1, 2]);
+    scenario.merge(CORPUS, &[0, 1, 2]);
+    assert_eq!(scenario.recorded(3), ["cmcccccccc", "pppppppppp", "cmmccccccc"].concat());
+    assert_eq!(scenario.queued_verdicts(), [(3, vec![22])]);
+}
+
+#[test]
+fn replay_follows_new_verdicts_and_ends_with_its_destination() {
+    let mut scenario = Scenario::gated(2);
+    scenario.finish_all();
+    scenario.judge(1, &[]);
+    scenario.deliver(1, scenario.sequence());
+    scenario.remove_files(CORPUS, 1, 2..10);
+    (0..2).for_each(|_| _ = scenario.commit(Command::Alerts(AlertCommand::Replay { key: destination_key("hook") })));
+    scenario.judge(0, &[]);
+    assert_eq!(scenario.queued_verdicts(), [(0, Vec::from_iter(0..10)), (1, vec![0, 1])]);
+
+    let bytes = rmp_serde::to_vec_named(&scenario.state).unwrap();
+    assert!(rmp_serde::to_vec_named(&rmp_serde::from_slice::<State>(&bytes).unwrap()).unwrap() == bytes);
+    scenario.accept(Command::Alerts(AlertCommand::Delete { key: destination_key("hook") }));
+    assert_eq!(scenario.queued_verdicts(), []);
+}
+
+#[test]
+fn destination_of_another_tenant_or_corpus_gets_nothing() {
+    let mut scenario = Scenario::gated(1);
+    let mut spec = DestinationSpec { verdicts: true, ..destination_spec() };
+    scenario.accept(put_destination("red/hook", spec.clone(), true));
+    spec.filter.corpora.push("other".parse().unwrap());
+    scenario.accept(put_destination("hook", spec, true));
+    scenario.finish_all();
+    scenario.judge(0, &[]);
+    scenario.accept(Command::Alerts(AlertCommand::Replay { key: destination_key("red/hook") }));
+    assert!(scenario.state.corpus(CORPUS).unwrap().verdicts.queues.is_empty());
+}

@@ -1,0 +1,50 @@
+//! The commands that record verdicts and their delivery.
+
+use roaring::RoaringBitmap;
+use serde::{Deserialize, Serialize};
+use types::{Name, SegmentOrdinal, Timestamp};
+
+use super::SegmentVerdicts;
+
+/// A change to a corpus's [`Verdicts`](super::Verdicts). An outdated command has no effect, and is not rejected.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VerdictCommand {
+    /// Replaces the verdicts of some segments, if the corpus's sequence number is still `after`.
+    Decide { after: u64, segments: Vec<(SegmentOrdinal, SegmentVerdicts)> },
+    /// Removes files from a destination's queue, and counts them.
+    Delivered { destination: Name, handled: Vec<HandledVerdicts> },
+}
+
+/// The files of one [`QueuedVerdicts`](super::QueuedVerdicts) that need no further attempt.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HandledVerdicts {
+    pub segment: SegmentOrdinal,
+    pub sequence: u64,
+    pub delivered: RoaringBitmap,
+    pub held_back: RoaringBitmap,
+    pub failed: RoaringBitmap,
+}
+
+/// The totals of a destination's handled verdicts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VerdictCounts {
+    pub delivered: u64,
+    pub held_back: u64,
+    pub failed: u64,
+    pub last_delivered_at: Option<Timestamp>,
+}
+
+impl VerdictCommand {
+    /// Estimates the encoded size of the command's variable-length fields, in bytes.
+    pub(crate) fn estimated_size(&self) -> usize {
+        let size = |sets: [&RoaringBitmap; 3]| 128 + sets.iter().map(|it| it.serialized_size()).sum::<usize>();
+        match self {
+            Self::Decide { segments, .. } => {
+                segments.iter().map(|(_, it)| size([&it.pending, &it.matched, &it.incomplete])).sum()
+            }
+            Self::Delivered { handled, .. } => {
+                handled.iter().map(|it| size([&it.delivered, &it.held_back, &it.failed])).sum()
+            }
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! The verdicts of a corpus's files, and the changes that destinations have yet to receive.
+//!
+//! ```text
+//! Gate ─► the leader reads the findings ─► Decide ─► Verdicts ─► VerdictQueue ─► the leader sends ─► Delivered
+//! ```
+//!
+//! A segment whose files are all clean costs one bit. `docs/design/verdicts.md` describes the guarantees.
+
+mod command;
+mod gate;
+mod queue;
+mod segment;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use roaring::RoaringBitmap;
+use serde::{Deserialize, Serialize};
+use types::{FileOrdinal, Name, SegmentOrdinal, Timestamp};
+
+use crate::{
+    Corpus,
+    compaction::{Layout, PlacedSource},
+    paged::PagedMap,
+};
+pub use command::{HandledVerdicts, VerdictCommand, VerdictCounts};
+pub use gate::{Evidence, Gate, GatingHunt};
+pub use queue::{QueuedVerdicts, VerdictCause, VerdictQueue};
+pub use segment::SegmentVerdicts;
+
+/// The log format that introduced gating rulesets, verdict destinations and verdict-only tokens.
+pub const VERDICTS_FORMAT: u32 = 13;
+
+/// The recorded verdicts of a corpus. It is empty unless the corpus has gating rulesets.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Verdicts {
+    sequence: u64,
+    /// The segments that have verdicts. All files of the others are pending.
+    decided: Arc<RoaringBitmap>,
+    /// The decided segments in which some file is not clean.
+    blocked: PagedMap<SegmentOrdinal, SegmentVerdicts>,
+    /// The undelivered verdicts, by destination.
+    pub(crate) queues: BTreeMap<Name, VerdictQueue>,
+}
+
+impl Verdicts {
+    /// Returns the sequence number of the last [`VerdictCommand::Decide`], or 0.
+    pub fn sequence(&self) -> u64 {
+        self.sequence
+    }
+
+    pub fn queue(&self, destination: &Name) -> Option<&VerdictQueue> {
+        self.queues.get(destination)
+    }
+
+    fn set(&mut self, segment: SegmentOrdinal, verdicts: SegmentVerdicts) {
+        Arc::make_mut(&mut self.decided).insert(segment.0);
+        match verdicts.not_clean().is_empty() {
+            true => self.blocked.remove(segment),
+            false => self.blocked.insert(segment, verdicts),
+        };
+    }
+
+    /// Removes the records of a dropped segment.
+    pub(crate) fn forget(&mut self, segment: SegmentOrdinal) {
+        if self.decided.contains(segment.0) {
+            Arc::make_mut(&mut self.decided).remove(segment.0);
+            self.blocked.remove(segment);
+            self.queues.values_mut().for_each(|queue| queue.forget(segment));
+        }
+    }
+}
+
+impl Corpus {
+    /// Returns the recorded verdicts of a segment's files.
+    pub fn verdicts_of(&self, segment: SegmentOrdinal) -> SegmentVerdicts {
+        match self.verdicts.decided.contains(segment.0) {
+            true => self.verdicts.blocked.get(segment).cloned().unwrap_or_default(),
+            false => SegmentVerdicts { pending: self.files_of(segment), ..SegmentVerdicts::default() },
+        }
+    }
+
+    /// Returns the ordinals of a segment's files. There are none if the segment is not live.
+    fn files_of(&self, segment: SegmentOrdinal) -> RoaringBitmap {
+        let mut files = RoaringBitmap::new();
+        files.insert_range(0..self.segment(segment).map_or(0, |it| it.files));
+        files
+    }
+
+    /// Records new verdicts, and queues the changed ones for `receivers`. Skips segments that are not live.
+    pub(crate) fn decide(
+        &mut self,
+        segments: Vec<(SegmentOrdinal, SegmentVerdicts)>,
+        receivers: &[Name],
+        sequence: u64,
+        at: Timestamp,
+    ) {
+        self.verdicts.sequence = sequence;
+        for (segment, verdicts) in segments {
+            let files = verdicts.changes_from(&self.verdicts_of(segment));
+            if files.is_empty() || !files.is_subset(&self.files_of(segment)) {
+                continue;
+            }
+            let is_first = !self.verdicts.decided.contains(segment.0);
+            let cause = if is_first { VerdictCause::First } else { VerdictCause::Change };
+            let is_bulk = is_first && self.discovery.is_first_listed(segment);
+            for name in receivers {
+                let queued = QueuedVerdicts { sequence, at, cause, files: files.clone() };
+                self.verdicts.queues.entry(name.clone()).or_default().push(segment, queued, is_bulk);
+            }
+            self.verdicts.set(segment, verdicts);
+        }
+    }
+
+    /// Returns the files that are neither pending nor gone, by segment.
+    pub fn files_with_verdicts(&self) -> impl Iterator<Item = (SegmentOrdinal, RoaringBitmap)> {
+        self.verdicts.decided.iter().map(SegmentOrdinal).map(|segment| {
+            let gone = self.gone_bitmap(segment).cloned().unwrap_or_default();
+            let mut files = self.files_of(segment) - self.verdicts_of(segment).pending - gone;
+            files.optimize();
+            (segment, files)
+        })
+    }
+
+    /// Queues [all verdicts](Self::files_with_verdicts) for a destination.
+    pub(crate) fn replay_verdicts(&mut self, destination: &Name, sequence: u64, at: Timestamp) {
+        for (segment, files) in Vec::from_iter(self.files_with_verdicts()) {
+            let queued = QueuedVerdicts { sequence, at, cause: VerdictCause::Replay, files };
+            self.verdicts.queues.entry(destination.clone()).or_default().push(segment, queued, true);
+        }
+    }
+
+    /// Copies the verdicts of a merge's sources, and their places in the queues, to the `merged` segment.
+    pub(crate) fn copy_verdicts(&mut self, layout: &Layout, merged: SegmentOrdinal) {
+        if !layout.parts().any(|part| self.verdicts.decided.contains(part.ordinal().0)) {
+            return;
+        }
+        let mut all = SegmentVerdicts::default();
+        for part in layout.parts() {
+            let SegmentVerdicts { pending, matched, incomplete } = self.verdicts_of(part.ordinal());
+            all.pending |= renumber(part, &pending);
+            all.matched |= renumber(part, &matched);
+            all.incomplete |= renumber(part, &incomplete);
+        }
+        self.verdicts.set(merged, all);
+        self.verdicts.queues.values_mut().for_each(|queue| queue.copy(layout, merged));
+    }
+
+    /// Returns whether the verdicts from another cell refer only to the corpus's files.
+    pub(crate) fn are_verdicts_valid(&self) -> bool {
+        let Verdicts { sequence: _, decided, blocked, queues } = &self.verdicts;
+        let exist = |segment: SegmentOrdinal, files: &_| {
+            decided.contains(segment.0) && self.files_of(segment).is_superset(files)
+        };
+        decided.is_subset(&self.live())
+            && blocked.iter().all(|(segment, verdicts)| exist(segment, &verdicts.not_clean()))
+            && queues.values().flat_map(VerdictQueue::iter).all(|(segment, queued)| exist(segment, &queued.files))
+    }
+}
+
+/// Converts the ordinals of a source's files to those in the merged segment.
+fn renumber(part: &PlacedSource, files: &RoaringBitmap) -> RoaringBitmap {
+    files.iter().filter_map(|file| part.renumber(FileOrdinal(file))).map(|file| file.0).collect()
+}

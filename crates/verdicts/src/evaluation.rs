@@ -1,0 +1,91 @@
+//! Reads a segment's findings, and decides which of them block their files.
+
+use std::sync::Arc;
+
+use findings::{Finding, Matcher, RuleFailureRecord};
+use scheduling::{Evidence, FindingsObject, Gate, GatingHunt, Triage, TriageState};
+use store::{Store, keys};
+use types::{SegmentOrdinal, Timestamp};
+
+use crate::{ReadError, blocking, objects};
+
+/// The findings of all gating rulesets in one segment.
+#[derive(Default)]
+pub(crate) struct Evaluation {
+    pub(crate) evidence: Evidence,
+    pub(crate) findings: Vec<Assessed>,
+    /// Whether a findings object is missing or corrupt. It could have named any file, so none is clean.
+    pub(crate) has_lost_findings: bool,
+}
+
+/// The parts of a finding that verdicts need.
+pub(crate) struct Assessed {
+    pub(crate) id: u128,
+    pub(crate) file: u32,
+    pub(crate) ruleset: String,
+    pub(crate) rule: String,
+    pub(crate) is_blocking: bool,
+}
+
+impl Evaluation {
+    /// Evaluates a live segment. Reads nothing if it has no findings.
+    pub(crate) async fn read(
+        store: &Store,
+        gate: &Gate,
+        matcher: &Arc<Matcher>,
+        segment: SegmentOrdinal,
+    ) -> Result<Self, ReadError> {
+        let mut all = Self::default();
+        for hunt in &gate.hunts {
+            let Some(&FindingsObject { version, lease, .. }) = object_of(hunt, segment) else { continue };
+            let (matcher, triage) = (Arc::clone(matcher), gate.triage.clone());
+            let decode = move |bytes| {
+                let rows = findings::decode(bytes).ok()?.into_iter();
+                Some(rows.map(|row| assess(row, &matcher, triage.as_deref())).collect::<Vec<_>>())
+            };
+            let key = keys::findings(&hunt.ruleset, version, &gate.corpus.key, segment, lease);
+            let Some(findings) = objects::read(store, key, decode).await? else {
+                all.has_lost_findings = true;
+                all.evidence.blocking |= gate.corpus.verdicts_of(segment).matched;
+                all.evidence.doubtful.insert_range(0..gate.corpus.segment(segment).map_or(0, |it| it.files));
+                continue;
+            };
+            // Before log format 13, only this list recorded that a rule failed on a matched file.
+            if hunt.coverage.as_ref().is_some_and(|it| it.rule_failures_of(segment) > 0) {
+                let key = keys::rule_failures(&hunt.ruleset, version, &gate.corpus.key, segment, lease);
+                match objects::read(store, key, |bytes| RuleFailureRecord::decode(&bytes).ok()).await? {
+                    Some(failures) => all.evidence.doubtful.extend(failures.iter().map(|it| it.file)),
+                    None => all.evidence.doubtful.extend(findings.iter().map(|it| it.file)),
+                }
+            }
+            all.evidence.blocking.extend(findings.iter().filter(|it| it.is_blocking).map(|it| it.file));
+            all.findings.extend(findings);
+        }
+        Ok(all)
+    }
+}
+
+fn assess(finding: Finding, matcher: &Matcher, triage: Option<&Triage>) -> Assessed {
+    let id = u128::from_be_bytes(*finding.id().as_bytes());
+    let is_false_positive = triage.and_then(|it| it.get(id)).is_some_and(|it| it.state == TriageState::FalsePositive);
+    let is_blocking = !is_false_positive && matcher.verdict(&finding).suppression.is_none();
+    Assessed { id, file: finding.file, ruleset: finding.ruleset, rule: finding.rule, is_blocking }
+}
+
+pub(crate) fn object_of(hunt: &GatingHunt, segment: SegmentOrdinal) -> Option<&FindingsObject> {
+    hunt.coverage.as_ref()?.findings_of(segment)
+}
+
+/// Returns whether `matcher` has the gate's policy, and none of its suppressions has expired.
+pub(crate) fn is_current(matcher: &Matcher, gate: &Gate, now: Timestamp) -> bool {
+    gate.policy.as_ref().map_or(matcher.policy().is_empty(), |policy| matcher.is_current(policy, now))
+}
+
+/// Returns `matcher` if it is [current](is_current), and otherwise a new one.
+pub(crate) async fn refresh(matcher: Arc<Matcher>, gate: &Gate, now: Timestamp) -> Arc<Matcher> {
+    if is_current(&matcher, gate, now) {
+        return matcher;
+    }
+    let policy = gate.policy.clone().unwrap_or_default();
+    Arc::new(blocking(move || Matcher::new(policy, now)).await)
+}

@@ -1,0 +1,58 @@
+//! Identifies the version of each file that a segment's results describe.
+
+use corpus::{Identities, Manifest};
+use futures::future::try_join;
+use scheduling::Corpus;
+use store::{Store, keys, opaque_etag};
+use types::{Digest, FileOrdinal, SegmentOrdinal, Timestamp};
+
+use crate::{ReadError, objects};
+
+/// The manifest and the identities of one segment. Either may be lost.
+#[derive(Default)]
+pub struct SegmentFiles {
+    manifest: Option<Manifest>,
+    identities: Option<Identities>,
+}
+
+/// One version of a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FileVersion {
+    pub key: Vec<u8>,
+    pub size: u64,
+    /// The ETag, without quotes.
+    pub etag: String,
+    pub version_id: Option<String>,
+    /// `None` unless a scan has read all of this version.
+    pub sha256: Option<Digest>,
+    /// The modification time of an object that was read.
+    pub modified_at: Option<Timestamp>,
+}
+
+impl SegmentFiles {
+    pub async fn read(store: &Store, corpus: &Corpus, segment: SegmentOrdinal) -> Result<Self, ReadError> {
+        let Some(digest) = corpus.segment(segment).map(|it| it.manifest) else { return Ok(Self::default()) };
+        let decode = move |bytes: bytes::Bytes| Identities::decode(&digest, &bytes).ok();
+        let identities = objects::read(store, keys::identities(&corpus.key.tenant, &digest), decode);
+        let (manifest, identities) = try_join(objects::manifest(store, digest), identities).await?;
+        Ok(Self { manifest, identities })
+    }
+
+    pub fn has_identities(&self) -> bool {
+        self.identities.is_some()
+    }
+
+    /// Returns a file's version, or `None` if the manifest is lost.
+    pub fn get(&self, file: FileOrdinal) -> Option<FileVersion> {
+        let entry = self.manifest.as_ref()?.files.get(file.0 as usize)?;
+        let identity = self.identities.as_ref().and_then(|it| it.get(file));
+        Some(FileVersion {
+            key: entry.key.clone(),
+            size: entry.size,
+            etag: opaque_etag(&entry.etag).to_owned(),
+            version_id: self.identities.as_ref().and_then(|it| it.versions.get(&file)).cloned(),
+            sha256: identity.map(|it| it.hashes.sha256),
+            modified_at: identity.and_then(|it| it.modified_at),
+        })
+    }
+}

@@ -1,0 +1,16 @@
+//! Derives the verdicts of files from the results of a corpus's gating rulesets, on the leader.
+//!
+//! [`scheduling::Gate`] has the rules, and this crate reads the objects that they need. A [`Tracker`] finds the
+//! verdicts that have changed, and [`Queries`] answers for single files. The `alerts` crate delivers the changes.
+
+mod evaluation;
+mod files;
+mod key_cache;
+mod objects;
+mod query;
+mod tracker;
+
+pub use files::{FileVersion, SegmentFiles};
+pub use objects::{ReadError, blocking};
+pub use query::{Answer, Place, Queries, Wanted};
+pub use tracker::Tracker;

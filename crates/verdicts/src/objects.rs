@@ -1,0 +1,50 @@
+//! Reads and decodes stored objects.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use corpus::Manifest;
+use store::{Store, keys};
+use tokio::{
+    task::{JoinError, spawn_blocking},
+    time::timeout,
+};
+use types::Digest;
+
+const READ_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// An error reading an object from storage. It does not mean that the object is missing.
+#[derive(Debug, thiserror::Error)]
+#[error("failed to read {key} from the object storage: {reason}")]
+pub struct ReadError {
+    key: String,
+    reason: String,
+}
+
+/// Reads and decodes an object. Returns `None` if it is missing or corrupt.
+pub(crate) async fn read<T: Send + 'static>(
+    store: &Store,
+    key: String,
+    decode: impl FnOnce(Bytes) -> Option<T> + Send + 'static,
+) -> Result<Option<T>, ReadError> {
+    match timeout(READ_TIMEOUT, Box::pin(store.get_optional(&key))).await {
+        Ok(Ok(Some(bytes))) => Ok(blocking(|| decode(bytes)).await),
+        Ok(Ok(None)) => Ok(None),
+        Ok(Err(error)) => Err(ReadError { key, reason: error.summary() }),
+        Err(_) => Err(ReadError { key, reason: "timed out".to_owned() }),
+    }
+}
+
+pub(crate) async fn manifest(store: &Store, digest: Digest) -> Result<Option<Manifest>, ReadError> {
+    read(store, keys::manifest(&digest), move |bytes| Manifest::decode(&digest, &bytes).ok()).await
+}
+
+/// Runs CPU-bound or blocking work off the async threads, which also serve Raft.
+pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match spawn_blocking(work).await.map_err(JoinError::try_into_panic) {
+        Ok(value) => value,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The runtime is shutting down, and will drop the caller.
+        Err(Err(_cancelled)) => std::future::pending().await,
+    }
+}

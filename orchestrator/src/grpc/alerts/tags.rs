@@ -1,0 +1,42 @@
+//! Checks a destination that writes tags before it is saved, approved or removed.
+
+use admission::Caller;
+use auth::identity::Role;
+use scheduling::Destination;
+use tonic::Status;
+use types::{CorpusKey, DestinationKey, DestinationSpec};
+
+use crate::{grpc::verdicts::not_gated, node::Node};
+
+/// Checks that the destination's corpus has verdicts and is in S3. Does nothing for other formats.
+///
+/// If the destination `is_approved`, also checks that the bucket has versioning. The server must not be contacted
+/// before that.
+pub(super) async fn check(
+    node: &Node,
+    key: &DestinationKey,
+    spec: &DestinationSpec,
+    is_approved: bool,
+) -> Result<(), Status> {
+    let Some(name) = spec.tagged_corpus() else { return Ok(()) };
+    let corpus = CorpusKey { tenant: key.tenant.clone(), name: name.clone() };
+    let stored = node.replica.view.read(|state| Some(state.corpus(state.corpus_id(&corpus)?)?.spec.clone()));
+    match stored.ok_or_else(|| Status::failed_precondition(format!("there is no corpus {name}; add it first")))? {
+        stored if !stored.url.starts_with("s3://") => Err(Status::failed_precondition(format!(
+            "corpus {name} is not in an S3 bucket; use verdict events instead"
+        ))),
+        stored if !stored.is_gated() => Err(not_gated(&corpus)),
+        _ if is_approved => node.alerts.check_bucket(key, spec).await.map_err(Status::failed_precondition),
+        _ => Ok(()),
+    }
+}
+
+/// Checks that the caller may change or remove `stored`. Stopping its tags would leave matching objects readable.
+pub(super) fn authorize_change(caller: &Caller, stored: Option<&Destination>) -> Result<(), Status> {
+    match caller.role() == Some(Role::Analyst) && stored.is_some_and(|it| it.spec.writes_tags() && it.is_approved()) {
+        true => Err(Status::permission_denied(
+            "changing or removing an approved s3-tags destination requires the curator role",
+        )),
+        false => Ok(()),
+    }
+}

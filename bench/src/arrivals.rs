@@ -15,8 +15,8 @@ use crate::scheduler::control;
 
 /// Name of the corpus that receives the events.
 pub(crate) const CORPUS: &str = "incoming";
-const INTERVAL: Duration = Duration::from_millis(150);
-const TIMEOUT: Duration = Duration::from_secs(120);
+pub(crate) const INTERVAL: Duration = Duration::from_millis(150);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The location of [`CORPUS`], and the receiver of its alerts.
 pub(crate) struct Arrivals<'a> {
@@ -68,7 +68,7 @@ impl Arrivals<'_> {
     }
 }
 
-fn event(key: &str) -> v1::NotifyChangesRequest {
+pub(crate) fn event(key: &str) -> v1::NotifyChangesRequest {
     v1::NotifyChangesRequest {
         corpus: Some(control::key(CORPUS)),
         changes: Some(v1::Changes { keys: vec![key.as_bytes().to_vec()], ..Default::default() }),

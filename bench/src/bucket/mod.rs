@@ -8,6 +8,7 @@ mod peer;
 mod queries;
 mod results;
 mod setup;
+mod tags;
 mod workloads;
 
 use std::path::PathBuf;
@@ -56,6 +57,8 @@ enum Part {
     Scan,
     /// Time from an event to its alert
     Events,
+    /// Time from an upload to its tag, on MinIO
+    Tags,
     /// A search and a hunt with the content index, and reading findings
     Queries,
     /// Worker memory with the small files, and with 10 times as many
@@ -98,6 +101,7 @@ fn measure(part: Part, args: &Args, setup: &Setup, results: &mut Results) -> Res
         Part::Hunts => hunts::measure_cluster(setup, results),
         Part::Scan => hunts::measure_command(setup, results),
         Part::Events => events::measure(setup, results),
+        Part::Tags => tags::measure(setup, results),
         Part::Queries => queries::measure(setup, results),
         Part::Memory => memory::measure(setup, results),
     }

@@ -93,7 +93,7 @@ fn write_segment(
     for ordinal in (0..count).filter(|ordinal| !is_archive(first + ordinal)) {
         hashes.set_non_archive(FileOrdinal(ordinal));
     }
-    let identities = Identities { files: rows.into_iter().map(Some).collect() };
+    let identities = Identities::new(rows.into_iter().map(Some).collect());
 
     let (digest, encoded) = manifest.encode();
     let objects = [

@@ -1,6 +1,6 @@
 //! Reads a segment's findings, and decides which of them block their files.
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 use findings::{Finding, Matcher, RuleFailureRecord};
 use scheduling::{Evidence, FindingsObject, Gate, GatingHunt, Triage, TriageState};
@@ -39,10 +39,7 @@ impl Evaluation {
         for hunt in &gate.hunts {
             let Some(&FindingsObject { version, lease, .. }) = object_of(hunt, segment) else { continue };
             let (matcher, triage) = (Arc::clone(matcher), gate.triage.clone());
-            let decode = move |bytes| {
-                let rows = findings::decode(bytes).ok()?.into_iter();
-                Some(rows.map(|row| assess(row, &matcher, triage.as_deref())).collect::<Vec<_>>())
-            };
+            let decode = move |bytes| Some(assess(findings::decode(bytes).ok()?, &matcher, triage.as_deref()));
             let key = keys::findings(&hunt.ruleset, version, &gate.corpus.key, segment, lease);
             let Some(findings) = objects::read(store, key, decode).await? else {
                 all.has_lost_findings = true;
@@ -65,11 +62,23 @@ impl Evaluation {
     }
 }
 
-fn assess(finding: Finding, matcher: &Matcher, triage: Option<&Triage>) -> Assessed {
-    let id = u128::from_be_bytes(*finding.id().as_bytes());
-    let is_false_positive = triage.and_then(|it| it.get(id)).is_some_and(|it| it.state == TriageState::FalsePositive);
-    let is_blocking = !is_false_positive && matcher.verdict(&finding).suppression.is_none();
-    Assessed { id, file: finding.file, ruleset: finding.ruleset, rule: finding.rule, is_blocking }
+fn assess(findings: Vec<Finding>, matcher: &Matcher, triage: Option<&Triage>) -> Vec<Assessed> {
+    let ids: Vec<_> = findings.iter().map(|it| u128::from_be_bytes(*it.id().as_bytes())).collect();
+    // Members with the same name share an ID. If their contents differ, the analyst may have seen only one of them.
+    let mut contents = HashMap::new();
+    for (id, finding) in ids.iter().zip(&findings) {
+        if triage.and_then(|it| it.get(*id)).is_some_and(|it| it.state == TriageState::FalsePositive) {
+            let hash = finding.member.as_ref().map(|member| member.sha256);
+            let (first, is_unique) = contents.entry(*id).or_insert((hash, true));
+            *is_unique &= *first == hash;
+        }
+    }
+    let assess = |(id, finding): (u128, Finding)| {
+        let is_false_positive = contents.get(&id).is_some_and(|(_, is_unique)| *is_unique);
+        let is_blocking = !is_false_positive && matcher.verdict(&finding).suppression.is_none();
+        Assessed { id, file: finding.file, ruleset: finding.ruleset, rule: finding.rule, is_blocking }
+    };
+    ids.into_iter().zip(findings).map(assess).collect()
 }
 
 pub(crate) fn object_of(hunt: &GatingHunt, segment: SegmentOrdinal) -> Option<&FindingsObject> {

@@ -160,6 +160,9 @@ fn explain(gate: &Gate, (segment, file): Place, evaluation: &Evaluation, wanted:
         let name = &hunt.ruleset.name;
         let version = hunt.coverage.as_ref().and_then(|coverage| coverage.done_version(segment));
         answer.rulesets.extend(version.map(|version| (name.clone(), version)));
+        if let Some(disabled @ 1..) = gate.policy.as_ref().map(|policy| policy.disabled_rules(name).len()) {
+            answer.reasons.push(format!("overrides disable {disabled} of the rules of ruleset {name}"));
+        }
         answer.reasons.push(match hunt.unscanned(segment).find(|(it, _)| *it == file) {
             Some((_, Exception::Gone)) if !wanted.names_version() => {
                 return Answer::pending("the file was changed or deleted after it was listed");
@@ -169,6 +172,9 @@ fn explain(gate: &Gate, (segment, file): Place, evaluation: &Evaluation, wanted:
             None if version.is_some() => format!("a read budget holds some rules of ruleset {name}"),
             None => format!("ruleset {name} has yet to scan the file"),
         });
+    }
+    if gate.corpus.spec.archives.is_none() {
+        answer.reasons.push("the corpus does not open archives, so no members were scanned".to_owned());
     }
     if evaluation.has_lost_findings {
         answer.reasons.push("the findings of the file's segment are lost; see `dragnet status`".to_owned());

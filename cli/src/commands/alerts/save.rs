@@ -85,7 +85,7 @@ async fn note_existing_objects(name: &Name, settings: &DestinationSettings, ctx:
     {
         let objects = plural(corpus.files.saturating_sub(corpus.gone_files), "existing object");
         notify(format!(
-            "note: only new objects and changed verdicts are tagged. Corpus {tagged} has {objects} so far; to tag \
+            "note: existing objects that are clean get no tag. Corpus {tagged} has {objects} so far; to tag \
              them once they are scanned, with 2 requests each: dragnet alerts replay {name}"
         ));
     }

@@ -146,7 +146,7 @@ impl FeatureArgs {
                 |name: &Name| rulesets.iter().any(|it| client::names::has_name(it.key.as_ref(), name.as_str()));
             for name in self.gating_rulesets.iter().filter(|name| !exists(name)) {
                 crate::report::notify(format!(
-                    "warning: ruleset {name} does not exist; new files are pending until you push it"
+                    "warning: ruleset {name} does not exist; no file becomes clean until you push it"
                 ));
             }
         }
@@ -216,6 +216,15 @@ pub(super) struct Settings {
 }
 
 impl Settings {
+    /// Warns if a gated corpus would call an archive clean without opening it.
+    pub(super) fn warn_about_unopened_archives(&self, opens_archives: bool) {
+        if !self.gating_rulesets.is_empty() && !opens_archives {
+            crate::report::notify(
+                "warning: the corpus does not open archives, so one with a matching member can be clean; use --archives",
+            );
+        }
+    }
+
     /// Creates the settings from the corpus features that the cluster reports. `features` is `None` if the cluster's
     /// release is too old to report any.
     pub(super) fn new(features: Option<&v1::CorpusFeatures>) -> Self {

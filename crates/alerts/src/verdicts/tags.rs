@@ -40,8 +40,9 @@ impl VerdictSender<'_> {
         self.confirm(batch).await?;
         let writes: Vec<_> = due.iter().zip(planned).map(|((change, _), tags)| write(&bucket, change, tags)).collect();
         let (results, mut outage) = (join_all(writes).await, None);
-        for ((_, item), result) in due.into_iter().zip(results) {
+        for ((change, item), result) in due.into_iter().zip(results) {
             item.outcome = Some(match result {
+                Ok(()) if change.sha256.is_none() => Outcome::HeldBack,
                 Ok(()) => Outcome::Delivered,
                 Err(Error::NotFound | Error::Refused(_)) if batch.corpus.is_gone(item.segment, item.ordinal) => {
                     Outcome::HeldBack
@@ -57,24 +58,30 @@ impl VerdictSender<'_> {
     }
 }
 
-/// Returns the outcome of an item whose object gets no tag.
+/// Returns the outcome of an item whose object keeps its tags.
 fn skip(item: &Item, batch: &Batch) -> Option<Outcome> {
     let change = item.change()?;
     let is_older = item.modified_at.is_some_and(|at| at.plus_ms(CLOCK_SKEW_MS) < batch.destination.created_at);
     // Tags cost money, so the bucket's existing objects wait for a replay. An older tag must still be withdrawn.
     let is_existing = is_older && item.cause == VerdictCause::First && change.verdict == FileVerdict::Clean;
     // The same version may have been stored again, and have a newer verdict.
-    let is_outdated = change.verdict == FileVerdict::Clean && batch.corpus.is_gone(item.segment, item.ordinal);
-    if change.sha256.is_none() || is_existing || is_outdated {
+    let is_outdated = (change.verdict == FileVerdict::Clean || change.sha256.is_none())
+        && batch.corpus.is_gone(item.segment, item.ordinal);
+    if is_existing || is_outdated || (change.sha256.is_none() && change.version_id.is_none()) {
         return Some(Outcome::HeldBack);
     }
     let reason = "the object has no version ID; turn versioning on, and copy the object onto itself";
     change.version_id.is_none().then_some(Outcome::Failed(reason))
 }
 
-/// Returns the object's tags with the new verdict, or `None` if it already has that.
+/// Returns the object's tags with the new verdict, or `None` if they stay as they are. A version that was not read
+/// loses any verdict that an uploader or an earlier scan gave it.
 async fn new_tags(bucket: &Bucket<'_>, change: &VerdictChange) -> Result<Option<Vec<Tag>>, Error> {
     let mut tags = bucket.tags(&change.key, change.version_id.as_deref().ok_or(Error::NotFound)?).await?;
+    if change.sha256.is_none() {
+        let removed = tags.extract_if(.., |tag| tag.key == TAG_KEY).count();
+        return Ok((removed > 0).then_some(tags));
+    }
     let own = Tag { key: TAG_KEY.to_owned(), value: change.verdict.to_string() };
     if tags.contains(&own) {
         return Ok(None);

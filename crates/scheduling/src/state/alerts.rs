@@ -46,7 +46,12 @@ impl State {
         let at = self.now;
         match command {
             AlertCommand::Put { key, spec, by, approve } => {
+                let tagged = self.destination(&key).and_then(|it| it.spec.tagged_corpus());
+                let starts_tagging = spec.writes_tags() && spec.tagged_corpus() != tagged;
                 self.put_destination(stamp, &key, *spec, by.clone())?;
+                if starts_tagging {
+                    self.start_tagging(stamp, &key);
+                }
                 self.drop_verdict_queues(&key);
                 if approve {
                     self.alerts_with(&key)?.approve(&key.name, Approval { by, at });

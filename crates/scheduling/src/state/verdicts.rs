@@ -78,6 +78,14 @@ impl State {
         }
     }
 
+    /// Queues the blocked files for a destination that starts to tag a corpus. They may have old `clean` tags.
+    pub(super) fn start_tagging(&mut self, stamp: Stamp, key: &DestinationKey) {
+        let (sequence, now) = (self.lease_index(stamp.index), self.now);
+        for corpus in self.gated_corpora(key, true) {
+            corpus.queue_blocked(&key.name, sequence, now);
+        }
+    }
+
     /// Drops a destination's queues for the corpora that it no longer selects, or all of them if it was deleted.
     pub(super) fn drop_verdict_queues(&mut self, key: &DestinationKey) {
         for corpus in self.gated_corpora(key, false) {

@@ -129,6 +129,18 @@ impl Corpus {
         }
     }
 
+    /// Queues the verdicts `matched` and `incomplete` for a destination.
+    pub(crate) fn queue_blocked(&mut self, destination: &Name, sequence: u64, at: Timestamp) {
+        let present = |(segment, verdicts): (SegmentOrdinal, &SegmentVerdicts)| {
+            let gone = self.gone_bitmap(segment).cloned().unwrap_or_default();
+            (segment, (&verdicts.matched | &verdicts.incomplete) - gone)
+        };
+        for (segment, files) in Vec::from_iter(self.verdicts.blocked.iter().map(present)) {
+            let queued = QueuedVerdicts { sequence, at, cause: VerdictCause::Replay, files };
+            self.verdicts.queues.entry(destination.clone()).or_default().push(segment, queued, false);
+        }
+    }
+
     /// Copies the verdicts of a merge's sources, and their places in the queues, to the `merged` segment.
     pub(crate) fn copy_verdicts(&mut self, layout: &Layout, merged: SegmentOrdinal) {
         if !layout.parts().any(|part| self.verdicts.decided.contains(part.ordinal().0)) {

@@ -147,7 +147,7 @@ fn tags_need_versioning_and_an_approval_and_no_object_holds_up_another() {
     let ten_tags: Vec<_> = (0..10).map(|number| format!("k{number}=v")).collect();
     let full = bucket.upload("in/full", "hay", &ten_tags.join("&")).unwrap();
     fixture.wait_error("tags", "already has 10 tags");
-    let large = bucket.upload("in/large", &"x".repeat(2000), "").unwrap();
+    let large = bucket.upload("in/large", &"x".repeat(2000), "dragnet-verdict=clean").unwrap();
     assert_eq!(fixture.verdict(&format!("large --version-id {} --wait 2m", large.id)), "incomplete");
     // Only listings notice the second upload, which has the same ETag and a forged tag.
     for tags in ["", "dragnet-verdict=clean"] {
@@ -186,4 +186,26 @@ fn queued_clean_verdict_of_an_earlier_entry_does_not_replace_a_match() {
     fixture.ok("alerts resume tags");
     fixture.wait_receipt("tags", [1, 0, 1, 0]);
     assert_eq!(tag(bucket, &version).unwrap(), "matched");
+}
+
+#[test]
+#[ignore = "needs MinIO; run by `make e2e`"]
+fn new_destination_withdraws_old_tags_and_shares_no_object_with_another() {
+    let Some(bucket) = &VersionedBucket::start_or_skip() else { return };
+    bucket.enable_versioning().unwrap();
+    let (fixture, _proxy) = start(bucket, "1", "--list-every 200ms");
+    fixture.ok(&format!("{} --paused", add_command(bucket.address())));
+    let version = bucket.upload("in/a", "needle", "dragnet-verdict=clean").unwrap();
+    fixture.wait_receipt("tags", [0, 1, 0, 0]);
+    fixture.ok("alerts remove tags");
+    fixture.ok(&add_command(bucket.address()));
+    wait_for_tag(bucket, &version, "matched");
+
+    let add = |name: &str, prefix: &str| {
+        fixture.ok(&format!("corpus add {name} s3://incoming/{prefix} --gating-ruleset gate"));
+        add_command(bucket.address()).replacen("tags", name, 1).replace("files", name)
+    };
+    fixture.fails(&add("inner", "in/sub"), "another destination");
+    fixture.fails(&add("outer", ""), "another destination");
+    fixture.ok(&add("sibling", "inbox"));
 }

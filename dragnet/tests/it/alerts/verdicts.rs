@@ -1,6 +1,6 @@
 //! Tests verdicts from the command line and over HTTP, and their events.
 
-use std::fs;
+use std::{fs, process::Command};
 
 use serde_json::{Value, json};
 use types::Digest;
@@ -92,6 +92,30 @@ fn verdicts_follow_rules_triage_and_suppressions_and_only_changes_are_sent() {
     assert_eq!(histories, ["clean", "matched clean matched", "clean matched clean matched", "incomplete"]);
     fs::remove_file(fixture.cluster.dir.path().join("files/hay/0")).unwrap();
     eventually("a deleted file has no verdict", || fixture.verdict("hay/0") == "pending");
+}
+
+#[test]
+fn false_positive_clears_no_other_member_and_a_verdict_names_its_gaps() {
+    let fixture = Fixture::start();
+    let dir = fixture.cluster.dir.path();
+    for content in ["needle 1", "needle 2"] {
+        fixture.write("member", content);
+        assert!(Command::new("tar").args(["-rf", "both.tar", "member"]).current_dir(dir).status().unwrap().success());
+    }
+    fixture.ok("corpus set files --gating-ruleset gate --archives --max-file-size 1MiB");
+    fixture.push("gate", &[NEEDLE, THREAD]);
+    fs::rename(dir.join("both.tar"), dir.join("files/both.tar")).unwrap();
+    fixture.wait_scanned(1);
+    for id in fixture.finding_ids("--rule needle") {
+        fixture.ok(&format!("triage set false_positive {id}"));
+    }
+    assert_eq!(fixture.verdict("both.tar"), "matched");
+
+    fixture.ok("rules disable gate thread --reason test");
+    let output = fixture.command("corpus set files --no-archives").output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("matching member can be clean"), "{output:?}");
+    let answer = stdout(&fixture.command("verdict files both.tar --json").output().unwrap());
+    assert!(answer.contains("does not open archives") && answer.contains("disable 1 of the rules"), "{answer}");
 }
 
 #[test]

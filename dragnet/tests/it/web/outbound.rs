@@ -98,7 +98,7 @@ fn approve_and_remove_destination(Users { viewer, analyst, admin }: &Users, orig
     let test = act(analyst, SIEM, "test").ok();
     assert_eq!([&test["delivered"], &test["http_status"]], [&json!(false), &json!(405)]);
     assert!(!test["error"].as_str().unwrap().contains(SECRET), "{test}");
-    assert_eq!(act(analyst, SIEM, "replay").ok(), json!({"findings": 0}));
+    assert_eq!(act(analyst, SIEM, "replay").ok(), json!({"findings": 0, "verdicts": 0}));
 
     let changed = analyst.put(SIEM, &json!({"format": "slack", "include_matches": true})).ok();
     assert_eq!(changed["destination"]["approval"], Value::Null);

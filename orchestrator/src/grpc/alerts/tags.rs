@@ -2,7 +2,7 @@
 
 use admission::Caller;
 use auth::identity::Role;
-use scheduling::Destination;
+use scheduling::{Destination, State};
 use tonic::Status;
 use types::{CorpusKey, DestinationKey, DestinationSpec};
 
@@ -26,9 +26,28 @@ pub(super) async fn check(
             "corpus {name} is not in an S3 bucket; use verdict events instead"
         ))),
         stored if !stored.is_gated() => Err(not_gated(&corpus)),
+        stored if is_approved && node.replica.view.read(|state| is_tagged(state, key, spec, &stored.url)) => {
+            Err(Status::failed_precondition(format!(
+                "another destination tags objects under the prefix of corpus {name}, and they would overwrite each \
+                 other's verdicts; remove it, or use separate prefixes"
+            )))
+        }
         _ if is_approved => node.alerts.check_bucket(key, spec).await.map_err(Status::failed_precondition),
         _ => Ok(()),
     }
+}
+
+/// Returns whether another approved destination, of any tenant, tags objects under `url` on the same server.
+fn is_tagged(state: &State, key: &DestinationKey, spec: &DestinationSpec, url: &str) -> bool {
+    let prefix = |url: &str| format!("{}/", url.trim_end_matches('/'));
+    let tagged_prefix = |(key, other): (DestinationKey, &Destination)| {
+        let corpus = CorpusKey { tenant: key.tenant, name: other.spec.tagged_corpus()?.clone() };
+        Some(prefix(&state.corpus(state.corpus_id(&corpus)?)?.spec.url))
+    };
+    let own = prefix(url);
+    let others =
+        state.destinations().filter(|(it, other)| it != key && other.is_approved() && other.spec.origin == spec.origin);
+    others.filter_map(tagged_prefix).any(|other| other.starts_with(&own) || own.starts_with(&other))
 }
 
 /// Checks that the caller may change or remove `stored`. Stopping its tags would leave matching objects readable.

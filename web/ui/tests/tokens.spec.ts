@@ -9,6 +9,7 @@ test("creates a token that works until it is revoked", async ({ page, request, s
     "viewer",
     "analyst",
     "Ingest only (events and uploads)",
+    "Verdicts only",
   ]);
   await page.getByLabel("Name").fill("siem-export");
   await page.getByRole("button", { name: "Create token" }).click();

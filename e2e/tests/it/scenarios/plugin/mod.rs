@@ -17,7 +17,7 @@ use user::User;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     name: "every_cluster_command_works_through_kubectl",
-    timeout: secs(420),
+    timeout: secs(540),
     cluster: ClusterUse::Shared,
     run,
 };
@@ -91,7 +91,7 @@ fn check_hunt_commands(user: &User<'_>, namespace: &str) -> Result<()> {
         ("rules pause own", "own"),
         ("rules resume own", "own"),
         ("rules retire own", "own"),
-        ("corpus remove small", "small"),
+        ("corpus set small --gating-ruleset own", "gating rulesets own"),
         ("approval add s3://dragnet/shared", "is approved"),
         ("approval list", "s3://dragnet/shared"),
         ("approval revoke s3://dragnet/shared", "revoked the approval"),
@@ -102,10 +102,14 @@ fn check_hunt_commands(user: &User<'_>, namespace: &str) -> Result<()> {
         ("triage list", "checked"),
         ("triage note rechecked 0123456789abcdef0123456789abcdef", "set the note of 1 finding"),
         ("triage prune", "removed the triage of 1 finding"),
-        ("audit", "Scan/DeleteCorpus"),
     ] {
         user.expect_output(line, expected)?;
     }
+    let verdict = user.run("verdict small 000008.txt")?;
+    ensure!(String::from_utf8_lossy(&verdict.stdout).contains("gating ruleset own is retired"), "{verdict:?}");
+    user.expect_error("clamd --ruleset own --socket clamd.sock", "paused or retired")?;
+    user.expect_output("corpus remove small", "small")?;
+    user.expect_output("audit", "Scan/DeleteCorpus")?;
     user.expect_error("rules approve marks", "no rules are waiting")?;
     let token = user.objects("token create export --role viewer")?.pop().context("no token was printed")?;
     let id = token["id"].as_str().context("the token has no ID")?;

@@ -1,10 +1,10 @@
-//! Tracks the operator's last write to each resource, to detect stale watch caches.
+//! Tracks the operator's last write to each resource, to detect stale watch caches and the writes of others.
 //!
 //! A decision based on a stale resource would undo that write, for example by rolling out a failed version again.
 
 use std::{
-    collections::BTreeMap,
-    sync::{Mutex, PoisonError},
+    collections::{BTreeMap, BTreeSet},
+    sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
@@ -15,15 +15,43 @@ use tokio::time::Instant;
 /// least twice the time needed to reopen a broken watch.
 const MAX_STALENESS: Duration = Duration::from_secs(60);
 
-/// Resource version and time of the last write, by UID.
 #[derive(Debug, Default)]
-pub(crate) struct LastWrites(Mutex<BTreeMap<String, (u64, Instant)>>);
+pub(crate) struct LastWrites {
+    /// Resource version and time of the last write, by UID.
+    completed: Mutex<BTreeMap<String, (u64, Instant)>>,
+    /// UIDs of the resources whose status is being written. A watch can report a write before its response arrives.
+    in_flight: Mutex<BTreeSet<String>>,
+}
+
+/// Marks a write of a status as in flight until it is dropped.
+pub(super) struct InFlight<'a> {
+    writes: &'a LastWrites,
+    uid: String,
+}
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        lock(&self.writes.in_flight).remove(&self.uid);
+    }
+}
 
 impl LastWrites {
+    pub(super) fn begin(&self, meta: &ObjectMeta) -> InFlight<'_> {
+        let uid = meta.uid.clone().unwrap_or_default();
+        lock(&self.in_flight).insert(uid.clone());
+        InFlight { writes: self, uid }
+    }
+
+    /// Returns whether another process wrote the `watched` version, and no write of this one follows it.
+    pub(super) fn is_foreign(&self, watched: &ObjectMeta) -> bool {
+        let (Some(uid), Some(version)) = (&watched.uid, version(watched)) else { return false };
+        !lock(&self.in_flight).contains(uid) && lock(&self.completed).get(uid).is_none_or(|(own, _)| version > *own)
+    }
+
     /// Records the metadata that the API server returned for a write.
     pub(crate) fn record(&self, meta: &ObjectMeta) {
         let (Some(uid), Some(version)) = (&meta.uid, version(meta)) else { return };
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = lock(&self.completed);
         entries.retain(|_, (_, at)| at.elapsed() < MAX_STALENESS);
         entries.insert(uid.clone(), (version, Instant::now()));
     }
@@ -31,13 +59,17 @@ impl LastWrites {
     /// Returns whether `cached` predates the last write.
     pub(crate) fn is_ahead_of(&self, cached: &ObjectMeta) -> bool {
         let (Some(uid), Some(version)) = (&cached.uid, version(cached)) else { return false };
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = lock(&self.completed);
         let is_ahead = entries.get(uid).is_some_and(|(written, at)| version < *written && at.elapsed() < MAX_STALENESS);
         if !is_ahead {
             entries.remove(uid);
         }
         is_ahead
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Parses the resource version, which increases with each write to a resource.
@@ -54,6 +86,18 @@ mod tests {
     }
 
     #[test]
+    fn only_versions_after_the_last_write_are_foreign() {
+        let written = LastWrites::default();
+        let foreign = || ["9", "10", "11"].map(|version| written.is_foreign(&at(version)));
+        assert_eq!(foreign(), [true; 3]);
+        let write = written.begin(&at("9"));
+        assert_eq!(foreign(), [false; 3]);
+        written.record(&at("10"));
+        drop(write);
+        assert_eq!(foreign(), [false, false, true]);
+    }
+
+    #[test]
     fn cache_is_stale_until_it_shows_the_last_write_or_times_out() {
         let written = LastWrites::default();
         assert!(!written.is_ahead_of(&at("9")));
@@ -63,7 +107,7 @@ mod tests {
         assert!(!written.is_ahead_of(&at("9")), "the entry is dropped once the cache catches up");
         written.record(&at("12"));
         assert!(written.is_ahead_of(&at("11")));
-        written.0.lock().unwrap().get_mut("a").unwrap().1 -= MAX_STALENESS;
+        lock(&written.completed).get_mut("a").unwrap().1 -= MAX_STALENESS;
         assert!(!written.is_ahead_of(&at("11")));
     }
 }

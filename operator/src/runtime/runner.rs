@@ -22,7 +22,10 @@ use kube::{
     },
 };
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::{sync::broadcast::error::RecvError, time::Instant};
+use tokio::{
+    sync::broadcast::{self, error::RecvError},
+    time::Instant,
+};
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument as _, debug, info_span, warn};
 
@@ -39,6 +42,8 @@ const MIN_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// Interval of the periodic resync, which recovers from lost watch events.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(600);
+/// Capacity of a channel of triggers. After an overflow, every resource is reconciled.
+const TRIGGER_CAPACITY: usize = 1024;
 
 /// Namespace and name of a resource.
 pub type Key = (String, String);
@@ -75,7 +80,7 @@ pub async fn run<K, F, Fut>(
         ctx.settings.namespaces.iter().map(|namespace| Api::namespaced(ctx.client.clone(), namespace)).collect()
     };
     // Triggers go to the controllers of all namespaces. Those that do not have the resource ignore them.
-    let (sender, _) = tokio::sync::broadcast::channel::<ObjectRef<K>>(1024);
+    let (sender, _) = broadcast::channel::<ObjectRef<K>>(TRIGGER_CAPACITY);
     let relay = relay(triggers, sender.clone(), stop.clone());
     let controllers = apis.into_iter().map(|api| {
         let triggered = received(sender.subscribe());
@@ -149,17 +154,28 @@ async fn run_for_api<K, F, Fut>(
     let mut tracker = DeletionTracker::default();
     let watched = watcher(api, watcher::Config::default()).default_backoff().reflect(writer);
     let watched = watched.inspect_ok(move |event| tracker.handle(event).iter().for_each(|deleted| on_delete(deleted)));
-    // Ignore status changes. They are the operator's own writes, so each reconcile would otherwise trigger the next one
-    // without its requeue delay.
+    // A former leader's last write of a status can arrive long after its exit, when a network partition ends.
+    let (sender, foreign_writes) = broadcast::channel(TRIGGER_CAPACITY);
+    let watched = once_cached(watched, store.clone()).inspect_ok({
+        let ctx = Arc::clone(&ctx);
+        move |object| {
+            if ctx.last_writes.is_foreign(object.meta()) {
+                _ = sender.send(ObjectRef::from_obj(object));
+            }
+        }
+    });
+    // Ignore this process's own status changes. Each reconcile would otherwise trigger the next one without its requeue
+    // delay.
     let external_change = predicates::generation
         .combine(predicates::finalizers)
         .combine(predicates::labels)
         .combine(predicates::annotations);
-    let changed = once_cached(watched, store.clone()).predicate_filter(external_change, PredicateConfig::default());
+    let changed = watched.predicate_filter(external_change, PredicateConfig::default());
     let changed = changed.map_ok(|object| ReconcileRequest {
         obj_ref: ObjectRef::from_obj(&object),
         reason: ReconcileReason::ObjectUpdated,
     });
+    let triggered = stream::select(triggered, received(foreign_writes));
     let others = expand_lost(stream::select(child_changes, triggered), store.clone());
     let others = others.map(|reference| Ok(ReconcileRequest::from(reference)));
     let queue = stream::select(changed, others).take_until(stop.cancelled_owned());
@@ -265,7 +281,7 @@ where
 }
 
 /// Yields the items from a broadcast channel. Yields `None` whenever the receiver has lagged and lost items.
-fn received<T: Clone + Send + 'static>(receiver: tokio::sync::broadcast::Receiver<T>) -> BoxStream<'static, Option<T>> {
+fn received<T: Clone + Send + 'static>(receiver: broadcast::Receiver<T>) -> BoxStream<'static, Option<T>> {
     stream::unfold(receiver, |mut receiver| async move {
         match receiver.recv().await {
             Ok(item) => Some((Some(item), receiver)),
@@ -298,7 +314,7 @@ where
 
 async fn relay<K: Resource<DynamicType = ()>>(
     mut triggers: BoxStream<'static, ObjectRef<K>>,
-    sender: tokio::sync::broadcast::Sender<ObjectRef<K>>,
+    sender: broadcast::Sender<ObjectRef<K>>,
     stop: CancellationToken,
 ) {
     let forward = async {

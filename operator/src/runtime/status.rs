@@ -19,6 +19,8 @@ use crate::runtime::conditions::ConditionUpdate;
 /// Conditions whose unhealthy state produces a Warning Event.
 const WARNINGS: [&str; 7] =
     ["Degraded", "CellsHealthy", "QuorumHealthy", "BackupHealthy", "StorageHealthy", "Fresh", "WebReady"];
+/// Number of times that a write is repeated because the resource has changed.
+const CONFLICT_RETRIES: u32 = 4;
 
 /// Writes `status` if it differs from `before`, and publishes Events for changed conditions. Returns whether it wrote.
 pub async fn write<K, S>(ctx: &Context, kind: Kind, object: &K, before: Option<&S>, status: &S) -> Result<bool, Error>
@@ -84,21 +86,37 @@ where
     Api::namespaced_with(ctx.client.clone(), &namespace, &ApiResource::erase::<K>(&()))
 }
 
+/// Replaces the status, whatever else has changed since `object` was read.
+///
+/// Each request names a resource version. One that the network delays until after this process has exited therefore
+/// cannot overwrite a status that the next leader wrote.
 async fn patch<K>(ctx: &Context, object: &K, status: &Value) -> Result<(), Error>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
 {
     let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
     let api: Api<K> = Api::namespaced(ctx.client.clone(), &namespace);
-    let body = json!({
+    let mut body = json!({
         "apiVersion": K::api_version(&()), "kind": K::kind(&()),
         // The UID prevents writing this status to a recreated resource with the same name.
-        "metadata": { "name": name, "uid": object.uid() },
+        "metadata": { "name": name, "uid": object.uid(), "resourceVersion": object.resource_version() },
         "status": status,
     });
-    ctx.metrics.request("status");
-    let params = PatchParams::apply(FIELD_MANAGER).force();
-    match api.patch_status(&name, &params, &Patch::Apply(&body)).await {
+    let (params, mut retries) = (PatchParams::apply(FIELD_MANAGER).force(), 0);
+    let _in_flight = ctx.last_writes.begin(object.meta());
+    let written = loop {
+        ctx.metrics.request("status");
+        match api.patch_status(&name, &params, &Patch::Apply(&body)).await {
+            Err(kube::Error::Api(status)) if status.code == 409 && retries < CONFLICT_RETRIES => retries += 1,
+            result => break result,
+        }
+        ctx.metrics.request("get");
+        match api.get_metadata(&name).await {
+            Ok(current) => body["metadata"]["resourceVersion"] = json!(current.resource_version()),
+            Err(error) => break Err(error),
+        }
+    };
+    match written {
         Ok(updated) => {
             ctx.last_writes.record(updated.meta());
             Ok(())

@@ -150,6 +150,37 @@ fn resources_with_a_missing_reference_are_reported_and_deletable() {
     kubectl.run(&["delete", "alertdestination/chat", "yararuleset/fed", "--timeout=30s"]).unwrap();
 }
 
+/// Creates the ruleset `web` with a value that only a newer operator knows, and waits for its status.
+fn create_unparsable_ruleset(kubectl: &Kubectl) {
+    kubectl.apply(&BROKEN.replace("nonsense", "true")).unwrap();
+    wait_for_condition(kubectl, ("yararuleset", "web"), ("RulesValid", "True", "AsExpected"));
+
+    let class = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/priorityClass/enum/-";
+    let newer = json!([{ "op": "add", "path": class, "value": "someday" }]).to_string();
+    kubectl.run(&["patch", "crd", "yararulesets.dragnet.dev", "--type=json", "--patch", &newer]).unwrap();
+    let change = json!({ "spec": { "priorityClass": "someday" } });
+    eventually("the API server accepts the new value", || kubectl.patch("yararuleset", "web", &change).ok());
+    let ruleset = wait_for_condition(kubectl, ("yararuleset", "web"), ("Ready", "False", "InvalidSpec"));
+    assert!(message(&ruleset, "Ready").contains("someday"), "{ruleset}");
+}
+
+#[test]
+#[ignore = "needs an API server; run by `make e2e`"]
+fn late_status_of_a_former_leader_is_corrected() {
+    let Some(server) = ApiServer::start_or_skip() else { return };
+    let kubectl = server.kubectl();
+    install_crds(&kubectl);
+    let _operator = Operator::start(&server, "one", &[]);
+    // Like a complete ruleset, this one is not requeued before the resync.
+    create_unparsable_ruleset(&kubectl);
+    let late = json!({ "status": { "conditions": [] } }).to_string();
+    // The first correction may come from a reconcile that was already queued.
+    for _ in 0..3 {
+        kubectl.run(&["patch", "yararuleset/web", "--subresource=status", "--type=merge", "--patch", &late]).unwrap();
+        wait_for_condition(&kubectl, ("yararuleset", "web"), ("Ready", "False", "InvalidSpec"));
+    }
+}
+
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn resource_from_a_newer_version_can_be_deleted() {
@@ -157,16 +188,7 @@ fn resource_from_a_newer_version_can_be_deleted() {
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     let _operator = Operator::start(&server, "one", &[]);
-    kubectl.apply(&BROKEN.replace("nonsense", "true")).unwrap();
-    wait_for_condition(&kubectl, ("yararuleset", "web"), ("RulesValid", "True", "AsExpected"));
-
-    let class = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/priorityClass/enum/-";
-    let newer = json!([{ "op": "add", "path": class, "value": "someday" }]).to_string();
-    kubectl.run(&["patch", "crd", "yararulesets.dragnet.dev", "--type=json", "--patch", &newer]).unwrap();
-    let change = json!({ "spec": { "priorityClass": "someday" } });
-    eventually("the API server accepts the new value", || kubectl.patch("yararuleset", "web", &change).ok());
-    let ruleset = wait_for_condition(&kubectl, ("yararuleset", "web"), ("Ready", "False", "InvalidSpec"));
-    assert!(message(&ruleset, "Ready").contains("someday"), "{ruleset}");
+    create_unparsable_ruleset(&kubectl);
     kubectl.run(&["delete", "yararuleset", "web", "--timeout=30s"]).unwrap();
 }
 

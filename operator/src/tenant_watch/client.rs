@@ -29,7 +29,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 /// Request timeout for a cluster that was recently unreachable. Failing fast keeps 1,000 rulesets from each waiting out
 /// the full timeout in turn.
 const SHORT_REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
-const RECENT_FAILURE_WINDOW: Duration = Duration::from_secs(10);
+/// Longer than the interval between two failed attempts to open the watch.
+const RECENT_FAILURE_WINDOW: Duration = Duration::from_secs(15);
 /// Lifetime of the cached ruleset list. With the cache, 1,000 concurrent reconciles make only one request per second.
 const RULESET_CACHE_TTL: Duration = Duration::from_secs(1);
 
@@ -333,7 +334,11 @@ impl TenantClient {
             interval_ms: u64::try_from(interval.as_millis()).unwrap_or(u64::MAX),
             include_superseded: false,
         };
-        self.call(request, async |mut client, request| client.watch_hunts(request).await).await
+        let watch = async |channel: Channel, request: tonic::Request<v1::WatchHuntsRequest>| {
+            ScanClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).watch_hunts(request).await
+        };
+        // This call ends the period of short timeouts, so it needs time to get past a member that is cut off.
+        self.send(REQUEST_TIMEOUT, request, watch).await
     }
 
     async fn call<Message, Reply, Fut>(

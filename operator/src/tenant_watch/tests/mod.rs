@@ -40,11 +40,20 @@ struct Leader {
     hunts: watch::Sender<Vec<v1::Hunt>>,
     corpora: watch::Sender<Vec<&'static str>>,
     listings: Arc<AtomicUsize>,
-    /// Number of ruleset changes still to reject as overloaded.
+    /// Number of ruleset changes and watches still to reject as overloaded.
     busy: Arc<AtomicUsize>,
     retired: Arc<AtomicUsize>,
     /// Number of hunt watches that were opened.
     watches: watch::Sender<usize>,
+}
+
+impl Leader {
+    fn admit(&self) -> Result<(), Status> {
+        match self.busy.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)) {
+            Ok(_) => Err(Status::resource_exhausted("too much is waiting; try again in a second")),
+            Err(_) => Ok(()),
+        }
+    }
 }
 
 #[tonic::async_trait]
@@ -112,10 +121,7 @@ impl scan_server::Scan for Leader {
         &self,
         request: Request<v1::SetRulesetStateRequest>,
     ) -> Result<Response<v1::SetRulesetStateResponse>, Status> {
-        let left = self.busy.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1));
-        if left.is_ok() {
-            return Err(Status::resource_exhausted("too much is waiting; try again in a second"));
-        }
+        self.admit()?;
         match request.into_inner().key.is_some_and(|key| key.name == "web") {
             true => {
                 self.retired.fetch_add(1, Ordering::SeqCst);
@@ -134,6 +140,7 @@ impl scan_server::Scan for Leader {
     }
 
     async fn watch_hunts(&self, _: Request<v1::WatchHuntsRequest>) -> Result<Response<Self::WatchHuntsStream>, Status> {
+        self.admit()?;
         self.watches.send_modify(|count| *count += 1);
         let updates = stream::unfold((self.hunts.subscribe(), true), |(mut hunts, first)| async move {
             if !first {
@@ -287,6 +294,20 @@ async fn idle_watch_is_reopened() {
     tasks.spawn(watcher::watch_tenant(client, watcher::TriggerSenders { ruleset, corpus }, idle_timeout));
     let mut watches = leader.watches.subscribe();
     with_timeout("the watch is reopened", watches.wait_for(|count| *count >= 2)).await.unwrap();
+}
+
+#[tokio::test]
+async fn watch_outlasts_the_short_timeout_and_ends_it() {
+    let mut tasks = JoinSet::new();
+    let (leader, address) = leader(&mut tasks).await;
+    let client = TenantClient::new(tenant_key(), endpoints_at(address));
+    let usual = client.timeout();
+    client.send(Duration::ZERO, (), async |_, _| Ok(Response::new(()))).await.unwrap_err();
+    assert!(client.timeout() < usual);
+    // The backoff after this response exceeds the short timeout.
+    leader.busy.store(1, Ordering::SeqCst);
+    client.watch_hunts(Duration::ZERO).await.unwrap();
+    assert_eq!(client.timeout(), usual);
 }
 
 #[tokio::test]

@@ -128,7 +128,8 @@ impl<'w> TestContext<'w> {
     ) -> Result<Value> {
         self.wait_for(&format!("{kind} {name} is {condition}={status}"), seconds, || {
             let object = self.kubectl().get(kind, name)?;
-            Ok(has_condition(&object, condition, status).then_some(object))
+            ensure!(has_condition(&object, condition, status), "its conditions are {}", object["status"]["conditions"]);
+            Ok(Some(object))
         })
     }
 

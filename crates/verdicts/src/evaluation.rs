@@ -7,7 +7,7 @@ use scheduling::{Evidence, FindingsObject, Gate, GatingHunt, Triage, TriageState
 use store::{Store, keys};
 use types::{SegmentOrdinal, Timestamp};
 
-use crate::{ReadError, blocking, objects};
+use crate::{ReadError, blocking, enabled_rules::EnabledRules, objects};
 
 /// The findings of all gating rulesets in one segment.
 #[derive(Default)]
@@ -28,15 +28,19 @@ pub(crate) struct Assessed {
 }
 
 impl Evaluation {
-    /// Evaluates a live segment. Reads nothing if it has no findings.
+    /// Evaluates a live segment. Reads none of its objects if it has no findings.
     pub(crate) async fn read(
         store: &Store,
         gate: &Gate,
         matcher: &Arc<Matcher>,
+        enabled: &EnabledRules,
         segment: SegmentOrdinal,
     ) -> Result<Self, ReadError> {
         let mut all = Self::default();
         for hunt in &gate.hunts {
+            if enabled.none_ran(store, hunt, segment).await? {
+                all.evidence.without_rules.push(hunt.ruleset.clone());
+            }
             let Some(&FindingsObject { version, lease, .. }) = object_of(hunt, segment) else { continue };
             let (matcher, triage) = (Arc::clone(matcher), gate.triage.clone());
             let decode = move |bytes| Some(assess(findings::decode(bytes).ok()?, &matcher, triage.as_deref()));

@@ -3,6 +3,7 @@
 //! [`scheduling::Gate`] has the rules, and this crate reads the objects that they need. A [`Tracker`] finds the
 //! verdicts that have changed, and [`Queries`] answers for single files. The `alerts` crate delivers the changes.
 
+mod enabled_rules;
 mod evaluation;
 mod files;
 mod key_cache;

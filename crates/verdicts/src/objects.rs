@@ -28,7 +28,13 @@ pub(crate) async fn read<T: Send + 'static>(
     decode: impl FnOnce(Bytes) -> Option<T> + Send + 'static,
 ) -> Result<Option<T>, ReadError> {
     match timeout(READ_TIMEOUT, Box::pin(store.get_optional(&key))).await {
-        Ok(Ok(Some(bytes))) => Ok(blocking(|| decode(bytes)).await),
+        Ok(Ok(Some(bytes))) => {
+            let decoded = blocking(|| decode(bytes)).await;
+            if decoded.is_none() {
+                tracing::warn!(key, "object that verdicts need is corrupt");
+            }
+            Ok(decoded)
+        }
         Ok(Ok(None)) => Ok(None),
         Ok(Err(error)) => Err(ReadError { key, reason: error.summary() }),
         Err(_) => Err(ReadError { key, reason: "timed out".to_owned() }),

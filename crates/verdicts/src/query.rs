@@ -16,6 +16,7 @@ use types::{Digest, Exception, FileOrdinal, FileVerdict, Name, RulesetVersion, S
 
 use crate::{
     FileVersion, ReadError, SegmentFiles,
+    enabled_rules::EnabledRules,
     evaluation::{self, Evaluation},
     key_cache::KeyCache,
 };
@@ -53,6 +54,7 @@ pub struct Answer {
 pub struct Queries {
     store: Store,
     keys: KeyCache,
+    enabled: EnabledRules,
     matchers: Mutex<BTreeMap<Tenant, Arc<Matcher>>>,
     answers: Semaphore,
 }
@@ -85,6 +87,7 @@ impl Queries {
         Self {
             store,
             keys: KeyCache::default(),
+            enabled: EnabledRules::default(),
             matchers: Mutex::default(),
             answers: Semaphore::new(CONCURRENT_ANSWERS),
         }
@@ -117,7 +120,8 @@ impl Queries {
         for &(segment, file) in places {
             let _permit = self.answers.acquire().await;
             let files = SegmentFiles::read(&self.store, &gate.corpus, segment);
-            let (files, evaluation) = try_join(files, Evaluation::read(&self.store, gate, &matcher, segment)).await?;
+            let evaluation = Evaluation::read(&self.store, gate, &matcher, &self.enabled, segment);
+            let (files, evaluation) = try_join(files, evaluation).await?;
             let answer = explain(gate, (segment, file), &evaluation, wanted);
             if let Some(version) = files.get(file).filter(|version| wanted.accepts(version, answer.verdict)) {
                 answers.push(Answer { file: Some(version), ..answer });
@@ -158,9 +162,10 @@ fn explain(gate: &Gate, (segment, file): Place, evaluation: &Evaluation, wanted:
     }
     for hunt in &gate.hunts {
         let name = &hunt.ruleset.name;
-        let version = hunt.coverage.as_ref().and_then(|coverage| coverage.done_version(segment));
-        answer.rulesets.extend(version.map(|version| (name.clone(), version)));
-        if let Some(disabled @ 1..) = gate.policy.as_ref().map(|policy| policy.disabled_rules(name).len()) {
+        answer.rulesets.extend(hunt.version_of(segment).map(|version| (name.clone(), version)));
+        if evaluation.evidence.without_rules.contains(&hunt.ruleset) {
+            answer.reasons.push(format!("all rules of ruleset {name} were disabled when it last scanned the file"));
+        } else if let Some(disabled @ 1..) = gate.policy.as_ref().map(|policy| policy.disabled_rules(name).len()) {
             answer.reasons.push(format!("overrides disable {disabled} of the rules of ruleset {name}"));
         }
         answer.reasons.push(match hunt.unscanned(segment).find(|(it, _)| *it == file) {
@@ -169,12 +174,9 @@ fn explain(gate: &Gate, (segment, file): Place, evaluation: &Evaluation, wanted:
             }
             Some((_, exception)) => format!("ruleset {name} did not scan all of the file: {exception}"),
             None if hunt.has_scanned(segment) || hunt.obstacle.is_some() => continue,
-            None if version.is_some() => format!("a read budget holds some rules of ruleset {name}"),
+            None if hunt.holds_rules(segment) => format!("a read budget holds some rules of ruleset {name}"),
             None => format!("ruleset {name} has yet to scan the file"),
         });
-    }
-    if gate.corpus.spec.archives.is_none() {
-        answer.reasons.push("the corpus does not open archives, so no members were scanned".to_owned());
     }
     if evaluation.has_lost_findings {
         answer.reasons.push("the findings of the file's segment are lost; see `dragnet status`".to_owned());

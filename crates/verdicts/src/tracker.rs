@@ -20,6 +20,7 @@ use types::{SegmentOrdinal, Timestamp};
 
 use crate::{
     blocking,
+    enabled_rules::EnabledRules,
     evaluation::{self, Evaluation, object_of},
 };
 
@@ -36,6 +37,7 @@ pub struct Tracker {
     /// The inputs of the last step.
     seen: Option<Gate>,
     matcher: Arc<Matcher>,
+    enabled: EnabledRules,
     /// The verdicts that the last step returned.
     proposed: Vec<(SegmentOrdinal, SegmentVerdicts)>,
     /// The segments to evaluate.
@@ -64,8 +66,10 @@ impl Tracker {
         let (tracker, current) = (mem::take(self), gate.clone());
         *self = blocking(move || tracker.observe(current, matcher)).await;
         let (batch, mut error) = (self.take_batch(&gate), None);
-        let reads: Vec<_> =
-            batch.iter().map(|segment| Evaluation::read(store, &gate, &self.matcher, *segment)).collect();
+        let reads: Vec<_> = batch
+            .iter()
+            .map(|segment| Evaluation::read(store, &gate, &self.matcher, &self.enabled, *segment))
+            .collect();
         let evaluations = join_all(reads).await;
         for (segment, evaluation) in batch.into_iter().zip(evaluations) {
             if !evaluation.as_ref().is_ok_and(|it| !it.has_lost_findings) {

@@ -353,6 +353,7 @@ impl State {
                 return Err(Rejection::UrlImmutable { url: spec.url });
             }
             Arc::make_mut(corpus).set_spec(spec, self.now);
+            self.record_gating_versions(id);
             events.push(Event::CorpusPut { corpus: id, created: false });
             return Ok(());
         }
@@ -360,6 +361,7 @@ impl State {
         self.corpus_ids.insert(key.clone(), id);
         self.corpora.insert(id, Arc::new(Corpus::new(key, spec, self.now)));
         self.open_coverage();
+        self.record_gating_versions(id);
         events.push(Event::CorpusPut { corpus: id, created: true });
         Ok(())
     }

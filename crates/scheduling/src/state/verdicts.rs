@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use types::{CorpusId, DestinationKey, Name, RulesetKey};
+use types::{CorpusId, DestinationKey, Name, RulesetKey, RulesetVersion};
 
 use super::{State, selects};
 use crate::{Corpus, Gate, GatingHunt, Rejection, RulesetState, Stamp, VerdictCommand, VerdictQueue};
@@ -29,7 +29,25 @@ impl State {
             Some((RulesetState::Retired, _)) => Some("is retired"),
             Some((RulesetState::Active, _)) => None,
         };
-        GatingHunt { ruleset: key, obstacle, coverage: ruleset.and_then(|it| self.coverage.get(&(id, it))).cloned() }
+        let stored = ruleset.and_then(|it| self.rulesets.get(&it)).cloned();
+        let current = stored.as_ref().map_or(RulesetVersion(0), |it| it.current().number);
+        GatingHunt {
+            ruleset: key,
+            obstacle,
+            stored,
+            // A report's versions start again if it is deleted and added.
+            first_version: corpus.verdicts.first_versions.get(name).map_or(current, |first| current.min(*first)),
+            coverage: ruleset.and_then(|it| self.coverage.get(&(id, it))).cloned(),
+        }
+    }
+
+    /// Records the current versions of a corpus's new gating rulesets, and forgets those of removed ones.
+    pub(super) fn record_gating_versions(&mut self, id: CorpusId) {
+        let Some(hunts) = self.gate(id).map(|gate| gate.hunts) else { return };
+        let versions = hunts.into_iter().map(|hunt| (hunt.ruleset.name, hunt.first_version));
+        if let Some(corpus) = self.corpora.get_mut(&id) {
+            Arc::make_mut(corpus).verdicts.first_versions = versions.collect();
+        }
     }
 
     /// Returns a destination's queues of verdicts, sorted by corpus ID.

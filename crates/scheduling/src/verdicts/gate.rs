@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use roaring::RoaringBitmap;
-use types::{Exception, FileOrdinal, FindingPolicy, RulesetKey, SegmentOrdinal};
+use types::{Exception, FileOrdinal, FindingPolicy, RulesetKey, RulesetVersion, SegmentOrdinal};
 
 use super::SegmentVerdicts;
-use crate::{Corpus, Coverage, Triage};
+use crate::{Corpus, Coverage, Ruleset, Triage};
 
 /// The parts of one state that determine a corpus's verdicts. It shares their memory with the state.
 #[derive(Clone, Debug)]
@@ -24,6 +24,10 @@ pub struct GatingHunt {
     pub ruleset: RulesetKey,
     /// The reason why the ruleset scans no new files, such as "is paused".
     pub obstacle: Option<&'static str>,
+    /// The ruleset, if it exists.
+    pub stored: Option<Arc<Ruleset>>,
+    /// The version with which gating began. Results of earlier ones make no file clean.
+    pub first_version: RulesetVersion,
     pub coverage: Option<Arc<Coverage>>,
 }
 
@@ -34,12 +38,24 @@ pub struct Evidence {
     pub blocking: RoaringBitmap,
     /// The files on which a rule failed, or whose findings may be lost.
     pub doubtful: RoaringBitmap,
+    /// The rulesets whose results come from a version in which every rule is disabled.
+    pub without_rules: Vec<RulesetKey>,
 }
 
 impl GatingHunt {
-    /// Returns whether the segment has a result from all rules of some version.
+    /// Returns whether the segment has a result from all rules of a version that has gated the corpus.
     pub fn has_scanned(&self, segment: SegmentOrdinal) -> bool {
-        self.coverage.as_ref().is_some_and(|it| it.done_version(segment).is_some() && !it.lacks_rules(segment))
+        self.version_of(segment).is_some_and(|done| done >= self.first_version) && !self.holds_rules(segment)
+    }
+
+    /// Returns the version of the segment's latest result.
+    pub fn version_of(&self, segment: SegmentOrdinal) -> Option<RulesetVersion> {
+        self.coverage.as_ref()?.done_version(segment)
+    }
+
+    /// Returns whether a read budget keeps some rules from the segment.
+    pub fn holds_rules(&self, segment: SegmentOrdinal) -> bool {
+        self.coverage.as_ref().is_some_and(|it| it.lacks_rules(segment))
     }
 
     /// Returns the files that the segment's latest result does not cover in full. A file may appear twice.
@@ -66,9 +82,15 @@ impl Gate {
             let files = if exception == Exception::Gone { &mut absent } else { &mut incomplete };
             files.insert(file.0);
         }
-        let pending = if !self.hunts.iter().all(|hunt| hunt.has_scanned(segment)) {
+        // A paused hunt keeps the results from before the corpus opened archives.
+        let mut coverages = self.hunts.iter().flat_map(|hunt| &hunt.coverage);
+        let lacks_members = self.corpus.spec.archives.is_some() && !coverages.all(|it| it.opens_archives());
+        let pending = if lacks_members || !self.hunts.iter().all(|hunt| hunt.has_scanned(segment)) {
             incomplete |= &before.incomplete;
             &before.pending | &before.matched
+        } else if !evidence.without_rules.is_empty() {
+            incomplete |= &before.incomplete;
+            before.pending.clone()
         } else if self.hunts.iter().any(|hunt| hunt.obstacle.is_some()) {
             before.pending.clone()
         } else {

@@ -15,7 +15,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
-use types::{FileOrdinal, Name, SegmentOrdinal, Timestamp};
+use types::{FileOrdinal, Name, RulesetVersion, SegmentOrdinal, Timestamp};
 
 use crate::{
     Corpus,
@@ -38,6 +38,9 @@ pub struct Verdicts {
     decided: Arc<RoaringBitmap>,
     /// The decided segments in which some file is not clean.
     blocked: PagedMap<SegmentOrdinal, SegmentVerdicts>,
+    /// The version that each ruleset had when it began to gate the corpus, or 0 if it did not exist.
+    #[serde(default)]
+    pub(crate) first_versions: BTreeMap<Name, RulesetVersion>,
     /// The undelivered verdicts, by destination.
     pub(crate) queues: BTreeMap<Name, VerdictQueue>,
 }
@@ -159,7 +162,7 @@ impl Corpus {
 
     /// Returns whether the verdicts from another cell refer only to the corpus's files.
     pub(crate) fn are_verdicts_valid(&self) -> bool {
-        let Verdicts { sequence: _, decided, blocked, queues } = &self.verdicts;
+        let Verdicts { sequence: _, first_versions: _, decided, blocked, queues } = &self.verdicts;
         let exist = |segment: SegmentOrdinal, files: &_| {
             decided.contains(segment.0) && self.files_of(segment).is_superset(files)
         };

@@ -1,6 +1,6 @@
 //! Tests the rules for verdicts, and their queues. A segment's verdicts are written as their first letters.
 
-use types::{CorpusId, CorpusSpec, DestinationSpec, Exception, FileOrdinal, SegmentOrdinal, Timestamp};
+use types::{ArchiveLimits, CorpusId, CorpusSpec, DestinationSpec, Exception, FileOrdinal, SegmentOrdinal, Timestamp};
 
 use crate::{
     AlertCommand, Capabilities, Command, Evidence, HandledVerdicts, RescanScope, RulesetState, SegmentVerdicts, State,
@@ -30,6 +30,7 @@ impl Scenario {
         let (mut scenario, mut token) = (Self::gated(1), create_token(false));
         let files = |first: u32| (first..first + number).collect();
         scenario.wait_ms(number.into());
+        scenario.gate_by(&["rules", "later"][..number as usize]);
         scenario.record(0, SegmentVerdicts { pending: files(0), matched: files(2), incomplete: files(4) });
         let (segment, sequence) = (SegmentOrdinal(0), scenario.sequence());
         scenario.handle(HandledVerdicts {
@@ -125,6 +126,33 @@ fn new_file_is_not_clean_while_a_ruleset_is_missing_or_paused() {
         scenario.set_state("later", state);
         assert_eq!(scenario.judge(0, &[]), expected.repeat(10));
     }
+}
+
+#[test]
+fn result_from_before_the_gating_version_makes_no_file_clean() {
+    let mut scenario = Scenario::gated(1);
+    scenario.gate_by(&[]);
+    scenario.scan_next(&found(1, 1, &[]));
+    scenario.push("rules", &["a", "b"]);
+    scenario.gate_by(&["rules"]);
+    assert_eq!([scenario.judge(0, &[0]), scenario.judge(0, &[])], ["mppppppppp", "pppppppppp"]);
+
+    // A push between a scan and its verdict must not make an upload wait for the retrohunt.
+    scenario.scan_next(&clean());
+    scenario.push("rules", &["a", "b", "c"]);
+    scenario.gate_by(&["rules"]);
+    assert_eq!(scenario.judge(0, &[]), "cccccccccc");
+}
+
+#[test]
+fn paused_result_without_archive_members_makes_no_file_clean() {
+    let mut scenario = Scenario::gated(1);
+    scenario.scan_next(&found(1, 1, &[]));
+    scenario.set_state("rules", RulesetState::Paused);
+    let stored = scenario.state.corpus(CORPUS).unwrap().clone();
+    let spec = CorpusSpec { archives: Some(ArchiveLimits::DEFAULT), ..stored.spec };
+    scenario.accept(Command::PutCorpus { key: stored.key, spec });
+    assert_eq!([scenario.judge(0, &[0]), scenario.judge(0, &[])], ["mppppppppp", "pppppppppp"]);
 }
 
 #[test]

@@ -16,7 +16,7 @@ use tonic::{Code, Status};
 use tracing::Instrument as _;
 use types::{ArchivePatch, CorpusId, CorpusKey, CorpusPatch, CorpusSpec, EventSource, ReadBudget};
 
-use super::{gate, views};
+use super::{alerts::tags, gate, views};
 use crate::{auth::Caller, node::Node};
 
 /// A caller's change to one corpus.
@@ -138,14 +138,23 @@ impl Change {
             authorize_budget_change(&self.caller, before.and_then(|before| before.read_budget))?;
             log_versions.require_format(READ_BUDGET_FORMAT).await.map_err(|it| explain("set a read budget", it))?;
         }
-        // Other settings also decide what is clean, such as whether archives are opened.
+        // Other settings also decide what is clean, such as the datasets.
         let affects_verdicts = before != Some(&spec) && (spec.is_gated() || before.is_some_and(CorpusSpec::is_gated));
         if affects_verdicts && self.caller.role() == Some(Role::Analyst) {
             return Err(Status::permission_denied(
                 "choosing gating rulesets, or changing a corpus that has any, requires the curator role",
             ));
         }
+        if before.is_none() {
+            self.node.replica.view.read(|state| tags::check_new_corpus(state, &self.caller, &self.key, &spec.url))?;
+        }
         if spec.is_gated() {
+            if spec.archives.is_none() {
+                return Err(Status::invalid_argument(
+                    "a corpus with gating rulesets must open archives, or one with a matching member would be clean; \
+                     turn archives on (--archives, or spec.archives.enabled), or remove the gating rulesets",
+                ));
+            }
             log_versions.require_format(VERDICTS_FORMAT).await.map_err(|it| explain("set gating rulesets", it))?;
         }
         if spec.host_pattern.is_some() {

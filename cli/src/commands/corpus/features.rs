@@ -216,15 +216,6 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    /// Warns if a gated corpus would call an archive clean without opening it.
-    pub(super) fn warn_about_unopened_archives(&self, opens_archives: bool) {
-        if !self.gating_rulesets.is_empty() && !opens_archives {
-            crate::report::notify(
-                "warning: the corpus does not open archives, so one with a matching member can be clean; use --archives",
-            );
-        }
-    }
-
     /// Creates the settings from the corpus features that the cluster reports. `features` is `None` if the cluster's
     /// release is too old to report any.
     pub(super) fn new(features: Option<&v1::CorpusFeatures>) -> Self {

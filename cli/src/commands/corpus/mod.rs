@@ -219,7 +219,6 @@ async fn add(args: Add, ctx: &mut Context) -> Result<()> {
     for warning in archives.warning(&name, &response).into_iter().chain(features.hashes_warning(&name, &response)) {
         notify(warning);
     }
-    settings.warn_about_unopened_archives(limits.is_some());
     features.warn_about_unknown_rulesets(&ctx.cluster).await;
     let warnings = report_dataset_warnings(&name, response.dataset_notes, ctx).await?;
     if ctx.out.is_json() {

@@ -76,7 +76,6 @@ pub(super) async fn run(args: Set, ctx: &mut Context) -> Result<()> {
     }
     let settings = Settings::new(after.features.as_ref());
     args.features.confirm_support(&settings)?;
-    settings.warn_about_unopened_archives(after.archives.is_some());
     args.features.warn_about_unknown_rulesets(&ctx.cluster).await;
     if ctx.out.is_json() {
         return ctx.out.value(&serde_json::json!({

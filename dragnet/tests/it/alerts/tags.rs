@@ -1,6 +1,9 @@
 //! Tests verdicts as tags, on MinIO.
 
-use std::sync::{Arc, mpsc};
+use std::{
+    fs,
+    sync::{Arc, mpsc},
+};
 
 use rustix::process::Signal;
 use serde_json::json;
@@ -208,4 +211,27 @@ fn new_destination_withdraws_old_tags_and_shares_no_object_with_another() {
     fixture.fails(&add("inner", "in/sub"), "another destination");
     fixture.fails(&add("outer", ""), "another destination");
     fixture.ok(&add("sibling", "inbox"));
+
+    // A destination outlives its corpus.
+    fixture.ok("corpus remove sibling");
+    fixture.fails("corpus add sibling s3://incoming/in/sub", "another destination");
+    let web = Web::of(fixture.cluster);
+    let (path, corpus) = ("/tenants/default/corpora/sibling", json!({"url": "s3://incoming/other"}));
+    let refusal = web.login("curator", Some("default")).put(path, &corpus).error(403);
+    assert!(refusal.contains("destination sibling would tag"), "{refusal}");
+    web.cluster.ok(&["corpus", "add", "sibling", "s3://incoming/other"]);
+}
+
+#[test]
+#[ignore = "needs MinIO; run by `make e2e`"]
+fn clean_tag_is_withdrawn_although_its_version_id_was_lost() {
+    let Some(bucket) = &VersionedBucket::start_or_skip() else { return };
+    bucket.enable_versioning().unwrap();
+    let (fixture, _proxy) = start(bucket, "1", "--list-every 200ms");
+    fixture.ok(&add_command(bucket.address()));
+    let version = bucket.upload("in/a", "thread", "").unwrap();
+    wait_for_tag(bucket, &version, "clean");
+    fs::remove_dir_all(fixture.cluster.data().join("objects/identities")).unwrap();
+    fixture.push("gate", &[NEEDLE, THREAD]);
+    wait_for_tag(bucket, &version, "matched");
 }

@@ -112,10 +112,41 @@ fn false_positive_clears_no_other_member_and_a_verdict_names_its_gaps() {
     assert_eq!(fixture.verdict("both.tar"), "matched");
 
     fixture.ok("rules disable gate thread --reason test");
-    let output = fixture.command("corpus set files --no-archives").output().unwrap();
-    assert!(String::from_utf8_lossy(&output.stderr).contains("matching member can be clean"), "{output:?}");
     let answer = stdout(&fixture.command("verdict files both.tar --json").output().unwrap());
-    assert!(answer.contains("does not open archives") && answer.contains("disable 1 of the rules"), "{answer}");
+    assert!(answer.contains("disable 1 of the rules"), "{answer}");
+}
+
+#[test]
+fn gated_corpus_must_open_archives() {
+    let fixture = Fixture::start();
+    fixture.fails("corpus add other files --no-archives --gating-ruleset gate", "must open archives");
+    fixture.ok("corpus set files --no-archives");
+    fixture.fails("corpus set files --gating-ruleset gate", "must open archives");
+    fixture.ok("corpus set files --gating-ruleset gate --archives");
+    fixture.fails("corpus set files --no-archives", "must open archives");
+}
+
+#[test]
+fn new_file_is_not_clean_while_all_rules_are_disabled() {
+    let fixture = Fixture::start();
+    let receiver = fixture.gate();
+    fixture.push("gate", &[NEEDLE, THREAD, "private rule helper { condition: true }"]);
+    fixture.ok("rules disable gate thread --reason test");
+    fixture.add_files("old", 1, "thread");
+    fixture.wait_receipt("app", [1, 0, 0, 0]);
+
+    fixture.ok("rules disable gate needle --reason test");
+    fixture.add_files("hay", 1, "hay");
+    fixture.add_files("needle", 1, "needle");
+    fixture.wait_scanned(3);
+    let keys = ["old/0", "hay/0", "needle/0"];
+    assert_eq!(keys.map(|key| fixture.verdict(key)), ["clean", "pending", "pending"]);
+    let answer = stdout(&fixture.command("verdict files hay/0 --json").output().unwrap());
+    assert!(answer.contains("all rules of ruleset gate were disabled"), "{answer}");
+
+    fixture.ok("rules enable gate needle");
+    fixture.wait_receipt("app", [3, 0, 0, 0]);
+    assert_eq!(keys.map(|key| history(&receiver, key)), ["clean", "clean", "matched"]);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The service that manages alert destinations. Delivery itself is in [`crate::alerts`].
 
 mod put;
-mod tags;
+pub(super) mod tags;
 mod view;
 
 use std::sync::Arc;

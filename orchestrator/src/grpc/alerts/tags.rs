@@ -1,4 +1,4 @@
-//! Checks a destination that writes tags before it is saved, approved or removed.
+//! Checks a destination that writes tags before it is saved, approved or removed, or gets a new corpus.
 
 use admission::Caller;
 use auth::identity::Role;
@@ -27,14 +27,42 @@ pub(super) async fn check(
         ))),
         stored if !stored.is_gated() => Err(not_gated(&corpus)),
         stored if is_approved && node.replica.view.read(|state| is_tagged(state, key, spec, &stored.url)) => {
-            Err(Status::failed_precondition(format!(
-                "another destination tags objects under the prefix of corpus {name}, and they would overwrite each \
-                 other's verdicts; remove it, or use separate prefixes"
-            )))
+            Err(overlap(&corpus))
         }
         _ if is_approved => node.alerts.check_bucket(key, spec).await.map_err(Status::failed_precondition),
         _ => Ok(()),
     }
+}
+
+/// Checks a new corpus against the approved destinations that tagged a removed corpus of the same name. Their approval
+/// was for that corpus's URL.
+pub(in crate::grpc) fn check_new_corpus(
+    state: &State,
+    caller: &Caller,
+    corpus: &CorpusKey,
+    url: &str,
+) -> Result<(), Status> {
+    let approved = state.destinations().filter(|(key, it)| key.tenant == corpus.tenant && it.is_approved());
+    for (key, destination) in approved.filter(|(_, it)| it.spec.tagged_corpus() == Some(&corpus.name)) {
+        if caller.role().is_some_and(|role| role != Role::Admin) {
+            return Err(Status::permission_denied(format!(
+                "destination {} would tag the objects of corpus {}, so adding it requires the admin role; choose \
+                 another name, or remove the destination",
+                key.name, corpus.name
+            )));
+        }
+        if is_tagged(state, &key, &destination.spec, url) {
+            return Err(overlap(corpus));
+        }
+    }
+    Ok(())
+}
+
+fn overlap(CorpusKey { name, .. }: &CorpusKey) -> Status {
+    Status::failed_precondition(format!(
+        "another destination tags objects under the prefix of corpus {name}, and they would overwrite each other's \
+         verdicts; remove it, or use separate prefixes"
+    ))
 }
 
 /// Returns whether another approved destination, of any tenant, tags objects under `url` on the same server.

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    pin::pin,
     sync::Arc,
     time::Duration,
 };
@@ -11,7 +12,7 @@ use kube::runtime::reflector::ObjectRef;
 use protocol::v1;
 use tokio::{
     sync::mpsc,
-    time::{Instant, MissedTickBehavior, interval, sleep, sleep_until},
+    time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout},
 };
 use tracing::{debug, info};
 
@@ -107,7 +108,7 @@ impl Watcher {
     async fn run(&mut self) {
         let mut last_response = Instant::now();
         loop {
-            match self.client.watch_hunts(WATCH_INTERVAL).await {
+            match self.open().await {
                 Ok(stream) => self.consume(stream, &mut last_response).await,
                 Err(error) => debug!(orchestrator = %self.client.key(), %error, "failed to watch hunts"),
             }
@@ -120,6 +121,18 @@ impl Watcher {
             }
             self.send_triggers().await;
             sleep(RECONNECT_DELAY).await;
+        }
+    }
+
+    /// Opens the watch, and keeps sending triggers while it waits.
+    async fn open(&mut self) -> Result<tonic::Streaming<v1::ListHuntsResponse>, Error> {
+        let client = Arc::clone(&self.client);
+        let mut opening = pin!(client.watch_hunts(WATCH_INTERVAL));
+        loop {
+            match timeout(TRIGGER_INTERVAL, &mut opening).await {
+                Ok(opened) => return opened,
+                Err(_) => self.send_triggers().await,
+            }
         }
     }
 

@@ -1,4 +1,4 @@
-//! Finds the results of ruleset versions in which every rule is disabled. They say nothing about a file.
+//! Finds the results of ruleset versions in which every rule is disabled or private. They say nothing about a file.
 
 use std::{
     collections::BTreeMap,
@@ -23,7 +23,7 @@ type VersionKey = (RulesetKey, RulesetVersion, Digest);
 pub(crate) struct EnabledRules(Mutex<BTreeMap<VersionKey, Arc<OnceCell<bool>>>>);
 
 impl EnabledRules {
-    /// Returns whether the segment has a result for which no rule ran. Reads nothing unless some rule was disabled.
+    /// Returns whether the segment has a result for which no public rule ran.
     pub(crate) async fn none_ran(
         &self,
         store: &Store,
@@ -34,9 +34,6 @@ impl EnabledRules {
         let Some(version) = hunt.version_of(segment).and_then(|it| ruleset.version(it)) else { return Ok(false) };
         let read = || async {
             let disabled = ruleset.disabled_rules(version.number);
-            if disabled.is_empty() {
-                return Ok(false);
-            }
             // If the sources are lost, only the number of rules is known.
             let estimate = disabled.len() >= version.units_new.saturating_add(version.units_carried) as usize;
             let decode = move |bytes: Bytes| Some(are_all_disabled(&serde_json::from_slice(&bytes).ok()?, &disabled));

@@ -163,9 +163,11 @@ fn explain(gate: &Gate, (segment, file): Place, evaluation: &Evaluation, wanted:
     for hunt in &gate.hunts {
         let name = &hunt.ruleset.name;
         answer.rulesets.extend(hunt.version_of(segment).map(|version| (name.clone(), version)));
+        let skipped = hunt.stored.as_ref().zip(hunt.version_of(segment)).map(|(it, at)| it.disabled_rules(at).len());
+        let disabled = gate.policy.as_ref().map(|policy| policy.disabled_rules(name).len());
         if evaluation.evidence.without_rules.contains(&hunt.ruleset) {
-            answer.reasons.push(format!("all rules of ruleset {name} were disabled when it last scanned the file"));
-        } else if let Some(disabled @ 1..) = gate.policy.as_ref().map(|policy| policy.disabled_rules(name).len()) {
+            answer.reasons.push(format!("all rules of ruleset {name} were disabled or private in its last scan"));
+        } else if let Some(disabled @ 1..) = skipped.max(disabled) {
             answer.reasons.push(format!("overrides disable {disabled} of the rules of ruleset {name}"));
         }
         answer.reasons.push(match hunt.unscanned(segment).find(|(it, _)| *it == file) {

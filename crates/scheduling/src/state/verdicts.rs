@@ -35,7 +35,7 @@ impl State {
             ruleset: key,
             obstacle,
             stored,
-            // A report's versions start again if it is deleted and added.
+            // The recorded version may not exist yet, and a report that is added again starts at version 1.
             first_version: corpus.verdicts.first_versions.get(name).map_or(current, |first| current.min(*first)),
             coverage: ruleset.and_then(|it| self.coverage.get(&(id, it))).cloned(),
         }
@@ -43,10 +43,18 @@ impl State {
 
     /// Records the current versions of a corpus's new gating rulesets, and forgets those of removed ones.
     pub(super) fn record_gating_versions(&mut self, id: CorpusId) {
-        let Some(hunts) = self.gate(id).map(|gate| gate.hunts) else { return };
-        let versions = hunts.into_iter().map(|hunt| (hunt.ruleset.name, hunt.first_version));
+        let Some(Gate { corpus, hunts, .. }) = self.gate(id) else { return };
+        let first_version = |hunt: GatingHunt| {
+            // A paused ruleset gets the version with its newly enabled rules only when it is resumed.
+            let skipped = hunt.stored.map(|it| it.disabled_rules(it.current().number)).unwrap_or_default();
+            let is_outdated = !skipped.is_subset(&self.disabled_rules(&hunt.ruleset));
+            let new = RulesetVersion(hunt.first_version.0.saturating_add(is_outdated.into()));
+            let recorded = corpus.verdicts.first_versions.get(&hunt.ruleset.name).copied();
+            (hunt.ruleset.name, recorded.unwrap_or(new))
+        };
+        let versions = hunts.into_iter().map(first_version).collect();
         if let Some(corpus) = self.corpora.get_mut(&id) {
-            Arc::make_mut(corpus).verdicts.first_versions = versions.collect();
+            Arc::make_mut(corpus).verdicts.first_versions = versions;
         }
     }
 

@@ -38,7 +38,7 @@ pub struct Evidence {
     pub blocking: RoaringBitmap,
     /// The files on which a rule failed, or whose findings may be lost.
     pub doubtful: RoaringBitmap,
-    /// The rulesets whose results come from a version in which every rule is disabled.
+    /// The rulesets whose results come from a version in which every rule is disabled or private.
     pub without_rules: Vec<RulesetKey>,
 }
 
@@ -85,12 +85,10 @@ impl Gate {
         // A paused hunt keeps the results from before the corpus opened archives.
         let mut coverages = self.hunts.iter().flat_map(|hunt| &hunt.coverage);
         let lacks_members = self.corpus.spec.archives.is_some() && !coverages.all(|it| it.opens_archives());
-        let pending = if lacks_members || !self.hunts.iter().all(|hunt| hunt.has_scanned(segment)) {
+        let lacks_rules = !evidence.without_rules.is_empty();
+        let pending = if lacks_members || lacks_rules || !self.hunts.iter().all(|hunt| hunt.has_scanned(segment)) {
             incomplete |= &before.incomplete;
             &before.pending | &before.matched
-        } else if !evidence.without_rules.is_empty() {
-            incomplete |= &before.incomplete;
-            before.pending.clone()
         } else if self.hunts.iter().any(|hunt| hunt.obstacle.is_some()) {
             before.pending.clone()
         } else {

@@ -147,6 +147,27 @@ fn new_file_is_not_clean_while_all_rules_are_disabled() {
     fixture.ok("rules enable gate needle");
     fixture.wait_receipt("app", [3, 0, 0, 0]);
     assert_eq!(keys.map(|key| history(&receiver, key)), ["clean", "clean", "matched"]);
+
+    fixture.ok("rules enable gate thread");
+    fixture.push("gate", &["private rule helper { condition: true }"]);
+    fixture.add_files("last", 1, "hay");
+    fixture.wait_scanned(4);
+    assert_eq!(fixture.verdict("last/0"), "pending");
+}
+
+#[test]
+fn rule_that_was_enabled_during_a_pause_runs_before_the_first_verdict() {
+    let fixture = Fixture::start();
+    fixture.push("gate", &[NEEDLE, THREAD]);
+    fixture.ok("rules disable gate needle --reason test");
+    fixture.add_files("needle", 1, "needle");
+    fixture.wait_scanned(1);
+    fixture.ok("rules pause gate");
+    fixture.ok("rules enable gate needle");
+    let receiver = fixture.gate();
+    fixture.ok("rules resume gate");
+    eventually("the match is sent", || history(&receiver, "needle/0").ends_with("matched"));
+    assert_eq!(history(&receiver, "needle/0"), "matched");
 }
 
 #[test]

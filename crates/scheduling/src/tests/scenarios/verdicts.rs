@@ -156,6 +156,17 @@ fn paused_result_without_archive_members_makes_no_file_clean() {
 }
 
 #[test]
+fn cleared_match_is_not_clean_if_a_ruleset_ran_no_rule() {
+    let mut scenario = Scenario::gated(1);
+    scenario.scan_next(&found(1, 1, &[]));
+    scenario.judge(0, &[0]);
+    let gate = scenario.state.gate(CORPUS).unwrap();
+    let evidence = Evidence { without_rules: vec![gate.hunts[0].ruleset.clone()], ..Evidence::default() };
+    scenario.record(0, gate.verdicts(SegmentOrdinal(0), &evidence));
+    assert_eq!(scenario.recorded(0), "pccccccccc");
+}
+
+#[test]
 fn held_rules_keep_a_file_from_its_first_clean_verdict() {
     let (mut scenario, ..) = Scenario::with_held_rules();
     scenario.gate_by(&["rules"]);

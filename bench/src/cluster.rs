@@ -194,8 +194,10 @@ impl Cluster {
     }
 
     /// Adds one corpus at `url`. Works like [`Self::add_corpora`], but also passes `flags` to `dragnet corpus add`.
+    /// Only a gated corpus opens archives, which it must.
     pub(crate) fn add_bucket(&self, name: &str, url: &str, flags: &[&str]) -> Result<Corpora> {
-        self.dragnet(&[&["corpus", "add", name, url, "--list-every", "24h", "--no-archives"], flags].concat())?;
+        let archives = if flags.contains(&"--gating-ruleset") { "--archives" } else { "--no-archives" };
+        self.dragnet(&[&["corpus", "add", name, url, "--list-every", "24h", archives], flags].concat())?;
         Ok(Corpora(vec![name.to_owned()]))
     }
 

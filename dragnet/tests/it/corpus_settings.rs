@@ -95,6 +95,7 @@ fn every_setting_changes_alone_and_is_read_back_through_a_router() {
         ("--list-every auto", json!({"listing_interval_ms": 5_000, "adaptive_listing": true})),
         ("--no-include --no-events", json!({"include": [], "events": null})),
         ("--no-exclude --no-index --all-hashes", json!({"exclude": [], "index_percent": null, "all_hashes": true})),
+        ("--no-gating-rulesets", json!({"gating_rulesets": []})),
         ("--no-datasets --no-archives --compaction", json!({"datasets": [], "archives": null, "compaction": true})),
     ] {
         site.ok(&["corpus", "set", "by-cli"].into_iter().chain(flags.split(' ')).collect::<Vec<_>>());

@@ -7,8 +7,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator
 webhooks:
 - admissionReviewVersions:
@@ -45,8 +45,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator
   namespace: dragnet-system
 spec:
@@ -71,8 +71,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dragnet
         app.kubernetes.io/part-of: dragnet
-        app.kubernetes.io/version: 0.5.0
-        helm.sh/chart: dragnet-0.5.0
+        app.kubernetes.io/version: 0.6.0
+        helm.sh/chart: dragnet-0.6.0
     spec:
       affinity:
         nodeAffinity:
@@ -110,7 +110,7 @@ spec:
         - name: DRAGNET_LEASE
           value: dragnet-operator
         - name: DRAGNET_IMAGE
-          value: dragnet:0.5.0
+          value: dragnet:0.6.0
         - name: DRAGNET_LEASE_SECONDS
           value: '30'
         - name: DRAGNET_DEFAULT_ACCESS
@@ -133,7 +133,7 @@ spec:
           value: dragnet-operator
         - name: DRAGNET_WEBHOOK_SECRET
           value: dragnet-operator-webhook
-        image: dragnet:0.5.0
+        image: dragnet:0.6.0
         livenessProbe:
           failureThreshold: 3
           httpGet:
@@ -201,8 +201,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator
   namespace: dragnet-system
 spec:
@@ -267,8 +267,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator-default-deny
   namespace: dragnet-system
 spec:
@@ -289,8 +289,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator-test
   namespace: dragnet-system
 spec:
@@ -330,8 +330,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator
   namespace: dragnet-system
 spec:
@@ -351,8 +351,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
     rbac.authorization.k8s.io/aggregate-to-view: 'true'
@@ -382,8 +382,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
   name: dragnet-operator-edit
@@ -408,8 +408,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
   name: dragnet-operator-admin
 rules:
@@ -444,8 +444,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator
 rules:
 - apiGroups:
@@ -631,8 +631,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator-login
 rules:
 - apiGroups:
@@ -652,8 +652,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator-people
 rules:
 - apiGroups:
@@ -696,8 +696,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator-site-connect
 rules:
 - apiGroups:
@@ -730,8 +730,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -751,8 +751,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator-people
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -772,8 +772,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator-own
   namespace: dragnet-system
 rules:
@@ -829,8 +829,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator-own
   namespace: dragnet-system
 roleRef:
@@ -852,8 +852,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator
   namespace: dragnet-system
 ---
@@ -889,7 +889,7 @@ spec:
     - --wait
     - '60'
     - http://dragnet-operator.dragnet-system.svc:8080/readyz
-    image: dragnet:0.5.0
+    image: dragnet:0.6.0
     name: probe
     resources:
       limits:
@@ -921,8 +921,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator
   namespace: dragnet-system
 spec:

@@ -9,8 +9,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     team: security
   name: dragnet-operator
 webhooks:
@@ -50,8 +50,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     team: security
   name: dragnet-operator
   namespace: dragnet-system
@@ -79,8 +79,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dragnet
         app.kubernetes.io/part-of: dragnet
-        app.kubernetes.io/version: 0.5.0
-        helm.sh/chart: dragnet-0.5.0
+        app.kubernetes.io/version: 0.6.0
+        helm.sh/chart: dragnet-0.6.0
         pod: yes
         team: security
     spec:
@@ -228,8 +228,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     release: prometheus
     team: security
   name: dragnet-operator
@@ -257,8 +257,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     release: prometheus
     team: security
   name: dragnet-operator-operands
@@ -289,8 +289,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     team: security
   name: dragnet-dataset-build
   namespace: hunting
@@ -338,8 +338,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     team: security
   name: dragnet-default-deny
   namespace: hunting
@@ -363,8 +363,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     team: security
   name: dragnet-kv-server
   namespace: hunting
@@ -439,8 +439,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     team: security
   name: dragnet-operator
   namespace: dragnet-system
@@ -511,8 +511,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     team: security
   name: dragnet-operator-default-deny
   namespace: dragnet-system
@@ -536,8 +536,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     team: security
   name: dragnet-operator-test
   namespace: dragnet-system
@@ -580,8 +580,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     team: security
   name: dragnet-orchestrator
   namespace: hunting
@@ -671,8 +671,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     team: security
   name: dragnet-router
   namespace: hunting
@@ -757,8 +757,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     team: security
   name: dragnet-scan-worker
   namespace: hunting
@@ -834,8 +834,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     team: security
   name: dragnet-site-controller
   namespace: hunting
@@ -902,8 +902,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     team: security
   name: dragnet-site-web
   namespace: hunting
@@ -978,8 +978,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     team: security
   name: dragnet-web
   namespace: hunting
@@ -1054,8 +1054,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     team: security
   name: dragnet-operator
   namespace: dragnet-system
@@ -1078,8 +1078,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
     rbac.authorization.k8s.io/aggregate-to-view: 'true'
@@ -1112,8 +1112,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
     team: security
@@ -1141,8 +1141,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
     team: security
   name: dragnet-operator-admin
@@ -1180,8 +1180,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     team: security
   name: dragnet-operator
 rules:
@@ -1370,8 +1370,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     team: security
   name: dragnet-operator-login
 rules:
@@ -1394,8 +1394,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     team: security
   name: dragnet-operator-people
 rules:
@@ -1441,8 +1441,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     team: security
   name: dragnet-operator-site-connect
 rules:
@@ -1478,8 +1478,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     team: security
   name: dragnet-operator
 roleRef:
@@ -1502,8 +1502,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     team: security
   name: dragnet-operator-people
 roleRef:
@@ -1526,8 +1526,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     team: security
   name: dragnet-operator-own
   namespace: dragnet-system
@@ -1586,8 +1586,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     team: security
   name: dragnet-operator-own
   namespace: dragnet-system
@@ -1613,8 +1613,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     team: security
   name: the-operator
   namespace: dragnet-system
@@ -1698,8 +1698,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     team: security
   name: dragnet-operator
   namespace: dragnet-system

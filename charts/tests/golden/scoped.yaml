@@ -9,8 +9,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator
 webhooks:
 - admissionReviewVersions:
@@ -54,8 +54,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator
   namespace: dragnet-system
 spec:
@@ -80,8 +80,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dragnet
         app.kubernetes.io/part-of: dragnet
-        app.kubernetes.io/version: 0.5.0
-        helm.sh/chart: dragnet-0.5.0
+        app.kubernetes.io/version: 0.6.0
+        helm.sh/chart: dragnet-0.6.0
     spec:
       affinity:
         nodeAffinity:
@@ -218,8 +218,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator-webhook
   namespace: dragnet-system
 spec:
@@ -247,8 +247,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator-webhook-issuer
   namespace: dragnet-system
 spec:
@@ -263,8 +263,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-dataset-build
   namespace: blue
 spec:
@@ -306,8 +306,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-dataset-build
   namespace: red
 spec:
@@ -349,8 +349,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-default-deny
   namespace: blue
 spec:
@@ -371,8 +371,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-default-deny
   namespace: red
 spec:
@@ -393,8 +393,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-kv-server
   namespace: blue
 spec:
@@ -460,8 +460,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-kv-server
   namespace: red
 spec:
@@ -527,8 +527,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator
   namespace: dragnet-system
 spec:
@@ -593,8 +593,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator-default-deny
   namespace: dragnet-system
 spec:
@@ -615,8 +615,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator-test
   namespace: dragnet-system
 spec:
@@ -656,8 +656,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-orchestrator
   namespace: blue
 spec:
@@ -732,8 +732,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-orchestrator
   namespace: red
 spec:
@@ -808,8 +808,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-router
   namespace: blue
 spec:
@@ -885,8 +885,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-router
   namespace: red
 spec:
@@ -962,8 +962,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-scan-worker
   namespace: blue
 spec:
@@ -1030,8 +1030,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-scan-worker
   namespace: red
 spec:
@@ -1098,8 +1098,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-site-controller
   namespace: blue
 spec:
@@ -1157,8 +1157,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-site-controller
   namespace: red
 spec:
@@ -1216,8 +1216,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-site-web
   namespace: blue
 spec:
@@ -1280,8 +1280,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-site-web
   namespace: red
 spec:
@@ -1344,8 +1344,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-web
   namespace: blue
 spec:
@@ -1408,8 +1408,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-web
   namespace: red
 spec:
@@ -1472,8 +1472,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
     rbac.authorization.k8s.io/aggregate-to-view: 'true'
@@ -1511,8 +1511,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
   name: dragnet-operator-edit
@@ -1546,8 +1546,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
   name: dragnet-operator-admin
 rules:
@@ -1590,8 +1590,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator-site-connect
 rules:
 - apiGroups:
@@ -1624,8 +1624,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator
   namespace: blue
 rules:
@@ -1817,8 +1817,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator
   namespace: red
 rules:
@@ -2010,8 +2010,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator-own
   namespace: dragnet-system
 rules:
@@ -2066,8 +2066,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator
   namespace: blue
 roleRef:
@@ -2088,8 +2088,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator
   namespace: red
 roleRef:
@@ -2110,8 +2110,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator-own
   namespace: dragnet-system
 roleRef:
@@ -2133,8 +2133,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator
   namespace: dragnet-system
 ---
@@ -2202,8 +2202,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: dragnet-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: dragnet-0.6.0
   name: dragnet-operator
   namespace: dragnet-system
 spec:

@@ -15,7 +15,12 @@ pub async fn create(cluster: &Cluster, prepared: Prepared) -> Result<ReportSumma
     for corpus in &corpora {
         names::ensure_exists(cluster, None, Some(corpus)).await?;
     }
-    summary(Some(cluster.put_report(v1::PutReportRequest { key: Some(cluster.key(&name)), ..request }).await?))
+    // A name ends in the report's digest. Before that, release 0.5 included any title.
+    let same_title = cluster.reports().await?.into_iter().filter(|it| it.title == request.title);
+    let stored =
+        same_title.filter_map(|it| it.key).find(|it| it.name.rsplit('-').next() == name.as_str().rsplit('-').next());
+    let key = stored.or_else(|| Some(cluster.key(&name)));
+    summary(Some(cluster.put_report(v1::PutReportRequest { key, ..request }).await?))
 }
 
 /// Lists the tenant's reports, newest first.

@@ -9,8 +9,11 @@ use types::{Digest, Name, RulesetArtifact, UnitSource};
 use crate::{
     Error, NewReport, ReportIndicator,
     definition::{Definition, Entry},
-    generate, yara,
+    generate, token, yara,
 };
+
+/// Maximum length of the title within a report's name.
+const MAX_TITLE_BYTES: usize = 32;
 
 /// A valid report with its rules, for [`create`](crate::create).
 #[derive(Debug)]
@@ -57,10 +60,18 @@ pub fn prepare(report: NewReport) -> Result<Prepared, Error> {
     Ok(Prepared { name, corpora, request })
 }
 
-/// Derives the name from the content, so that a repeated request finds the same report.
+/// Derives the name from the content, so that a repeated request finds the same report. Viewers see the name,
+/// so it omits a title that quotes an indicator, as the default title of pasted text does.
 fn name_of(report: &NewReport) -> Name {
     let json = serde_json::to_vec(report).expect("strings always serialize to JSON");
-    let (title, digest) = (generate::words(&report.title, "-", 32), Digest::of(&json).to_string());
+    let all_words = format!("-{}", generate::words(&report.title, "-", usize::MAX));
+    let is_quoted = |indicator: &ReportIndicator| {
+        let text = token::searched_text(indicator.kind, indicator.name());
+        let words = generate::words(text.split('/').next().unwrap_or(text), "-", MAX_TITLE_BYTES);
+        !words.is_empty() && all_words.contains(&format!("-{words}"))
+    };
+    let title = if report.indicators.iter().any(is_quoted) { "" } else { &report.title };
+    let (title, digest) = (generate::words(title, "-", MAX_TITLE_BYTES), Digest::of(&json).to_string());
     let separator = if title.is_empty() { "" } else { "-" };
     Name::new(format!("report-{title}{separator}{}", &digest[..8])).expect("the name has only words and hyphens")
 }
@@ -156,5 +167,19 @@ mod tests {
         assert_eq!(name("счёт", "a.example").len(), "report-".len() + 8);
         assert_eq!(name(&"abc ".repeat(50), "a.example").len(), "report-".len() + 31 + 9);
         assert_ne!(name("a", "a.example"), name("a", "b.example"));
+    }
+
+    #[test]
+    fn name_omits_a_title_that_quotes_an_indicator() {
+        let hash = "ab".repeat(32);
+        for (title, kind, value) in [
+            ("moth.example", IndicatorKind::Domain, "moth.example"),
+            ("Notes on MOTH[.]example", IndicatorKind::Url, "https://moth.example/gate"),
+            ("203.0.113.77", IndicatorKind::Ipv4, "203.0.113.77"),
+            (hash.as_str(), IndicatorKind::Sha256, hash.as_str()),
+        ] {
+            let name = name_of(&NewReport { title: title.to_owned(), ..report(vec![indicator(kind, value)]) });
+            assert_eq!(name.as_str().len(), "report-".len() + 8, "{name}");
+        }
     }
 }

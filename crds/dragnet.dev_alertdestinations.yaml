@@ -318,6 +318,14 @@ spec:
             description: Observed state of an AlertDestination.
             nullable: true
             properties:
+              approvedCorpus:
+                description: Corpus whose objects an `s3-tags` destination is approved to tag.
+                nullable: true
+                type: string
+              approvedLocation:
+                description: URL of that corpus at the time of the approval. Another URL needs `dragnet alerts approve`.
+                nullable: true
+                type: string
               conditions:
                 default: []
                 description: Current conditions, each with a machine-readable reason and a human-readable message.

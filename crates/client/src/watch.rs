@@ -69,6 +69,7 @@ impl<'a> HuntWatch<'a> {
                 tenant: self.cluster.tenant().to_string(),
                 interval_ms: WATCH_INTERVAL_MS,
                 include_superseded: false,
+                as_viewer: false,
             };
             let time_limit = WATCH_RETRY_TIMEOUT
                 .saturating_sub(disconnected_at.get_or_insert_with(Instant::now).elapsed())

@@ -201,6 +201,12 @@ pub struct AlertDestinationStatus {
     /// Scheme, host and port of the receiver. The rest of its URL is never shown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub origin: Option<String>,
+    /// Corpus whose objects an `s3-tags` destination is approved to tag.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub approved_corpus: Option<String>,
+    /// URL of that corpus at the time of the approval. Another URL needs `dragnet alerts approve`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub approved_location: Option<String>,
     /// Numbers of alerts: `due = delivered + pending + heldBack + failed`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub receipt: Option<AlertReceipt>,

@@ -23,6 +23,7 @@ pub use proxy::{Proxy, ProxyArgs, ProxyError, Via};
 pub use retry_after::retry_after;
 pub use secrets::{
     DestinationSecrets, FeedCredentials, MAX_SECRET_BYTES, Secret, SecretsChange, SecretsError, UpdatedSecrets,
+    check_location,
 };
 pub use signature::{SigningKey, SigningKeyError, generate_signing_secret, signature_header};
 pub use url::Url;

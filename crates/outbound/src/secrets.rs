@@ -85,6 +85,22 @@ pub struct DestinationSecrets {
     credential: Credential,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     headers: BTreeMap<String, Secret>,
+    /// The corpus URL for which an admin has approved the access key. See [`check_location`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub location: Option<String>,
+}
+
+/// Checks that the [`approved`](DestinationSecrets::location) location, if any, is `url`. The error is a message for
+/// users.
+pub fn check_location(approved: Option<&str>, url: &str) -> Result<(), String> {
+    let Some(other) = approved.filter(|it| it.trim_end_matches('/') != url.trim_end_matches('/')) else {
+        return Ok(());
+    };
+    let other = if other.is_empty() { "an earlier corpus of the same name" } else { other };
+    Err(format!(
+        "its corpus is at {url}, but tagging was approved for {other}; an admin can approve the new location with \
+         `dragnet alerts approve`"
+    ))
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -159,8 +175,8 @@ impl DestinationSecrets {
         if headers.contains_key("authorization") {
             check_authorization_is_unused(change.format, &url)?;
         }
-        let origin = origin(&url);
-        Ok(UpdatedSecrets { origin, secrets: Self { url: Secret::new(url), credential, headers }, generated })
+        let (origin, location) = (origin(&url), stored.and_then(|stored| stored.location.clone()));
+        Ok(UpdatedSecrets { origin, secrets: Self { url: Secret::new(url), credential, headers, location }, generated })
     }
 
     /// Returns the whole URL, which is secret.

@@ -333,6 +333,8 @@ impl TenantClient {
             tenant: self.key.namespace.clone(),
             interval_ms: u64::try_from(interval.as_millis()).unwrap_or(u64::MAX),
             include_superseded: false,
+            // Viewers can read the status of resources.
+            as_viewer: true,
         };
         let watch = async |channel: Channel, request: tonic::Request<v1::WatchHuntsRequest>| {
             ScanClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).watch_hunts(request).await

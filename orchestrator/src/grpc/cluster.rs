@@ -12,6 +12,7 @@ use types::Tenant;
 
 use super::{
     bootstrap::{self, BootstrapCommand, waiting},
+    redact::Redactor,
     views,
 };
 use crate::{auth::admit, backup, cluster::transfer_leadership, maintenance::backup::AUDIT_CALL, node::Node};
@@ -27,7 +28,11 @@ pub(crate) struct Service(pub(crate) Arc<Node>);
 impl cluster_server::Cluster for Service {
     async fn status(&self, request: Request<v1::StatusRequest>) -> Result<Response<v1::StatusResponse>, Status> {
         let (caller, v1::StatusRequest { brief, tenant: _, without_digests }) = admit(request)?;
-        views::status(Arc::clone(&self.0), brief, without_digests, caller.tenant().cloned()).await.map(Response::new)
+        let mut status = views::status(Arc::clone(&self.0), brief, without_digests, caller.tenant().cloned()).await?;
+        if let Some(gaps) = &mut status.gaps {
+            Redactor::new(&caller).status(&self.0.replica.view.clone_state().1, caller.tenant(), gaps);
+        }
+        Ok(Response::new(status))
     }
 
     async fn found(&self, request: Request<v1::FoundRequest>) -> Result<Response<v1::RoleResponse>, Status> {

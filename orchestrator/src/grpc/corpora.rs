@@ -16,7 +16,10 @@ use tonic::{Code, Status};
 use tracing::Instrument as _;
 use types::{ArchivePatch, CorpusId, CorpusKey, CorpusPatch, CorpusSpec, EventSource, ReadBudget};
 
-use super::{alerts::tags, gate, views};
+use super::{
+    alerts::{location, tags},
+    gate, views,
+};
 use crate::{auth::Caller, node::Node};
 
 /// A caller's change to one corpus.
@@ -56,6 +59,9 @@ impl Change {
         let action = self.audit_action("Scan/PutCorpus");
         let command =
             self.node.approvals.put_corpus_command(&self.caller, &action, self.key.clone(), spec.clone()).await?;
+        if before.is_none() {
+            Box::pin(location::pin(&self.node, &self.key)).await?;
+        }
         let (id, created) = self.commit(command, action, before.as_ref(), &spec).await?;
         Ok(v1::PutCorpusResponse {
             id: id.0,
@@ -94,11 +100,12 @@ impl Change {
     /// Removes the corpus. Succeeds if it does not exist.
     pub(super) async fn delete(self) -> Result<v1::DeleteCorpusResponse, Status> {
         let Self { node, caller, key } = &self;
-        gate::ensure_writable(node, &key.tenant).await?;
-        if caller.role() == Some(Role::Analyst) && self.current_spec().await?.is_some_and(|spec| spec.is_gated()) {
-            return Err(Status::permission_denied("removing a corpus with gating rulesets requires the curator role"));
-        }
+        let before = self.current_spec().await?;
+        authorize_settings(caller, before.as_ref(), None)?;
         let command = node.approvals.delete_corpus_command(caller, key.clone()).await?;
+        if before.is_some() {
+            Box::pin(location::pin(node, key)).await?;
+        }
         let events = node.proposer.propose(command, Some(self.audit_action("Scan/DeleteCorpus"))).await?;
         let deleted = events.iter().any(|event| matches!(event, Event::CorpusDeleted { .. }));
         Ok(v1::DeleteCorpusResponse { deleted, suspended: node.approvals.affected_corpora(&events) })
@@ -134,16 +141,9 @@ impl Change {
         {
             self.node.replica.view.read(|state| self.authorize_queue(state, queue))?;
         }
+        authorize_settings(&self.caller, before, Some(&spec))?;
         if spec.read_budget != before.and_then(|before| before.read_budget) {
-            authorize_budget_change(&self.caller, before.and_then(|before| before.read_budget))?;
             log_versions.require_format(READ_BUDGET_FORMAT).await.map_err(|it| explain("set a read budget", it))?;
-        }
-        // Other settings also decide what is clean, such as the datasets.
-        let affects_verdicts = before != Some(&spec) && (spec.is_gated() || before.is_some_and(CorpusSpec::is_gated));
-        if affects_verdicts && self.caller.role() == Some(Role::Analyst) {
-            return Err(Status::permission_denied(
-                "choosing gating rulesets, or changing a corpus that has any, requires the curator role",
-            ));
         }
         if before.is_none() {
             self.node.replica.view.read(|state| tags::check_new_corpus(state, &self.caller, &self.key, &spec.url))?;
@@ -233,6 +233,21 @@ impl Change {
         let is_due = is_needed && self.node.replica.view.read(State::format) < FORMATS_RESCAN_FORMAT;
         (is_due && self.node.log_versions.is_readable(FORMATS_RESCAN_FORMAT).await).then_some(Command::EnableRecovery)
     }
+}
+
+/// Checks the settings that only curators may change. `None` is an absent corpus, so removing a corpus needs the same
+/// role as resetting its settings.
+fn authorize_settings(caller: &Caller, before: Option<&CorpusSpec>, after: Option<&CorpusSpec>) -> Result<(), Status> {
+    let [old_budget, new_budget] = [before, after].map(|spec| spec?.read_budget);
+    authorize_budget_change(caller, old_budget.filter(|_| old_budget != new_budget))?;
+    // Other settings also decide what is clean, such as the datasets.
+    let affects_verdicts = before != after && before.into_iter().chain(after).any(CorpusSpec::is_gated);
+    if affects_verdicts && caller.role() == Some(Role::Analyst) {
+        return Err(Status::permission_denied(
+            "choosing gating rulesets, or changing or removing a corpus that has any, requires the curator role",
+        ));
+    }
+    Ok(())
 }
 
 /// Checks that the caller may replace the read budget `before`. Otherwise an analyst could approve expensive rules.

@@ -24,6 +24,7 @@ mod outbound;
 mod policy;
 mod raft;
 mod receipts;
+mod redact;
 mod refusals;
 mod replaced_findings;
 mod reports;

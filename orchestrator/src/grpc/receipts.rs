@@ -25,6 +25,7 @@ use types::LeaseId;
 
 use super::{
     gate,
+    redact::Redactor,
     views::{self, HuntFilter, ResultId},
 };
 use crate::{auth::admit, node::Node};
@@ -71,7 +72,11 @@ impl receipts_server::Receipts for Service {
         }
         results.sort_unstable_by_key(|&(corpus, segment, ruleset)| (corpus, ruleset, segment));
         results.dedup();
-        let segments = Reader::new(self.0.storage.store.clone(), with_gaps).into_stream(state, results);
+        let segments = Reader::new(self.0.storage.store.clone(), with_gaps).into_stream(state.clone(), results);
+        let segments = segments.map(move |mut message| {
+            message.segment = message.segment.map(|segment| Redactor::new(&caller).exceptions(&state, segment));
+            message
+        });
         let first = v1::ReadExceptionsResponse { gaps_withheld, ..v1::ReadExceptionsResponse::default() };
         let messages = stream::iter([first]).chain(segments).map(Ok);
         // End with an error on shutdown, so that the client does not mistake a truncated list for a complete one.

@@ -15,6 +15,7 @@ use types::{CorpusId, Name, RulesetKey, RulesetVersion, Tenant};
 use super::{
     coverage, gate,
     outbound::{parse_key, writable_state},
+    redact::Redactor,
     scan,
 };
 use crate::{
@@ -75,11 +76,13 @@ impl rules_server::Rules for Service {
         &self,
         request: Request<v1::EstimateReadsRequest>,
     ) -> Result<Response<v1::EstimateReadsResponse>, Status> {
-        let (_, v1::EstimateReadsRequest { key, wait_ms }) = admit(request)?;
+        let (caller, v1::EstimateReadsRequest { key, wait_ms }) = admit(request)?;
         let key: RulesetKey = parse_key(key)?;
-        gate::read_snapshot(&self.0, key.tenant.0.as_str()).await?;
+        let (_, state) = gate::read_snapshot(&self.0, key.tenant.0.as_str()).await?;
         let wait = Duration::from_millis(wait_ms.min(MAX_ESTIMATE_WAIT_MS).into());
-        self.0.read_budgets.of(&key, wait).await.map(Response::new)
+        let mut reads = self.0.read_budgets.of(&key, wait).await?;
+        Redactor::new(&caller).reads(&state, &key, &mut reads);
+        Ok(Response::new(reads))
     }
 
     async fn approve_reads(

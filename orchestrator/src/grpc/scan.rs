@@ -14,7 +14,9 @@ use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 use types::{CorpusKey, CorpusPatch, CorpusSelection, Name, RulesetKey, RulesetVersion, Timestamp};
 
-use super::{corpora::Change, findings, findings_list, gate, replaced_findings, ruleset, segments, views};
+use super::{
+    corpora::Change, findings, findings_list, gate, redact::Redactor, replaced_findings, ruleset, segments, views,
+};
 use crate::{
     artifacts, audit,
     auth::{Caller, admit},
@@ -215,7 +217,7 @@ impl scan_server::Scan for Service {
         &self,
         request: Request<v1::ListHuntsRequest>,
     ) -> Result<Response<v1::ListHuntsResponse>, Status> {
-        let (_, v1::ListHuntsRequest { tenant, include_superseded }) = admit(request)?;
+        let (caller, v1::ListHuntsRequest { tenant, include_superseded }) = admit(request)?;
         let (index, state) = gate::read_snapshot(&self.0, &tenant).await?;
         let mut response = views::hunts(index, &state, &tenant, include_superseded);
         views::explain_waits(&state, self.0.replica.view.time(), &mut response.hunts);
@@ -223,6 +225,7 @@ impl scan_server::Scan for Service {
         views::flag_awaited_datasets(&state, &self.0.metrics.sessions, &mut response.hunts);
         self.0.read_budgets.explain(&mut response.hunts);
         self.0.metrics.sessions.progress.add_to(&state, &mut response.hunts);
+        Redactor::new(&caller).hunts(&state, &mut response.hunts);
         Ok(Response::new(response))
     }
 
@@ -230,7 +233,8 @@ impl scan_server::Scan for Service {
         &self,
         request: Request<v1::WatchHuntsRequest>,
     ) -> Result<Response<Self::WatchHuntsStream>, Status> {
-        let (_, v1::WatchHuntsRequest { tenant, interval_ms, include_superseded }) = admit(request)?;
+        let (caller, v1::WatchHuntsRequest { tenant, interval_ms, include_superseded, as_viewer }) = admit(request)?;
+        let redactor = if as_viewer { Redactor::VIEWER } else { Redactor::new(&caller) };
         gate::read_snapshot(&self.0, &tenant).await?;
         let interval = match interval_ms {
             0 => DEFAULT_WATCH_INTERVAL,
@@ -262,6 +266,7 @@ impl scan_server::Scan for Service {
                 views::flag_awaited_datasets(&state, &node.metrics.sessions, &mut hunts.hunts);
                 node.read_budgets.explain(&mut hunts.hunts);
                 let progress = node.metrics.sessions.progress.add_to(&state, &mut hunts.hunts);
+                redactor.hunts(&state, &mut hunts.hunts);
                 Some((Ok(hunts), (node, applied, Some(Unlogged { datasets_revision, progress }))))
             }
         });
@@ -302,11 +307,13 @@ impl scan_server::Scan for Service {
         &self,
         request: Request<v1::ListExceptionsRequest>,
     ) -> Result<Response<Self::ListExceptionsStream>, Status> {
-        let (_, v1::ListExceptionsRequest { tenant, ruleset, corpus }) = admit(request)?;
+        let (caller, v1::ListExceptionsRequest { tenant, ruleset, corpus }) = admit(request)?;
         let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
         let store = self.0.storage.store.clone();
         let ids = views::HuntFilter { tenant: &tenant, ruleset: &ruleset, corpus: &corpus }.with_exceptions(&state);
-        let segments = ids.into_iter().filter_map(move |id| views::exceptions(&state, store.url(), id, false));
+        let segments = ids.into_iter().filter_map(move |id| {
+            Some(Redactor::new(&caller).exceptions(&state, views::exceptions(&state, store.url(), id, false)?))
+        });
         Ok(Response::new(stream::iter(segments.map(Ok)).boxed()))
     }
 

@@ -77,8 +77,10 @@ struct TagSet {
 }
 
 impl<'a> Bucket<'a> {
-    /// Locates the corpus at `corpus_url` on the destination's server. The error is a message for users.
+    /// Locates the corpus at `corpus_url` on the destination's server, if that URL is approved. The error is a message
+    /// for users.
     pub(crate) fn new(endpoint: &'a Endpoint, corpus_url: &str) -> Result<Self, String> {
+        outbound::check_location(endpoint.secrets.location.as_deref(), corpus_url)?;
         let corpus = Url::parse(corpus_url).ok().filter(|url| url.scheme() == "s3");
         let corpus = corpus.ok_or("only a corpus with an s3:// URL can be tagged; use verdict events instead")?;
         let (id, secret) = endpoint.secrets.access_key().ok_or("the destination has no access key; set its secret")?;

@@ -106,6 +106,7 @@ impl Cluster {
                 mode: v1::PutMode::from(put.mode).into(),
                 headers: put.headers.map(secret_headers),
                 resume: put.resume,
+                approved_location: None,
             };
             let call = async |channel: Channel, request| AlertsClient::new(channel).put_destination(request).await;
             let v1::PutDestinationResponse { destination, created, changed, generated_secret } =

@@ -224,6 +224,24 @@ fn new_destination_withdraws_old_tags_and_shares_no_object_with_another() {
 
 #[test]
 #[ignore = "needs MinIO; run by `make e2e`"]
+fn corpus_that_is_added_elsewhere_is_tagged_only_after_a_new_approval() {
+    let Some(bucket) = &VersionedBucket::start_or_skip() else { return };
+    bucket.enable_versioning().unwrap();
+    let (fixture, _proxy) = start(bucket, "1", "--list-every 200ms");
+    fixture.ok(&add_command(bucket.address()));
+    let version = bucket.upload("other/a", "needle", "").unwrap();
+    fixture.ok("corpus remove files");
+    fixture.ok("corpus add files s3://incoming/other --gating-ruleset gate");
+    fixture.wait_receipt("tags", [0, 1, 0, 0]);
+    fixture.fails("alerts test tags", "approved for s3://incoming/in");
+    assert!(fixture.ok("status").contains("approved for s3://incoming/in"));
+    assert_eq!(tag(bucket, &version), None);
+    fixture.ok(&format!("alerts approve tags http://{}", bucket.address()));
+    wait_for_tag(bucket, &version, "matched");
+}
+
+#[test]
+#[ignore = "needs MinIO; run by `make e2e`"]
 fn clean_tag_is_withdrawn_although_its_version_id_was_lost() {
     let Some(bucket) = &VersionedBucket::start_or_skip() else { return };
     bucket.enable_versioning().unwrap();

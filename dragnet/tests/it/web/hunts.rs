@@ -58,6 +58,24 @@ fn only_a_curator_approves_held_rules_or_lifts_the_budget() {
 }
 
 #[test]
+fn analyst_cannot_remove_a_corpus_with_settings_of_a_curator() {
+    let web = Web::start();
+    let [analyst, curator] = ["analyst", "curator"].map(|role| web.login(role, Some("red")));
+    let dir = web.cluster.write_dir("samples", &[("clean.txt", "hay")]);
+    web.cluster.ok(&["approval", "add", dir.to_str().unwrap(), "--tenant", "red"]);
+    let add = || assert_eq!(analyst.put(CORPUS, &json!({"url": dir})).status, 201);
+    for setting in [json!({"read_budget": "10%"}), json!({"gating_rulesets": ["gate"]})] {
+        add();
+        curator.patch(CORPUS, &setting).ok();
+        assert!(analyst.delete(CORPUS).error(403).contains("requires the curator role"), "{setting}");
+        curator.delete(CORPUS);
+    }
+    add();
+    analyst.delete(CORPUS);
+    analyst.get(CORPUS).error(404);
+}
+
+#[test]
 fn hunt_is_managed_and_accounted_for_by_role_and_tenant() {
     let web = Web::start();
     let [viewer, analyst, curator] = ["viewer", "analyst", "curator"].map(|role| web.login(role, Some("red")));

@@ -46,3 +46,28 @@ fn analyst_reviews_opens_exports_activates_and_deletes_a_report() {
     eventually("the inbox is empty", || findings() == 0);
     analyst.get(&path).error(404);
 }
+
+#[test]
+fn viewer_sees_that_a_report_is_held_but_not_its_indicator() {
+    let web = Web::start();
+    let [viewer, analyst, curator] = ["viewer", "analyst", "curator"].map(|role| web.login(role, Some("red")));
+    super::hunts::start_hunt(&web, &curator);
+    curator.patch("/tenants/red/corpora/samples", &json!({"read_budget": "0"})).ok();
+    // Without a file name, the title is the first indicator.
+    let draft = analyst.upload(&format!("{REPORTS}/extract"), "embargoed[.]example.com").ok();
+    let report = analyst.post(REPORTS, &json!({"title": draft["title"], "indicators": draft["indicators"]})).ok();
+    let name = report["name"].as_str().unwrap();
+    analyst.post(&format!("{REPORTS}/{name}/activate"), &json!({})).ok();
+    let destination = json!({"format": "json", "url": "http://127.0.0.1:1", "filter": {"rules": ["*embargoed*"]}});
+    analyst.put("/tenants/red/destinations/siem", &destination).ok();
+
+    for path in ["attention", &format!("rulesets/{name}/reads"), "destinations"] {
+        let path = format!("/tenants/red/{path}");
+        eventually(&format!("{path} names the rule"), || analyst.get(&path).text().contains("embargoed"));
+        let text = viewer.get(&path).text();
+        assert!(text.contains("hidden_1") && !text.contains("embargoed"), "{text}");
+    }
+    let others = ["overview", "hunts", "rulesets"].map(|path| viewer.get(&format!("/tenants/red/{path}")).ok());
+    let text = json!([others, viewer.first_event("/tenants/red/hunts/events")]).to_string();
+    assert!(!text.contains("embargoed"), "{text}");
+}

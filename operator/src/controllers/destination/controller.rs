@@ -114,7 +114,10 @@ async fn sync(
         Err(problem) => problem.clone(),
     })?;
     let wanted = match secrets {
-        Ok(secrets) => request(spec, secrets, web_url.as_deref()),
+        Ok(secrets) => v1::PutDestinationRequest {
+            approved_location: resource.status.as_ref().and_then(|before| status::approved_location(before, spec)),
+            ..request(spec, secrets, web_url.as_deref())
+        },
         Err(problem) => {
             // Apply `spec.paused` even though the Secret cannot be read, because the cluster keeps delivering alerts
             // with the secrets that it stored earlier.

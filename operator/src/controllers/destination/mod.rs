@@ -6,7 +6,8 @@
 //! cluster's destination ──status──► receipt and conditions
 //! ```
 //!
-//! Only administrators may write these resources, so the operator approves each destination that it stores.
+//! Only administrators may write these resources, so the operator approves each destination that it stores. Others
+//! can replace a tagged corpus and remove the stored destination, so the status remembers the approved location.
 
 mod actions;
 mod controller;

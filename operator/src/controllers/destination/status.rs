@@ -55,6 +55,16 @@ pub(super) fn record(status: &mut AlertDestinationStatus, destination: &v1::Dest
     });
     status.origin = Some(destination.origin.clone());
     (status.orchestrator, status.site) = (target.orchestrator(), target.site());
+    if destination.approved_location.is_some() {
+        status.approved_corpus =
+            destination.settings.as_ref().and_then(|it| it.filter.as_ref()?.corpora.first().cloned());
+        status.approved_location.clone_from(&destination.approved_location);
+    }
+}
+
+/// Returns the recorded location of the approval, unless an administrator has since chosen another corpus.
+pub(super) fn approved_location(status: &AlertDestinationStatus, spec: &AlertDestinationSpec) -> Option<String> {
+    status.approved_location.clone().filter(|_| status.approved_corpus.as_ref() == spec.filter.corpora.first())
 }
 
 pub(super) fn condition_updates(synced: &Synced, name: &str, is_paused: bool) -> Vec<ConditionUpdate> {
@@ -102,8 +112,9 @@ fn delivery_problem(destination: &v1::Destination, name: &str) -> Option<Problem
     }
     match status.state() {
         DeliveryState::AwaitingApproval => {
+            let cause = if status.error.is_empty() { String::new() } else { format!(": {}", truncate(&status.error)) };
             let message =
-                format!("nothing is sent until an administrator runs `dragnet alerts approve {name} {origin}`");
+                format!("nothing is sent until an administrator runs `dragnet alerts approve {name} {origin}`{cause}");
             Some(Problem::new(reason::NOT_APPROVED, message))
         }
         DeliveryState::Retrying => {

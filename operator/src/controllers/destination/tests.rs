@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::{
     request::{Secrets, pause_request, request},
-    status::{Synced, check_headers, condition_updates, record},
+    status::{Synced, approved_location, check_headers, condition_updates, record},
 };
 use crate::{controllers::outbound::Problem, tenant_watch::Target, testing::argo};
 
@@ -86,6 +86,26 @@ fn status_has_the_receipt_and_the_origin() {
     let expected = AlertReceipt { due: 10, delivered: 4, pending: 3, held_back: 2, failed: 1, uncounted_results: 5 };
     assert_eq!(status.receipt, Some(expected));
     assert_eq!((status.origin.unwrap(), status.orchestrator.unwrap()), (destination.origin, "main".to_owned()));
+}
+
+#[test]
+fn approved_location_is_remembered_until_the_spec_names_another_corpus() {
+    let mut tagger = destination(DeliveryState::CaughtUp);
+    let filter = v1::AlertFilter { corpora: vec!["mail".to_owned()], ..Default::default() };
+    tagger.settings.as_mut().unwrap().filter = Some(filter);
+    tagger.approved_location = Some("s3://mail".to_owned());
+    let mut status = AlertDestinationStatus::default();
+    // A curator has replaced the stored destination with an unapproved one.
+    for stored in [tagger, destination(DeliveryState::AwaitingApproval)] {
+        record(&mut status, &stored, &Target::Orchestrator("main".to_owned()));
+    }
+    let locations = ["mail", "shop"].map(|corpus| {
+        let spec = json!({ "format": "s3-tags", "filter": { "corpora": [corpus] } });
+        approved_location(&status, &serde_json::from_value(spec).unwrap())
+    });
+    assert_eq!(locations, [Some("s3://mail".to_owned()), None]);
+    let refused = condition_updates(&synced(DeliveryState::AwaitingApproval, None), "tags", false);
+    assert!(refused[0].message.ends_with("`dragnet alerts approve tags https://siem.example`: HTTP 503"));
 }
 
 fn synced(state: DeliveryState, problem: Option<&'static str>) -> Synced {

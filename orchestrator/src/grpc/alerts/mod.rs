@@ -1,5 +1,6 @@
 //! The service that manages alert destinations. Delivery itself is in [`crate::alerts`].
 
+pub(super) mod location;
 mod put;
 pub(super) mod tags;
 mod view;
@@ -12,9 +13,11 @@ use scheduling::{AlertCommand, AuditAction, Command, Corpus, Destination, Event,
 use tonic::{Request, Response, Status};
 use types::{DestinationKey, DestinationSpec};
 
+use self::location::Binding;
 use super::{
     gate,
     outbound::{approves, lock_for_put, parse_key, parse_mode, sees_details, with_keyring, writable_state},
+    redact::Redactor,
 };
 use crate::{auth::admit, low_priority::run_blocking, node::Node, proposer::rejection_status, raft::clock};
 
@@ -29,6 +32,7 @@ impl alerts_server::Alerts for Service {
         let (caller, request) = admit(request)?;
         let (key, mode): (DestinationKey, _) = (parse_key(request.key.clone())?, parse_mode(request.mode)?);
         let (approve, resume) = (approves(&caller, request.request_approval), request.resume);
+        let remembered = request.approved_location.clone();
         let (_lock, state) = lock_for_put(&self.0, &key.tenant).await?;
         let stored = state.destination(&key);
         tags::authorize_change(&caller, stored)?;
@@ -37,7 +41,7 @@ impl alerts_server::Alerts for Service {
         }
         let (tenant, old) = (key.tenant.clone(), stored.map(|stored| stored.spec.clone()));
         let plan = with_keyring(&self.0, move |keys| put::plan(keys, &tenant, old.as_ref(), request, clock::wall()));
-        let put::Plan { spec, generated_secret } = plan.await?;
+        let put::Plan { mut spec, generated_secret } = plan.await?;
         let changed = stored.is_none_or(|stored| is_changed_by(stored, &spec, approve, resume));
         if changed && mode == v1::PutMode::Create && stored.is_some() {
             return Err(Status::already_exists(format!(
@@ -47,8 +51,11 @@ impl alerts_server::Alerts for Service {
         }
         // A destination can be paused while its server is down.
         let keeps_approval = stored.is_some_and(|it| it.is_approved() && spec.keeps_approval_of(&it.spec));
-        if changed && !(keeps_approval && stored.is_some_and(|it| it.spec.sealed == spec.sealed)) {
-            tags::check(&self.0, &key, &spec, approve || keeps_approval).await?;
+        if changed && spec.writes_tags() && !(keeps_approval && stored.is_some_and(|it| it.spec.sealed == spec.sealed))
+        {
+            let binding = location::after_put(&self.0.keyring, &state, &key, &spec, approve, remembered);
+            spec = location::seal(&self.0.keyring, &key, spec, binding.location)?;
+            tags::check(&self.0, &key, &spec, (approve || keeps_approval) && binding.refusal.is_none()).await?;
         }
         if changed {
             let command = AlertCommand::Put { key: key.clone(), spec: Box::new(spec), by: caller.user_name(), approve };
@@ -85,7 +92,10 @@ impl alerts_server::Alerts for Service {
             for (name, destination) in alerts.destinations().filter(|(_, it)| knows_s3_tags || !it.spec.writes_tags()) {
                 let key = DestinationKey { tenant: owner.clone(), name: name.clone() };
                 let status = self.0.alerts.status(&key);
-                destinations.push(view::destination(&key, destination, status, sees_details(&caller)));
+                let binding = Binding::of(&self.0.keyring, &state, &key, destination);
+                let mut shown = view::destination(&key, destination, status, binding, sees_details(&caller));
+                Redactor::new(&caller).destination(&state, owner, &mut shown);
+                destinations.push(shown);
             }
         }
         Ok(Response::new(v1::ListDestinationsResponse { destinations }))
@@ -96,15 +106,25 @@ impl alerts_server::Alerts for Service {
         request: Request<v1::ApproveDestinationRequest>,
     ) -> Result<Response<v1::ApproveDestinationResponse>, Status> {
         let (caller, v1::ApproveDestinationRequest { key, origin }) = admit(request)?;
-        let key = parse_key(key)?;
-        let stored = self.stored(&key).await?;
+        let key: DestinationKey = parse_key(key)?;
+        let _lock = self.0.outbound_writes.lock().await;
+        let state = writable_state(&self.0, &key.tenant).await?;
+        let stored = state.destination(&key).cloned().ok_or_else(unknown)?;
         // The state machine checks the origin too, but only after the command is in the log. Check it here first, in
         // case the caller passed the full, secret URL by mistake.
         if stored.spec.origin != origin {
             return Err(rejection_status(&Rejection::ApprovalMismatch { current: stored.spec.origin }));
         }
-        if !stored.is_approved() {
-            tags::check(&self.0, &key, &stored.spec, true).await?;
+        let is_due = !stored.is_approved() || Binding::of(&self.0.keyring, &state, &key, &stored).refusal.is_some();
+        if is_due && stored.spec.writes_tags() {
+            let url = location::url(tags::corpus(&state, &key, &stored.spec));
+            let action = about(&caller, "Alerts/ApproveDestination", &key);
+            let action = action.with_change(format!("approved {origin} for {url}"));
+            let spec = Box::new(location::seal(&self.0.keyring, &key, stored.spec, Some(url))?);
+            tags::check(&self.0, &key, &spec, true).await?;
+            let command = AlertCommand::Put { key: key.clone(), spec, by: caller.user_name(), approve: true };
+            Box::pin(self.0.proposer.propose(Command::Alerts(command), Some(action))).await?;
+        } else if is_due {
             let command = AlertCommand::Approve { key: key.clone(), origin, by: caller.user_name() };
             self.propose(&caller, "Alerts/ApproveDestination", command).await?;
         }
@@ -161,10 +181,11 @@ impl Service {
 
     /// Reads back a destination that was just written, for the response.
     fn current(&self, key: &DestinationKey) -> Result<v1::Destination, Status> {
-        let destination = self.0.replica.view.read(|state| state.destination(key).cloned());
+        let (_, state) = self.0.replica.view.clone_state();
         let destination =
-            destination.ok_or_else(|| Status::unavailable("the destination was just removed or moved"))?;
-        Ok(view::destination(key, &destination, self.0.alerts.status(key), true))
+            state.destination(key).ok_or_else(|| Status::unavailable("the destination was just removed or moved"))?;
+        let binding = Binding::of(&self.0.keyring, &state, key, destination);
+        Ok(view::destination(key, destination, self.0.alerts.status(key), binding, true))
     }
 
     async fn propose(&self, caller: &Caller, call: &str, command: AlertCommand) -> Result<Vec<Event>, Status> {
@@ -206,7 +227,7 @@ mod tests {
         state.apply(Stamp { index: 2, at: Timestamp(7), first_slot: 0 }, Command::Alerts(mark));
         let gone = state.destination(&key).unwrap();
 
-        let shown = view::destination(&key, gone, ::alerts::Status::default(), false);
+        let shown = view::destination(&key, gone, ::alerts::Status::default(), Binding::default(), false);
         let status = shown.status.unwrap();
         assert_eq!((status.state(), status.gone_at_ms), (v1::DeliveryState::Paused, Some(7)));
         assert_eq!((status.error.as_str(), shown.settings.unwrap().paused), (::alerts::GONE_MESSAGE, false));

@@ -2,7 +2,7 @@
 
 use admission::Caller;
 use auth::identity::Role;
-use scheduling::{Destination, State};
+use scheduling::{Corpus, Destination, State};
 use tonic::Status;
 use types::{CorpusKey, DestinationKey, DestinationSpec};
 
@@ -34,16 +34,25 @@ pub(super) async fn check(
     }
 }
 
-/// Checks a new corpus against the approved destinations that tagged a removed corpus of the same name. Their approval
-/// was for that corpus's URL.
+/// Returns the corpus that a destination tags, if it exists.
+pub(super) fn corpus<'s>(state: &'s State, key: &DestinationKey, spec: &DestinationSpec) -> Option<&'s Corpus> {
+    state.corpus(state.corpus_id(&CorpusKey { tenant: key.tenant.clone(), name: spec.tagged_corpus()?.clone() })?)
+}
+
+/// Returns the approved destinations that tag a corpus of this name.
+pub(super) fn taggers<'s>(state: &'s State, corpus: &CorpusKey) -> Vec<(DestinationKey, &'s Destination)> {
+    let approved = state.destinations().filter(|(key, it)| key.tenant == corpus.tenant && it.is_approved());
+    approved.filter(|(_, it)| it.spec.tagged_corpus() == Some(&corpus.name)).collect()
+}
+
+/// Checks a new corpus against the approved destinations that tagged a removed corpus of the same name.
 pub(in crate::grpc) fn check_new_corpus(
     state: &State,
     caller: &Caller,
     corpus: &CorpusKey,
     url: &str,
 ) -> Result<(), Status> {
-    let approved = state.destinations().filter(|(key, it)| key.tenant == corpus.tenant && it.is_approved());
-    for (key, destination) in approved.filter(|(_, it)| it.spec.tagged_corpus() == Some(&corpus.name)) {
+    for (key, destination) in taggers(state, corpus) {
         if caller.role().is_some_and(|role| role != Role::Admin) {
             return Err(Status::permission_denied(format!(
                 "destination {} would tag the objects of corpus {}, so adding it requires the admin role; choose \
@@ -68,10 +77,8 @@ fn overlap(CorpusKey { name, .. }: &CorpusKey) -> Status {
 /// Returns whether another approved destination, of any tenant, tags objects under `url` on the same server.
 fn is_tagged(state: &State, key: &DestinationKey, spec: &DestinationSpec, url: &str) -> bool {
     let prefix = |url: &str| format!("{}/", url.trim_end_matches('/'));
-    let tagged_prefix = |(key, other): (DestinationKey, &Destination)| {
-        let corpus = CorpusKey { tenant: key.tenant, name: other.spec.tagged_corpus()?.clone() };
-        Some(prefix(&state.corpus(state.corpus_id(&corpus)?)?.spec.url))
-    };
+    let tagged_prefix =
+        |(key, other): (DestinationKey, &Destination)| Some(prefix(&corpus(state, &key, &other.spec)?.spec.url));
     let own = prefix(url);
     let others =
         state.destinations().filter(|(it, other)| it != key && other.is_approved() && other.spec.origin == spec.origin);

@@ -4,6 +4,7 @@ use protocol::v1;
 use scheduling::Destination;
 use types::DestinationKey;
 
+use super::location::Binding;
 use crate::grpc::outbound::approval;
 
 /// The text shown to the viewer role in place of a delivery error. The real error includes the receiver's response,
@@ -14,6 +15,7 @@ pub(super) fn destination(
     key: &DestinationKey,
     destination: &Destination,
     status: alerts::Status,
+    Binding { location, refusal }: Binding,
     with_details: bool,
 ) -> v1::Destination {
     let receipt = v1::DestinationReceipt {
@@ -29,16 +31,22 @@ pub(super) fn destination(
         settings: Some((&destination.spec).into()),
         origin: destination.spec.origin.clone(),
         header_names: destination.spec.header_names.clone(),
-        approval: destination.approval.as_ref().map(approval),
+        approval: destination.approval.as_ref().filter(|_| refusal.is_none()).map(approval),
+        approved_location: location,
         receipt: Some(receipt),
-        status: Some(delivery_status(destination, status, with_details)),
+        status: Some(delivery_status(destination, status, refusal, with_details)),
     }
 }
 
-fn delivery_status(destination: &Destination, status: alerts::Status, with_details: bool) -> v1::DeliveryStatus {
-    let failure = status.failure.filter(|_| destination.is_active());
+fn delivery_status(
+    destination: &Destination,
+    status: alerts::Status,
+    refusal: Option<String>,
+    with_details: bool,
+) -> v1::DeliveryStatus {
+    let failure = status.failure.filter(|_| destination.is_active() && refusal.is_none());
     let state = match &failure {
-        _ if !destination.is_approved() => v1::DeliveryState::AwaitingApproval,
+        _ if !destination.is_approved() || refusal.is_some() => v1::DeliveryState::AwaitingApproval,
         _ if destination.spec.paused || destination.gone_at.is_some() => v1::DeliveryState::Paused,
         Some(_) => v1::DeliveryState::Retrying,
         None if status.pending > 0 || status.uncounted_entries > 0 => v1::DeliveryState::Delivering,
@@ -51,7 +59,7 @@ fn delivery_status(destination: &Destination, status: alerts::Status, with_detai
         state: state.into(),
         failing_since_ms: failure.as_ref().map(|failure| failure.since.0),
         next_attempt_at_ms: failure.as_ref().map(|failure| failure.retry_at.0),
-        error: failure.map(|failure| shown(failure.message)).or(gone).unwrap_or_default(),
+        error: failure.map(|failure| shown(failure.message)).or(refusal).or(gone).unwrap_or_default(),
         last_delivered_at_ms: status.last_success.max(destination.last_delivered_at).map(|at| at.0),
         oldest_pending_at_ms: status.oldest_pending.map(|at| at.0),
         last_loss: status.last_loss.map(shown).unwrap_or_default(),

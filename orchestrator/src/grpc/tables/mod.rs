@@ -18,6 +18,7 @@ use tonic::{Request, Response, Status};
 
 use super::{
     gate, kept_findings,
+    redact::Redactor,
     views::{self, HuntFilter},
 };
 use crate::{auth::admit, node::Node};
@@ -83,7 +84,8 @@ impl tables_server::Tables for Service {
                 tables: TABLES.iter().map(rows::Table::to_wire).collect(),
             };
             let leader = node.replica.leader().map_or(0, |(id, _)| id);
-            let source = Source { tenant: &tenant, state: &state, members: node.replica.members(), leader };
+            let redactor = Redactor::new(&caller);
+            let source = Source { tenant: &tenant, state: &state, members: node.replica.members(), leader, redactor };
             let all = HuntFilter { tenant: &tenant, ruleset: "", corpus: "" };
             let findings_in = findings.then(|| all.storage_url(&state, node.storage.store.url(), knows_stored_version));
             let kept =

@@ -12,6 +12,7 @@ use types::{CorpusId, CorpusSelection, Name};
 
 use super::super::{
     gate::is_listed,
+    redact::Redactor,
     views::{held_files, units_dropped},
 };
 use crate::cluster::Member;
@@ -24,6 +25,7 @@ pub(super) struct Source<'a> {
     pub(super) members: Vec<Member>,
     /// ID of the leader, or 0 if unknown.
     pub(super) leader: u64,
+    pub(super) redactor: Redactor,
 }
 
 /// Callback that receives a row. Returns `Break` to stop.
@@ -471,8 +473,10 @@ fn sessions(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
 fn exceptions(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
     for (corpus_id, corpus) in source.corpora() {
         for (ruleset, coverage) in source.state.coverage_of(corpus_id) {
-            let Some(ruleset) = source.state.ruleset(ruleset) else { continue };
+            let Some(ruleset) = source.state.ruleset(ruleset).filter(|it| !it.is_hidden()) else { continue };
             for (segment, files) in coverage.excepted() {
+                let error = coverage.abandon_reason(segment);
+                let error = error.map(|error| source.redactor.error(source.state, &ruleset.key, error));
                 for (file, exception) in files {
                     let reason = coverage.reasons_of(segment).and_then(|reasons| reasons.get(*file));
                     let archive = coverage.archives_of(segment).and_then(|archives| archives.listed.get(file));
@@ -485,7 +489,7 @@ fn exceptions(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
                         integer(segment.0),
                         integer(file.0),
                         text(exception),
-                        or_null(reason.or(coverage.abandon_reason(segment)), text),
+                        or_null(reason.or(error), text),
                         or_null(corpus.segment(segment), |segment| text(segment.manifest)),
                         or_null(problems, |problems| text(json!(problems))),
                     ])?;

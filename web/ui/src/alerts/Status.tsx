@@ -47,6 +47,7 @@ export function DeliveryNotices({ destination }: { destination: Destination }) {
       {!approval && (
         <Notice tone="warning" action={approve}>
           Nothing is sent until an admin approves this destination. Its alerts stay pending.
+          {status.error && <div>{describe(status.error)}</div>}
         </Notice>
       )}
       {paused && !status.gone_at && <Notice>Delivery is paused. Alerts stay pending until it is resumed.</Notice>}
@@ -56,7 +57,7 @@ export function DeliveryNotices({ destination }: { destination: Destination }) {
           destination is resumed or gets a new URL.
         </Notice>
       )}
-      {status.error && !status.gone_at && (
+      {approval && status.error && !status.gone_at && (
         <Notice tone="danger" title="The last attempt failed">
           {describe(status.error)}
           {status.next_attempt_at && (

@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::{cluster::eventually, corpus_fixture::CorpusFixture};
+use crate::{
+    cluster::{eventually, stdout},
+    corpus_fixture::CorpusFixture,
+};
 
 const CHEAP: &str = r#"rule cheap { strings: $a = "needle" condition: $a }"#;
 const WEAK: &str = "rule weak { condition: true }";
@@ -94,6 +97,45 @@ fn held_rules_run_on_new_files_and_equal_a_full_scan_after_approval() {
     assert_eq!((count_findings(&fixture), findings(&fixture, "team")), (json!(12), findings(&fixture, "full")));
     assert!(fixture.ok(&["audit"]).contains("Rules/ApproveReads"));
     assert!(fixture.fails(&["rules", "approve", "team"]).contains("no rules are waiting"));
+}
+
+#[test]
+fn partly_applied_update_ends_no_finding_until_the_rest_has_run_or_is_rejected() {
+    let fixture = CorpusFixture::start();
+    write_files(&fixture);
+    let _worker = fixture.worker("worker-a");
+    fixture.write("team.yar", CHEAP);
+    fixture.ok(&["rules", "push", "team.yar"]);
+    fixture.ok(&["corpus", "add", "files", "files", "--list-every", "100ms", "--index", "--gating-ruleset", "team"]);
+    fixture.catch_up();
+    eventually("the index is built", || fixture.corpus()["indexed_segments"] == 1);
+    fixture.ok(&["corpus", "set", "files", "--read-budget", "50%"]);
+    let open_rules = |verdict: &str| {
+        let verdict = format!(r#""verdict":"{verdict}""#);
+        eventually(&verdict, || stdout(&fixture.run(&["verdict", "files", "match", "--json"])).contains(&verdict));
+        let files = fixture.objects(&["findings", "--open"]);
+        Vec::from_iter(files.iter().flat_map(|it| it["rules"].as_array().unwrap()).map(|it| it["identifier"].clone()))
+    };
+    let expensive =
+        |name: &str| format!("rule {name} {{ condition: uint8(filesize - 1) + uint8(filesize - 2) == 209 }}");
+
+    // The held rule takes over from one that is first narrowed, and then removed.
+    for old in [CHEAP.replace("needle", "thread"), String::new()] {
+        push(&fixture, &[&old, &expensive("renamed")]);
+        assert!(fixture.fails(&WATCH).contains("1 rule (renamed) held"));
+        assert_eq!(open_rules("matched"), ["cheap"]);
+    }
+    fixture.ok(&["rules", "approve", "team"]);
+    fixture.catch_up();
+    assert_eq!(open_rules("matched"), ["renamed"]);
+
+    push(&fixture, &[&CHEAP.replace("needle", "thread"), &expensive("rejected")]);
+    assert!(fixture.fails(&WATCH).contains("1 rule (rejected) held"));
+    assert_eq!(open_rules("matched"), ["renamed"]);
+    fixture.ok(&["rules", "disable", "team", "rejected", "--reason", "too expensive"]);
+    fixture.catch_up();
+    assert!(open_rules("clean").is_empty());
+    assert_eq!(fixture.objects(&["receipt", "team"])[0]["scanned_bytes"], 0, "kept findings cause no full scan");
 }
 
 #[test]

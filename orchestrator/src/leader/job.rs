@@ -167,6 +167,8 @@ fn scan_target(state: &State, corpus: CorpusId, segment: SegmentOrdinal, target:
         ruleset: Some((&ruleset.key).into()),
         from,
         from_before_enabling,
+        is_partial: disabled != ruleset.disabled_rules(target.to),
+        was_partial: coverage.lacks_rules(segment),
         disabled: v1::RuleRef::entries_of(&disabled),
         disabled_before: v1::RuleRef::entries_of(&disabled_before),
         to: version_ref(ruleset, target.to),

@@ -289,10 +289,10 @@ impl Inputs {
     /// Returns whether every rule unit named in the earlier results, `prior`, belongs to the previous ruleset version.
     ///
     /// Results from an older release can name unknown units, because that release may have split the rules differently
-    /// or accepted units that did not match the rule sources. Files without a previous result and disabled rules are
-    /// not checked, because their findings can come from any earlier version.
+    /// or accepted units that did not match the rule sources. Partial results, files without a result and disabled
+    /// rules are not checked, because their findings can come from any earlier version.
     pub async fn has_all_units(&self, target: &Target, prior: &Prior) -> Result<bool, Error> {
-        let Some(from) = target.from.filter(|_| target.prior.is_some()) else { return Ok(true) };
+        let Some(from) = target.from.filter(|_| target.prior.is_some() && !target.was_partial) else { return Ok(true) };
         let lacks_result = |file| target.excepted.contains(&file) || target.kept.contains_key(&file);
         let artifact = self.artifact(target, from.digest).await?;
         let has_unit = |unit: Digest| artifact.units.binary_search_by_key(&unit, |unit| unit.digest).is_ok();
@@ -396,6 +396,8 @@ mod tests {
             kept: [].into(),
             archives: types::SegmentArchives::default(),
             disabled: rules::Disabled::default(),
+            is_partial: false,
+            was_partial: false,
         }
     }
 

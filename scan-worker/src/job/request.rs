@@ -79,6 +79,10 @@ pub struct Target {
     /// The segment's archive statistics from the previous version.
     pub archives: SegmentArchives,
     pub disabled: rules::Disabled,
+    /// Whether a read plan withholds some rules of `to` from this scan.
+    pub is_partial: bool,
+    /// As `is_partial`, for the scan that wrote the `prior` findings.
+    pub was_partial: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -171,6 +175,8 @@ impl Target {
             disabled,
             disabled_before,
             from_before_enabling,
+            is_partial,
+            was_partial,
         } = target;
         let prior = prior.map(|v1::FindingsRef { version, lease }| {
             let lease = lease.ok_or_else(ConvertError::missing("prior.lease"))?;
@@ -187,6 +193,8 @@ impl Target {
             excepted: excepted.into_iter().map(FileOrdinal).collect(),
             kept: kept.iter().map(<(FileOrdinal, Exception)>::try_from).collect::<Result<_, _>>()?,
             archives: archives.unwrap_or_default().try_into()?,
+            is_partial,
+            was_partial,
             disabled: rules::Disabled {
                 from: disabled_before.into_iter().collect(),
                 to: disabled.into_iter().collect(),

@@ -1,7 +1,7 @@
 //! Decides which findings of the previous result stay in the new one.
 //!
 //! Findings are evidence. A scan removes one only if it read the same content and the rule no longer matches, or if the
-//! rule was removed while the file still exists.
+//! rule was removed while the file still exists. While a read plan withholds rules, no change of the rules removes one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -92,7 +92,8 @@ impl Rescan<'_> {
     fn keeps(&self, row: &Finding) -> bool {
         let file = FileOrdinal(row.file);
         let is_other_content = self.segment.hashes.get(file).is_some_and(|sha256| sha256 != row.sha256);
-        if is_other_content || self.segment.gone.contains(&file) || self.is_disabled(row) {
+        let awaits_withheld_rules = self.target.is_partial && self.current_unit(row) != Some(row.unit);
+        if is_other_content || awaits_withheld_rules || self.segment.gone.contains(&file) || self.is_disabled(row) {
             return true;
         }
         let is_reused = is_reusable(self.target, &self.parts.delta, row.unit, row.file);

@@ -44,6 +44,8 @@ impl Draft {
             kept: [].into(),
             archives: SegmentArchives::default(),
             disabled: rules::Disabled::default(),
+            is_partial: false,
+            was_partial: false,
         };
         Self { target, part: Arc::new(AnalyzedRules { draft_costs: Some(DraftCosts::default()), ..part }) }
     }

@@ -47,6 +47,8 @@ fn target(excepted: &[u32]) -> Target {
         kept: BTreeMap::new(),
         archives: SegmentArchives::default(),
         disabled: rules::Disabled::default(),
+        is_partial: false,
+        was_partial: false,
     }
 }
 

@@ -4,7 +4,7 @@
 //! first push omits these *unselective* rules: new rules that would read more than a small share of the indexed bytes
 //! (see `MAX_SHARES`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rules::{Statement, StatementKind};
 use types::{RulesetArtifact, RulesetSource};
@@ -41,8 +41,8 @@ fn unselective_rules(test: &RuleTest, max_share: f64) -> BTreeSet<(&str, &str)> 
 
 /// Returns `full` without the `unselective` rules, or `None` if that removes nothing or leaves no new rule.
 ///
-/// Rules whose names appear in the `current` version always stay, so that their findings do not disappear until the
-/// second push.
+/// A deferred rule may replace another, so the result has every unit of the `current` version and ends no finding. A
+/// source in which rules change, or to or from which they move, therefore stays as it is until the second push.
 ///
 /// Global rules and dependencies of the remaining rules also stay, so that those rules keep their meaning and their
 /// grouping into units.
@@ -51,6 +51,9 @@ fn without(
     current: Option<&RulesetArtifact>,
     unselective: &BTreeSet<(&str, &str)>,
 ) -> Option<SelectiveVersion> {
+    if current.is_some_and(|current| current.engine != full.engine) {
+        return None;
+    }
     let existing = current.iter().flat_map(|current| &current.sources).flat_map(|it| rules::rule_names(&it.text));
     let existing: BTreeSet<String> = existing.collect();
     // Rules are identified by their text, because each source that includes a shared file has a copy of its rules.
@@ -61,10 +64,35 @@ fn without(
         removable.extend(statements.filter(|it| it.rule().is_some_and(is_removable)).map(|it| it.text));
     }
     let mut deferred = BTreeSet::new();
-    let sources = full.sources.iter().map(|source| remove(source, &removable, &mut deferred)).collect();
-    let artifact = rules::recompute_units(RulesetArtifact { sources, ..full.clone() });
+    let mut sources: BTreeMap<_, _> =
+        full.sources.iter().map(|it| (it.namespace.as_str(), remove(it, &removable, &mut deferred))).collect();
+    let (removes_rules, mut first) = (!deferred.is_empty(), full.clone());
+    if let Some(current) = current {
+        let (mut frozen, ended): (BTreeSet<_>, BTreeSet<_>) = rules_not_in(current, full).unzip();
+        frozen.extend(rules_not_in(full, current).filter(|(_, rule)| ended.contains(rule)).map(|(source, _)| source));
+        sources.retain(|namespace, _| !frozen.contains(namespace));
+        let kept = current.sources.iter().filter(|it| frozen.contains(it.namespace.as_str()));
+        sources.extend(kept.map(|it| (it.namespace.as_str(), it.clone())));
+        first.units.extend(current.units.iter().cloned());
+        let waiting = rules_not_in(full, current).filter(|(namespace, _)| frozen.contains(namespace));
+        deferred.extend(waiting.map(|(_, rule)| rule.to_owned()));
+    }
+    first.extensions.retain(|namespace, _| sources.contains_key(namespace.as_str()));
+    let artifact = rules::recompute_units(RulesetArtifact { sources: sources.into_values().collect(), ..first });
     let adds_rules = rules::program(&artifact, current).units.iter().any(|unit| !unit.is_private);
-    (adds_rules && !deferred.is_empty()).then_some(SelectiveVersion { artifact, deferred })
+    (adds_rules && removes_rules).then_some(SelectiveVersion { artifact, deferred })
+}
+
+/// Returns the namespace and name of each rule of `artifact` whose unit `other` lacks.
+fn rules_not_in<'a>(
+    artifact: &'a RulesetArtifact,
+    other: &RulesetArtifact,
+) -> impl Iterator<Item = (&'a str, &'a str)> {
+    let own =
+        artifact.units.iter().filter(|unit| other.units.binary_search_by_key(&unit.digest, |it| it.digest).is_err());
+    own.flat_map(|unit| {
+        unit.rules.iter().map(|rule| (artifact.sources[unit.source as usize].namespace.as_str(), rule.as_str()))
+    })
 }
 
 fn remove(source: &RulesetSource, removable: &BTreeSet<&str>, deferred: &mut BTreeSet<String>) -> RulesetSource {
@@ -128,10 +156,24 @@ mod tests {
         let weak = "rule weak1 { condition: true } rule weak2 { condition: weak1 }";
         let both = format!("{weak} {SHARP}");
         assert_eq!(deferred(&both, None).unwrap(), ["weak1", "weak2"]);
-        assert_eq!(deferred(&both, Some("rule weak1 { condition: false }")).unwrap(), ["weak2"]);
+        assert_eq!(deferred(&both, Some("rule weak1 { condition: true }")).unwrap(), ["weak2"]);
         assert_eq!(deferred(&format!("{both} rule user {{ condition: weak1 }}"), None).unwrap(), ["weak2"]);
         assert_eq!(deferred(&format!("{both} rule user {{ condition: any of (weak*) }}"), None), None);
         assert_eq!(deferred(&format!("global rule weak1 {{ condition: true }} {SHARP}"), None), None);
+    }
+
+    #[test]
+    fn first_version_ends_no_finding() {
+        let split = |files: &[(&str, &str)]| {
+            let source =
+                |(name, text): &(&str, &str)| RulesetSource { namespace: (*name).into(), text: (*text).into() };
+            rules::split(files.iter().map(source).collect())
+        };
+        let (old, moved) = (("n", "rule old { condition: true }"), "rule moved { condition: true }");
+        let full = split(&[("n", "rule renamed { condition: true }"), ("to", moved), ("new", SHARP)]);
+        let first = without(&full, Some(&split(&[old, ("from", moved)])), &[("n", "renamed")].into()).unwrap();
+        assert_eq!(first.artifact, split(&[old, ("from", moved), ("new", SHARP)]));
+        assert_eq!(Vec::from_iter(first.deferred), ["moved", "renamed"]);
     }
 
     #[test]

@@ -42,7 +42,6 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
 
     ctx.reinstall_on_close();
     ctx.installation().install(&release.join("charts"), &image, &[])?;
-    allow_owner_changes(ctx)?;
     upload_container(ctx)?;
     let hunt = hunt::start(ctx, &Size { members: 3, workers: 2, files: 1000, kilobytes: 8 })?;
     let hunt = Hunt { files: hunt.files + 1, marked: hunt.marked + 1 };
@@ -82,22 +81,6 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     check_receipts(&ctx.dragnet(&["receipt", "marks"])?, hunt.files)
 }
 
-/// Lets the operator change the owners of its Secret in the namespace. The test cluster requires `delete` for that, as
-/// OpenShift does, and the chart of 0.4 does not grant it.
-fn allow_owner_changes(ctx: &TestContext<'_>) -> Result<()> {
-    let (kubectl, name) = (ctx.kubectl(), "owner-changes");
-    kubectl.run(&[
-        "create",
-        "role",
-        name,
-        "--verb=delete",
-        "--resource=secrets",
-        "--resource-name=dragnet-identities",
-    ])?;
-    let account = "--serviceaccount=dragnet-system:dragnet-operator";
-    kubectl.run(&["create", "rolebinding", name, "--role", name, account]).map(drop)
-}
-
 /// Adds [`CONTAINER`] to the files of the first corpus.
 fn upload_container(ctx: &TestContext<'_>) -> Result<()> {
     let dir = tempfile::tempdir()?;
@@ -120,7 +103,6 @@ fn create_others<'w>(ctx: &mut TestContext<'w>) -> Result<TestContext<'w>> {
     ctx.delete_on_close(&namespace);
     let others = ctx.in_namespace(&namespace);
     ctx.installation().kubectl().apply(&restricted_namespace(&namespace))?;
-    allow_owner_changes(&others)?;
     others.apply(&credentials())?;
     for name in OTHERS {
         let other = orchestrator(&namespace, 1, "").replace("name: main", &format!("name: {name}"));

@@ -53,6 +53,7 @@ pub enum AttentionKind {
     HeldFeed,
     HeldRules,
     FailingFeed,
+    BrokenRules,
     DestinationApproval,
     FeedApproval,
     FailedListing,
@@ -104,7 +105,7 @@ fn of_destination(destination: &Destination) -> Option<AttentionItem> {
     Some(AttentionItem { count: Some(receipt.pending), ..item })
 }
 
-/// Returns up to 2 items, because polls can fail while a revision is held.
+/// Returns up to 3 items, because polls can fail while a revision is held.
 fn of_feed(feed: &Feed) -> Vec<AttentionItem> {
     let name = feed.ruleset.as_str();
     let item = |kind, problem: String| AttentionItem::new(kind, name, format!("feed {name} {problem}"));
@@ -117,11 +118,14 @@ fn of_feed(feed: &Feed) -> Vec<AttentionItem> {
         }
         FeedState::Pending | FeedState::Current | FeedState::Held | FeedState::Rejected => None,
     };
+    let meanwhile = if feed.applied.is_some() { "; its rules run in their last valid form" } else { "" };
     let blocked = feed.blocked.as_ref().map(|blocked| match blocked.is_held {
         true => item(AttentionKind::HeldFeed, with_cause("holds an update", Some(&blocked.reason))),
-        false => item(AttentionKind::FailingFeed, with_cause("rejected an update", Some(&blocked.reason))),
+        false => item(AttentionKind::FailingFeed, with_cause("rejected an update", Some(&blocked.reason)) + meanwhile),
     });
-    blocked.into_iter().chain(failing).collect()
+    let broken = feed.applied.as_ref().and_then(|applied| applied.report.as_ref()?.last_valid());
+    let broken = broken.map(|it| AttentionItem::new(AttentionKind::BrokenRules, name, format!("in feed {name}, {it}")));
+    blocked.into_iter().chain(failing).chain(broken).collect()
 }
 
 fn of_corpus(corpus: &v1::Corpus) -> Option<AttentionItem> {

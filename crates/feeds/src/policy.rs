@@ -32,6 +32,25 @@ pub fn excessive_loss(before: usize, after: usize, max_loss_percent: u32) -> Opt
         .then(|| format!("the number of rules would drop from {before} to {after}, by more than {max_loss_percent}%"))
 }
 
+/// Returns the reason for holding an update that would stop a rule by breaking it.
+///
+/// `lost` names the broken rules whose last valid form cannot run, and is `None` if the worker could not tell. Then an
+/// update that `skips` parts of its source must have all `current` units.
+pub fn broken_rules(update: &RulesetArtifact, current: &[Digest], lost: Option<&str>, skips: bool) -> Option<String> {
+    let lacks = |unit: &Digest| update.units.binary_search_by_key(unit, |it| it.digest).is_err();
+    match lost {
+        Some("") => None,
+        Some(rules) => Some(format!(
+            "rules no longer compile, and their last valid form cannot run with the rest of the update: {rules}"
+        )),
+        None => (skips && current.iter().any(lacks)).then(|| {
+            "skipped parts may have rules that run now, but the worker runs an older release or the current version \
+             is unreadable or too large to compare"
+                .to_owned()
+        }),
+    }
+}
+
 /// The rules that a feed update adds or changes.
 ///
 /// The update is held for review if one of these rules matches the known-good corpus. Unchanged rules are ignored,
@@ -122,6 +141,18 @@ mod tests {
         for (before, after, limit) in [(10, 5, 50), (0, 1, 0), (10, 10, 0), (10, 30, 0), (1_000, 1, 100)] {
             assert_eq!(excessive_loss(before, after, limit), None);
         }
+    }
+
+    #[test]
+    fn update_that_may_stop_a_broken_rule_is_held() {
+        let text = "rule a { condition: true }".to_owned();
+        let update = rules::split(vec![RulesetSource { namespace: "n".into(), text }]);
+        let other = [Digest::of(b"another rule")];
+        assert!(broken_rules(&update, &other, Some("n:b"), true).unwrap().ends_with(": n:b"));
+        assert!(broken_rules(&update, &other, None, true).unwrap().contains("older release"));
+        assert_eq!(broken_rules(&update, &other, Some(""), true), None);
+        assert_eq!(broken_rules(&update, &other, None, false), None);
+        assert_eq!(broken_rules(&update, &update.unit_digests(), None, true), None);
     }
 
     #[test]

@@ -77,7 +77,8 @@ impl Problem {
         self.to_skipped_part(file, None, true)
     }
 
-    pub(crate) fn to_skipped_part(&self, file: &str, rule: Option<&str>, whole_file: bool) -> SkippedSource {
+    /// Like [`Self::to_skipped`], but also for a rule or another statement.
+    pub fn to_skipped_part(&self, file: &str, rule: Option<&str>, whole_file: bool) -> SkippedSource {
         // Truncate and sanitize the name, because the name of an invalid rule can be any text.
         const MAX_NAME_CHARS: usize = 128;
         let single_line = |text: &str| text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();

@@ -76,7 +76,7 @@ pub use diagnostics::{MAX_PROBLEMS, Problem, Severity, render};
 pub use directory::{SymlinkPolicy, is_other_rule_path, is_rule_path, is_visible_path};
 pub use dropped::{Dropped, PLACEHOLDER, Skipped};
 pub use encoding::{NotRuleText, sanitize_metadata};
-pub use hash_list::{HashList, HashListError, MAX_LIST_HASHES, SkipReason, SkippedLines};
+pub use hash_list::{HashFragments, HashList, HashListError, MAX_LIST_HASHES, SkipReason, SkippedLines};
 pub use header::{RuleHeader, headers};
 pub use lexer::{
     MAX_NESTING, MAX_TEXT_BYTES, field_names, mentions, rule_names, unclosed, unsafe_syntax, xor_patterns,

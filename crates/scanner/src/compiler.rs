@@ -26,7 +26,7 @@ use types::Engine;
 
 use crate::{
     analysis,
-    bundle::Bundle,
+    bundle::{self, Bundle},
     child::{Child, THIS_PROGRAM},
     document,
     sandbox::{self, Mode, Sandbox},
@@ -107,11 +107,8 @@ pub fn check_each(
 
 /// Unpacks, loads and compiles a bundle in a sandboxed process, with 2 GiB of memory.
 ///
-/// Returns the ruleset artifact as JSON and a report of its sources, or the reason why the rules cannot be used.
-pub fn compile_bundle(
-    bundle: &Bundle,
-    time_limit: Duration,
-) -> Result<Result<(String, types::FeedReport), String>, Error> {
+/// Returns the rules, or the reason why they cannot be used.
+pub fn compile_bundle(bundle: &Bundle, time_limit: Duration) -> Result<Result<bundle::Compiled, String>, Error> {
     call_limited(BUNDLE, bundle, Limits { time: time_limit, memory_bytes: MEMORY_LIMIT_BYTES })
 }
 

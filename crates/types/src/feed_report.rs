@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+const LAST_VALID: &str = "last valid form";
+
 /// The contents of a feed's revision.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct FeedReport {
@@ -12,6 +14,7 @@ pub struct FeedReport {
     /// Number of rules in the rule files.
     pub rules: u32,
     /// One message for each list with skipped parts, and for each skipped rule or file. They may quote the source.
+    /// The first may be the [`Self::last_valid`] message.
     pub skipped: Vec<String>,
     /// Number of further messages.
     pub skipped_omitted: u32,
@@ -21,6 +24,20 @@ impl FeedReport {
     /// Limits on `skipped`. With at most 4 bytes per character, a report takes up to 80 KB of the replicated state.
     const MAX_MESSAGES: usize = 20;
     const MAX_MESSAGE_CHARS: usize = 1_000;
+
+    /// Records that `count` rules, among them `names`, are broken in this revision and run as an earlier one had them.
+    ///
+    /// This is a message and not a field, so that members of release 0.5 store and show it too.
+    pub fn set_last_valid(&mut self, count: usize, names: &str) {
+        let verb = if count == 1 { "rule runs in its" } else { "rules run in their" };
+        self.skipped.insert(0, format!("{count} broken {verb} {LAST_VALID}: {names}"));
+    }
+
+    /// Returns the message of [`Self::set_last_valid`], if any. The names follow its first colon.
+    pub fn last_valid(&self) -> Option<&str> {
+        let first = self.skipped.first()?;
+        first.split(':').next()?.ends_with(LAST_VALID).then_some(first)
+    }
 
     /// Drops and shortens the messages that exceed the limits.
     #[must_use]

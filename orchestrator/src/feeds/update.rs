@@ -11,7 +11,7 @@ use outbound::{FeedCredentials, Keyring};
 use protocol::v1::{self, compiled_feed};
 use scheduling::{
     AuditAction, BlockKind, BlockedRevision, Command, Event, FEED_DETAILS_FORMAT, Feed, FeedCommand, FeedUpdate,
-    HELD_REVIEW_FORMAT, HeldReview, MAX_FEED_REASON_CHARS, RulesetState,
+    HELD_REVIEW_FORMAT, HeldReview, MAX_FEED_REASON_CHARS, Ruleset, RulesetState, State,
 };
 use tonic::Status;
 use tracing::{info, warn};
@@ -96,18 +96,20 @@ impl<'a> Poll<'a> {
             Content::Files { rules, includes } => worker::files_order(rules, includes),
             Content::Zip(zip) => v1::CompileFeedOrder { zip, ..v1::CompileFeedOrder::default() },
         };
-        let (json, report) =
+        let order = v1::CompileFeedOrder { running: self.running_artifact().boxed().await?, ..order };
+        let (json, report, lost_rules) =
             match worker::compile(&self.feeds.dispatcher, &self.key.tenant, &self.feed.spec, order).boxed().await? {
-                (compiled_feed::Result::Artifact(json), report) => (Bytes::from(json), report),
-                (compiled_feed::Result::Error(reason), _) => return self.reject(revision, &mask(reason)).await,
+                (compiled_feed::Result::Artifact(json), report, lost) => (Bytes::from(json), report, lost),
+                (compiled_feed::Result::Error(reason), ..) => return self.reject(revision, &mask(reason)).await,
             };
         let artifact = self.feeds.artifacts.parse_and_recompute(&self.key.tenant, json.clone()).await?;
         if artifact.engine != self.feed.spec.engine {
             let (actual, expected) = (artifact.engine, self.feed.spec.engine);
             return Err(Status::internal(format!("the worker compiled the rules for {actual}, not {expected}")));
         }
+        let skips = report.as_ref().map_or(self.feed.spec.skip_invalid, |it| !it.skipped.is_empty());
         if self.accepted != Some(revision.as_str())
-            && let Some(hold) = self.check(&artifact, json).boxed().await?
+            && let Some(hold) = self.check(&artifact, json, lost_rules.map(mask), skips).boxed().await?
         {
             return self.hold(revision, hold, artifact).boxed().await;
         }
@@ -150,10 +152,17 @@ impl<'a> Poll<'a> {
         Ok(PollOutcome::Unchanged { revision })
     }
 
-    /// Returns the cause for holding an update, if there is one.
-    async fn check(&self, update: &RulesetArtifact, json: Bytes) -> Result<Option<Hold>, Status> {
+    /// Returns the cause for holding an update, if there is one. See [`policy::broken_rules`] for the last arguments.
+    async fn check(
+        &self,
+        update: &RulesetArtifact,
+        json: Bytes,
+        lost_rules: Option<String>,
+        skips: bool,
+    ) -> Result<Option<Hold>, Status> {
         let (rules, units) = self.current_rules();
-        if let Some(reason) = policy::excessive_loss(rules, rule_count(update), self.feed.spec.max_loss_percent) {
+        let loss = policy::excessive_loss(rules, rule_count(update), self.feed.spec.max_loss_percent);
+        if let Some(reason) = loss.or_else(|| policy::broken_rules(update, &units, lost_rules.as_deref(), skips)) {
             return Ok(Some(Hold { reason, rules: Vec::new() }));
         }
         let changed = self.without_disabled(ChangedRules::new(update, &units));
@@ -172,16 +181,32 @@ impl<'a> Poll<'a> {
         changed.without_disabled(|namespace, rule| matcher.is_disabled(self.key.name.as_str(), namespace, rule))
     }
 
+    /// Returns the ruleset whose current version an update would replace.
+    fn ruleset<'s>(&self, state: &'s State) -> Option<&'s Ruleset> {
+        let ruleset = state.ruleset(state.ruleset_id(self.key)?)?;
+        (ruleset.state != RulesetState::Retired || self.feed.applied.is_some()).then_some(ruleset)
+    }
+
+    /// Reads the artifact of the current version. Returns no bytes if there is none, or if it is lost.
+    async fn running_artifact(&self) -> Result<Vec<u8>, Status> {
+        let digest = self.feeds.replica.view.read(|state| Some(self.ruleset(state)?.current().digest));
+        let Some(digest) = digest else { return Ok(Vec::new()) };
+        let stored = self.feeds.store.get_optional(&store::keys::ruleset(&digest)).await.map_err(|error| {
+            Status::failed_precondition(format!("failed to read the current version: {}", error.summary()))
+        })?;
+        Ok(stored.unwrap_or_default().into())
+    }
+
     /// Returns the rule count and unit digests of the ruleset's current version, which a feed update would replace.
     fn current_rules(&self) -> (usize, Vec<Digest>) {
         let applied = self.feed.applied.as_ref();
         let current = self.feeds.replica.view.read(|state| {
-            let ruleset = state.ruleset(state.ruleset_id(self.key)?)?;
+            let ruleset = self.ruleset(state)?;
             // The state has no rule count for a version that a user pushed. Use its number of units, because nearly
             // every unit is one rule.
             let own = applied.filter(|applied| applied.version == ruleset.current().number);
             let rules = own.map_or(ruleset.units().len(), |applied| applied.rules as usize);
-            (ruleset.state != RulesetState::Retired || applied.is_some()).then(|| (rules, ruleset.units().to_vec()))
+            Some((rules, ruleset.units().to_vec()))
         });
         current.unwrap_or_default()
     }

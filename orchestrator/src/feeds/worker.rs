@@ -16,6 +16,8 @@ use crate::{
     rule_test::{self, Selection},
 };
 
+/// Limit on the rules in one order. It leaves room for the options and the encoding.
+const MAX_CONTENT_BYTES: usize = protocol::MAX_MESSAGE_BYTES - (1 << 20);
 const COMPILE_TIME_LIMIT: Duration = Duration::from_secs(120);
 /// Timeout for compiling an update. It includes time for the worker to finish an earlier, cancelled compilation.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(250);
@@ -33,14 +35,18 @@ pub(super) fn files_order(
     v1::CompileFeedOrder { files: list(rules), includes: list(includes), ..v1::CompileFeedOrder::default() }
 }
 
-/// Asks a worker to compile the rule files in `order` with the feed's options. Workers of release 0.4 return no
-/// report.
+/// Asks a worker to compile the rule files in `order` with the feed's options. Returns the fields of its
+/// [`v1::CompiledFeed`].
 pub(super) async fn compile(
     dispatcher: &Dispatcher,
     tenant: &Tenant,
     spec: &FeedSpec,
-    order: v1::CompileFeedOrder,
-) -> Result<(compiled_feed::Result, Option<FeedReport>), Status> {
+    mut order: v1::CompileFeedOrder,
+) -> Result<(compiled_feed::Result, Option<FeedReport>, Option<String>), Status> {
+    let files = order.files.iter().chain(&order.includes).map(|file| file.path.len() + file.content.len());
+    if files.sum::<usize>() + order.zip.len() + order.running.len() > MAX_CONTENT_BYTES {
+        order.running = Vec::new();
+    }
     let order = scan_order::Part::CompileFeed(v1::CompileFeedOrder {
         definitions: spec.definitions.clone(),
         skip_invalid: spec.skip_invalid,
@@ -54,8 +60,8 @@ pub(super) async fn compile(
         .await
         .map_err(|status| rewrap(status, failed))?
     {
-        (_, scan_done_report::Result::Compiled(v1::CompiledFeed { result: Some(result), report })) => {
-            Ok((result, report.map(FeedReport::from)))
+        (_, scan_done_report::Result::Compiled(v1::CompiledFeed { result: Some(result), report, lost_rules })) => {
+            Ok((result, report.map(FeedReport::from), lost_rules))
         }
         (worker, _) => Err(orders::unexpected_result(&worker)),
     }

@@ -56,7 +56,8 @@ impl Worker {
     }
 
     async fn compile(&mut self, result: compiled_feed::Result) {
-        let order = self.respond(Outcome::Compiled(v1::CompiledFeed { result: Some(result), report: None })).await;
+        let order =
+            self.respond(Outcome::Compiled(v1::CompiledFeed { result: Some(result), ..Default::default() })).await;
         let Part::CompileFeed(order) = order else { panic!("{order:?}") };
         assert_eq!(order.files, [v1::FeedFile { path: "hashes.txt.yar".to_owned(), content: LIST.into() }]);
     }

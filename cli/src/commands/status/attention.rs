@@ -44,7 +44,10 @@ pub(super) fn lines(attention: &Attention, hunts: &[v1::Hunt]) -> Vec<String> {
 fn command(AttentionItem { kind, name, corpus, .. }: &AttentionItem) -> String {
     match kind {
         AttentionKind::FailingDestination | AttentionKind::DestinationApproval => format!("alerts show {name}"),
-        AttentionKind::HeldFeed | AttentionKind::FailingFeed | AttentionKind::FeedApproval => {
+        AttentionKind::HeldFeed
+        | AttentionKind::FailingFeed
+        | AttentionKind::BrokenRules
+        | AttentionKind::FeedApproval => {
             format!("feeds show {name}")
         }
         AttentionKind::HeldRules => format!("rules estimate {name}"),

@@ -3,6 +3,7 @@
 //! A list is recognised by its content. A rule's name is part of its findings' IDs, so the same list must keep giving
 //! the same names.
 
+mod fragments;
 mod skipped;
 
 use std::{
@@ -18,6 +19,7 @@ use crate::{
     Problem, Severity,
     lexer::{Kind, Lexer},
 };
+pub use fragments::HashFragments;
 use skipped::Tally;
 pub use skipped::{SkipReason, SkippedLines};
 
@@ -36,6 +38,7 @@ pub struct HashList {
     /// Other problems.
     pub warnings: Vec<String>,
     pub is_json: bool,
+    pub fragments: HashFragments,
 }
 
 /// The reason why a file with hashes cannot be used.
@@ -102,7 +105,8 @@ impl HashList {
             }
             // A web page or an error message with a stray hash must not become a list.
             Ok(_) if reading.is_prose => Err(HashListError::MostlyText),
-            Ok(list) => Ok(Some(Self { is_json, ..list })),
+            Ok(list) if list.skipped.is_empty() && list.warnings.is_empty() => Ok(Some(Self { is_json, ..list })),
+            Ok(list) => Ok(Some(Self { is_json, fragments: HashFragments::of(&text, &reading), ..list })),
             Err(HashListError::Empty) if reading.format == Reading::TABLE => Err(HashListError::NoRows),
             Err(HashListError::Empty) => Ok(None),
             Err(HashListError::NoHashes { reason, .. }) if reading.is_prose && reason >= SkipReason::InUrl => Ok(None),

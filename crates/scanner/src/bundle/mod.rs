@@ -2,6 +2,8 @@
 //!
 //! This code runs in the sandbox; see [`compile_bundle`](crate::compiler::compile_bundle).
 
+mod damage;
+mod last_valid;
 mod report;
 #[cfg(test)]
 mod tests;
@@ -11,10 +13,14 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use rules::{Definition, LoadError, LoadedSource, Opened, Problem, RuleLoader, Severity};
 use serde::{Deserialize, Serialize};
-use types::{Engine, FeedReport};
+use types::{Engine, FeedReport, RulesetArtifact};
+
+use self::damage::Damage;
 
 /// Maximum number of compile errors listed in a failure message.
 const LISTED_ERRORS: usize = 3;
+/// Maximum number of broken rules named in a message.
+const LISTED_RULES: usize = 10;
 const NO_RULES: &str = "there are no rules; rule files must end in .yar or .yara";
 
 /// The content of files, by relative path.
@@ -30,6 +36,18 @@ pub struct Bundle {
     /// too.
     pub skip_invalid: bool,
     pub engine: Engine,
+    /// The artifact that the files replace, as JSON. Rules that they break keep the form that it has. May be empty.
+    pub running: String,
+}
+
+/// The rules of a [`Bundle`] that can be used.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Compiled {
+    /// The ruleset artifact, as JSON.
+    pub artifact: String,
+    pub report: FeedReport,
+    /// Names some broken rules whose last valid form cannot run. `None` if [`Bundle::running`] is not an artifact.
+    pub lost_rules: Option<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -41,8 +59,8 @@ pub enum Files {
 }
 
 impl Bundle {
-    /// Returns the artifact as JSON and a report of its sources, or the reason why the rules cannot be used.
-    pub(crate) fn compile(self) -> Result<(String, FeedReport), String> {
+    /// Returns the rules, or the reason why they cannot be used.
+    pub(crate) fn compile(self) -> Result<Compiled, String> {
         let definitions = parse_definitions(&self.definitions)?;
         let (rules, includes) = match self.files {
             Files::Plain { rules, includes } => (rules, includes),
@@ -52,13 +70,30 @@ impl Bundle {
             return Err(format!("{} is a Git LFS pointer, which feeds do not follow", path.display()));
         }
         let unloaded = report::unloaded_lists(&includes);
+        let mut damage = Damage::default();
+        damage.other_files = includes.keys().map(|path| path.display().to_string()).collect();
         let mut loader = RuleLoader::from_memory(rules).with_includes(includes).with_opener(open_list);
-        let check = if self.skip_invalid { check_skipping_invalid } else { check_all };
-        let sources = check(self.engine, &mut loader, &definitions)?;
-        let (artifact, _unused) = rules::split_loaded(self.engine, &sources, &definitions);
+        let sources = match self.skip_invalid {
+            true => check_skipping_invalid(self.engine, &mut loader, &definitions, &mut damage)?,
+            false => check_all(self.engine, &mut loader, &definitions)?,
+        };
+        damage.hashes = loader.hash_fragments();
+        let (mut artifact, _unused) = rules::split_loaded(self.engine, &sources, &definitions);
+        let (mut report, mut lost_rules) = (report::of(&loader, &artifact, unloaded), None);
+        drop((loader, sources));
+        if let Some(running) =
+            serde_json::from_str::<RulesetArtifact>(&self.running).ok().filter(|it| it.validate().is_ok())
+        {
+            let broken;
+            (artifact, broken) = last_valid::restore(artifact, running, &damage);
+            if !broken.kept.is_empty() {
+                report.set_last_valid(broken.kept.len(), &list(broken.kept.into_iter(), LISTED_RULES, ", "));
+            }
+            lost_rules = Some(list(broken.lost.into_iter(), LISTED_RULES, ", "));
+        }
         artifact.validate().map_err(|error| error.to_string())?;
-        let json = serde_json::to_string(&artifact).map_err(|error| error.to_string())?;
-        Ok((json, report::of(&loader, &artifact, unloaded)))
+        let artifact = serde_json::to_string(&artifact).map_err(|error| error.to_string())?;
+        Ok(Compiled { artifact, report: report.bounded(), lost_rules })
     }
 }
 
@@ -85,11 +120,13 @@ fn check_skipping_invalid(
     engine: Engine,
     loader: &mut RuleLoader,
     definitions: &[Definition],
+    damage: &mut Damage,
 ) -> Result<Vec<LoadedSource>, String> {
     let (loaded, mut errors) = loader.valid_sources().map_err(describe_load_error)?;
     let mut sources = Vec::new();
     for (source, skipped) in loaded.iter().zip(engine::skip_invalid(engine, &loaded, definitions)) {
         sources.push(source.without(&skipped.dropped, |file| loader.relative(file)));
+        skipped.dropped.iter().for_each(|dropped| damage.add(source, dropped));
         errors.extend(skipped.dropped.into_iter().map(|dropped| dropped.problem));
     }
     let is_empty = sources.iter().all(|source| source.rules().next().is_none());
@@ -108,9 +145,11 @@ fn describe_load_error(error: LoadError) -> String {
 
 fn describe_errors(errors: &[Problem]) -> String {
     let describe = |Problem { file, line, column, message, .. }: &Problem| format!("{file}:{line}:{column}: {message}");
-    let mut parts: Vec<_> = errors.iter().take(LISTED_ERRORS).map(describe).collect();
-    if errors.len() > LISTED_ERRORS {
-        parts.push(format!("and {} more", errors.len() - LISTED_ERRORS));
-    }
-    format!("the rules do not compile: {}", parts.join("; "))
+    format!("the rules do not compile: {}", list(errors.iter().map(describe), LISTED_ERRORS, "; "))
+}
+
+/// Joins the first `limit` items, and counts the others.
+fn list(items: impl ExactSizeIterator<Item = String>, limit: usize, separator: &str) -> String {
+    let more = (items.len() > limit).then(|| format!("and {} more", items.len() - limit));
+    items.take(limit).chain(more).collect::<Vec<_>>().join(separator)
 }

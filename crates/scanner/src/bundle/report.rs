@@ -30,12 +30,11 @@ pub(super) fn of(loader: &RuleLoader, artifact: &RulesetArtifact, unloaded: Vec<
     let rules: usize = artifact.units.iter().map(|unit| unit.rules.len()).sum();
     let of_lists = loader.skipped_files().map(|problem| problem.message);
     let of_rules = SkippedSource::from_sources(&artifact.sources).into_iter().map(|skipped| skipped.to_string());
-    let report = FeedReport {
+    FeedReport {
         files: count(files.len()),
         hashes: count(loader.hash_count()),
         rules: count(rules.saturating_sub(loader.hash_count())),
         skipped: of_lists.chain(of_rules).chain(unloaded).collect(),
         skipped_omitted: 0,
-    };
-    report.bounded()
+    }
 }

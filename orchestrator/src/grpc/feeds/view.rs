@@ -51,7 +51,9 @@ fn report(report: FeedReport, with_details: bool) -> v1::FeedReport {
     if with_details || report.skipped.is_empty() {
         return report.into();
     }
-    FeedReport { skipped: vec![HIDDEN_REASON.to_owned()], skipped_omitted: 0, ..report }.into()
+    let last_valid = report.last_valid().and_then(|message| message.split(':').next());
+    let skipped = last_valid.into_iter().chain([HIDDEN_REASON]).map(str::to_owned).collect();
+    FeedReport { skipped, skipped_omitted: 0, ..report }.into()
 }
 
 fn shown(reason: &str, with_details: bool) -> String {
@@ -120,6 +122,11 @@ mod tests {
         let v1::FeedReport { hashes, skipped, .. } = report(stored, false);
         assert_eq!((hashes, skipped), (2, vec![HIDDEN_REASON.to_owned()]));
         assert_eq!(report(FeedReport::default(), false), v1::FeedReport::default());
+
+        let mut broken = FeedReport::default();
+        broken.set_last_valid(1, "main:secret");
+        let seen = FeedReport::from(report(broken, false));
+        assert_eq!(seen.last_valid(), Some("1 broken rule runs in its last valid form"));
     }
 
     #[test]

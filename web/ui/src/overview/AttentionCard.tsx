@@ -18,6 +18,7 @@ const KINDS: Record<Item["kind"], { label: string; tone: Tone; page: (item: Item
   held_feed: { label: "Held update", tone: "warning", page: feedPage },
   held_rules: { label: "Held rules", tone: "warning", page: ({ name, corpus }) => `/hunts/${name}/${corpus}` },
   failing_feed: { label: "Failing feed", tone: "danger", page: feedPage },
+  broken_rules: { label: "Broken rules", tone: "warning", page: feedPage },
   destination_approval: { label: "Needs approval", tone: "accent", page: destinationPage },
   feed_approval: { label: "Needs approval", tone: "accent", page: feedPage },
   failed_listing: { label: "Failed listing", tone: "danger", page: ({ name }) => `/hunts?corpus=${name}` },

@@ -5,6 +5,7 @@ use crd::{
     RulesetState, YaraRulesetStatus, reason,
 };
 use protocol::v1::{self, FeedState};
+use types::FeedReport;
 
 use super::Synced;
 use crate::{
@@ -93,6 +94,10 @@ fn rules_condition(feed: &v1::Feed) -> Option<ConditionUpdate> {
         let message = format!("revision {revision}: {}", truncate(cause));
         return Some(ConditionUpdate::no(RulesValid, reason::UPDATE_REJECTED, message));
     }
-    let revision = &feed.applied.as_ref()?.revision;
+    let v1::AppliedRevision { revision, report, .. } = feed.applied.as_ref()?;
+    if let Some(broken) = report.clone().map(FeedReport::from).as_ref().and_then(FeedReport::last_valid) {
+        let message = format!("revision {revision}: {}", truncate(broken));
+        return Some(ConditionUpdate::yes(RulesValid, reason::SOURCES_LEFT_OUT, message));
+    }
     Some(ConditionUpdate::yes(RulesValid, reason::AS_EXPECTED, format!("revision {revision} compiles")))
 }

@@ -90,6 +90,18 @@ fn status_has_the_report_but_no_key() {
 }
 
 #[test]
+fn condition_names_the_rules_that_run_in_their_last_valid_form() {
+    let mut report = types::FeedReport::default();
+    report.set_last_valid(1, "main:a");
+    let applied =
+        v1::AppliedRevision { revision: "3fa8".to_owned(), report: Some(report.into()), ..Default::default() };
+    let (mut synced, mut updates) = (Synced::default(), Vec::new());
+    synced.observe(Some(v1::Feed { applied: Some(applied), ..Default::default() }), false);
+    amend(&synced, "rules", &mut YaraRulesetStatus::default(), &mut updates);
+    assert_eq!(updates[0].message, "revision 3fa8: 1 broken rule runs in its last valid form: main:a");
+}
+
+#[test]
 fn prefix_covers_whole_path_segments_of_one_origin() {
     for prefix in ["https://git.example", "https://GIT.example:443/acme", "https://git.example/acme/", URL] {
         assert!(is_below(URL, prefix), "{prefix}");

@@ -1,0 +1,119 @@
+//! Adds the rules that an update broke back to it, as the running version has them.
+//!
+//! A rule returns to its old namespace with its old text, so it has the same unit: nothing is rescanned, and its
+//! findings keep their IDs. The sources are the only record of this, so it needs no state in the cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rules::{LoadedSource, Statement, StatementKind};
+use types::{Digest, Engine, RulesetArtifact, RulesetSource};
+
+use super::damage::{Cause, Damage, Evidence};
+
+/// The rules that an update broke, each as `NAMESPACE:RULE`.
+#[derive(Default)]
+pub(super) struct BrokenRules {
+    /// The rules that run in their last valid form.
+    pub(super) kept: Vec<String>,
+    /// The rules whose last valid form no longer compiles, or depends on rules that have changed.
+    pub(super) lost: Vec<String>,
+}
+
+/// Returns `update` with the last valid form of each broken rule, as far as those compile.
+pub(super) fn restore(
+    mut update: RulesetArtifact,
+    running: RulesetArtifact,
+    damage: &Damage,
+) -> (RulesetArtifact, BrokenRules) {
+    let evidence = damage.since(&running.sources, &update.sources);
+    let texts: BTreeMap<_, _> = update.sources.iter().map(|it| (&it.namespace, it.text.as_str())).collect();
+    let (mut rules, mut restored) = (BrokenRules::default(), BTreeMap::new());
+    for old in &running.sources {
+        let valid = texts.get(&old.namespace).copied().unwrap_or_default();
+        let Some((broken, addition)) = missing_part(old, valid, &evidence) else { continue };
+        let source = append(update.engine, &old.namespace, valid, &addition);
+        let (before, after) = (units(update.engine, old), units(update.engine, &source));
+        for rule in broken {
+            let list = if after.get(rule) == before.get(rule) { &mut rules.kept } else { &mut rules.lost };
+            list.push(format!("{}:{rule}", old.namespace));
+        }
+        restored.insert(&old.namespace, source);
+    }
+    if restored.is_empty() {
+        return (update, rules);
+    }
+    update.sources.retain(|source| !restored.contains_key(&source.namespace));
+    update.sources.extend(restored.into_values());
+    // Of a rule that several sources include, only the copies with a listed unit are reported.
+    let broken: BTreeSet<_> = rules.kept.iter().collect();
+    update.units.extend(running.units.into_iter().filter(|unit| {
+        let namespace = &running.sources[unit.source as usize].namespace;
+        unit.rules.iter().any(|rule| broken.contains(&format!("{namespace}:{rule}")))
+    }));
+    (rules::recompute_units(update), rules)
+}
+
+/// Returns the comment that precedes a restored rule. It is short, because a list may need 200,000.
+fn comment(cause: Cause) -> &'static str {
+    match cause {
+        Cause::Invalid => "// last valid form\n",
+        Cause::Unreadable => "// last readable form\n",
+    }
+}
+
+/// Returns the names of the broken rules of `old`, and the text that adds them to its new version, `valid`. The text
+/// also has the imports and private rules that they need. Returns `None` if no rule is broken.
+fn missing_part<'a>(old: &'a RulesetSource, valid: &str, evidence: &Evidence<'_>) -> Option<(Vec<&'a str>, String)> {
+    if old.text == valid {
+        return None;
+    }
+    let present = rules::statements(valid);
+    let has_rules = present.iter().any(|it| it.rule().is_some());
+    let present: BTreeSet<_> = present.iter().filter_map(name).collect();
+    let (mut broken, mut parts) = (Vec::new(), Vec::new());
+    let (mut needed, mut prefixes) = (BTreeSet::new(), BTreeSet::<&str>::new());
+    // A rule can refer only to earlier statements.
+    for statement in rules::statements(&old.text).iter().rev() {
+        let Some(name) = name(statement).filter(|name| !present.contains(name)) else { continue };
+        let preceding = &old.text[..statement.range.start];
+        let earlier = [Cause::Invalid, Cause::Unreadable].into_iter().find(|it| preceding.ends_with(comment(*it)));
+        let cause = statement.rule().and_then(|_| evidence.cause(&old.namespace, name, statement.text, earlier));
+        let is_needed = needed.contains(name)
+            || prefixes.iter().any(|prefix| name.starts_with(prefix))
+            || (!has_rules && matches!(statement.kind, StatementKind::Rule { is_global: true, .. }));
+        let is_private = statement.text.split_whitespace().take(2).any(|word| word == "private");
+        if cause.is_some() || (is_needed && (is_private || statement.rule().is_none())) {
+            broken.extend(cause.map(|_| name));
+            needed.extend(statement.names());
+            prefixes.extend(statement.wildcards());
+            parts.push([cause.map_or("", comment), statement.text, "\n"]);
+        }
+    }
+    broken.reverse();
+    (!broken.is_empty()).then(|| (broken, parts.into_iter().rev().flatten().collect()))
+}
+
+/// Returns the name of a rule or of an imported module.
+fn name<'a>(statement: &Statement<'a>) -> Option<&'a str> {
+    match statement.kind {
+        StatementKind::Import { module: name } | StatementKind::Rule { name, .. } => Some(name),
+        StatementKind::Include | StatementKind::Other => None,
+    }
+}
+
+/// Returns the `valid` text, followed by the statements of `addition` that compile there.
+fn append(engine: Engine, namespace: &str, valid: &str, addition: &str) -> RulesetSource {
+    let source = |text| RulesetSource { namespace: namespace.to_owned(), text };
+    let joined = [LoadedSource::from_source(&source(format!("{valid}\n{addition}")))];
+    let dropped: Vec<_> = engine::skip_invalid(engine, &joined, &[]).into_iter().flat_map(|it| it.dropped).collect();
+    if dropped.iter().any(|it| it.range.start < valid.len()) {
+        return source(valid.to_owned());
+    }
+    joined[0].without(&dropped, str::to_owned).into_source()
+}
+
+/// Returns the unit of each rule. Equal units give equal findings.
+fn units(engine: Engine, source: &RulesetSource) -> BTreeMap<String, Digest> {
+    let units = rules::split_for(engine, vec![source.clone()]).units.into_iter();
+    units.flat_map(|unit| unit.rules.into_iter().map(move |rule| (rule, unit.digest))).collect()
+}

@@ -6,6 +6,7 @@ mod explain;
 pub(super) mod overrides;
 pub(super) mod reads;
 mod selective;
+mod stopped;
 mod test;
 mod unrouted;
 mod weak;
@@ -370,6 +371,7 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
     let rulesets = ctx.cluster.rulesets().await?;
     let before = rulesets.iter().find(|ruleset| names::has_name(ruleset.key.as_ref(), name.as_str()));
     let engine_before = before.map(|before| protocol::engine(&before.engine)).transpose()?;
+    let stopped = stopped::find(&ctx.cluster, &name, before, &artifact, &skipped).await;
     let pushed = if selective_first {
         let (cluster, units) = (&ctx.cluster, &program.units);
         let push = selective::TwoStepPush {
@@ -385,6 +387,7 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
     } else {
         put(&ctx.cluster, &name, &artifact, &corpora, priority, allow_engine_change).await?
     };
+    stopped::warn(&stopped);
     weak::warn(&program.units, &path, &format!("dragnet rules explain {name}"), ctx.out.is_json())?;
     let missing = missing_corpora(&ctx.cluster, &corpora).await?;
     for corpus in &missing {
@@ -409,6 +412,7 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
             "unused_definitions": unused,
             "engine": artifact.engine,
             "engine_before": engine_before,
+            "stopped_rules": stopped,
             "reads": estimates.map(|it| it.corpora),
             "unrouted": unrouted,
         }));

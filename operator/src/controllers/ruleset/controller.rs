@@ -379,6 +379,14 @@ async fn sync(
                 false => format!("version {number} now applies to the corpora in the spec"),
             };
             ctx.event(ruleset, "Pushed", note).await;
+            let units_before =
+                existing.iter().flat_map(|it| it.versions.last()).map(|it| it.units_new + it.units_carried);
+            if created && !report.skipped.is_empty() && units_carried < units_before.sum::<u32>() {
+                let note = format!(
+                    "version {number} skips the rules in status.leftOut; if they ran before, their findings end"
+                );
+                ctx.warning(ruleset, crd::reason::SOURCES_LEFT_OUT, note).await;
+            }
             client.ruleset(&key.1).await?
         }
     };

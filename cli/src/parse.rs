@@ -80,12 +80,12 @@ pub fn read_budget(text: &str) -> Result<String, String> {
     types::ReadBudget::parse_setting(text).map(protocol::read_budget_text)
 }
 
-/// Parses a host pattern, and returns it as requests have it: empty for `none`.
+/// Checks a host pattern or `none`.
 pub fn host_pattern(text: &str) -> Result<String, String> {
     if text.trim().is_empty() {
         return Err("must not be empty; use none to remove the pattern".to_owned());
     }
-    types::HostPattern::parse_setting(text).map(|pattern| protocol::host_pattern_text(pattern.as_ref()))
+    types::HostPattern::parse_setting(text).map(|_| text.to_owned())
 }
 
 #[cfg(test)]

@@ -116,23 +116,6 @@ impl Cluster {
         })
     }
 
-    /// Changes the settings that are present in `request`, whose key is ignored, and returns the changed corpus.
-    pub fn update_corpus<'a>(
-        &'a self,
-        name: &'a Name,
-        request: v1::UpdateCorpusRequest,
-    ) -> BoxFuture<'a, Result<v1::Corpus>> {
-        Box::pin(async move {
-            let operation = format!("change corpus {name}");
-            let request = v1::UpdateCorpusRequest { key: Some(self.key(name)), ..request };
-            let call = async |mut client: ScanClient<Channel>, request| client.update_corpus(request).await;
-            match self.call_leader(&operation, request, call).await {
-                Err(error) if error.kind() == ErrorKind::Unsupported => Err(Error::Unsupported { operation }),
-                response => Ok(response?.corpus.ok_or_else(protocol::ConvertError::missing("corpus"))?),
-            }
-        })
-    }
-
     /// Lists the tenant's corpora.
     pub fn corpora(&self) -> BoxFuture<'_, Result<Vec<v1::Corpus>>> {
         Box::pin(async move {

@@ -27,6 +27,7 @@ pub mod attention;
 mod blocking;
 mod changes;
 mod cluster;
+pub mod corpora;
 pub mod coverage;
 mod error;
 pub mod eta;

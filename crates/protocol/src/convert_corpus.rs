@@ -1,8 +1,8 @@
-//! Converts the requests that change a corpus to patches.
+//! Converts the settings of a corpus between Protobuf messages and `types`.
 
-use types::{ArchiveLimits, ArchivePatch, CorpusPatch, CorpusSpec, HostPattern};
+use types::{ArchiveLimits, ArchivePatch, CorpusPatch, CorpusSpec, HostPattern, IndexSpec, ReadBudget};
 
-use crate::{ConvertError, convert_budget::read_budget, names, v1};
+use crate::{ConvertError, convert_budget::read_budget, names, read_budget_text, v1};
 
 impl<T: ToString> FromIterator<T> for v1::StringList {
     fn from_iter<I: IntoIterator<Item = T>>(values: I) -> Self {
@@ -14,9 +14,7 @@ impl TryFrom<v1::UpdateCorpusRequest> for CorpusPatch {
     type Error = ConvertError;
     fn try_from(request: v1::UpdateCorpusRequest) -> Result<Self, ConvertError> {
         let archives = |v1::ArchiveSetting { enabled, limits }| {
-            let v1::ArchiveLimits { max_depth, max_members, max_total_bytes } = limits.unwrap_or_default();
-            let limits = ArchiveLimits { max_depth, max_members, max_total_bytes };
-            if enabled { ArchivePatch::On(limits) } else { ArchivePatch::Off }
+            if enabled { ArchivePatch::On(unchecked_limits(limits.unwrap_or_default())) } else { ArchivePatch::Off }
         };
         Ok(Self {
             max_file_bytes: request.max_file_bytes,
@@ -37,7 +35,76 @@ impl TryFrom<v1::UpdateCorpusRequest> for CorpusPatch {
     }
 }
 
+/// Returns a request without a key.
+impl From<CorpusPatch> for v1::UpdateCorpusRequest {
+    fn from(patch: CorpusPatch) -> Self {
+        Self {
+            key: None,
+            max_file_bytes: patch.max_file_bytes,
+            listing_interval_ms: patch.listing_interval_ms,
+            datasets: patch.datasets.map(v1::StringList::from_iter),
+            include: patch.include.map(v1::StringList::from_iter),
+            exclude: patch.exclude.map(v1::StringList::from_iter),
+            archives: patch.archives.map(|archives| match archives {
+                ArchivePatch::Off => v1::ArchiveSetting::default(),
+                ArchivePatch::On(limits) => Some(limits).into(),
+            }),
+            adaptive_listing: patch.adaptive_listing,
+            events: patch.events.map(|source| source.as_ref().into()),
+            index_percent: patch.index_percent,
+            no_compaction: patch.no_compaction,
+            all_hashes: patch.all_hashes,
+            read_budget: patch.read_budget.map(read_budget_text),
+            host_pattern: patch.host_pattern.map(|pattern| host_pattern_text(pattern.as_ref())),
+            gating_rulesets: patch.gating_rulesets.map(v1::StringList::from_iter),
+        }
+    }
+}
+
+/// Completes a `PutCorpusRequest` or an `UpdateCorpusRequest` with the fields that are the same in the other.
+macro_rules! with_common_fields {
+    ($other:ident, $request:ident { $($field:ident: $value:expr,)* }) => {
+        v1::$request {
+            $($field: $value,)*
+            key: $other.key,
+            events: $other.events,
+            index_percent: $other.index_percent,
+            no_compaction: $other.no_compaction,
+            all_hashes: $other.all_hashes,
+            read_budget: $other.read_budget,
+            host_pattern: $other.host_pattern,
+            gating_rulesets: $other.gating_rulesets,
+        }
+    };
+}
+
 impl v1::PutCorpusRequest {
+    /// Returns a request without a key. It [resets](Self::into_patch) some of the settings that `patch` omits.
+    pub fn new(location: String, patch: CorpusPatch) -> Self {
+        let update = v1::UpdateCorpusRequest::from(patch);
+        with_common_fields!(
+            update,
+            PutCorpusRequest {
+                url: location,
+                max_file_bytes: update.max_file_bytes.unwrap_or_default(),
+                listing_interval_ms: update.listing_interval_ms.unwrap_or_default(),
+                datasets: update.datasets.unwrap_or_default().values,
+                include: update.include.unwrap_or_default().values,
+                exclude: update.exclude.unwrap_or_default().values,
+                archives: update.archives,
+                adaptive_listing: update.adaptive_listing,
+            }
+        )
+    }
+
+    /// Returns the settings that the cluster stored for this request.
+    pub fn stored(self, response: &v1::PutCorpusResponse) -> Result<CorpusSpec, ConvertError> {
+        let base = CorpusSpec::new(self.url.clone());
+        let sent = self.into_patch(None)?.apply(base).map_err(ConvertError::Invalid)?;
+        let archives = response.archives.unwrap_or_default().to_limits()?;
+        Ok(with_features(CorpusSpec { archives, ..sent }, response.features.clone()))
+    }
+
     /// Converts the settings to a patch. `before` holds the corpus's current settings, and is `None` for a new corpus.
     ///
     /// This request cannot tell an omitted size limit, interval, list or archive limit from an empty one, so the patch
@@ -48,23 +115,71 @@ impl v1::PutCorpusRequest {
         let interval_ms = CorpusSpec::effective_interval_ms(self.listing_interval_ms);
         let is_new_interval = before.is_none_or(|before| before.listing_interval_ms != interval_ms);
         let archives = self.archives.map(v1::ArchiveSetting::to_limits).transpose()?;
-        Ok(CorpusPatch {
-            max_file_bytes: Some(self.max_file_bytes),
-            listing_interval_ms: Some(interval_ms),
-            datasets: Some(names("datasets", self.datasets)?),
-            include: Some(self.include),
-            exclude: Some(self.exclude),
-            archives: archives.map(|limits| limits.map_or(ArchivePatch::Off, ArchivePatch::On)),
-            adaptive_listing: self.adaptive_listing.or(is_new_interval.then_some(self.listing_interval_ms == 0)),
-            events: self.events.map(|source| source.to_source()).transpose()?,
-            index_percent: self.index_percent,
-            no_compaction: self.no_compaction,
-            all_hashes: self.all_hashes,
-            read_budget: read_budget(self.read_budget.as_deref())?,
-            host_pattern: host_pattern(self.host_pattern.as_deref())?,
-            gating_rulesets: self.gating_rulesets.map(|list| names("gating_rulesets", list.values)).transpose()?,
-        })
+        CorpusPatch::try_from(with_common_fields!(
+            self,
+            UpdateCorpusRequest {
+                max_file_bytes: Some(self.max_file_bytes),
+                listing_interval_ms: Some(interval_ms),
+                datasets: Some(v1::StringList { values: self.datasets }),
+                include: Some(v1::StringList { values: self.include }),
+                exclude: Some(v1::StringList { values: self.exclude }),
+                archives: archives.map(Into::into),
+                adaptive_listing: self.adaptive_listing.or(is_new_interval.then_some(self.listing_interval_ms == 0)),
+            }
+        ))
     }
+}
+
+impl From<&CorpusSpec> for v1::CorpusFeatures {
+    fn from(spec: &CorpusSpec) -> Self {
+        Self {
+            adaptive_listing: spec.adaptive_listing,
+            events: spec.events.as_ref().map(|source| Some(source).into()),
+            index_percent: spec.index.map_or(0, |index| index.percent.into()),
+            no_compaction: spec.no_compaction,
+            all_hashes: spec.all_hashes,
+            read_budget: read_budget_text(spec.read_budget),
+            host_pattern: host_pattern_text(spec.host_pattern.as_ref()),
+            gating_rulesets: spec.gating_rulesets.iter().map(ToString::to_string).collect(),
+        }
+    }
+}
+
+impl v1::Corpus {
+    /// Returns the corpus's settings. One with a value that only a later release knows counts as off.
+    pub fn spec(&self) -> CorpusSpec {
+        let spec = CorpusSpec {
+            url: self.url.clone(),
+            max_file_bytes: self.max_file_bytes,
+            listing_interval_ms: self.listing_interval_ms,
+            datasets: self.datasets.iter().flat_map(|name| name.parse()).collect(),
+            include: self.include.clone(),
+            exclude: self.exclude.clone(),
+            archives: self.archives.map(unchecked_limits),
+            ..CorpusSpec::default()
+        };
+        with_features(spec, self.features.clone())
+    }
+}
+
+/// Completes `spec` with `features`. A release that reports none has none, and never merges segments.
+fn with_features(spec: CorpusSpec, features: Option<v1::CorpusFeatures>) -> CorpusSpec {
+    let features = features.unwrap_or(v1::CorpusFeatures { no_compaction: true, ..Default::default() });
+    CorpusSpec {
+        adaptive_listing: features.adaptive_listing,
+        events: features.events.and_then(|source| source.to_source().ok()?),
+        index: IndexSpec::new(features.index_percent).ok(),
+        no_compaction: features.no_compaction,
+        all_hashes: features.all_hashes,
+        read_budget: ReadBudget::parse_setting(&features.read_budget).unwrap_or_default(),
+        host_pattern: HostPattern::parse_setting(&features.host_pattern).unwrap_or_default(),
+        gating_rulesets: features.gating_rulesets.iter().flat_map(|name| name.parse()).collect(),
+        ..spec
+    }
+}
+
+fn unchecked_limits(v1::ArchiveLimits { max_depth, max_members, max_total_bytes }: v1::ArchiveLimits) -> ArchiveLimits {
+    ArchiveLimits { max_depth, max_members, max_total_bytes }
 }
 
 /// Parses a pattern that a request may omit. `Some(None)` means no pattern.
@@ -73,19 +188,72 @@ fn host_pattern(text: Option<&str>) -> Result<Option<Option<HostPattern>>, Conve
 }
 
 /// Returns a host pattern as messages have it: empty if there is none.
-pub fn host_pattern_text(pattern: Option<&HostPattern>) -> String {
+fn host_pattern_text(pattern: Option<&HostPattern>) -> String {
     pattern.map(ToString::to_string).unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
-    use types::{EventSource, IndexSpec};
+    use types::EventSource;
 
     use super::*;
+    use crate::corpus_settings::{changes, ignored, values};
 
     fn put(request: v1::PutCorpusRequest, before: Option<CorpusSpec>) -> CorpusSpec {
         let patch = request.into_patch(before.as_ref()).unwrap();
         patch.apply(before.unwrap_or_else(|| CorpusSpec::new(String::new()))).unwrap()
+    }
+
+    /// Returns a patch that changes every default.
+    fn full_patch() -> CorpusPatch {
+        CorpusPatch {
+            max_file_bytes: Some(1),
+            listing_interval_ms: Some(100),
+            datasets: Some(vec!["packages".parse().unwrap()]),
+            include: Some(vec!["*.exe".to_owned()]),
+            exclude: Some(vec!["*.tmp".to_owned()]),
+            archives: Some(ArchivePatch::On(ArchiveLimits::MAX)),
+            adaptive_listing: Some(false),
+            events: Some(Some(EventSource::Webhook)),
+            index_percent: Some(8),
+            no_compaction: Some(true),
+            all_hashes: Some(false),
+            read_budget: Some(Some(ReadBudget::Share(1_001))),
+            host_pattern: Some(Some("{host}".parse().unwrap())),
+            gating_rulesets: Some(vec!["gate".parse().unwrap()]),
+        }
+    }
+
+    #[test]
+    fn every_setting_survives_each_message_and_has_a_name() {
+        let default = CorpusSpec::new(String::new());
+        let spec = full_patch().apply(default.clone()).unwrap();
+        assert_eq!(CorpusPatch::try_from(v1::UpdateCorpusRequest::from(full_patch())).unwrap(), full_patch());
+        assert_eq!(put(v1::PutCorpusRequest::new(String::new(), full_patch()), None), spec);
+        let corpus = v1::Corpus {
+            max_file_bytes: 1,
+            listing_interval_ms: 100,
+            datasets: vec!["packages".to_owned()],
+            include: spec.include.clone(),
+            exclude: spec.exclude.clone(),
+            archives: spec.archives.map(Into::into),
+            features: Some((&spec).into()),
+            ..Default::default()
+        };
+        assert_eq!(corpus.spec(), spec);
+        let fields = format!("{:#?}", CorpusSpec::default()).matches(": ").count();
+        assert_eq!((values(&spec).len(), changes(&default, &spec).len()), (fields, fields - 1));
+    }
+
+    #[test]
+    fn settings_that_an_older_release_drops_are_named() {
+        let request = v1::PutCorpusRequest::new(String::new(), full_patch());
+        let names = |response| ignored(&full_patch(), &request.clone().stored(&response).unwrap()).unwrap();
+        let spec = put(request.clone(), None);
+        let (archives, features) = (Some(spec.archives.into()), Some((&spec).into()));
+        assert!(names(v1::PutCorpusResponse { archives, features, ..Default::default() }).is_empty());
+        let expected = ["archives", "events", "index", "read_budget", "gating_rulesets", "host_pattern"];
+        assert_eq!(names(v1::PutCorpusResponse::default()), expected);
     }
 
     #[test]

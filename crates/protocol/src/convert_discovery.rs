@@ -1,6 +1,6 @@
-//! Conversions for the Protobuf messages about file discovery and a corpus's optional features.
+//! Conversions for the Protobuf messages about file discovery.
 
-use types::{CorpusSpec, Digest, EventSource};
+use types::{Digest, EventSource};
 
 use crate::{ConvertError, convert::digest, v1};
 
@@ -29,21 +29,6 @@ impl v1::EventSource {
             v1::EventSourceKind::Sqs => Some(EventSource::Sqs { queue_url: self.queue_url.clone() }),
             v1::EventSourceKind::Inotify => Some(EventSource::Inotify),
         })
-    }
-}
-
-impl From<&CorpusSpec> for v1::CorpusFeatures {
-    fn from(spec: &CorpusSpec) -> Self {
-        Self {
-            adaptive_listing: spec.adaptive_listing,
-            events: spec.events.as_ref().map(|source| Some(source).into()),
-            index_percent: spec.index.map_or(0, |index| index.percent.into()),
-            no_compaction: spec.no_compaction,
-            all_hashes: spec.all_hashes,
-            read_budget: crate::read_budget_text(spec.read_budget),
-            host_pattern: crate::host_pattern_text(spec.host_pattern.as_ref()),
-            gating_rulesets: spec.gating_rulesets.iter().map(ToString::to_string).collect(),
-        }
     }
 }
 

@@ -17,6 +17,7 @@ mod convert_discovery;
 mod convert_feeds;
 mod convert_file_format;
 mod convert_policy;
+pub mod corpus_settings;
 pub mod coverage;
 pub mod dialer;
 mod erased_call;
@@ -32,7 +33,6 @@ pub use channel::{Channel, WITH_TOKEN, caller_name};
 pub use convert::{ConvertError, engine, names, non_empty};
 pub use convert_archives::{problem_from_number, problem_number};
 pub use convert_budget::read_budget_text;
-pub use convert_corpus::host_pattern_text;
 pub use convert_policy::OverrideChanges;
 pub use erased_call::{AnyReply, ErasedCall};
 

@@ -111,6 +111,48 @@ fn every_setting_changes_alone_and_is_read_back_through_a_router() {
 }
 
 #[test]
+fn adding_again_names_every_change_and_warns_about_resets() {
+    let web = Web::start();
+    let (cluster, dir) = (&web.cluster, web.cluster.write_dir("files", &[]));
+    let add = |flags: &str| {
+        let mut command = cluster.command(&["corpus", "add", "files", dir.to_str().unwrap()]);
+        let output = command.args(flags.split_whitespace()).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        (stdout(&output), stderr(&output))
+    };
+    let first = "--exclude payroll/** --include *.exe --list-every 1s --max-archive-members 7 --host-pattern {host}";
+    add(first);
+    assert_eq!(add(first), ("corpus files already exists\ncorpus files: no setting changed\n".into(), String::new()));
+
+    let (changes, warnings) = add("--index --include *.dll --archives");
+    let expected = [
+        "corpus files already exists",
+        "corpus files: listing interval 5s (was 1s)",
+        "corpus files: include *.dll (was *.exe)",
+        "corpus files: exclude none (was payroll/**)",
+        "corpus files: adaptive listing on (was off)",
+        "corpus files: index 4% (was off)",
+    ];
+    assert_eq!(changes.lines().collect::<Vec<_>>(), expected);
+    let resets = [
+        "reset listing_interval_ms from 1000 to 5000, because it was omitted",
+        "reset exclude from [payroll/**] to [], because it was omitted",
+    ];
+    assert_eq!(warnings.lines().collect::<Vec<_>>(), resets.map(|reset| format!("warning: {reset}")));
+    let printed: Value = serde_json::from_str(&add("--json").0).unwrap();
+    assert_eq!(printed["changes"], json!([{"setting": "include", "before": "[*.dll]", "after": "[]"}]));
+
+    add(first);
+    let (admin, path) = (web.admin(), format!("{CORPORA}/files"));
+    for expected in [json!(resets), Value::Null] {
+        assert_eq!(admin.put(&path, &json!({"url": dir, "include": []})).ok()["warnings"], expected);
+    }
+    assert!(admin.put(&path, &json!({"url": dir, "excludes": []})).error(400).contains("unknown field `excludes`"));
+    let gated = admin.patch(&path, &json!({"gating_rulesets": ["typo"]})).ok();
+    assert_eq!(gated["warnings"], json!(["ruleset typo does not exist; no file becomes clean until you push it"]));
+}
+
+#[test]
 fn patches_are_validated_authorized_and_audited() {
     let web = Web::start();
     let [viewer, analyst, curator] = ["viewer", "analyst", "curator"].map(|role| web.login(role, Some("default")));
@@ -205,7 +247,7 @@ async fn start_older_release(cluster: &Cluster) -> String {
 }
 
 #[test]
-fn older_release_accepts_the_options_that_it_had() {
+fn older_release_keeps_the_settings_that_are_omitted() {
     let (cluster, runtime) = (Cluster::start(), Runtime::new().unwrap());
     add_corpus(&cluster, "files", &["--exclude", "*.tmp", "--max-archive-members", "7"]);
     let older = runtime.block_on(start_older_release(&cluster));
@@ -215,10 +257,9 @@ fn older_release_accepts_the_options_that_it_had() {
     };
 
     let changed = set(&["--max-archive-depth", "2", "--index", "--list-every", "2s"]);
-    let summary = "corpus files: listed every 2s; events off; index 4%; compaction on\n";
+    let summary = "corpus files: adaptive listing off (was on)\ncorpus files: index 4% (was off)\n";
     assert!(stdout(&changed).ends_with(summary), "{}{}", stdout(&changed), stderr(&changed));
-    let refused = set(&["--no-exclude", "--no-index"]);
-    assert!(!refused.status.success() && stderr(&refused).contains("older release"), "{}", stderr(&refused));
+    assert_eq!(stdout(&set(&["--include", "*.exe"])), "corpus files: include *.exe (was none)\n");
 
     let shown = cluster.objects(&["corpus", "show", "files"]).remove(0);
     assert_eq!((&shown["exclude"], &shown["index_percent"]), (&json!(["*.tmp"]), &json!(4)));

@@ -1,8 +1,8 @@
 //! `dragnet corpus`: adds, changes, lists, shows and removes corpora.
 
-mod archives;
-mod features;
-mod set;
+mod options;
+mod save;
+mod status;
 mod upload;
 
 use std::{
@@ -17,26 +17,18 @@ use clap::Subcommand;
 use client::names;
 use protocol::v1;
 use serde::Serialize;
-use tokio::time::{Instant, sleep};
-use types::{ArchiveLimits, Name, Skipped};
+use types::{Name, Skipped};
 use url::Url;
 
 use super::Context;
-use crate::{
-    parse,
-    render::{Align, Table, archives::setting, bytes, count, one_line, plural, skipped, utc},
-    report::notify,
-};
-
-/// Time to wait for transient dataset warnings to clear. They occur, for example, just after the dataset servers start.
-const DATASET_WARNING_TIMEOUT: Duration = Duration::from_secs(5);
+use crate::render::{Align, Table, archives::setting, bytes, count, one_line, plural, skipped, utc};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Add a directory or bucket prefix as a corpus, or update a corpus's settings
-    Add(Add),
+    Add(save::Add),
     /// Change some of a corpus's settings, and keep the others
-    Set(set::Set),
+    Set(save::Set),
     /// List corpora
     #[command(after_help = "Examples:\n  dragnet corpus list\n  dragnet corpus list --json | jq .files")]
     List,
@@ -62,74 +54,23 @@ Example:
     Upload(upload::Args),
 }
 
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-The location is listed periodically, and new files are scanned as they arrive. Scan workers must be able to read it \
-under the same path.
-
-Examples:
-  dragnet corpus add programs /usr/bin
-  dragnet corpus add incoming /srv/incoming --list-every 2s --max-file-size 1GiB
-  dragnet corpus add programs /usr/bin --dataset packages
-  dragnet corpus add windows s3://bucket/uploads --include '**/*.exe' --include '**/*.dll'
-  dragnet corpus add samples s3://bucket/samples --events webhook --index
-  dragnet corpus add programs file:///usr/bin")]
-pub struct Add {
-    /// Name of the corpus, from a-z, 0-9, '-' and '.'
-    name: Name,
-    /// A directory, or a URL that begins with file://, s3://, gs:// or az://
-    #[arg(value_name = "PATH|URL")]
-    location: PathBuf,
-    /// Size limit, at most 2GB. Larger files are not scanned and are reported as too_large
-    #[arg(long, value_name = "SIZE", default_value = "512MiB", value_parser = parse::file_limit)]
-    max_file_size: u64,
-    /// Interval between listings, which discover new and changed files. `auto` waits 20 times as long as a listing
-    /// takes (at least 5s), or 2,000 times as long with --events (at least 1h)
-    #[arg(long, value_name = "DURATION", default_value = "auto", value_parser = features::Interval::parse)]
-    list_every: features::Interval,
-    /// Dataset in which to look up each file's SHA-256, so that findings and rules can use the value. May be repeated;
-    /// on a conflict the first dataset wins. Omitting this option detaches the corpus's existing datasets
-    #[arg(long = "dataset", value_name = "NAME")]
-    datasets: Vec<Name>,
-    /// Include only files whose relative path matches, such as '**/*.exe'. '*' matches anything but '/', and '**/'
-    /// matches any number of directories. Case-sensitive; may be repeated. `corpus show` counts the skipped files.
-    /// Files that are already in the corpus and no longer match are marked as gone
-    #[arg(long, value_name = "PATTERN")]
-    include: Vec<String>,
-    /// Exclude files whose relative path matches, even if they also match --include. May be repeated
-    #[arg(long, value_name = "PATTERN")]
-    exclude: Vec<String>,
-    #[command(flatten)]
-    archives: archives::ArchiveArgs,
-    #[command(flatten)]
-    features: features::FeatureArgs,
-}
-
 /// A corpus as `--json` prints it.
 #[derive(Debug, Serialize)]
 struct Row<'a> {
     tenant: &'a str,
     name: &'a str,
     id: u32,
-    url: &'a str,
     segments: u32,
     files: u64,
     bytes: u64,
     gone_files: u64,
-    max_file_bytes: u64,
-    listing_interval_ms: u64,
-    datasets: &'a [String],
     dataset_notes: Vec<DatasetWarning<'a>>,
-    include: &'a [String],
-    exclude: &'a [String],
-    /// Null if archives are not opened.
-    archives: Option<ArchiveLimits>,
     skipped: Skipped,
     listing_now: bool,
     last_listed_at_ms: Option<u64>,
     listing_error: Option<&'a str>,
     #[serde(flatten)]
-    features: features::Status,
+    status: status::Status,
 }
 
 /// A warning about one of a corpus's datasets.
@@ -143,105 +84,14 @@ fn dataset_warnings(notes: &[v1::DatasetNote]) -> Vec<DatasetWarning<'_>> {
     notes.iter().map(|v1::DatasetNote { dataset, note, passing: _ }| DatasetWarning { dataset, note }).collect()
 }
 
-/// Polls until no dataset warning is transient or `DATASET_WARNING_TIMEOUT` has elapsed. Prints and returns the
-/// warnings.
-async fn report_dataset_warnings(
-    name: &Name,
-    mut notes: Vec<v1::DatasetNote>,
-    ctx: &Context,
-) -> Result<Vec<v1::DatasetNote>> {
-    let started = Instant::now();
-    while notes.iter().any(|note| note.passing) && started.elapsed() < DATASET_WARNING_TIMEOUT {
-        sleep(DATASET_WARNING_TIMEOUT / 20).await;
-        notes = find(name, ctx).await?.map(|corpus| corpus.dataset_notes).unwrap_or_default();
-    }
-    for DatasetWarning { dataset, note } in dataset_warnings(&notes) {
-        notify(format!("warning: dataset {dataset}: {note}"));
-    }
-    Ok(notes)
-}
-
-async fn find(name: &Name, ctx: &Context) -> Result<Option<v1::Corpus>> {
-    Ok(ctx.cluster.corpora().await?.into_iter().find(|corpus| names::has_name(corpus.key.as_ref(), name.as_str())))
-}
-
-async fn find_existing(name: &Name, ctx: &Context) -> Result<v1::Corpus> {
-    find(name, ctx)
-        .await?
-        .with_context(|| format!("there is no corpus {name}; `dragnet corpus list` shows all corpora"))
-}
-
 pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
     match command {
-        Command::Add(args) => add(args, ctx).await,
-        Command::Set(args) => set::run(args, ctx).await,
+        Command::Add(args) => save::add(args, ctx).await,
+        Command::Set(args) => save::set(args, ctx).await,
         Command::List => list(ctx).await,
         Command::Show { name } => show(&name, ctx).await,
         Command::Remove { name } => remove(&name, ctx).await,
         Command::Upload(args) => upload::run(args, ctx).await,
-    }
-}
-
-async fn add(args: Add, ctx: &mut Context) -> Result<()> {
-    let Add { name, location, max_file_size, list_every, datasets, include, exclude, archives, features } = args;
-    let url = match bucket_url(&location) {
-        Some(url) => url,
-        None => {
-            let dir = resolve_dir(&location)?;
-            if let Err(error) = fs::read_dir(&dir) {
-                // This is only a warning, because the workers may run as another user that can read the directory.
-                notify(format!("warning: you cannot read {} ({error}); make sure that the workers can", dir.display()));
-            }
-            file_url(&dir)?
-        }
-    };
-    let (listing_interval_ms, is_adaptive) = list_every.setting();
-    let request = v1::PutCorpusRequest {
-        key: Some(ctx.cluster.key(&name)),
-        url: url.clone(),
-        max_file_bytes: max_file_size,
-        listing_interval_ms,
-        datasets: datasets.iter().map(ToString::to_string).collect(),
-        include,
-        exclude,
-        archives: archives.request(&name, ctx).await?,
-        adaptive_listing: Some(is_adaptive),
-        events: features.events()?,
-        index_percent: features.index_percent(),
-        no_compaction: features.no_compaction(),
-        all_hashes: features.all_hashes(),
-        read_budget: features.read_budget(),
-        host_pattern: features.host_pattern(),
-        gating_rulesets: features.gating_rulesets(),
-    };
-    let response = ctx.cluster.put_corpus(request).await?;
-    let (limits, settings) = (archives.confirmed(&response)?, features.confirmed(&response)?);
-    for warning in archives.warning(&name, &response).into_iter().chain(features.hashes_warning(&name, &response)) {
-        notify(warning);
-    }
-    features.warn_about_unknown_rulesets(&ctx.cluster).await;
-    let warnings = report_dataset_warnings(&name, response.dataset_notes, ctx).await?;
-    if ctx.out.is_json() {
-        let created = response.created;
-        let response = serde_json::json!({
-            "name": name, "id": response.id, "url": url, "created": created, "datasets": datasets,
-            "dataset_notes": dataset_warnings(&warnings), "archives": limits,
-            "adaptive_listing": settings.adaptive_listing, "events": settings.events,
-            "index_percent": settings.index_percent, "compaction": settings.compaction,
-            "all_hashes": settings.all_hashes, "read_budget": settings.read_budget,
-            "host_pattern": settings.host_pattern, "gating_rulesets": settings.gating_rulesets
-        });
-        return ctx.out.value(&response);
-    }
-    let enrichment = match datasets.is_empty() {
-        true => String::new(),
-        false => format!("; its files are looked up in {}", join_names(&datasets)),
-    };
-    if response.created {
-        ctx.out.line(format!("corpus {name} added: {url}{enrichment}"))?;
-        ctx.out.line("listing its files; see `dragnet corpus list` and `dragnet hunt watch`")
-    } else {
-        ctx.out.line(format!("corpus {name} already exists; updated its settings{enrichment}"))
     }
 }
 
@@ -319,7 +169,7 @@ async fn list(ctx: &mut Context) -> Result<()> {
         ("location", Align::Left),
     ]);
     for corpus in &corpora {
-        let Row { name, url, segments, files, bytes: size, gone_files, datasets, ref skipped, .. } = row(corpus);
+        let Row { name, segments, files, bytes: size, gone_files, ref skipped, .. } = row(corpus);
         table.row([
             name.to_owned(),
             count(segments.into()),
@@ -328,27 +178,28 @@ async fn list(ctx: &mut Context) -> Result<()> {
             count(gone_files),
             count(skipped.total()),
             listing_status(corpus),
-            if datasets.is_empty() { "-".to_owned() } else { join_names(datasets) },
+            if corpus.datasets.is_empty() { "-".to_owned() } else { join_names(&corpus.datasets) },
             if corpus.archives.is_some() { "on" } else { "off" }.to_owned(),
-            url.to_owned(),
+            corpus.url.clone(),
         ]);
     }
     ctx.out.line(table)
 }
 
 async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
-    let corpus = find_existing(name, ctx).await?;
-    let row = row(&corpus);
+    let corpus = ctx.cluster.corpus(name).await?.ok_or_else(|| client::Error::NoSuchCorpus(name.clone()))?;
+    let (row, spec) = (row(&corpus), corpus.spec());
     if ctx.out.is_json() {
         return ctx.out.object(&row);
     }
     let skipped = skipped::text(row.skipped);
     let gone = if row.gone_files == 1 { "file" } else { "files" };
-    let interval = row.features.settings.interval(row.listing_interval_ms);
+    let every = if spec.adaptive_listing { "at an adaptive interval of at least" } else { "every" };
+    let interval = format!("{every} {:?}", Duration::from_millis(spec.listing_interval_ms));
     let last = row.last_listed_at_ms.map_or("never".to_owned(), utc);
     let mut lines = vec![
         format!("corpus       {}/{}", row.tenant, row.name),
-        format!("location     {}", row.url),
+        format!("location     {}", spec.url),
         format!(
             "files        {} in {}, {}",
             count(row.files),
@@ -356,15 +207,18 @@ async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
             bytes(row.bytes)
         ),
         format!("gone         {} {gone} deleted or changed after being listed", count(row.gone_files)),
-        format!("size limit   {} per file", bytes(row.max_file_bytes)),
-        format!("archives     {}", setting(row.archives)),
+        format!("size limit   {} per file", bytes(spec.max_file_bytes)),
+        format!("archives     {}", setting(spec.archives)),
         format!("listed       {last}, {interval}{}", if row.listing_now { "; in progress" } else { "" }),
-        format!("datasets     {}", if row.datasets.is_empty() { "none".to_owned() } else { join_names(row.datasets) }),
+        format!(
+            "datasets     {}",
+            if spec.datasets.is_empty() { "none".to_owned() } else { join_names(&spec.datasets) }
+        ),
         format!("skipped      {}", if skipped.is_empty() { "nothing" } else { &skipped }),
     ];
-    lines.extend(row.features.lines(row.segments));
-    lines.extend(row.include.iter().map(|pattern| format!("include      {}", one_line(pattern))));
-    lines.extend(row.exclude.iter().map(|pattern| format!("exclude      {}", one_line(pattern))));
+    lines.extend(row.status.lines(&spec, row.segments));
+    lines.extend(spec.include.iter().map(|pattern| format!("include      {}", one_line(pattern))));
+    lines.extend(spec.exclude.iter().map(|pattern| format!("exclude      {}", one_line(pattern))));
     lines.extend(
         row.dataset_notes.iter().map(|DatasetWarning { dataset, note }| format!("note         {dataset}: {note}")),
     );
@@ -399,23 +253,16 @@ fn row(corpus: &v1::Corpus) -> Row<'_> {
         tenant: key.map_or("", |key| &key.tenant),
         name: key.map_or("", |key| &key.name),
         id: corpus.id,
-        url: &corpus.url,
         segments: corpus.segments,
         files: corpus.files,
         bytes: corpus.bytes,
         gone_files: corpus.gone_files,
-        max_file_bytes: corpus.max_file_bytes,
-        listing_interval_ms: corpus.listing_interval_ms,
-        datasets: &corpus.datasets,
         dataset_notes: dataset_warnings(&corpus.dataset_notes),
-        include: &corpus.include,
-        exclude: &corpus.exclude,
-        archives: archives::limits_of(corpus),
         skipped: corpus.skipped.unwrap_or_default().into(),
         listing_now: corpus.listing_now,
         last_listed_at_ms: corpus.last_listed_at_ms,
         listing_error: Some(corpus.listing_error.as_str()).filter(|error| !error.is_empty()),
-        features: features::Status::new(corpus),
+        status: status::Status::new(corpus),
     }
 }
 

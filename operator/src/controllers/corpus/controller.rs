@@ -15,8 +15,8 @@ use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use super::{
-    features::{check_queue, check_supported},
-    plan::{State, StatusInputs, check_location, creation_request, is_same, needs_update, request, status},
+    plan::{State, StatusInputs, check_location, status},
+    settings::{check_queue, check_supported, is_same, patch, request},
 };
 use crate::{
     runtime::{
@@ -39,7 +39,7 @@ const MISSING_REQUEUE_DELAY: Duration = Duration::from_secs(15);
 
 /// The last request sent to the orchestrator for each corpus, kept to avoid resending it. Comparing with the
 /// orchestrator's copy of the corpus is not enough, because the orchestrator does not report every field.
-type SentRequests = Arc<Mutex<BTreeMap<(String, String), v1::PutCorpusRequest>>>;
+type SentRequests = Arc<Mutex<BTreeMap<(String, String), types::CorpusPatch>>>;
 
 pub(crate) async fn run(
     ctx: Arc<Context>,
@@ -194,7 +194,7 @@ async fn sync(
     sent: &SentRequests,
 ) -> Result<Option<v1::Corpus>, Failure> {
     let failed = |error: tenant_watch::Error| Failure::new(client, &error);
-    let wanted = request(&key.1, &corpus.spec).map_err(Failure::Rejected)?;
+    let wanted = patch(&corpus.spec).map_err(Failure::Rejected)?;
     let was_sent = sent.lock().unwrap_or_else(PoisonError::into_inner).get(key) == Some(&wanted);
     let cached = client.cached_status().and_then(|cached| cached.corpora.get(&key.1).cloned());
     let existing = match cached {
@@ -202,18 +202,16 @@ async fn sync(
         None => client.corpora().await.map_err(failed)?.remove(&key.1),
         cached => cached,
     };
-    if corpus.spec.paused || !needs_update(&wanted, existing.as_ref(), was_sent) {
+    let is_changed = existing.as_ref().is_some_and(|existing| !is_same(&corpus.spec.url, &wanted, existing));
+    // The copy can be outdated or missing although it was sent, if the cluster was recreated or restored.
+    if corpus.spec.paused || (was_sent && existing.is_some() && !is_changed) {
         return Ok(existing);
     }
-    let request = if existing.is_none() { creation_request(wanted.clone()) } else { wanted.clone() };
-    let is_changed = existing.is_some_and(|existing| !is_same(&wanted, &existing));
-    let response = client.put_corpus(request).await.map_err(failed)?;
-    // An older Orchestrator silently ignores `spec.archives`, so check that the response includes the setting.
-    if wanted.archives.is_some_and(|setting| setting.enabled) && response.archives.is_none() {
-        let message = "spec.archives: the Orchestrator's release cannot open archives; upgrade it, or remove the field";
-        return Err(Failure::Rejected(message.to_owned()));
-    }
-    check_supported(&corpus.spec, response.features.as_ref()).map_err(|why| Failure::Rejected(why.to_owned()))?;
+    let mut request = request(&corpus.spec.url, &wanted, existing.is_none());
+    request.key = Some(v1::Key { tenant: key.0.clone(), name: key.1.clone() });
+    let response = client.put_corpus(request.clone()).await.map_err(failed)?;
+    let stored = request.stored(&response).map_err(|error| Failure::Rejected(error.to_string()))?;
+    check_supported(&wanted, &stored).map_err(Failure::Rejected)?;
     sent.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone(), wanted);
     if response.created {
         ctx.event(corpus, "Created", "the corpus was added to the Orchestrator").await;

@@ -1,12 +1,12 @@
 //! The Corpus controller.
 //!
 //! ```text
-//! spec ──► request ──plan──► PutCorpus, if the cluster's copy differs
+//! spec ──► CorpusPatch ──► PutCorpus, if the cluster's copy differs
 //! cached cluster status ──► counts and conditions
 //! ```
 
 mod controller;
-mod features;
 mod plan;
+mod settings;
 
 pub(crate) use controller::run;

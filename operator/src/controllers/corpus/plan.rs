@@ -1,16 +1,13 @@
-//! Pure planning functions for a Corpus. They build the request to the orchestrator and compute the resource's status.
+//! Pure planning functions for a Corpus. They check its location and compute the resource's status.
 
 use crd::{
-    Archives,
     ConditionType::{Degraded, Listed, Paused, Progressing, Ready},
-    CorpusSpec, CorpusStatus, bytes_of, reason,
+    CorpusSpec, CorpusStatus, reason,
 };
 use jiff::Timestamp;
 use protocol::v1;
 use scheduling::location;
-use types::ArchiveLimits;
 
-use super::features;
 use crate::{
     controllers::ruleset::status::{saturating_i64, truncate},
     runtime::conditions::{self, ConditionUpdate},
@@ -19,45 +16,6 @@ use crate::{
 
 /// Start of the note with which workers report a dataset that scans wait for.
 const NOT_SERVED_YET: &str = "not served yet";
-
-/// Builds the request that applies the spec. The caller fills in the tenant.
-///
-/// Fails if a field is invalid. The current CRD schema rejects invalid values, so this can happen only to a resource
-/// that was stored under an earlier schema.
-pub(crate) fn request(name: &str, spec: &CorpusSpec) -> Result<v1::PutCorpusRequest, String> {
-    let bytes = bytes_of(&spec.max_file_size).and_then(|bytes| u64::try_from(bytes).ok());
-    let max_file_bytes =
-        bytes.ok_or_else(|| format!("spec.maxFileSize: {:?} is not a valid size", spec.max_file_size.0))?;
-    let interval = spec.listing_interval.duration().map_err(|error| format!("spec.listingInterval: {error}"))?;
-    let mut request = v1::PutCorpusRequest {
-        key: Some(v1::Key { tenant: String::new(), name: name.to_owned() }),
-        url: spec.url.clone(),
-        max_file_bytes,
-        listing_interval_ms: u64::try_from(interval.as_millis()).unwrap_or(u64::MAX),
-        datasets: spec.datasets.clone(),
-        include: spec.include.clone(),
-        exclude: spec.exclude.clone(),
-        archives: spec.archives.as_ref().map(archive_setting).transpose()?,
-        ..Default::default()
-    };
-    features::apply(spec, &mut request);
-    Ok(request)
-}
-
-fn archive_setting(archives: &Archives) -> Result<v1::ArchiveSetting, String> {
-    // Reject 0. The cluster would replace it with the default, so its copy of the corpus would never match the request.
-    fn positive<T: TryFrom<u128>>(field: &str, value: Option<u128>) -> Result<T, String> {
-        let value = value.filter(|value| *value > 0).and_then(|value| value.try_into().ok());
-        value.ok_or_else(|| format!("spec.archives.{field} is out of range"))
-    }
-    let Archives { enabled, max_depth, max_members, max_total_size } = archives;
-    let limits = v1::ArchiveLimits {
-        max_depth: positive("maxDepth", u128::try_from(*max_depth).ok())?,
-        max_members: positive("maxMembers", u128::try_from(*max_members).ok())?,
-        max_total_bytes: positive("maxTotalSize", bytes_of(max_total_size))?,
-    };
-    Ok(v1::ArchiveSetting { enabled: *enabled, limits: enabled.then_some(limits) })
-}
 
 /// Checks that a corpus URL is below one of the tenant's allowed prefixes. `None` allows every URL.
 ///
@@ -74,40 +32,6 @@ pub(crate) fn check_location(url: &str, allowed_prefixes: Option<&[String]>) -> 
          allowedPrefixes, or use a URL below {}",
         prefixes.join(" or ")
     )))
-}
-
-/// Returns the request that creates a corpus. It asks for archives explicitly, because a new cluster with a member that
-/// has not started yet would otherwise leave them unopened for good. Such a cluster rejects this request for now.
-pub(crate) fn creation_request(mut wanted: v1::PutCorpusRequest) -> v1::PutCorpusRequest {
-    wanted.archives.get_or_insert(Some(ArchiveLimits::DEFAULT).into());
-    wanted
-}
-
-/// Returns whether the orchestrator's copy of the corpus matches the request. Compares only the fields that the
-/// orchestrator reports.
-pub(crate) fn is_same(wanted: &v1::PutCorpusRequest, existing: &v1::Corpus) -> bool {
-    let v1::PutCorpusRequest { url, max_file_bytes, listing_interval_ms, datasets, include, exclude, archives, .. } =
-        wanted;
-    // If the request has no archive setting, the corpus keeps its current one, so any value matches.
-    archives.is_none_or(|setting| setting.limits == existing.archives)
-        && features::is_same(wanted, existing.features.as_ref())
-        && (url, max_file_bytes, listing_interval_ms, datasets, include, exclude)
-            == (
-                &existing.url,
-                &existing.max_file_bytes,
-                &existing.listing_interval_ms,
-                &existing.datasets,
-                &existing.include,
-                &existing.exclude,
-            )
-}
-
-/// Returns whether the request must be sent. `existing` is the cluster's copy of the corpus.
-///
-/// A request that `was_sent` is sent again if that copy is outdated or missing, as can happen after the cluster is
-/// recreated or restored.
-pub(crate) fn needs_update(wanted: &v1::PutCorpusRequest, existing: Option<&v1::Corpus>, was_sent: bool) -> bool {
-    !was_sent || !existing.is_some_and(|existing| is_same(wanted, existing))
 }
 
 /// Inputs for computing the status.
@@ -312,6 +236,7 @@ fn remedy(error: &str) -> &'static str {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use types::ArchiveLimits;
 
     use std::sync::LazyLock;
 
@@ -354,63 +279,9 @@ mod tests {
     }
 
     #[test]
-    fn request_matches_the_spec() {
-        let wanted = request("in", &spec()).unwrap();
-        assert!(is_same(&wanted, &listed_corpus()));
-        assert!(!is_same(&wanted, &v1::Corpus { max_file_bytes: 1, ..listed_corpus() }));
-        let mut unreadable = spec();
-        unreadable.max_file_size.0 = "much".into();
-        assert!(request("in", &unreadable).unwrap_err().contains("spec.maxFileSize"));
-    }
-
-    #[test]
-    fn corpus_is_sent_until_the_cluster_has_it() {
-        let (wanted, existing) = (request("in", &spec()).unwrap(), listed_corpus());
-        assert!(needs_update(&wanted, None, false));
-        assert!(!needs_update(&wanted, Some(&existing), true));
-        assert!(needs_update(&wanted, None, true), "the cluster lost its volumes or was restored");
-        assert!(needs_update(&wanted, Some(&v1::Corpus { max_file_bytes: 1, ..existing }), true));
-    }
-
-    #[test]
-    fn new_corpus_asks_for_archives_unless_the_spec_turns_them_off() {
-        let limits = |archives| {
-            let spec = CorpusSpec { archives: serde_json::from_value(archives).unwrap(), ..spec() };
-            creation_request(request("in", &spec).unwrap()).archives.unwrap().to_limits().unwrap()
-        };
-        assert_eq!(limits(json!(null)), Some(ArchiveLimits::DEFAULT));
-        assert_eq!(limits(json!({"enabled": false})), None);
-    }
-
-    #[test]
-    fn corpus_without_archive_settings_keeps_what_it_has() {
-        let wanted = request("in", &spec()).unwrap();
-        assert_eq!(wanted.archives, None);
+    fn unopened_archives_are_noted() {
         let closed = v1::Corpus { archives: None, ..listed_corpus() };
-        assert!(!needs_update(&wanted, Some(&listed_corpus()), true) && !needs_update(&wanted, Some(&closed), true));
         assert!(ready(&closed).contains("archives are not opened until spec.archives.enabled"));
-    }
-
-    #[test]
-    fn archive_settings_are_sent_until_the_cluster_has_them() {
-        let wanted = |archives| {
-            request("in", &CorpusSpec { archives: Some(serde_json::from_value(archives).unwrap()), ..spec() })
-        };
-        let highest = json!({"maxDepth": 64, "maxMembers": 10_000_000, "maxTotalSize": "1Ti"});
-        let cases = [
-            (json!({}), Some(ArchiveLimits::DEFAULT)),
-            (highest, Some(ArchiveLimits::MAX)),
-            (json!({"enabled": false, "maxDepth": 2}), None),
-        ];
-        for (archives, limits) in &cases {
-            let wanted = wanted(archives.clone()).unwrap();
-            assert_eq!(wanted.archives.unwrap().to_limits().unwrap(), *limits);
-            for (_, existing) in &cases {
-                let corpus = v1::Corpus { archives: existing.map(Into::into), ..listed_corpus() };
-                assert_eq!(needs_update(&wanted, Some(&corpus), true), existing != limits, "{archives} {existing:?}");
-            }
-        }
-        assert_eq!(wanted(json!({"maxTotalSize": "0"})).unwrap_err(), "spec.archives.maxTotalSize is out of range");
     }
 
     #[test]

@@ -2,11 +2,12 @@
 
 use std::fmt::Display;
 
+use protocol::corpus_settings::values as corpus_settings;
 use scheduling::{
     ApprovalCommand, BudgetChange, BudgetCommand, Command, CompactionCommand, Priority, ReportChange, ReportCommand,
     RescanScope, Ruleset, Share, State, TokenCommand, UpdateTriage,
 };
-use types::{ArchiveLimits, CorpusId, CorpusSelection, CorpusSpec, Digest, Engine, RulesetId, RulesetVersion};
+use types::{CorpusId, CorpusSelection, Digest, Engine, RulesetId, RulesetVersion};
 
 use super::{
     outbound::{describe_alert, describe_feed},
@@ -191,30 +192,6 @@ fn describe_push(
         settings(current.number.0, &before.state, &before.corpora, before.priority, current.engine),
         settings(version, &"active", corpora, priority, engine),
     )
-}
-
-fn corpus_settings(spec: &CorpusSpec) -> Vec<Setting> {
-    vec![
-        ("url", spec.url.clone()),
-        ("max_file_bytes", spec.max_file_bytes.to_string()),
-        ("listing_interval_ms", spec.listing_interval_ms.to_string()),
-        ("datasets", list(&spec.datasets)),
-        ("include", list(&spec.include)),
-        ("exclude", list(&spec.exclude)),
-        ("archives", spec.archives.map_or_else(|| "off".to_owned(), archive_limits)),
-        ("adaptive_listing", if spec.adaptive_listing { "on" } else { "off" }.to_owned()),
-        ("events", spec.events.as_ref().map_or_else(|| "off".to_owned(), ToString::to_string)),
-        ("index", spec.index.map_or_else(|| "off".to_owned(), |index| format!("{}%", index.percent))),
-        ("no_compaction", if spec.no_compaction { "on" } else { "off" }.to_owned()),
-        ("all_hashes", if spec.all_hashes { "on" } else { "off" }.to_owned()),
-        ("read_budget", spec.read_budget.map_or_else(|| "off".to_owned(), |budget| budget.to_string())),
-        ("gating_rulesets", list(&spec.gating_rulesets)),
-        ("host_pattern", spec.host_pattern.as_ref().map_or_else(|| "off".to_owned(), ToString::to_string)),
-    ]
-}
-
-fn archive_limits(ArchiveLimits { max_depth, max_members, max_total_bytes }: ArchiveLimits) -> String {
-    format!("[max_depth {max_depth}, max_members {max_members}, max_total_bytes {max_total_bytes}]")
 }
 
 fn share_settings(share: Share) -> Vec<Setting> {

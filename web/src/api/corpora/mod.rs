@@ -2,9 +2,9 @@
 
 mod types;
 
-use ::types::Name;
+use ::types::{ArchiveLimits, ArchivePatch, CorpusPatch, HostPattern, Name, ReadBudget};
 use axum::http::StatusCode;
-use client::{Cluster, names};
+use client::{Cluster, corpora::Saved, names};
 use protocol::v1;
 use serde::Deserialize;
 use url::Url;
@@ -69,36 +69,17 @@ async fn get(scope: Scope, Path(CorpusPath { name }): Path<CorpusPath>) -> Resul
 async fn put(
     scope: Scope,
     Path(CorpusPath { name }): Path<CorpusPath>,
-    Json(settings): Json<PutCorpus>,
+    Json(PutCorpus(location, settings)): Json<PutCorpus>,
 ) -> Result<(StatusCode, Json<Corpus>), ApiError> {
-    let (cluster, create_only) = (scope.cluster(), settings.create_only);
-    let request = put_request(cluster.key(&name), settings)?;
+    let (cluster, url, patch) = (scope.cluster(), corpus_url(&location.url)?, patch(settings)?);
     // Skip this check for a user who may not add corpora, so that the cluster rejects the call and audits it.
-    if create_only && scope.require("Scan/PutCorpus").is_ok() && find(cluster, &name).await?.is_some() {
+    if location.create_only && scope.require("Scan/PutCorpus").is_ok() && find(cluster, &name).await?.is_some() {
         return Err(ApiError::conflict(format!("corpus {name} already exists; choose another name")));
     }
-    let needs_features = request.events.as_ref().is_some_and(|events| events.kind != 0)
-        || request.index_percent.is_some_and(|percent| percent > 0);
-    let needs_all_hashes = request.all_hashes == Some(true);
-    let uses_default_archives = request.archives.is_none();
-    let response = cluster.put_corpus(request).await?;
-    if needs_features && response.features.is_none() {
-        let operation = format!("turn on events or the content index for corpus {name}");
-        return Err(client::Error::Unsupported { operation }.into());
-    }
-    if needs_all_hashes && !response.features.as_ref().is_some_and(|features| features.all_hashes) {
-        return Err(all_hashes_unsupported(&name));
-    }
-    let status = if response.created { StatusCode::CREATED } else { StatusCode::OK };
+    let Saved { created, warnings, .. } = cluster.add_corpus(&name, url, patch).await?;
+    let status = if created { StatusCode::CREATED } else { StatusCode::OK };
     let removed = || ApiError::conflict(format!("corpus {name} was removed by another request"));
-    let mut corpus = find(cluster, &name).await?.ok_or_else(removed)?;
-    if response.created && uses_default_archives && !corpus.archives.enabled {
-        corpus.warnings.push(format!(
-            "archives are not opened, because a member runs an older release; after the upgrade, run `dragnet corpus \
-             set {name} --archives`"
-        ));
-    }
-    Ok((status, Json(corpus)))
+    Ok((status, Json(Corpus { warnings, ..find(cluster, &name).await?.ok_or_else(removed)? })))
 }
 
 /// Change some settings of a corpus
@@ -117,17 +98,8 @@ async fn update(
     Path(CorpusPath { name }): Path<CorpusPath>,
     Json(settings): Json<UpdateCorpus>,
 ) -> Result<Json<Corpus>, ApiError> {
-    let needs_all_hashes = settings.all_hashes == Some(true);
-    let corpus = Corpus::from(scope.cluster().update_corpus(&name, update_request(settings)?).await?);
-    if needs_all_hashes && !corpus.all_hashes {
-        return Err(all_hashes_unsupported(&name));
-    }
-    Ok(Json(corpus))
-}
-
-/// Returns the error for a leader whose release ignores `all_hashes`.
-fn all_hashes_unsupported(name: &Name) -> ApiError {
-    client::Error::Unsupported { operation: format!("turn on all_hashes for corpus {name}") }.into()
+    let (corpus, warnings) = scope.cluster().update_corpus(&name, &patch(settings)?).await?;
+    Ok(Json(Corpus { warnings, ..corpus.into() }))
 }
 
 /// Remove a corpus
@@ -145,74 +117,46 @@ async fn delete(scope: Scope, Path(CorpusPath { name }): Path<CorpusPath>) -> Re
 }
 
 async fn find(cluster: &Cluster, name: &Name) -> Result<Option<Corpus>, ApiError> {
-    let mut corpora = cluster.corpora().await?.into_iter();
-    Ok(corpora.find(|corpus| names::has_name(corpus.key.as_ref(), name.as_str())).map(Corpus::from))
+    Ok(cluster.corpus(name).await?.map(Corpus::from))
 }
 
-/// Builds the request that saves a corpus. Rejects values that the cluster would silently adjust, and leaves all other
-/// validation to the cluster.
-fn put_request(key: v1::Key, settings: PutCorpus) -> Result<v1::PutCorpusRequest, ApiError> {
-    let PutCorpus { url, max_file_bytes, listing_interval_ms, datasets, include, exclude, archives, .. } = settings;
-    check_interval(listing_interval_ms)?;
-    Ok(v1::PutCorpusRequest {
-        key: Some(key),
-        url: corpus_url(&url)?,
-        max_file_bytes: limit("max_file_bytes", max_file_bytes)?,
-        listing_interval_ms: listing_interval_ms.unwrap_or_default(),
-        datasets: datasets.iter().map(ToString::to_string).collect(),
-        include,
-        exclude,
-        archives: archives.map(archive_setting).transpose()?,
-        adaptive_listing: settings.adaptive_listing,
-        events: settings.events.map(Into::into),
-        index_percent: settings.index_percent,
-        no_compaction: settings.compaction.map(|compaction| !compaction),
-        all_hashes: settings.all_hashes,
-        read_budget: settings.read_budget,
-        host_pattern: settings.host_pattern,
-        gating_rulesets: settings.gating_rulesets.map(v1::StringList::from_iter),
-    })
-}
-
-/// Builds the request that changes a corpus, with the same checks as [`put_request`].
-fn update_request(settings: UpdateCorpus) -> Result<v1::UpdateCorpusRequest, ApiError> {
-    check_interval(settings.listing_interval_ms)?;
-    limit("max_file_bytes", settings.max_file_bytes)?;
-    Ok(v1::UpdateCorpusRequest {
-        key: None,
-        max_file_bytes: settings.max_file_bytes,
-        listing_interval_ms: settings.listing_interval_ms,
-        datasets: settings.datasets.map(v1::StringList::from_iter),
-        include: settings.include.map(v1::StringList::from_iter),
-        exclude: settings.exclude.map(v1::StringList::from_iter),
-        archives: settings.archives.map(archive_setting).transpose()?,
-        adaptive_listing: settings.adaptive_listing,
-        events: settings.events.map(Into::into),
-        index_percent: settings.index_percent,
-        no_compaction: settings.compaction.map(|compaction| !compaction),
-        all_hashes: settings.all_hashes,
-        read_budget: settings.read_budget,
-        host_pattern: settings.host_pattern,
-        gating_rulesets: settings.gating_rulesets.map(v1::StringList::from_iter),
-    })
-}
-
-fn check_interval(listing_interval_ms: Option<u64>) -> Result<(), ApiError> {
-    if listing_interval_ms.is_some_and(|ms| !LISTING_INTERVALS_MS.contains(&ms)) {
+/// Converts settings to a patch. Rejects values that the cluster would silently adjust.
+fn patch(settings: UpdateCorpus) -> Result<CorpusPatch, ApiError> {
+    if settings.listing_interval_ms.is_some_and(|ms| !LISTING_INTERVALS_MS.contains(&ms)) {
         return Err(ApiError::invalid("listing_interval_ms must be at least 100 and at most one year"));
     }
-    Ok(())
+    limit("max_file_bytes", settings.max_file_bytes)?;
+    Ok(CorpusPatch {
+        max_file_bytes: settings.max_file_bytes,
+        listing_interval_ms: settings.listing_interval_ms,
+        datasets: settings.datasets,
+        include: settings.include,
+        exclude: settings.exclude,
+        archives: settings.archives.map(archive_patch).transpose()?,
+        adaptive_listing: settings.adaptive_listing,
+        events: valid(settings.events.map(|events| v1::EventSource::from(events).to_source()))?,
+        index_percent: settings.index_percent,
+        no_compaction: settings.compaction.map(|compaction| !compaction),
+        all_hashes: settings.all_hashes,
+        read_budget: valid(settings.read_budget.as_deref().map(ReadBudget::parse_setting))?,
+        host_pattern: valid(settings.host_pattern.as_deref().map(HostPattern::parse_setting))?,
+        gating_rulesets: settings.gating_rulesets,
+    })
 }
 
-fn archive_setting(archives: CorpusArchives) -> Result<v1::ArchiveSetting, ApiError> {
-    let limits = Some(v1::ArchiveLimits {
+fn valid<T>(parsed: Option<Result<T, impl std::fmt::Display>>) -> Result<Option<T>, ApiError> {
+    parsed.transpose().map_err(ApiError::invalid)
+}
+
+fn archive_patch(archives: CorpusArchives) -> Result<ArchivePatch, ApiError> {
+    let limits = ArchiveLimits {
         max_depth: limit("max_depth", archives.max_depth)?,
         max_members: limit("max_members", archives.max_members)?,
         max_total_bytes: limit("max_total_bytes", archives.max_total_bytes)?,
-    });
+    };
     // Validate the limits as if archives were enabled, because the cluster does not check them otherwise.
-    v1::ArchiveSetting { enabled: true, limits }.to_limits().map_err(|it| ApiError::invalid(telemetry::chain(&it)))?;
-    Ok(v1::ArchiveSetting { enabled: archives.enabled, limits })
+    v1::ArchiveSetting::from(Some(limits)).to_limits().map_err(ApiError::invalid)?;
+    Ok(if archives.enabled { ArchivePatch::On(limits) } else { ArchivePatch::Off })
 }
 
 /// Converts an optional limit to the protocol's form, in which 0 stands for an omitted limit.
@@ -240,10 +184,10 @@ fn corpus_url(location: &str) -> Result<String, ApiError> {
 
 impl From<v1::Corpus> for Corpus {
     fn from(corpus: v1::Corpus) -> Self {
-        let features = corpus.features.unwrap_or(v1::CorpusFeatures { no_compaction: true, ..Default::default() });
+        let (settings, features) = (corpus.spec().into(), corpus.features.unwrap_or_default());
         Self {
             name: names::key_name(corpus.key.as_ref()).to_owned(),
-            url: corpus.url,
+            settings,
             files: corpus.files.saturating_sub(corpus.gone_files),
             gone_files: corpus.gone_files,
             bytes: corpus.bytes,
@@ -251,25 +195,14 @@ impl From<v1::Corpus> for Corpus {
             listing_now: corpus.listing_now,
             last_listed_at: corpus.last_listed_at_ms.map(Time::from_ms),
             listing_error: non_empty(corpus.listing_error),
-            listing_interval_ms: corpus.listing_interval_ms,
-            max_file_bytes: corpus.max_file_bytes,
-            datasets: corpus.datasets,
-            include: corpus.include,
-            exclude: corpus.exclude,
             archives: CorpusArchives {
                 enabled: corpus.archives.is_some(),
                 max_depth: corpus.archives.map(|limits| limits.max_depth),
                 max_members: corpus.archives.map(|limits| limits.max_members),
                 max_total_bytes: corpus.archives.map(|limits| limits.max_total_bytes),
             },
-            adaptive_listing: features.adaptive_listing,
             events: features.events.unwrap_or_default().into(),
             index_percent: features.index_percent,
-            compaction: !features.no_compaction,
-            all_hashes: features.all_hashes,
-            read_budget: non_empty(features.read_budget),
-            host_pattern: non_empty(features.host_pattern),
-            gating_rulesets: features.gating_rulesets,
             segments: corpus.segments.into(),
             indexed_segments: corpus.indexed_segments.into(),
             outdated_index_segments: corpus.outdated_index_segments.into(),

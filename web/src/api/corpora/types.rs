@@ -1,8 +1,13 @@
 //! Requests and responses for corpora.
 
-use serde::{Deserialize, Serialize};
+use client::corpora::CorpusSettings;
+use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
+use serde_json::{Map, Value};
 use types::Name;
-use utoipa::ToSchema;
+use utoipa::{
+    PartialSchema, ToSchema,
+    openapi::{RefOr, Schema},
+};
 
 use crate::Time;
 
@@ -10,7 +15,8 @@ use crate::Time;
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Corpus {
     pub(crate) name: String,
-    pub(crate) url: String,
+    #[serde(flatten)]
+    pub(crate) settings: CorpusSettings,
     /// The number of listed files that still exist.
     pub(crate) files: u64,
     /// The number of files that were deleted or changed after they were listed.
@@ -26,30 +32,10 @@ pub(crate) struct Corpus {
     /// The error of the last listing, or null if it succeeded.
     #[schema(required)]
     pub(crate) listing_error: Option<String>,
-    pub(crate) listing_interval_ms: u64,
-    pub(crate) max_file_bytes: u64,
-    pub(crate) datasets: Vec<String>,
-    pub(crate) include: Vec<String>,
-    pub(crate) exclude: Vec<String>,
     pub(crate) archives: CorpusArchives,
-    /// Whether the interval between listings grows when listings take longer. If true, `listing_interval_ms` is the
-    /// minimum interval.
-    pub(crate) adaptive_listing: bool,
     pub(crate) events: CorpusEvents,
     /// The size of the content index as a percentage of the files' size, or 0 if the corpus has no index.
     pub(crate) index_percent: u32,
-    /// Whether small segments are merged in the background.
-    pub(crate) compaction: bool,
-    /// Whether MD5 and SHA-1 are stored for all files, not only for those with findings.
-    pub(crate) all_hashes: bool,
-    /// The most that a ruleset version may read from existing files without approval. Null if there is no limit.
-    #[schema(required)]
-    pub(crate) read_budget: Option<String>,
-    /// The part of a path that names the host. Null if files have no host.
-    #[schema(required)]
-    pub(crate) host_pattern: Option<String>,
-    /// The rulesets that give each file a verdict.
-    pub(crate) gating_rulesets: Vec<String>,
     pub(crate) segments: u64,
     /// The number of segments that have a content index.
     pub(crate) indexed_segments: u64,
@@ -58,8 +44,8 @@ pub(crate) struct Corpus {
     /// The approximate number of segments that remain once they are merged into larger ones, or 0 if none are due.
     pub(crate) merging_into_segments: u64,
     pub(crate) discovery: CorpusDiscovery,
-    /// The defaults that the cluster could not apply. Present only in the response that adds the corpus, if there are
-    /// any.
+    /// Omitted settings that were reset, defaults that the cluster could not apply, and gating rulesets that do not
+    /// exist. Present only in the response to a change, if there are any.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) warnings: Vec<String>,
 }
@@ -142,10 +128,36 @@ pub(crate) struct CorpusArchives {
     pub(crate) max_total_bytes: Option<u64>,
 }
 
-/// The settings of a corpus. Omitted settings get their defaults, unless their description says otherwise.
+/// The body of `PUT`. Its parts are merged by hand, because `flatten` would accept unknown fields.
+pub(crate) struct PutCorpus(pub(crate) CorpusLocation, pub(crate) UpdateCorpus);
+
+impl<'de> Deserialize<'de> for PutCorpus {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let fields = Map::<String, Value>::deserialize(deserializer)?.into_iter();
+        let (location, settings) = fields.partition(|(name, _)| matches!(name.as_str(), "url" | "create_only"));
+        let location = serde_path_to_error::deserialize(Value::Object(location)).map_err(D::Error::custom)?;
+        Ok(Self(location, serde_path_to_error::deserialize(Value::Object(settings)).map_err(D::Error::custom)?))
+    }
+}
+
+impl ToSchema for PutCorpus {}
+
+impl PartialSchema for PutCorpus {
+    fn schema() -> RefOr<Schema> {
+        let (mut schema, settings) = (CorpusLocation::schema(), UpdateCorpus::schema());
+        if let (RefOr::T(Schema::Object(all)), RefOr::T(Schema::Object(settings))) = (&mut schema, settings) {
+            all.properties.extend(settings.properties);
+        }
+        schema
+    }
+}
+
+/// The settings of a corpus. If omitted, `max_file_bytes`, `listing_interval_ms`, `datasets`, `include`, `exclude` and
+/// the limits inside `archives` get their defaults, and `warnings` names those that this resets. An existing corpus
+/// keeps its other settings.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct PutCorpus {
+pub(crate) struct CorpusLocation {
     /// An absolute path on the workers, or a URL that begins with `file://`, `s3://`, `gs://` or `az://`. The location
     /// of an existing corpus cannot be changed.
     #[schema(max_length = 4096, pattern = "^(/|file:///|s3://|gs://|az://)", example = "/srv/samples")]
@@ -153,54 +165,6 @@ pub(crate) struct PutCorpus {
     /// Fail with status 409 if the corpus exists.
     #[serde(default)]
     pub(crate) create_only: bool,
-    /// The maximum size of a file to scan. Larger files have the outcome `too_large` until they are rescanned. Default:
-    /// 512 MiB.
-    #[schema(minimum = 1, maximum = 2_000_000_000)]
-    pub(crate) max_file_bytes: Option<u64>,
-    /// The time between two listings. Default: 5,000.
-    #[schema(minimum = 100, maximum = 31_536_000_000_u64)]
-    pub(crate) listing_interval_ms: Option<u64>,
-    /// Datasets in which each file's SHA-256 is looked up. The value from the first dataset that contains the hash is
-    /// used.
-    #[serde(default)]
-    #[schema(value_type = Vec<String>, max_items = 16)]
-    pub(crate) datasets: Vec<Name>,
-    /// Glob patterns for the relative paths to scan, such as `**/*.exe`. Default: all files.
-    #[serde(default)]
-    #[schema(max_items = 64)]
-    pub(crate) include: Vec<String>,
-    /// Glob patterns for the relative paths to skip. They take precedence over `include`.
-    #[serde(default)]
-    #[schema(max_items = 64)]
-    pub(crate) exclude: Vec<String>,
-    /// Settings for scanning inside archives. If omitted, a new corpus opens archives and an existing corpus keeps its
-    /// setting.
-    pub(crate) archives: Option<CorpusArchives>,
-    /// List the corpus less often when listings are slow. If omitted, this is on for a new corpus without
-    /// `listing_interval_ms`, and an existing corpus keeps its setting unless `listing_interval_ms` changes.
-    pub(crate) adaptive_listing: Option<bool>,
-    /// The source of change events. If omitted, a new corpus uses no events and an existing corpus keeps its setting.
-    pub(crate) events: Option<CorpusEvents>,
-    /// The size of the content index as a percentage of the files' size: 2 to 8, usually 4, or 0 for no index. If
-    /// omitted, a new corpus has no index and an existing corpus keeps its setting.
-    #[schema(maximum = 8)]
-    pub(crate) index_percent: Option<u32>,
-    /// Merge small segments in the background. If omitted, a new corpus has compaction enabled and an existing corpus
-    /// keeps its setting.
-    pub(crate) compaction: Option<bool>,
-    /// Store MD5 and SHA-1 for all files, not only for those with findings. If omitted, this is on for a new corpus
-    /// and an existing corpus keeps its setting.
-    pub(crate) all_hashes: Option<bool>,
-    /// The most that a ruleset version may read from existing files without approval: a size such as `500GiB`, a share
-    /// such as `2%`, or `none`. If omitted, an existing corpus keeps its setting.
-    pub(crate) read_budget: Option<String>,
-    /// The part of a path that names the host, such as `collections/*/{host}/`, or an empty string for none. If
-    /// omitted, an existing corpus keeps its setting.
-    pub(crate) host_pattern: Option<String>,
-    /// The rulesets that give each file a verdict, or `[]` for none. Default: keep the setting.
-    /// Requires the curator role.
-    #[schema(value_type = Option<Vec<String>>, max_items = 16)]
-    pub(crate) gating_rulesets: Option<Vec<Name>>,
 }
 
 /// Changes to the settings of a corpus. A setting that is omitted or null keeps its value. A list replaces the current
@@ -208,42 +172,41 @@ pub(crate) struct PutCorpus {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct UpdateCorpus {
-    /// The maximum size of a file to scan. Raising it rescans the files that were too large.
+    /// The maximum size of a file to scan. Raising it rescans the files that were too large. Default: 512 MiB.
     #[schema(minimum = 1, maximum = 2_000_000_000)]
     pub(crate) max_file_bytes: Option<u64>,
-    /// The time between two listings, or the minimum time if `adaptive_listing` is on.
+    /// The time between two listings, or the minimum time if `adaptive_listing` is on. Default: 5,000.
     #[schema(minimum = 100, maximum = 31_536_000_000_u64)]
     pub(crate) listing_interval_ms: Option<u64>,
     /// Datasets in which each file's SHA-256 is looked up, highest precedence first.
     #[schema(value_type = Option<Vec<String>>, max_items = 16)]
     pub(crate) datasets: Option<Vec<Name>>,
-    /// Glob patterns for the relative paths to scan. An empty list selects all files.
+    /// Glob patterns for the relative paths to scan, such as `**/*.exe`. An empty list selects all files.
     #[schema(max_items = 64)]
     pub(crate) include: Option<Vec<String>>,
     /// Glob patterns for the relative paths to skip. They take precedence over `include`.
     #[schema(max_items = 64)]
     pub(crate) exclude: Option<Vec<String>>,
-    /// Settings for scanning inside archives. An omitted limit keeps its value, or gets its default if archives were
-    /// off.
+    /// Settings for scanning inside archives, which a new corpus does by default.
     pub(crate) archives: Option<CorpusArchives>,
-    /// List the corpus less often when listings are slow.
+    /// List the corpus less often when listings are slow. If `PUT` omits this for a new corpus or a new interval, it is
+    /// on unless `listing_interval_ms` is given.
     pub(crate) adaptive_listing: Option<bool>,
     /// The source of change events.
     pub(crate) events: Option<CorpusEvents>,
     /// The size of the content index as a percentage of the files' size: 2 to 8, usually 4, or 0 for no index.
     #[schema(maximum = 8)]
     pub(crate) index_percent: Option<u32>,
-    /// Merge small segments in the background.
+    /// Merge small segments in the background. On by default.
     pub(crate) compaction: Option<bool>,
-    /// Store MD5 and SHA-1 for all files. Turning it on reads the files that lack them again, in the background.
+    /// Store MD5 and SHA-1 for all files. On by default. Turning it on reads the files that lack them again.
     pub(crate) all_hashes: Option<bool>,
     /// A size such as `500GiB`, a share such as `2%`, or `none`. Only a curator or an admin can change an existing budget.
     pub(crate) read_budget: Option<String>,
     /// The part of a path that names the host, such as `collections/*/{host}/`, or an empty string for none. A change
     /// needs no rescan.
     pub(crate) host_pattern: Option<String>,
-    /// The rulesets that give each file a verdict, or `[]` for none. Default: keep the setting.
-    /// Requires the curator role.
+    /// The rulesets that give each file a verdict, or `[]` for none. Requires the curator role.
     #[schema(value_type = Option<Vec<String>>, max_items = 16)]
     pub(crate) gating_rulesets: Option<Vec<Name>>,
 }

@@ -44,22 +44,37 @@ pub fn ensure_exists_or_report<'a>(
     })
 }
 
-/// Like [`ensure_exists`], but also accepts a removed corpus that has kept findings.
-pub fn ensure_exists_or_kept<'a>(
+/// Returns an error for each ruleset and corpus of a filter that does not exist. If the filter selects kept findings
+/// (`with_kept`), a removed corpus that has some is accepted.
+pub fn unknown<'a>(
     cluster: &'a Cluster,
-    ruleset: Option<&'a Name>,
-    corpus: Option<&'a Name>,
-) -> BoxFuture<'a, Result<()>> {
+    rulesets: &'a [String],
+    corpora: &'a [String],
+    with_kept: bool,
+) -> BoxFuture<'a, Result<Vec<Error>>> {
     Box::pin(async move {
-        let name = match ensure_exists(cluster, ruleset, corpus).await {
-            Err(Error::NoSuchCorpus(name)) => name,
-            result => return result,
-        };
-        let (tenant, corpus) = (cluster.tenant().to_string(), name.to_string());
-        let request = v1::ListFindingsRequest { tenant, corpus, kept: true, ..Default::default() };
-        let mut objects = cluster.list_findings(request).await?;
-        next_message(&mut objects).await?.map(drop).ok_or(Error::NoSuchCorpus(name))
+        let invalid = |kind: &str, name: &str| Error::InvalidInput(format!("there is no {kind} {name:?}"));
+        let mut errors = Vec::new();
+        let known = if rulesets.is_empty() { Vec::new() } else { cluster.rulesets().await? };
+        for name in rulesets.iter().filter(|name| !known.iter().any(|it| has_name(it.key.as_ref(), name))) {
+            errors.push(name.parse().map_or_else(|_| invalid("ruleset", name), Error::NoSuchRuleset));
+        }
+        let known = if corpora.is_empty() { Vec::new() } else { cluster.corpora().await? };
+        for name in corpora {
+            match name.parse::<Name>() {
+                _ if known.iter().any(|it| has_name(it.key.as_ref(), name)) => {}
+                Ok(_) if with_kept && has_kept(cluster, name.clone()).await? => {}
+                parsed => errors.push(parsed.map_or_else(|_| invalid("corpus", name), Error::NoSuchCorpus)),
+            }
+        }
+        Ok(errors)
     })
+}
+
+async fn has_kept(cluster: &Cluster, corpus: String) -> Result<bool> {
+    let tenant = cluster.tenant().to_string();
+    let request = v1::ListFindingsRequest { tenant, corpus, kept: true, ..Default::default() };
+    Ok(next_message(&mut cluster.list_findings(request).await?).await?.is_some())
 }
 
 /// Returns whether a key has the given name.

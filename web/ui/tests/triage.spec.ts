@@ -23,6 +23,11 @@ test("the search box finds an earlier note", async ({ page, cluster, signIn }) =
   await expect(rows).toHaveText([/second\.txt/]);
 });
 
+test("an unknown corpus in the filter is named", async ({ page, signIn }) => {
+  await signIn({ role: "analyst", tenant: newTenant(), path: "/findings?corpus=typo" });
+  await expect(page.getByText("there is no corpus typo")).toBeVisible();
+});
+
 test("deploying warns about an unrouted rule, and a destination opts in to triage", async ({
   page,
   cluster,

@@ -9,12 +9,12 @@ use client::{
     policy::Policy,
     triage::TriageState,
 };
-use findings_index::{Filter, HashPrefix, SortBy};
+use findings_index::{Filter, HashPrefix};
 use protocol::v1;
 use types::{Name, Severity};
 
 use super::since::Since;
-use crate::parse;
+use crate::{parse, report::notify};
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Filters")]
@@ -39,7 +39,7 @@ pub(super) struct FilterArgs {
     pub(super) corpus: Vec<Name>,
     /// Show only findings on this host, or with '' those without a host. May be repeated
     #[arg(long, value_name = "NAME", conflicts_with = "id")]
-    pub(super) host: Vec<String>,
+    host: Vec<String>,
     /// Show only files whose path, including member names, contains this text. ASCII case is ignored
     #[arg(long, value_name = "TEXT", conflicts_with = "id")]
     path: Option<String>,
@@ -99,24 +99,17 @@ impl FilterArgs {
         for time in [&mut self.since, &mut self.until].into_iter().flatten() {
             time.resolve(cluster).await?;
         }
-        for ruleset in &self.ruleset {
-            names::ensure_exists(cluster, Some(ruleset), None).await?;
-        }
-        for corpus in &self.corpus {
-            if with_kept && self.has_inbox() {
-                names::ensure_exists_or_kept(cluster, None, Some(corpus)).await?;
-            } else {
-                names::ensure_exists(cluster, None, Some(corpus)).await?;
-            }
-        }
-        Ok(())
+        let filter = self.filter();
+        filter.severity_warnings().iter().for_each(|warning| notify(format!("warning: {warning}")));
+        let unknown = names::unknown(cluster, &filter.rulesets, &filter.corpora, with_kept && filter.inbox).await?;
+        unknown.into_iter().next().map_or(Ok(()), Err)
     }
 
     /// Returns the filter that the HTTP API makes of the same parameters.
     pub(super) fn filter(&self) -> Filter {
-        Filter {
+        Filter::from_input(Filter {
             rules: self.rule.clone(),
-            severities: self.severity.iter().map(|severity| severity.trim().to_lowercase()).collect(),
+            severities: self.severity.clone(),
             min_severity: self.min_severity,
             tags: self.tag.clone(),
             rulesets: strings(&self.ruleset),
@@ -127,17 +120,15 @@ impl FilterArgs {
             until: self.until.map(|until| until.at),
             sha256: self.sha256,
             file_sha256: self.file_sha256,
-            path: self.path.as_deref().map(corpus::parse_key),
+            path: self.path.clone().map(String::into_bytes),
             note: self.note.clone(),
             text: self.text.clone(),
-            id: None,
             gone: self.gone,
-            inbox: self.has_inbox(),
+            inbox: self.open || self.inbox,
             suppressed: if self.open { Some(false) } else { self.suppressed },
-            suppressed_by: None,
-            assignees: self.assignee.iter().map(|name| name.trim().to_owned()).collect(),
-            sort: SortBy::Time,
-        }
+            assignees: self.assignee.clone(),
+            ..Filter::default()
+        })
     }
 
     /// Returns the filter for reading objects. It applies all conditions except those of [`Filter::matches_triage`].
@@ -178,10 +169,6 @@ impl FilterArgs {
             || self.sha256.or(self.file_sha256).is_some()
             || self.until.is_some()
             || self.searches_notes()
-    }
-
-    fn has_inbox(&self) -> bool {
-        self.open || self.inbox
     }
 }
 

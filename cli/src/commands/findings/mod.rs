@@ -143,7 +143,7 @@ pub async fn run(mut args: Args, ctx: &mut Context) -> Result<()> {
     // Fetch the hunts before the findings, so that incomplete output never looks complete. If a job finishes in
     // between, its findings are shown although its files are still counted as pending.
     let hunts = args.filter.hunts(cluster).await?;
-    let host_warnings = cluster.host_warnings(&args.filter.host, false).await?;
+    let host_warnings = cluster.host_warnings(&args.filter.filter().hosts, false).await?;
     let mut printer = Printer::new(&args, format);
     let read = if is_incremental {
         Box::pin(IncrementalPrinter::new(&args, cluster, &mut printer, out)?.run()).await?

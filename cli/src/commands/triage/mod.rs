@@ -8,6 +8,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::Subcommand;
 use client::{
     Cluster,
+    findings::{unknown_ids, unknown_ids_warning},
+    text::error_chain,
     triage::{Decision, MAX_FINDINGS_PER_CALL, MAX_NOTE_CHARS, MAX_TRIAGED_FINDINGS, TriageState, TriageUpdate},
 };
 use findings::FindingId;
@@ -16,7 +18,7 @@ use serde_json::{Value, json};
 use super::Context;
 use crate::{
     render::{Align, Table, count, one_line, plural, utc},
-    report::UsageError,
+    report::{UsageError, notify},
 };
 
 /// Maximum length of a line of standard input.
@@ -134,9 +136,7 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
 
 async fn set(state: TriageState, ids: &[String], note: Option<&str>, ctx: &mut Context) -> Result<()> {
     check_note("--note", note.unwrap_or_default())?;
-    let findings = collect_ids(ids).await?;
-    in_batches(&findings, |batch| ctx.cluster.set_triage(batch, state, note)).await?;
-    let total = findings.len() as u64;
+    let total = apply(TriageUpdate { state: Some(state), note, ..TriageUpdate::default() }, ids, &ctx.cluster).await?;
     if ctx.out.is_json() {
         return ctx.out.value(&json!({ "state": state, "findings": total }));
     }
@@ -145,13 +145,11 @@ async fn set(state: TriageState, ids: &[String], note: Option<&str>, ctx: &mut C
 
 async fn note(text: &str, ids: &[String], ctx: &mut Context) -> Result<()> {
     check_note("the note", text)?;
-    let findings = collect_ids(ids).await?;
-    let update = TriageUpdate { note: Some(text), ..TriageUpdate::default() };
-    in_batches(&findings, |batch| ctx.cluster.update_triage(batch, update)).await?;
+    let total = apply(TriageUpdate { note: Some(text), ..TriageUpdate::default() }, ids, &ctx.cluster).await?;
     if ctx.out.is_json() {
-        return ctx.out.value(&json!({ "note": text, "findings": findings.len() }));
+        return ctx.out.value(&json!({ "note": text, "findings": total }));
     }
-    ctx.out.line(format!("set the note of {}", plural(findings.len() as u64, "finding")))
+    ctx.out.line(format!("set the note of {}", plural(total, "finding")))
 }
 
 fn check_note(name: &str, note: &str) -> Result<()> {
@@ -165,17 +163,35 @@ async fn assign(user: Option<&str>, ids: &[String], ctx: &mut Context) -> Result
     if user == Some("") {
         return Err(UsageError("the name is empty; to remove an assignee, use `dragnet triage unassign`".into()).into());
     }
-    let findings = collect_ids(ids).await?;
     let update = TriageUpdate { assignee: Some(user.unwrap_or_default()), ..TriageUpdate::default() };
-    in_batches(&findings, |batch| ctx.cluster.update_triage(batch, update)).await?;
+    let total = apply(update, ids, &ctx.cluster).await?;
     if ctx.out.is_json() {
-        return ctx.out.value(&json!({ "assignee": user, "findings": findings.len() }));
+        return ctx.out.value(&json!({ "assignee": user, "findings": total }));
     }
-    let findings = plural(findings.len() as u64, "finding");
+    let findings = plural(total, "finding");
     ctx.out.line(match user {
         Some(user) => format!("assigned {findings} to {}", one_line(user)),
         None => format!("unassigned {findings}"),
     })
+}
+
+/// Changes the findings that the arguments name, and returns their number. An unknown ID causes only a warning,
+/// because its finding may return.
+async fn apply(update: TriageUpdate<'_>, arguments: &[String], cluster: &Cluster) -> Result<u64> {
+    let findings = collect_ids(arguments).await?;
+    // Check first, because closing a kept finding ends it.
+    let message = check_ids(&findings, cluster).await;
+    in_batches(&findings, |batch| cluster.update_triage(batch, update)).await?;
+    message.into_iter().for_each(notify);
+    Ok(findings.len() as u64)
+}
+
+/// Returns a message unless all IDs are known to name findings.
+async fn check_ids(ids: &[FindingId], cluster: &Cluster) -> Option<String> {
+    match unknown_ids(cluster, ids).await {
+        Ok(unknown) => unknown_ids_warning(&unknown).map(|warning| format!("warning: {warning}")),
+        Err(error) => Some(format!("note: did not check that the findings exist: {}", one_line(&error_chain(&error)))),
+    }
 }
 
 /// Returns the distinct IDs in the arguments or, for `-`, in standard input.
@@ -237,6 +253,9 @@ fn parse_id(text: &str) -> Result<FindingId> {
 
 async fn history(id: FindingId, ctx: &mut Context) -> Result<()> {
     let decisions = ctx.cluster.triage_history(id).await?;
+    if decisions.is_empty() {
+        check_ids(&[id], &ctx.cluster).await.into_iter().for_each(notify);
+    }
     if ctx.out.is_json() {
         return decisions.iter().try_for_each(|decision| ctx.out.value(&to_json(id, decision)));
     }

@@ -12,6 +12,7 @@ mod read;
 mod read_ahead;
 mod skipped;
 mod superseded;
+mod unknown_ids;
 mod unseen;
 
 pub use cursor::{Cursor, CursorError, ObjectId};
@@ -24,4 +25,5 @@ pub use pass::{Batch, Pass};
 pub use read::{Condition, Filter, ReadSummary, RuleNames, read, read_indexed};
 pub use skipped::{SkippedObjects, is_lost_object, report_lost_object};
 pub use superseded::remove_found_in_history;
+pub use unknown_ids::{unknown_ids, unknown_ids_warning};
 pub use unseen::{LastPass, UnseenBatch, UnseenReader};

@@ -60,6 +60,24 @@ impl Filter {
     pub fn open() -> Self {
         Self { states: TriageState::OPEN.to_vec(), suppressed: Some(false), inbox: true, ..Self::default() }
     }
+
+    /// Returns the filter for values as a user typed them. Paths and hosts may be escaped, as Dragnet shows them.
+    pub fn from_input(input: Self) -> Self {
+        Self {
+            severities: input.severities.iter().map(|severity| severity.trim().to_lowercase()).collect(),
+            hosts: input.hosts.iter().map(|name| corpus::display_key(&corpus::parse_key(name))).collect(),
+            path: input.path.map(|path| corpus::parse_key(&String::from_utf8_lossy(&path))),
+            assignees: input.assignees.iter().map(|name| name.trim().to_owned()).collect(),
+            ..input
+        }
+    }
+
+    /// Returns a warning for each severity that is neither a level nor a score, and so is probably misspelled.
+    pub fn severity_warnings(&self) -> Vec<String> {
+        let is_known = |it: &str| it == "none" || findings::severity_of_word(it).is_some() || it.parse::<f64>().is_ok();
+        let unknown = self.severities.iter().filter(|severity| !is_known(severity));
+        unknown.map(|it| format!("{it:?} is not a severity level, so it matches only rules that state it")).collect()
+    }
 }
 
 /// The first 4 to 64 hex digits of a SHA-256.

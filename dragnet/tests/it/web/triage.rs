@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use types::Digest;
 
 use super::{Client, Web};
-use crate::cluster::eventually;
+use crate::cluster::{eventually, stderr};
 
 const FINDINGS: &str = "/tenants/default/findings";
 const RULES: &str = r#"
@@ -57,6 +57,7 @@ fn check_filters(web: &Web, admin: &Client) {
         ("tag=sharp", 1),
         ("severity=75", 1),
         ("severity=none&severity=low", 2),
+        ("severity= HIGH", 1),
         ("min_severity=high", 1),
         ("rule=n*&rule=hay", 3),
         ("corpus=barn&corpus=box&gone=true", 4),
@@ -103,6 +104,74 @@ fn check_sql(web: &Web, admin: &Client) {
     }
     let join = "select state, count(*) as n from findings join rulesets using (ruleset) group by state";
     assert_eq!(web.cluster.objects(&["sql", join]), [json!({"state": "active", "n": 4})]);
+}
+
+#[test]
+fn every_route_warns_about_unknown_values_in_a_filter() {
+    let (web, admin) = start();
+    web.cluster.ok(&["corpus", "set", "box", "--host-pattern", "{host}.txt"]);
+    web.cluster.ok(&[
+        "corpus",
+        "add",
+        "theirs",
+        web.cluster.write_dir("theirs", &[]).to_str().unwrap(),
+        "--tenant",
+        "red",
+    ]);
+    for (field, known, unknown, expected) in [
+        ("corpus", "box", "theirs", "there is no corpus theirs"),
+        ("corpus", "box", "Böx", "there is no corpus "),
+        ("ruleset", "words", "word", "there is no ruleset word"),
+        ("host", "One", "three", "host three: "),
+        ("severity", "high", "hihg", "is not a severity level"),
+    ] {
+        let check =
+            |warnings: &Value| assert!(warnings[0].as_str().is_some_and(|it| it.contains(expected)), "{warnings}");
+        let query = format!("{field}={known}&{field}={unknown}");
+        for route in ["?", "/facets?", "/groups?by=rule&", "/export?format=json&"] {
+            let warnings =
+                |query: &str| admin.get(&format!("{FINDINGS}{route}{query}")).ok()["coverage"]["warnings"].take();
+            check(&warnings(&query));
+            assert_eq!(warnings(&format!("{field}={known}")), json!([]), "{route}{field}");
+        }
+        check(&json!([admin.get(&format!("{FINDINGS}/export?format=csv&{query}")).header("dragnet-warnings")]));
+        let change = json!({"filter": {field: [unknown]}, "state": "resolved"});
+        check(&admin.post(&format!("{FINDINGS}/triage"), &change).ok()["warnings"]);
+    }
+    let unhunted = admin.get("/tenants/red/findings?corpus=theirs").ok();
+    assert_eq!(unhunted["coverage"]["warnings"], json!(["no hunt matches the selected rulesets and corpora"]));
+    assert_eq!(web.cluster.objects(&["findings", "--host", r"\x4fne"]).len(), 1);
+
+    web.cluster.ok(&["corpus", "remove", "box"]);
+    eventually("the started finding is kept", || items(&admin, "corpus=box&inbox=true").len() == 1);
+    for (inbox, expected) in [(true, json!([])), (false, json!(["there is no corpus box"]))] {
+        assert_eq!(admin.get(&format!("{FINDINGS}?corpus=box&inbox={inbox}")).ok()["coverage"]["warnings"], expected);
+    }
+}
+
+#[test]
+fn triage_warns_about_an_id_that_names_no_finding() {
+    let (web, admin) = start();
+    let run = |command: &str| {
+        let output = web.cluster.command(&["triage"]).args(command.split(' ')).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        stderr(&output)
+    };
+    let (known, unknown) = (Vec::from_iter(ids(&items(&admin, "gone=true"))).join(" "), "0f".repeat(16));
+    let warning = format!("there is no finding {unknown} in the current results");
+    let post = || admin.post(&format!("{FINDINGS}/triage"), &json!({"ids": [unknown], "state": "resolved"}));
+    post().error(404);
+    assert!(run(&format!("history {unknown}")).contains(&warning));
+    for command in ["set in_progress", "note checked", "assign ada", "unassign"] {
+        assert_eq!(run(&format!("{command} {known}")), "");
+        assert!(run(&format!("{command} {known} {unknown}")).starts_with(&format!("warning: {warning}")), "{command}");
+    }
+    assert!(post().ok()["warnings"][0].as_str().unwrap().starts_with(&warning));
+
+    web.cluster.ok(&["corpus", "remove", "box"]);
+    let kept = || items(&admin, "inbox=true").iter().filter(|finding| finding["kept"] == true).count();
+    eventually("the started findings are kept", || kept() == 3);
+    assert_eq!(run(&format!("set resolved {known}")), "");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use axum::{
     http::header,
     response::{IntoResponse as _, Response},
 };
-use client::triage::TriageState;
+use client::{text::escape_bytes, triage::TriageState};
 use findings_index::{Cursor, Entry, Filter, Hit, Page};
 use formats::{CsvOrder, CsvRow};
 use futures::stream;
@@ -16,8 +16,8 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::{
     cache::MAX_EXPORTS,
     params::Params,
-    types::{ExportFormat, FindingFilter, FindingPage},
-    view::{View, query_complete},
+    types::{ExportFormat, FindingFilter, FindingPage, FindingsCoverage},
+    view::{View, check_filter, query_complete},
 };
 use crate::{ApiError, ErrorCode, Scope};
 
@@ -27,6 +27,8 @@ const CHUNK_FINDINGS: usize = 500;
 /// is held in memory whole.
 const MAX_PASSES: u64 = 32;
 const MIN_PASS_FINDINGS: u64 = 10_000;
+/// Maximum length of the warnings in a header, before escaping. Proxies allow about 4 KiB for all headers.
+const MAX_WARNING_BYTES: usize = 600;
 
 /// Export findings
 ///
@@ -44,7 +46,10 @@ const MIN_PASS_FINDINGS: u64 = 10_000;
             status = 200,
             description = "The findings. In JSON, they form a single page.",
             content((String = "text/csv"), (FindingPage = "application/json")),
-            headers(("Dragnet-Unreadable-Findings" = u64, description = "Number of findings that could not be read.")),
+            headers(
+                ("Dragnet-Unreadable-Findings" = u64, description = "Number of findings that could not be read."),
+                ("Dragnet-Warnings" = String, description = "The start of `coverage.warnings`, if there are any."),
+            ),
         ),
         (status = 409, description = "Findings are still being indexed."),
     ),
@@ -57,9 +62,10 @@ pub(super) async fn export_findings(scope: Scope, mut params: Params) -> Result<
     let permit = exports.try_acquire_owned().map_err(|_| {
         ApiError::new(ErrorCode::RateLimited, format!("{MAX_EXPORTS} exports are already running; try again later"))
     })?;
-    let export = query_complete(&scope, move |view| Export::start(view, filter, format)).await?;
+    let warnings = check_filter(&scope, &filter).await?;
+    let export = query_complete(&scope, move |view| Export::start(view, filter, format, warnings)).await?;
 
-    let unreadable = export.view.snapshot.coverage().unreadable;
+    let unreadable = export.coverage.unreadable;
     let name = if unreadable == 0 { "findings" } else { "findings-incomplete" };
     let (content_type, extension) = match format {
         ExportFormat::Csv => ("text/csv; charset=utf-8", "csv"),
@@ -70,7 +76,9 @@ pub(super) async fn export_findings(scope: Scope, mut params: Params) -> Result<
         (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}.{extension}\"")),
         (header::HeaderName::from_static("dragnet-unreadable-findings"), unreadable.to_string()),
     ];
-    Ok((headers, Body::from_stream(stream::try_unfold((export, permit), next_chunk))).into_response())
+    let warnings = escape_bytes(export.coverage.warnings.join("; ").as_bytes(), MAX_WARNING_BYTES).replace('…', "...");
+    let warnings = (!warnings.is_empty()).then_some([("dragnet-warnings", warnings)]);
+    Ok((headers, warnings, Body::from_stream(stream::try_unfold((export, permit), next_chunk))).into_response())
 }
 
 type StreamState = (Export, OwnedSemaphorePermit);
@@ -90,6 +98,7 @@ struct Export {
     view: View,
     filter: Filter,
     format: ExportFormat,
+    coverage: FindingsCoverage,
     /// The page of findings from the latest pass over the index.
     page: Page<Hit>,
     /// Number of the page's findings that have been written.
@@ -99,9 +108,18 @@ struct Export {
 }
 
 impl Export {
-    fn start(view: &View, filter: Filter, format: ExportFormat) -> findings_index::Result<Self> {
-        let page = scan(view, &filter, None)?;
-        Ok(Self { view: view.clone(), filter, format, page, written: 0, is_started: false, is_finished: false })
+    fn start(view: &View, filter: Filter, format: ExportFormat, warnings: Vec<String>) -> findings_index::Result<Self> {
+        let (page, coverage) = (scan(view, &filter, None)?, view.coverage(&filter).with_warnings(warnings));
+        Ok(Self {
+            view: view.clone(),
+            filter,
+            format,
+            coverage,
+            page,
+            written: 0,
+            is_started: false,
+            is_finished: false,
+        })
     }
 
     fn next_chunk(&mut self) -> io::Result<Vec<u8>> {
@@ -140,7 +158,7 @@ impl Export {
             serde_json::to_writer(&mut out, &self.view.summarize(finding))?;
         }
         if self.is_finished {
-            let coverage = serde_json::to_string(&self.view.coverage(&self.filter))?;
+            let coverage = serde_json::to_string(&self.coverage)?;
             let total = self.page.total;
             out.extend(format!("\n],\"next_cursor\":null,\"total\":{total},\"coverage\":{coverage}}}\n").as_bytes());
         }

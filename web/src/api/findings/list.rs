@@ -10,7 +10,7 @@ use super::{
         Facet, FacetValue, FindingFacets, FindingFilter, FindingGroup, FindingGroupPage, FindingPage, FindingsCoverage,
         GroupBy, PageParams, TimeBucket, TimeHistogram,
     },
-    view::query,
+    view::{check_filter, query},
 };
 use crate::{ApiError, Json, Scope, Time};
 
@@ -30,12 +30,7 @@ const MAX_FACET_VALUES: usize = 100;
 )]
 pub(super) async fn list_findings(scope: Scope, params: Params) -> Result<Json<FindingPage>, ApiError> {
     let (filter, cursor, limit) = params.into_page()?;
-    let hosts = filter.hosts.clone();
-    let mut page = page(&scope, filter, cursor, limit).await?;
-    if page.total == 0 {
-        page.coverage.warnings.extend(scope.cluster().host_warnings(&hosts, true).await?);
-    }
-    Ok(Json(page))
+    page(&scope, filter, cursor, limit).await.map(Json)
 }
 
 /// Returns the newest findings in the content with the hash `sha256` and in its archive members. Includes findings in
@@ -69,13 +64,14 @@ pub(crate) async fn by_host(scope: &Scope) -> Result<FindingsByHost, ApiError> {
 }
 
 async fn page(scope: &Scope, filter: Filter, cursor: Option<Cursor>, limit: usize) -> Result<FindingPage, ApiError> {
+    let warnings = check_filter(scope, &filter).await?;
     query(scope, move |view| {
         let page = view.snapshot.page(&filter, &view.triage, cursor, limit)?;
         Ok(FindingPage {
             items: page.items.iter().map(|hit| view.summarize_hit(hit)).collect::<Result<_, _>>()?,
             next_cursor: page.next.map(|cursor| cursor.to_string()),
             total: page.total,
-            coverage: view.coverage(&filter),
+            coverage: view.coverage(&filter).with_warnings(warnings),
         })
     })
     .await
@@ -95,6 +91,7 @@ async fn page(scope: &Scope, filter: Filter, cursor: Option<Cursor>, limit: usiz
 )]
 pub(super) async fn get_finding_facets(scope: Scope, params: Params) -> Result<Json<FindingFacets>, ApiError> {
     let filter = params.into_filter()?;
+    let warnings = check_filter(&scope, &filter).await?;
     let facets = query(&scope, move |view| {
         let facets = view.snapshot.facets(&filter, &view.triage)?;
         let states = TriageState::ALL.map(|state| (state.as_str().to_owned(), facets.states.get(state)));
@@ -115,7 +112,7 @@ pub(super) async fn get_finding_facets(scope: Scope, params: Params) -> Result<J
             state: facet(states.into()),
             suppressed: facets.suppressed.into(),
             time,
-            coverage: view.coverage(&filter),
+            coverage: view.coverage(&filter).with_warnings(warnings),
         })
     });
     facets.await.map(Json)
@@ -145,6 +142,7 @@ pub(super) async fn list_finding_groups(scope: Scope, mut params: Params) -> Res
         GroupBy::File => findings_index::GroupBy::File,
     };
     let (filter, cursor, limit) = params.into_page()?;
+    let warnings = check_filter(&scope, &filter).await?;
     let groups = query(&scope, move |view| {
         let page = view.snapshot.groups(by, &filter, &view.triage, cursor, limit)?;
         let groups = page.items.iter().map(|group| {
@@ -162,7 +160,7 @@ pub(super) async fn list_finding_groups(scope: Scope, mut params: Params) -> Res
             items: groups.collect::<findings_index::Result<_>>()?,
             next_cursor: page.next.map(|cursor| cursor.to_string()),
             total: page.total,
-            coverage: view.coverage(&filter),
+            coverage: view.coverage(&filter).with_warnings(warnings),
         })
     });
     groups.await.map(Json)

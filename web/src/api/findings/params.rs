@@ -80,27 +80,8 @@ impl Params {
 
 impl FindingFilter {
     pub(super) fn validate(self) -> Result<Filter, ApiError> {
-        let Self {
-            rule,
-            severity,
-            min_severity,
-            tag,
-            corpus,
-            host,
-            ruleset,
-            state,
-            since,
-            until,
-            sha256,
-            file_sha256,
-            path,
-            note,
-            text,
-            gone,
-            inbox,
-            suppressed,
-            assignee,
-        } = self;
+        let Self { rule, severity, tag, corpus, host, ruleset, state, assignee, path, note, text, .. } = self;
+        let Self { min_severity, since, until, sha256, file_sha256, gone, inbox, suppressed, .. } = self;
         let lists = [&rule, &severity, &tag, &corpus, &host, &ruleset, &assignee];
         if lists.iter().any(|list| list.len() > MAX_LIST_VALUES) || state.len() > MAX_LIST_VALUES {
             return Err(ApiError::invalid(format!("a filter may have at most {MAX_LIST_VALUES} values per field")));
@@ -114,31 +95,28 @@ impl FindingFilter {
         let states: Vec<TriageState> = state.into_iter().map(Into::into).collect();
         let is_only_open =
             suppressed == Some(false) && !states.is_empty() && states.iter().all(|state| state.is_open());
-        Ok(Filter {
+        Ok(Filter::from_input(Filter {
             rules: rule.iter().flat_map(|rule| rule.parse()).collect(),
-            severities: severity.iter().map(|severity| severity.to_lowercase()).collect(),
+            severities: severity,
             min_severity: min_severity.map(Into::into),
             tags: tag,
             rulesets: ruleset,
             corpora: corpus,
-            hosts: host.iter().map(|name| ::corpus::display_key(&::corpus::parse_key(name))).collect(),
+            hosts: host,
             states,
             since: since.map(|time| Timestamp(time.as_ms())),
             until: until.map(|time| Timestamp(time.as_ms())),
             sha256: sha256.map(|text| text.parse()).transpose().map_err(ApiError::invalid)?,
             file_sha256: file_sha256.map(|text| text.parse()).transpose().map_err(ApiError::invalid)?,
-            // Unescape the path, because users paste paths in the escaped form that the API returns.
-            path: path.map(|path| corpus::parse_key(&path)),
+            path: path.map(String::into_bytes),
             note,
             text,
-            id: None,
             gone: gone.unwrap_or(false),
             inbox: inbox.unwrap_or(is_only_open && gone != Some(false)),
             suppressed,
-            suppressed_by: None,
-            assignees: assignee.iter().map(|name| name.trim().to_owned()).collect(),
-            sort: SortBy::Time,
-        })
+            assignees: assignee,
+            ..Filter::default()
+        }))
     }
 }
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use client::{
-    findings::storage_key,
+    findings::{storage_key, unknown_ids_warning},
     text::{count, plural},
     triage::{MAX_FINDINGS_PER_CALL, MAX_NOTE_CHARS, MAX_OBJECT_HINTS, MAX_TRIAGED_FINDINGS, TriageUpdate},
 };
@@ -16,7 +16,7 @@ use findings_index::{Filter, ListedObject};
 use super::{
     detail::not_found,
     types::{FindingPath, FindingTriage, TriageRequest, TriageResponse},
-    view::{View, query, query_complete},
+    view::{View, check_filter, query, query_complete},
 };
 use crate::{ApiError, Json, Page, Path, Scope};
 
@@ -34,6 +34,13 @@ impl Objects {
     fn keys(&self) -> Vec<String> {
         self.0.values().filter_map(|object| storage_key(&object.to_wire()).ok()).collect()
     }
+}
+
+/// The findings that a request selects.
+struct Selection {
+    ids: Vec<FindingId>,
+    objects: Objects,
+    warnings: Vec<String>,
 }
 
 /// Triage findings
@@ -65,7 +72,7 @@ pub(super) async fn triage_findings(
     if note.as_ref().is_some_and(|note| note.chars().count() > MAX_NOTE_CHARS) {
         return Err(ApiError::invalid(format!("note must be at most {MAX_NOTE_CHARS} characters long")));
     }
-    let (mut ids, objects) = match (ids, filter) {
+    let Selection { mut ids, objects, warnings } = match (ids, filter) {
         (Some(ids), None) => existing(&scope, &ids).await?,
         (None, Some(filter)) => matching(&scope, filter.validate()?).await?,
         _ => return Err(ApiError::invalid("pass either ids or filter")),
@@ -73,7 +80,8 @@ pub(super) async fn triage_findings(
     let updated = ids.len() as u64;
     if let Some(expected) = expected.filter(|expected| *expected != updated) {
         let (selected, expected) = (plural(updated, "finding"), count(expected));
-        return Err(ApiError::conflict(format!("the request selects {selected}, not {expected}; nothing was changed")));
+        let message = format!("the request selects {selected}, not {expected}; nothing was changed");
+        return Err(ApiError::conflict([vec![message], warnings].concat().join("; ")));
     }
     ids.sort_unstable();
     ids.dedup();
@@ -82,7 +90,7 @@ pub(super) async fn triage_findings(
         let update = TriageUpdate { state, note: note.as_deref(), assignee: assignee.as_deref(), object_hints };
         scope.cluster().update_triage(&ids, update).await?;
     }
-    Ok(Json(TriageResponse { updated }))
+    Ok(Json(TriageResponse { updated, warnings }))
 }
 
 /// Get a finding's history
@@ -108,37 +116,40 @@ pub(super) async fn get_finding_history(
 
 /// Parses finding IDs and checks that each finding exists. Without the check, a request with a mistyped ID would appear
 /// to succeed.
-async fn existing(scope: &Scope, ids: &[String]) -> Result<(Vec<FindingId>, Objects), ApiError> {
+async fn existing(scope: &Scope, ids: &[String]) -> Result<Selection, ApiError> {
     if !(1..=MAX_FINDINGS_PER_CALL).contains(&ids.len()) {
         return Err(ApiError::invalid(format!("pass 1 to {MAX_FINDINGS_PER_CALL} IDs, or a filter")));
     }
     let ids: Vec<FindingId> = ids.iter().map(|id| id.parse()).collect::<Result<_, _>>().map_err(ApiError::invalid)?;
     let mut unknown: HashSet<_> = ids.iter().copied().collect();
     let find_unknown = move |view: &View| {
-        let (filter, mut objects) = (Filter { gone: true, ..Filter::default() }, Objects::default());
+        let (filter, mut objects) = (Filter { gone: true, inbox: true, ..Filter::default() }, Objects::default());
         view.snapshot.for_each(&filter, &view.triage, |hit| {
             if unknown.remove(&hit.id()) {
                 objects.add(view.snapshot.object(hit));
             }
         })?;
+        let warning = unknown_ids_warning(&unknown).filter(|_| view.missing().is_empty());
         // A finding that was triaged before may have ended since, and can still be closed.
         unknown.retain(|id| view.triage.decision(id).is_none());
-        Ok((unknown.into_iter().min(), objects, view.snapshot.coverage()))
+        Ok((unknown.into_iter().min(), objects, warning, view.snapshot.coverage()))
     };
-    let (unknown, objects, coverage) = match query(scope, find_unknown.clone()).await? {
-        (Some(_), _, coverage) if coverage.pending > 0 => query_complete(scope, find_unknown).await?,
+    let (unknown, objects, warning, coverage) = match query(scope, find_unknown.clone()).await? {
+        (Some(_), _, _, coverage) if coverage.pending > 0 => query_complete(scope, find_unknown).await?,
         answer => answer,
     };
-    let Some(unknown) = unknown else { return Ok((ids, objects)) };
+    let selection = Selection { ids, objects, warnings: Vec::from_iter(warning) };
+    let Some(unknown) = unknown else { return Ok(selection) };
     // Only the link to a single finding can lead to one that a change of its rule has ended.
     let cache = scope.state().features.findings.tenant(scope.tenant());
-    if ids.len() == 1 && Box::pin(cache.history.find(scope, unknown)).await?.is_some() {
-        return Ok((ids, objects));
+    if selection.ids.len() == 1 && Box::pin(cache.history.find(scope, unknown)).await?.is_some() {
+        return Ok(Selection { warnings: Vec::new(), ..selection });
     }
     Err(not_found(unknown, coverage.unreadable))
 }
 
-async fn matching(scope: &Scope, filter: Filter) -> Result<(Vec<FindingId>, Objects), ApiError> {
+async fn matching(scope: &Scope, filter: Filter) -> Result<Selection, ApiError> {
+    let warnings = check_filter(scope, &filter).await?;
     let selected = query_complete(scope, move |view| {
         let (mut ids, mut objects) = (Vec::new(), Objects::default());
         view.snapshot.for_each(&filter, &view.triage, |hit| {
@@ -154,5 +165,5 @@ async fn matching(scope: &Scope, filter: Filter) -> Result<(Vec<FindingId>, Obje
         let limit = count(MAX_TRIAGED_FINDINGS as u64);
         return Err(ApiError::invalid(format!("the filter selects more than {limit} findings; narrow it")));
     }
-    Ok((ids, objects))
+    Ok(Selection { ids, objects, warnings })
 }

@@ -224,7 +224,7 @@ pub(crate) struct FindingsCoverage {
     pub(crate) pending: u64,
     /// Number of findings in objects that are missing or corrupt.
     pub(crate) unreadable: u64,
-    /// Reasons why findings may be absent, including files that have not been scanned yet.
+    /// Reasons why findings may be absent, such as files that have not been scanned yet, or an unknown name in the filter.
     pub(crate) warnings: Vec<String>,
 }
 
@@ -446,6 +446,9 @@ pub(crate) struct TriageRequest {
 pub(crate) struct TriageResponse {
     /// Number of findings that were selected and now have the requested values.
     pub(crate) updated: u64,
+    /// Unknown names in the filter, or IDs that name no current finding. Absent if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) warnings: Vec<String>,
 }
 
 /// The file format of an export.

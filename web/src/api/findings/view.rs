@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use client::{findings::incomplete, policy::Policy, text::plural};
+use client::{findings::incomplete, names, policy::Policy, text::plural};
 use findings_index::{Coverage, Filter, Snapshot, Triage};
 use protocol::v1;
 use tokio::{
@@ -50,6 +50,42 @@ pub(super) async fn query_complete<T: Send + 'static>(
     query: impl FnOnce(&View) -> findings_index::Result<T> + Clone + Send + 'static,
 ) -> Result<T, ApiError> {
     query_with_retries(scope, true, query).await
+}
+
+/// Returns warnings about the values of a user's filter that select nothing, such as a misspelled name.
+pub(super) async fn check_filter(scope: &Scope, filter: &Filter) -> Result<Vec<String>, ApiError> {
+    scope.require("Scan/ListFindings")?;
+    let unknown = names::unknown(scope.cluster(), &filter.rulesets, &filter.corpora, filter.inbox).await?;
+    let mut warnings: Vec<_> = unknown.iter().map(ToString::to_string).chain(filter.severity_warnings()).collect();
+    let expects_hunt = unknown.is_empty() && filter.rulesets.len() + filter.corpora.len() > 0;
+    if expects_hunt || !filter.hosts.is_empty() {
+        let mut filter = filter.clone();
+        let unmatched = query(scope, move |view| {
+            let is_selected = |hunt| incomplete::is_selected(hunt, &filter.rulesets, &filter.corpora);
+            let lacks_hunt = expects_hunt && !view.hunts.iter().any(is_selected);
+            if !lacks_hunt && filter.hosts.is_empty() {
+                return Ok((false, Vec::new()));
+            }
+            // A survey reads manifests, so it covers only the hosts without findings.
+            let facets = view.snapshot.facets(&filter, &view.triage)?;
+            filter.hosts.retain(|name| facets.hosts.iter().all(|(host, _)| host != name));
+            Ok((lacks_hunt && facets.total == 0, filter.hosts))
+        });
+        let (lacks_hunt, hosts) = Box::pin(unmatched).await?;
+        warnings.extend(lacks_hunt.then(|| "no hunt matches the selected rulesets and corpora".to_owned()));
+        match scope.cluster().host_warnings(&hosts, true).await {
+            Ok(reasons) => warnings.extend(reasons),
+            Err(error) => warnings.push(telemetry::chain(&error)),
+        }
+    }
+    Ok(warnings)
+}
+
+impl FindingsCoverage {
+    /// Puts the warnings of [`check_filter`] before the others.
+    pub(super) fn with_warnings(self, warnings: Vec<String>) -> Self {
+        Self { warnings: [warnings, self.warnings].concat(), ..self }
+    }
 }
 
 async fn query_with_retries<T: Send + 'static>(

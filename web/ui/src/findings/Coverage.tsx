@@ -11,7 +11,8 @@ import { useHiddenCounts } from "./Hidden";
 
 type Props = { coverage: Schemas["FindingsCoverage"] };
 
-export function Coverage({ coverage: { indexed, pending, warnings } }: Props) {
+/** `open` shows the reasons without a click. */
+export function Coverage({ coverage: { indexed, pending, warnings }, open }: Props & { open?: boolean }) {
   if (pending === 0 && warnings.length === 0) return null;
   return (
     <div className="findings-notices">
@@ -24,7 +25,7 @@ export function Coverage({ coverage: { indexed, pending, warnings } }: Props) {
       )}
       {warnings.length > 0 && (
         <Notice tone="warning">
-          <details>
+          <details open={open}>
             <summary>Some findings may be missing ({plural(warnings.length, "reason")})</summary>
             {warnings.map((warning, index) => (
               <p key={index}>

@@ -115,7 +115,7 @@ export function FindingList({ filter, sort }: { filter: Filter; sort: Sort }) {
     <Query query={query}>
       {(page) => (
         <>
-          <Coverage coverage={page.coverage} />
+          <Coverage coverage={page.coverage} open={page.total === 0} />
           <ErrorNotice error={triage.error} />
           <div key={pageKey} className="findings-scroll" aria-busy={query.isPlaceholderData}>
             {items.length === 0 ? (

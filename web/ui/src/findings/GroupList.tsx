@@ -41,7 +41,7 @@ export function GroupList({ filter, by, sort }: { filter: Filter; by: GroupBy; s
     <Query query={query}>
       {(page) => (
         <>
-          <Coverage coverage={page.coverage} />
+          <Coverage coverage={page.coverage} open={page.total === 0} />
           <div key={cursors.length} className="findings-scroll" aria-busy={query.isPlaceholderData}>
             {rows === 0 ? (
               <NoFindings coverage={page.coverage} />

@@ -92,7 +92,8 @@ export function useTriage(current?: Schemas["TriageState"]) {
     scope: { id: "triage" },
     mutationFn: (body: Schemas["TriageRequest"]) =>
       unwrap(api.POST("/tenants/{tenant}/findings/triage", { params: { path: { tenant } }, body })),
-    onSuccess: ({ updated }, request) => toast(confirmation(updated, request, current)),
+    onSuccess: ({ updated, warnings = [] }, request) =>
+      toast([confirmation(updated, request, current), ...warnings].join("; ")),
     onSettled: () => queryClient.invalidateQueries({ queryKey: [tenant, "findings"] }),
   });
 }

@@ -15,7 +15,10 @@ use self::types::{
     CountedSuppression, PutSuppression, Suppression, SuppressionList, SuppressionPath, SuppressionPreview,
     SuppressionTarget,
 };
-use super::{list::facet, view::query};
+use super::{
+    list::facet,
+    view::{check_filter, query},
+};
 use crate::{ApiError, AppState, Json, Path, Scope};
 
 /// Maximum number of findings that a preview shows.
@@ -68,8 +71,10 @@ async fn put(scope: Scope, Json(request): Json<PutSuppression>) -> Result<Json<S
     tag = "findings", request_body = SuppressionTarget,
     responses((status = 200, description = "The effect.", body = SuppressionPreview)))]
 async fn preview(scope: Scope, Json(target): Json<SuppressionTarget>) -> Result<Json<SuppressionPreview>, ApiError> {
+    let rulesets = Vec::from_iter(target.ruleset.clone());
     let target = target.validate()?;
     let whole_corpora = scope.cluster().corpora_covered_by(&target).await?;
+    let warnings = check_filter(&scope, &Filter { rulesets, ..Filter::default() }).await?;
     let matcher = Arc::new(Matcher::of_target(target));
     let filter = Filter { suppressed_by: Some(matcher), inbox: true, sort: SortBy::Severity, ..Filter::default() };
     let preview = query(&scope, move |view| {
@@ -81,7 +86,7 @@ async fn preview(scope: Scope, Json(target): Json<SuppressionTarget>) -> Result<
             whole_corpora: whole_corpora.clone(),
             rules: facet(facets.rules),
             sample: sample.items.iter().map(|hit| view.summarize_hit(hit)).collect::<Result<_, _>>()?,
-            coverage: view.coverage(&filter),
+            coverage: view.coverage(&filter).with_warnings(warnings),
         })
     });
     preview.await.map(Json)

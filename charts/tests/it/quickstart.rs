@@ -47,6 +47,16 @@ fn manifest_is_short_and_valid() {
 }
 
 #[test]
+fn resources_in_the_readme_are_valid() {
+    let readme = read("README.md");
+    let objects = documents(readme.split_once("```yaml\n").unwrap().1.split("```").next().unwrap()).unwrap();
+    assert_eq!(objects.len(), 2);
+    for object in &objects {
+        assert_eq!(crd::manifest::check(&object.0), Some(Vec::new()), "{}", object.kind());
+    }
+}
+
+#[test]
 fn rule_matches_a_sample() {
     let ruleset = documents(&read(MANIFEST)).unwrap().pop().unwrap();
     let text = ruleset.0["spec"]["sources"][0]["inline"].as_str().unwrap().to_owned();

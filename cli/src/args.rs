@@ -43,7 +43,8 @@ Getting started:
 Singular and plural both work, as in `dragnet rule` and `dragnet hunts`.
 
 For scripts: --json prints one JSON object per line. Exit codes: 0 done, 1 failed, 2 and 64 usage error, \
-3 and 4 from `scan --fail-on`, 130 interrupted.";
+3 a rule matched (`scan --fail-on`, `rules test`, `verdict`), 4 not scanned, pending or unknown, 5 the verdict is \
+incomplete, 130 interrupted.";
 
 #[derive(Debug, Parser)]
 #[command(name = "dragnet", version = telemetry::build_info())]

@@ -47,10 +47,11 @@ mod tests {
     }
 
     #[test]
-    fn help_lists_every_command_in_one_group_and_leads_to_web_login() {
+    fn help_lists_every_command_and_server_in_one_group() {
         let (cli, help) = (command_line(), command_line().render_long_help().to_string());
-        for name in cli.get_subcommands().map(clap::Command::get_name).chain(["web login"]) {
-            let count = help.matches(&format!("\n  {name} ")).count();
+        let servers = crate::PROGRAMS.map(|(name, _)| name);
+        for name in cli.get_subcommands().map(clap::Command::get_name).chain(servers).chain(["web login"]) {
+            let count = help.matches(&format!("\n  {name}  ")).count();
             assert_eq!(count, 1, "add {name} to one of the groups in cli/src/help.rs:\n{help}");
         }
         assert!(help.contains("\nInvestigate:\n  report ") && help.contains("--cluster"), "{help}");

@@ -81,6 +81,11 @@ fn select_program(args: &[OsString]) -> Option<(EntryPoint, Vec<OsString>)> {
     // Under the name `yara` or `yarac`, the first argument is a file and must not be read as a program name.
     let args = args.get(1..).filter(|_| cli::yara::Tool::named(name).is_none())?;
     let (options, args) = args.split_at_checked(count_global_options(args))?;
+    if let [help, command @ ..] = args
+        && help == "help"
+    {
+        return Some((find_program(command.first()?)?, command.iter().cloned().chain(["--help".into()]).collect()));
+    }
     // Only `web` may follow the CLI's global options, because `web login` is used like a CLI command. The options are
     // passed on to `web`, which rejects any that it does not support.
     let program = args.first().filter(|program| options.is_empty() || *program == "web")?;
@@ -133,6 +138,15 @@ mod tests {
         assert_eq!(args_of("dragnet --tenant=web web login --user a").unwrap(), "web login --user a --tenant=web");
         assert_eq!(args_of("dragnet --json --cluster a:1 web").unwrap(), "web --json --cluster a:1");
         for line in ["dragnet --tenant web status", "dragnet --tenant", "dragnet --help web", "dragnet --json router"] {
+            assert_eq!(args_of(line), None, "{line}");
+        }
+    }
+
+    #[test]
+    fn help_for_a_server_goes_to_that_server() {
+        assert_eq!(args_of("dragnet help kv-server").unwrap(), "kv-server --help");
+        assert_eq!(args_of("dragnet --json help web login").unwrap(), "web login --help");
+        for line in ["dragnet help", "dragnet help scan", "yara help kv-server"] {
             assert_eq!(args_of(line), None, "{line}");
         }
     }

@@ -351,3 +351,20 @@ fn directory_names_need_not_be_utf8() {
         assert!(subdir.exists());
     }
 }
+
+#[test]
+fn help_covers_the_servers_and_every_exit_code() {
+    let help = |line: &str| {
+        let output = dragnet(&line.split(' ').collect::<Vec<_>>()).output().unwrap();
+        assert!(output.status.success(), "{line}: {}", stderr(&output));
+        stdout(&output)
+    };
+    let overview = help("--help");
+    for server in ["kv-server", "orchestrator", "router", "scan-worker", "shadow", "site", "web", "web login"] {
+        assert!(overview.contains(&format!("\n  {server}  ")), "{overview}");
+        assert_eq!(help(&format!("help {server}")), help(&format!("{server} --help")));
+    }
+    let (_, codes) = overview.rsplit_once("codes:").unwrap();
+    let codes: Vec<u8> = codes.split_whitespace().filter_map(|word| word.parse().ok()).collect();
+    assert_eq!(codes, [0, 1, 2, 64, 3, 4, 5, 130]);
+}

@@ -20,6 +20,8 @@ pub mod process;
 pub mod routes;
 #[cfg(feature = "server")]
 pub mod signal;
+#[cfg(feature = "task")]
+pub mod task;
 
 #[cfg(feature = "server")]
 pub use limiter::{ConnectionLimiter, ConnectionPermit, RequestGuard};

@@ -1,0 +1,134 @@
+//! Reads and decodes a cluster's stored objects.
+//!
+//! An object is found, missing, corrupt or unavailable. A read's outer error means unavailable, which says nothing
+//! about the object. Its inner error is a [`Loss`], whose meaning the caller chooses. Corruption is always logged.
+
+use std::{fmt::Display, time::Duration};
+
+use bytes::Bytes;
+use corpus::{Ctimes, Hashes, Identities, Manifest};
+use findings::Finding;
+use store::{Store, keys};
+use tokio::{task::spawn_blocking, time::timeout};
+use types::{Digest, Tenant};
+
+/// An object that working storage does not hold in a readable form.
+#[derive(Debug, thiserror::Error)]
+pub enum Loss<E = corpus::Error> {
+    #[error("the object {key} is missing from the object storage")]
+    Missing { key: String },
+    #[error("the object {key} is damaged: {error}")]
+    Corrupt { key: String, error: E },
+}
+
+/// A read that failed or timed out. It does not mean that the object is missing.
+#[derive(Debug, thiserror::Error)]
+#[error("failed to read {key} from the object storage: {reason}")]
+pub struct ReadError {
+    pub key: String,
+    pub reason: String,
+}
+
+/// An object's key and its decoder.
+pub struct Object<T, E = corpus::Error> {
+    pub key: String,
+    decode: Box<dyn FnOnce(Bytes) -> Result<T, E> + Send>,
+}
+
+pub fn manifest(digest: Digest) -> Object<Manifest> {
+    Object::new(keys::manifest(&digest), move |bytes| Manifest::decode(&digest, &bytes))
+}
+
+pub fn hashes(manifest: Digest) -> Object<Hashes> {
+    Object::new(keys::hashes(&manifest), |bytes| Hashes::decode(&bytes))
+}
+
+pub fn ctimes(manifest: Digest) -> Object<Ctimes> {
+    Object::new(keys::ctimes(&manifest), |bytes| Ctimes::decode(&bytes))
+}
+
+pub fn identities(tenant: &Tenant, manifest: Digest) -> Object<Identities> {
+    Object::new(keys::identities(tenant, &manifest), move |bytes| Identities::decode(&manifest, &bytes))
+}
+
+pub fn findings(key: String) -> Object<Vec<Finding>, findings::Error> {
+    Object::new(key, findings::decode)
+}
+
+impl<T: Send + 'static, E: Display + Send + 'static> Object<T, E> {
+    pub fn new(key: String, decode: impl FnOnce(Bytes) -> Result<T, E> + Send + 'static) -> Self {
+        Self { key, decode: Box::new(decode) }
+    }
+
+    /// Applies `select` to the decoded value, on the thread that decodes it.
+    pub fn map<U: Send + 'static>(self, select: impl FnOnce(T) -> U + Send + 'static) -> Object<U, E> {
+        let Self { key, decode } = self;
+        Object::new(key, move |bytes| decode(bytes).map(select))
+    }
+
+    /// Reads the object, and decodes it on a blocking thread.
+    pub async fn read(self, store: &Store) -> Result<Result<T, Loss<E>>, store::Error> {
+        let key = self.key.clone();
+        let Some(bytes) = Box::pin(store.get_optional(&key)).await? else { return Ok(Err(Loss::Missing { key })) };
+        let decoded = spawn_blocking(move || self.decode(Some(bytes))).await;
+        decoded.map_err(|panic| store::Error::Get { key, source: Box::new(panic.into()) })
+    }
+
+    /// Like [`Object::read`], with a timeout.
+    pub async fn read_within(self, store: &Store, limit: Duration) -> Result<Result<T, Loss<E>>, ReadError> {
+        within(limit, &self.key.clone(), self.read(store)).await
+    }
+
+    /// Decodes content that the caller has read, on this thread. `None` means that the object is missing.
+    pub fn decode(self, content: Option<Bytes>) -> Result<T, Loss<E>> {
+        let Self { key, decode } = self;
+        let Some(bytes) = content else { return Err(Loss::Missing { key }) };
+        decode(bytes).map_err(|error| {
+            tracing::warn!(key, %error, "stored object is corrupt");
+            Loss::Corrupt { key, error }
+        })
+    }
+}
+
+/// Waits at most `limit` for a read of `key`.
+pub async fn within<T>(
+    limit: Duration,
+    key: &str,
+    read: impl Future<Output = Result<T, store::Error>>,
+) -> Result<T, ReadError> {
+    let failed = |reason| ReadError { key: key.to_owned(), reason };
+    timeout(limit, read).await.map_err(|_| failed("timed out".to_owned()))?.map_err(|error| failed(error.summary()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DIGEST: Digest = Digest::from_bytes([1; 32]);
+
+    #[tokio::test]
+    async fn object_is_missing_corrupt_found_or_unavailable() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(&format!("file://{}", dir.path().display())).unwrap();
+        let (key, read) = (keys::hashes(&DIGEST), || hashes(DIGEST).map(|it| it.0.len()).read(&store));
+        assert!(matches!(read().await, Ok(Err(Loss::Missing { .. }))));
+        store.put(&key, Bytes::from("damaged")).await.unwrap();
+        assert!(matches!(read().await, Ok(Err(Loss::Corrupt { .. }))));
+        store.put(&key, Hashes::unknown(3).encode()).await.unwrap();
+        assert!(matches!(read().await, Ok(Ok(3))));
+
+        let panicked = hashes(DIGEST).map(|it| it.0[3]).read(&store).await;
+        assert!(panicked.is_err(), "a bug is no loss");
+
+        let path = dir.path().join(&key);
+        std::fs::remove_file(&path).unwrap();
+        std::os::unix::fs::symlink(&path, &path).unwrap();
+        assert!(read().await.is_err(), "an I/O error is no loss");
+    }
+
+    #[tokio::test]
+    async fn timeout_names_the_object() {
+        let error = within::<()>(Duration::ZERO, "a/b", std::future::pending()).await.unwrap_err();
+        assert_eq!(error.to_string(), "failed to read a/b from the object storage: timed out");
+    }
+}

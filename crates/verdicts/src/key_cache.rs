@@ -1,23 +1,21 @@
 //! Caches a hash of every key in a manifest, so that finding a file reads each manifest once.
 
 use std::{
-    collections::HashMap,
     hash::{BuildHasher as _, RandomState},
-    mem,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
 use corpus::Manifest;
 use store::{Store, keys};
 use tokio::sync::OnceCell;
-use types::{Digest, FileOrdinal, SegmentDescriptor};
+use types::{FileOrdinal, SegmentDescriptor, WeightedCache};
 
 use crate::{ReadError, objects};
 
-/// Number of keys in each of the cache's two generations. At 16 bytes each, both take at most 128 MiB.
-const GENERATION_KEYS: usize = 4 << 20;
-/// The memory of an empty entry, as a number of keys.
-const ENTRY_KEYS: usize = 16;
+/// Size of each of the cache's two generations. One holds 4 million keys.
+const GENERATION_BYTES: usize = 64 << 20;
+/// Approximate memory of an empty entry.
+const ENTRY_BYTES: usize = 256;
 
 /// The hash and the ordinal of each key, sorted. Concurrent calls share one read.
 type Keys = Arc<OnceCell<Vec<(u64, FileOrdinal)>>>;
@@ -25,14 +23,7 @@ type Keys = Arc<OnceCell<Vec<(u64, FileOrdinal)>>>;
 #[derive(Default)]
 pub(crate) struct KeyCache {
     hasher: RandomState,
-    generations: Mutex<Generations>,
-}
-
-#[derive(Default)]
-struct Generations {
-    young: HashMap<Digest, Keys>,
-    young_keys: usize,
-    old: HashMap<Digest, Keys>,
+    entries: WeightedCache<Keys, GENERATION_BYTES>,
 }
 
 impl KeyCache {
@@ -52,26 +43,14 @@ impl KeyCache {
             Some(keys)
         };
         let load = || async { objects::read(store, keys::manifest(&segment.manifest), decode).await?.ok_or(None) };
-        let (entry, hash) = (self.entry(&segment), self.hasher.hash_one(key));
+        let bytes = ENTRY_BYTES + segment.files as usize * size_of::<(u64, FileOrdinal)>();
+        let entry = self.entries.get_or_insert(segment.manifest, Keys::default(), bytes);
+        let hash = self.hasher.hash_one(key);
         let keys = match entry.get_or_try_init(load).await {
             Ok(keys) => &keys[keys.partition_point(|(it, _)| *it < hash)..],
             Err(None) => &[],
             Err(Some(error)) => return Err(error),
         };
         Ok(keys.iter().take_while(|(it, _)| *it == hash).map(|(_, file)| *file).collect())
-    }
-
-    fn entry(&self, segment: &SegmentDescriptor) -> Keys {
-        let cache = &mut *self.generations.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(keys) = cache.young.get(&segment.manifest) {
-            return Arc::clone(keys);
-        }
-        let keys = cache.old.remove(&segment.manifest).unwrap_or_default();
-        if cache.young_keys >= GENERATION_KEYS {
-            (cache.old, cache.young_keys) = (mem::take(&mut cache.young), 0);
-        }
-        cache.young_keys += segment.files as usize + ENTRY_KEYS;
-        cache.young.insert(segment.manifest, Arc::clone(&keys));
-        keys
     }
 }

@@ -2,6 +2,7 @@
 
 use corpus::{Ctimes, Hashes, Manifest};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use objects::Loss;
 use store::{Store, keys};
 use types::{Digest, IdentityLevel, SegmentDescriptor, Tenant};
 
@@ -71,26 +72,21 @@ pub(super) async fn describe(store: &Store, layout: &Layout) -> Result<(SegmentD
 }
 
 async fn read_manifest(store: &Store, source: &Source) -> Result<Manifest, Error> {
-    let key = keys::manifest(&source.manifest);
-    let bytes = store.get(&key).await?;
-    let manifest = Manifest::decode(&source.manifest, &bytes).map_err(|error| Error::damaged(&key, &error))?;
+    let manifest = objects::manifest(source.manifest).read(store).await??;
     if manifest.files.len() != source.positions.len() {
-        return Err(Error::damaged(&key, &"it has the wrong number of files"));
+        return Err(Error::damaged(&keys::manifest(&source.manifest), &"it has the wrong number of files"));
     }
     Ok(manifest)
 }
 
 async fn read(store: &Store, source: &Source) -> Result<Records, Error> {
-    let (hashes_key, ctimes_key) = (keys::hashes(&source.manifest), keys::ctimes(&source.manifest));
-    let (manifest, hashes, ctimes) =
-        tokio::join!(read_manifest(store, source), store.get_optional(&hashes_key), store.get_optional(&ctimes_key));
+    let (hashes, ctimes) = (objects::hashes(source.manifest).read(store), objects::ctimes(source.manifest).read(store));
+    let (manifest, hashes, ctimes) = tokio::join!(read_manifest(store, source), hashes, ctimes);
     let (manifest, hashes, ctimes) = (manifest?, hashes?, ctimes?);
-    let hashes = hashes.map(|bytes| Hashes::decode(&bytes)).transpose();
-    let hashes = hashes.map_err(|error| Error::damaged(&hashes_key, &error))?;
+    let hashes = if matches!(hashes, Err(Loss::Missing { .. })) { None } else { Some(hashes?) };
     // Treat damaged change times as unknown, because they cannot be repaired. A listing then compares the files'
     // contents instead.
-    let ctimes = ctimes.and_then(|bytes| Ctimes::decode(&bytes).ok());
-    Ok(Records { manifest, hashes, ctimes })
+    Ok(Records { manifest, hashes, ctimes: ctimes.ok() })
 }
 
 fn concatenate(layout: &Layout, sources: &[Records]) -> Records {

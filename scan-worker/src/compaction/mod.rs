@@ -12,6 +12,7 @@ mod results;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use objects::Loss;
 use protocol::{ConvertError, v1};
 use store::{Store, keys};
 use tracing::warn;
@@ -47,6 +48,15 @@ pub(crate) enum Error {
     Encode(#[source] findings::Error),
     #[error("a blocking task panicked or was cancelled")]
     Task(#[from] tokio::task::JoinError),
+}
+
+impl<E: std::fmt::Display> From<Loss<E>> for Error {
+    fn from(loss: Loss<E>) -> Self {
+        match loss {
+            Loss::Missing { key } => store::Error::NotFound { key }.into(),
+            Loss::Corrupt { key, error } => Self::damaged(&key, &error),
+        }
+    }
 }
 
 impl Error {

@@ -166,9 +166,7 @@ impl Objects<'_> {
             return Ok(Vec::new());
         }
         let key = keys::findings(&self.ruleset, version, self.corpus, source.ordinal, lease);
-        let bytes = self.store.get(&key).await?;
-        let decoded = spawn_blocking(move || findings::decode(bytes)).await?;
-        let mut rows = decoded.map_err(|error| Error::damaged(&key, &error))?;
+        let mut rows = objects::findings(key.clone()).read(self.store).await??;
         rows.retain(|row| (row.version, row.segment) == (version.0, source.ordinal.0));
         if rows.len() != input.findings as usize {
             return Err(Error::damaged(&key, &"it has the wrong number of findings"));

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use corpus::{Ctimes, Hashes, Manifest};
 use findings::{Finding, RuleFailureRecord};
 use futures::{StreamExt as _, stream};
+use objects::Loss;
 use store::{Store, keys};
 use tokio::{task::spawn_blocking, time::Instant};
 use tracing::warn;
@@ -135,12 +136,11 @@ impl Inputs {
 
     pub async fn manifest(&self, job: &ScanJob) -> Result<Arc<Manifest>, Error> {
         let digest = job.segment.manifest;
-        let Some(bytes) = self.store.get_optional(&keys::manifest(&digest)).await? else {
-            return Err(self.classify_missing_manifest(job).await?);
+        let manifest = match objects::manifest(digest).read(&self.store).await? {
+            Ok(manifest) => manifest,
+            Err(Loss::Missing { .. }) => return Err(self.classify_missing_manifest(job).await?),
+            Err(Loss::Corrupt { error, .. }) => return Err(Error::Manifest { digest, source: error }),
         };
-        let manifest = spawn_blocking(move || Manifest::decode(&digest, &bytes))
-            .await?
-            .map_err(|source| Error::Manifest { digest, source })?;
         if manifest.files.len() != job.segment.files as usize {
             let (found, expected) = (manifest.files.len(), job.segment.files);
             return Err(Error::ManifestLength { digest, found, expected });
@@ -169,22 +169,14 @@ impl Inputs {
     /// Loads the hashes stored by an earlier scan. Returns `None` if they are missing or corrupt. The scan then
     /// recomputes them.
     pub async fn hashes(&self, job: &ScanJob) -> Result<Option<Hashes>, Error> {
-        let Some(bytes) = self.store.get_optional(&keys::hashes(&job.segment.manifest)).await? else { return Ok(None) };
-        match Hashes::decode(&bytes) {
-            Ok(hashes) if hashes.0.len() == job.segment.files as usize => Ok(Some(hashes)),
-            Ok(_) => Ok(None),
-            Err(error) => {
-                warn!(segment = %job.segment.manifest.short(), %error, "stored hashes are corrupt; recomputing them");
-                Ok(None)
-            }
-        }
+        let hashes = objects::hashes(job.segment.manifest).read(&self.store).await?;
+        Ok(hashes.ok().filter(|hashes| hashes.0.len() == job.segment.files as usize))
     }
 
     /// Loads the change times of a directory's files. Returns `None` if they are missing or corrupt.
     pub async fn ctimes(&self, job: &ScanJob, source: &Origin) -> Result<Option<Arc<Ctimes>>, Error> {
         let Origin::Directory(_) = source else { return Ok(None) };
-        let stored = self.store.get_optional(&keys::ctimes(&job.segment.manifest)).await?;
-        Ok(stored.and_then(|bytes| Ctimes::decode(&bytes).ok()).map(Arc::new))
+        Ok(objects::ctimes(job.segment.manifest).read(&self.store).await?.ok().map(Arc::new))
     }
 
     /// Loads the inputs of each of the job's rulesets. Returns `None` for a ruleset of another tenant.
@@ -265,8 +257,7 @@ impl Inputs {
 
     /// Reads a findings object. Returns `None` if it is missing or corrupt.
     pub(super) async fn findings(&self, key: &str) -> Result<Option<Vec<Finding>>, Error> {
-        let Some(bytes) = self.store.get_optional(key).await? else { return Ok(None) };
-        Ok(spawn_blocking(move || findings::decode(bytes).ok()).await?)
+        Ok(objects::findings(key.to_owned()).read(&self.store).await?.ok())
     }
 
     /// Returns the segment's newest intact findings, from version `lost` or an earlier one. They are the only remaining

@@ -1,56 +1,39 @@
 //! Reads and writes catalogs, the sorted lists of the stored files in each key range. A missing or damaged catalog is
 //! not an error, because the same files can be read from the segments' manifests.
 
-use std::{collections::HashMap, ops::Range, sync::Arc};
+use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use corpus::{CatalogEntry, CatalogHeader, KeySpan};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use objects::Object;
 use store::keys;
 use tokio::task::spawn_blocking;
-use types::Digest;
+use types::{Digest, WeightedCache};
 
-use super::{Error, Lister, lock};
+use super::{Error, Lister};
 
 /// Number of bytes to read at first when fetching a catalog's header. One read is enough for catalogs of up to about
 /// 500,000 typical files.
 const FIRST_READ_BYTES: u64 = 64 << 10;
-/// Maximum size of the header cache. This fits the catalog headers for about 100 million files.
-const MAX_CACHED_BYTES: usize = 16 << 20;
+/// Size of each of the header cache's two generations. One fits the catalog headers for about 100 million files.
+const GENERATION_BYTES: usize = 16 << 20;
 /// Number of blocks of one catalog that are read concurrently. Each has about 64 KiB.
 const CONCURRENT_BLOCKS: usize = 16;
 
-/// A cache of catalog headers, so that looking up a key takes only one storage read. The whole cache is cleared when
-/// full.
-#[derive(Debug, Default)]
-pub(super) struct HeaderCache {
-    headers: HashMap<Digest, Arc<CatalogHeader>>,
-    bytes: usize,
-}
-
-impl HeaderCache {
-    fn insert(&mut self, digest: Digest, header: Arc<CatalogHeader>) {
-        if self.bytes > MAX_CACHED_BYTES {
-            *self = Self::default();
-        }
-        self.bytes += header.memory() + size_of::<(Digest, CatalogHeader)>();
-        self.headers.insert(digest, header);
-    }
-}
+/// A cache of catalog headers, so that looking up a key takes only one storage read.
+pub(super) type HeaderCache = WeightedCache<Arc<CatalogHeader>, GENERATION_BYTES>;
 
 impl Lister {
     /// Returns a catalog's entries within `span`, or `None` if the catalog is missing or damaged.
     pub(super) async fn read_catalog(&self, digest: Digest, span: KeySpan) -> Result<Option<Vec<CatalogEntry>>, Error> {
-        let Some(bytes) = self.store.get_optional(&keys::catalog(&digest)).await.map_err(Error::Catalog)? else {
-            return Ok(None);
-        };
-        let decode = move || {
-            let mut entries = CatalogHeader::decode(&digest, &bytes).ok()?.decode_all(&bytes).ok()?;
+        let catalog = Object::new(keys::catalog(&digest), move |bytes| {
+            let mut entries = CatalogHeader::decode(&digest, &bytes)?.decode_all(&bytes)?;
             entries.retain(|entry| span.contains(&entry.key));
             entries.shrink_to_fit();
-            Some(entries)
-        };
-        Ok(spawn_blocking(decode).await?)
+            Ok::<_, corpus::Error>(entries)
+        });
+        Ok(catalog.read(&self.store).await.map_err(Error::Catalog)?.ok())
     }
 
     /// Looks up `keys`, which must be sorted, in a catalog. Returns `None` if the catalog is missing or damaged. Reads
@@ -93,9 +76,8 @@ impl Lister {
     }
 
     async fn catalog_header(&self, digest: Digest) -> Result<Option<Arc<CatalogHeader>>, Error> {
-        let cached = lock(&self.headers).headers.get(&digest).cloned();
-        if cached.is_some() {
-            return Ok(cached);
+        if let Some(header) = self.headers.get(digest) {
+            return Ok(Some(header));
         }
         let mut start = self.read_part(digest, 0..FIRST_READ_BYTES).await?.unwrap_or_default();
         let Ok(length) = CatalogHeader::length(&start) else { return Ok(None) };
@@ -103,8 +85,8 @@ impl Lister {
             start = self.read_part(digest, 0..length as u64).await?.unwrap_or_default();
         }
         let Ok(header) = CatalogHeader::decode(&digest, &start).map(Arc::new) else { return Ok(None) };
-        lock(&self.headers).insert(digest, Arc::clone(&header));
-        Ok(Some(header))
+        let bytes = header.memory() + size_of::<(Digest, CatalogHeader)>();
+        Ok(Some(self.headers.get_or_insert(digest, header, bytes)))
     }
 
     /// Reads part of a catalog. Returns `None` if the catalog is missing or ends before the part.

@@ -8,11 +8,12 @@ use std::{
 
 use corpus::{FileIndex, Manifest};
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use objects::Loss;
 use protocol::{
     client::{self, LeaderClient},
     v1::{self, scan_client::ScanClient},
 };
-use store::{Store, keys};
+use store::Store;
 use types::{CorpusId, Digest, FileOrdinal, SegmentDescriptor, SegmentOrdinal};
 
 use super::LIST_SEGMENTS_TIMEOUT;
@@ -26,12 +27,10 @@ pub(super) enum Error {
     Leader(#[from] client::Error),
     #[error("failed to read the manifest of segment {ordinal}")]
     Manifest { ordinal: u32, source: store::Error },
-    #[error("failed to decode the manifest of segment {ordinal}")]
-    Decode { ordinal: u32, source: corpus::Error },
+    #[error("failed to read the manifest of segment {ordinal}")]
+    Unusable { ordinal: u32, source: Loss },
     #[error("segment {ordinal} has no valid digest")]
     Digest { ordinal: u32, source: protocol::ConvertError },
-    #[error("a blocking task panicked or was cancelled")]
-    Task(#[from] tokio::task::JoinError),
 }
 
 /// Index of a corpus's stored segments, cached between listings.
@@ -137,16 +136,6 @@ impl CorpusIndex {
     }
 }
 
-impl Error {
-    fn is_loss(&self) -> bool {
-        matches!(
-            self,
-            Self::Manifest { source: store::Error::NotFound { .. }, .. }
-                | Self::Decode { source: corpus::Error::Corrupt { .. } | corpus::Error::Digest { .. }, .. }
-        )
-    }
-}
-
 /// Counts the files in segment `from` and all later segments. Deleted and changed files are not counted.
 fn live_files(pages: &[v1::ListSegmentsResponse], from: u32) -> usize {
     let segments = pages.iter().flat_map(|page| &page.segments).filter(|segment| segment.ordinal >= from);
@@ -168,18 +157,15 @@ pub(super) fn read_all(
 
 /// Reads a manifest, or returns `None` if it is missing or corrupt.
 pub(super) async fn read_unless_lost(store: &Store, ordinal: u32, digest: Digest) -> Result<Option<Manifest>, Error> {
-    match read_manifest(store, ordinal, digest).await {
-        // Treat the manifest as lost only if there is a storage marker. Without that check, an unmounted volume would
-        // look as if it had lost every manifest.
-        Err(error) if error.is_loss() && store.marker().is_some() => Ok(None),
-        read => read.map(Some),
+    match objects::manifest(digest).read(store).await.map_err(|source| Error::Manifest { ordinal, source })? {
+        Ok(manifest) => Ok(Some(manifest)),
+        Err(source @ Loss::Corrupt { error: corpus::Error::Format { .. }, .. }) => {
+            Err(Error::Unusable { ordinal, source })
+        }
+        // Without a storage marker, an unmounted volume would look as if it had lost every manifest.
+        Err(source) if store.marker().is_none() => Err(Error::Unusable { ordinal, source }),
+        Err(_) => Ok(None),
     }
-}
-
-async fn read_manifest(store: &Store, ordinal: u32, digest: Digest) -> Result<Manifest, Error> {
-    let bytes = store.get(&keys::manifest(&digest)).await.map_err(|source| Error::Manifest { ordinal, source })?;
-    let decoded = tokio::task::spawn_blocking(move || Manifest::decode(&digest, &bytes)).await?;
-    decoded.map_err(|source| Error::Decode { ordinal, source })
 }
 
 /// Fetches the segments starting at ordinal `from`. Also fetches the lists of deleted or changed files for all
@@ -226,7 +212,7 @@ mod tests {
             let files = vec![FileEntry { key: vec![b'a' + number], size: 1, etag: "1".to_owned() }];
             let manifest = Manifest { files, discriminator: 0 };
             let (digest, bytes) = manifest.encode();
-            store.put(&keys::manifest(&digest), bytes).await.unwrap();
+            store.put(&store::keys::manifest(&digest), bytes).await.unwrap();
             segments.push((SegmentOrdinal(number.into()), manifest.descriptor()));
             expected.push(Some(manifest));
         }

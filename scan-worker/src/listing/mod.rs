@@ -104,7 +104,7 @@ pub struct Lister {
     /// Segment index of each corpus. A listing takes its index out of the cache while it runs, which is safe because
     /// the cluster runs one listing per corpus at a time.
     indexes: Mutex<IndexCache>,
-    headers: Mutex<catalogs::HeaderCache>,
+    headers: catalogs::HeaderCache,
     summaries: Mutex<tail::SummaryCache>,
 }
 
@@ -221,7 +221,7 @@ impl Lister {
             }
         }
         if released {
-            *lock(&self.headers) = Default::default();
+            self.headers.clear();
             *lock(&self.summaries) = Default::default();
             let _ = tokio::task::spawn_blocking(crate::heap::trim).await;
         }

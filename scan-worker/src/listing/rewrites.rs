@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use corpus::{Ctimes, FileEntry, Hashes, Identities, ListedFile, Manifest, TouchedFile};
+use corpus::{Ctimes, FileEntry, ListedFile, TouchedFile};
 use protocol::{client::LeaderClient, v1};
 use store::{Store, keys};
 use tokio::{task::spawn_blocking, time::Instant};
@@ -143,11 +143,6 @@ impl Check<'_> {
         pages.iter().flat_map(|page| &page.segments).map(status).collect()
     }
 
-    async fn hashes(&self, manifest: Digest) -> Result<Hashes, Error> {
-        let stored = self.store.get_optional(&keys::hashes(&manifest)).await?;
-        Ok(stored.and_then(|bytes| Hashes::decode(&bytes).ok()).unwrap_or_default())
-    }
-
     async fn segment(
         &self,
         status: &Status,
@@ -157,8 +152,7 @@ impl Check<'_> {
     ) -> Result<(), Error> {
         let (segment, digest, count) = (status.ordinal, status.descriptor.manifest, status.descriptor.files as usize);
         // Do not cache the stored change times, because another worker may have verified the files already.
-        let stored = self.store.get_optional(&keys::ctimes(&digest)).await?;
-        let stored = stored.and_then(|bytes| Ctimes::decode(&bytes).ok()).filter(|ctimes| ctimes.files() == count);
+        let stored = objects::ctimes(digest).read(self.store).await?.ok().filter(|ctimes| ctimes.files() == count);
         let stored = stored.unwrap_or_else(|| Ctimes::unknown(count));
         let is_untouched = |touched: &TouchedFile| {
             stored.get(touched.file).map_or(touched.ctime.is_mtime, |recorded| recorded == touched.ctime.ns)
@@ -215,7 +209,7 @@ impl Check<'_> {
             return compared.await.unwrap_or(Err(Error::Dropped));
         }
         let digest = status.descriptor.manifest;
-        let hashes = self.hashes(digest).await?;
+        let hashes = objects::hashes(digest).read(self.store).await?.unwrap_or_default();
         // A file with a hash is checked even if it has no result, because scans and look-ups rely on that hash.
         let unread = suspects.iter().map(|touched| touched.file);
         let unread: BTreeSet<_> =
@@ -224,14 +218,11 @@ impl Check<'_> {
         if suspects.is_empty() {
             return Ok(Vec::new());
         }
-        let manifest = self.store.get_optional(&keys::manifest(&digest)).await?;
+        // A lost manifest must not stop the listing. Scan jobs report the loss.
+        let Ok(manifest) = objects::manifest(digest).read(self.store).await? else { return Ok(Vec::new()) };
         let (origin, cancel, ctimes) = (self.origin.clone(), self.cancel.clone(), ctimes.clone());
         let max_bytes = self.corpus.max_file_bytes;
         let compare = move || {
-            // A lost manifest must not stop the listing. Scan jobs report the loss.
-            let Some(manifest) = manifest.and_then(|bytes| Manifest::decode(&digest, &bytes).ok()) else {
-                return Ok(Vec::new());
-            };
             let mut compared = Vec::with_capacity(suspects.len());
             for touched in suspects {
                 if cancel.is_cancelled() {
@@ -260,19 +251,13 @@ impl Check<'_> {
         suspects: &[TouchedFile],
     ) -> Result<Vec<(TouchedFile, FileEntry, Content)>, Error> {
         let (digest, is_being_read) = (status.descriptor.manifest, status.is_being_read);
-        let (manifest_key, identities_key) =
-            (keys::manifest(&digest), keys::identities(&self.corpus.key.tenant, &digest));
-        let (manifest, identities, hashes) = tokio::join!(
-            self.store.get_optional(&manifest_key),
-            self.store.get_optional(&identities_key),
-            self.hashes(digest)
-        );
-        let (manifest, identities, hashes) = (manifest?, identities?, &hashes?);
-        let decode = move || {
-            let identities = identities.and_then(|bytes| Identities::decode(&digest, &bytes).ok());
-            Some((Manifest::decode(&digest, &manifest?).ok()?, identities.unwrap_or_default()))
-        };
-        let Some((manifest, identities)) = &spawn_blocking(decode).await? else { return Ok(Vec::new()) };
+        let (manifest, identities, hashes) = tokio::try_join!(
+            objects::manifest(digest).read(self.store),
+            objects::identities(&self.corpus.key.tenant, digest).read(self.store),
+            objects::hashes(digest).read(self.store)
+        )?;
+        let Ok(manifest) = &manifest else { return Ok(Vec::new()) };
+        let (identities, hashes) = (&identities.unwrap_or_default(), &hashes.unwrap_or_default());
         ScannedVersions { bucket, manifest, hashes, identities, is_being_read }.compare(suspects).await
     }
 }

@@ -6,6 +6,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use corpus::{FileEntry, Hashes, Manifest, Presence};
 use futures::{StreamExt as _, stream};
+use objects::Loss;
 use protocol::{client::LeaderClient, v1};
 use store::{Store, keys};
 use telemetry::chain;
@@ -340,10 +341,10 @@ async fn search_segment(
 
 /// Reads the SHA-256 hashes of the segment with this manifest. Returns `None` if there is no such object.
 async fn read_hashes(store: &Store, manifest: Digest) -> Result<Option<Hashes>, String> {
-    let key = keys::hashes(&manifest);
-    let Some(bytes) = store.get_optional(&key).await.map_err(|error| chain(&error))? else { return Ok(None) };
-    let decoded = spawn_blocking(move || Hashes::decode(&bytes)).await.map_err(|error| chain(&error))?;
-    decoded.map(Some).map_err(|error| decode_error(&key, &error))
+    match objects::hashes(manifest).read(store).await.map_err(|error| chain(&error))? {
+        Err(Loss::Corrupt { key, error }) => Err(decode_error(&key, &error)),
+        found_or_missing => Ok(found_or_missing.ok()),
+    }
 }
 
 /// Describes a failure to decode the stored object `key`, and what to do about it.
@@ -353,9 +354,7 @@ pub(super) fn decode_error(key: &str, error: &corpus::Error) -> String {
 }
 
 async fn manifest(store: &Store, digest: Digest) -> Result<Manifest, String> {
-    let bytes = store.get(&keys::manifest(&digest)).await.map_err(|error| chain(&error))?;
-    let decoded = spawn_blocking(move || Manifest::decode(&digest, &bytes)).await.map_err(|error| chain(&error))?;
-    decoded.map_err(|error| chain(&error))
+    objects::manifest(digest).read(store).await.map_err(|error| chain(&error))?.map_err(|loss| loss.to_string())
 }
 
 fn on_demand_file(corpus: Corpus, source: Origin, entry: FileEntry) -> OnDemandFile {
@@ -375,7 +374,7 @@ mod tests {
         let entry = FileEntry { key: b"a".to_vec(), size: 1, etag: "1".to_owned() };
         let manifest = Manifest { files: vec![entry.clone()], discriminator: 0 };
         let ((digest, bytes), sha256) = (manifest.encode(), Digest::of(b"a"));
-        store.put(&keys::manifest(&digest), bytes).await.unwrap();
+        store.put(&store::keys::manifest(&digest), bytes).await.unwrap();
         let (key, segment) = (keys::hashes(&digest), v1::Segment::new(SegmentOrdinal(0), &manifest.descriptor()));
         let search = |has_results| {
             let key = SearchKey::Sha256 { sha256, except: Vec::new() };

@@ -18,26 +18,19 @@ use futures::{
 };
 use scheduling::{Cursor, FindingsObject, OutboxEntry};
 use store::{Store, keys};
-use tokio::{sync::Semaphore, time::timeout};
+use tokio::sync::Semaphore;
 use types::{CorpusKey, RulesetKey, SegmentOrdinal};
 
 use crate::{Host, replacements::Predecessors};
 use decoder::Decoder;
 pub(crate) use items::{Candidate, Content, Item, root_path};
+pub(crate) use objects::ReadError;
 pub(crate) use plan::ReadPlan;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum total [`weight`] of the objects that one `Reader` reads concurrently, across all destinations: 64 small
 /// objects or 16 large ones. It bounds memory use.
 const MAX_CONCURRENT_WEIGHT: u32 = 64;
-
-/// An error reading an object from storage. It does not mean that the object is missing.
-#[derive(Debug, thiserror::Error)]
-#[error("failed to read {key} from the object storage: {reason}")]
-pub(crate) struct ReadError {
-    key: String,
-    reason: String,
-}
 
 enum DecodeError {
     Corrupt,
@@ -163,7 +156,7 @@ impl Reader {
             match decoded.map_err(|error| ReadError { key: key.to_owned(), reason: error.to_string() })? {
                 Ok(value) => return Ok(Some(value)),
                 Err(DecodeError::Unsupported(reason)) => return Err(ReadError { key: key.to_owned(), reason }),
-                Err(DecodeError::Corrupt) => {}
+                Err(DecodeError::Corrupt) => tracing::warn!(key, is_retry, "stored object is corrupt"),
             }
         }
         Ok(None)
@@ -174,9 +167,7 @@ impl Reader {
     /// Returns an error if the read fails or times out. Unmounted storage is also an error, and is not mistaken for a
     /// missing object. The store detects this case by checking for the cluster's marker object.
     async fn get(&self, key: &str) -> Result<Option<Bytes>, ReadError> {
-        let failed = |reason| ReadError { key: key.to_owned(), reason };
-        let read = timeout(READ_TIMEOUT, self.store.get_optional(key)).await;
-        read.map_err(|_| failed("timed out".to_owned()))?.map_err(|error| failed(error.summary()))
+        objects::within(READ_TIMEOUT, key, self.store.get_optional(key)).await
     }
 }
 

@@ -2,14 +2,10 @@
 //!
 //! Manifests are immutable, so an entry is never stale, and a repeated request reads only the new segments.
 
-use std::{
-    collections::HashMap,
-    ops::Range,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{ops::Range, sync::Arc};
 
 use corpus::Manifest;
-use types::{Digest, HostPattern};
+use types::{Digest, HostPattern, WeightedCache};
 
 /// Size of each of the two generations. A segment with 2 hosts takes about 250 bytes, so one holds 130,000 segments.
 const GENERATION_BYTES: usize = 32 << 20;
@@ -40,38 +36,17 @@ impl SegmentHosts {
     }
 }
 
-/// A bounded cache that drops the entries which have not been used for a whole generation.
 #[derive(Default)]
-pub(in crate::grpc) struct Cache(Mutex<Generations>);
-
-#[derive(Default)]
-struct Generations {
-    young: HashMap<Digest, Arc<SegmentHosts>>,
-    young_bytes: usize,
-    old: HashMap<Digest, Arc<SegmentHosts>>,
-}
+pub(in crate::grpc) struct Cache(WeightedCache<Arc<SegmentHosts>, GENERATION_BYTES>);
 
 impl Cache {
     pub(super) fn get(&self, manifest: &Digest, pattern: &HostPattern) -> Option<Arc<SegmentHosts>> {
-        let (key, mut generations) = (key_of(manifest, pattern), self.0.lock().unwrap_or_else(PoisonError::into_inner));
-        if let Some(hosts) = generations.old.remove(&key) {
-            generations.insert(key, hosts);
-        }
-        generations.young.get(&key).cloned()
+        self.0.get(key_of(manifest, pattern))
     }
 
     pub(super) fn insert(&self, manifest: &Digest, pattern: &HostPattern, hosts: Arc<SegmentHosts>) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(key_of(manifest, pattern), hosts);
-    }
-}
-
-impl Generations {
-    fn insert(&mut self, key: Digest, hosts: Arc<SegmentHosts>) {
-        if self.young_bytes >= GENERATION_BYTES {
-            (self.old, self.young_bytes) = (std::mem::take(&mut self.young), 0);
-        }
-        self.young_bytes += hosts.memory();
-        self.young.insert(key, hosts);
+        let bytes = hosts.memory();
+        self.0.get_or_insert(key_of(manifest, pattern), hosts, bytes);
     }
 }
 

@@ -54,7 +54,7 @@ pub(super) async fn store(store: &Store, job: &ScanJob, new: &[(FileOrdinal, Dig
     let (key, files) = (keys::hashes(&job.segment.manifest), job.segment.files as usize);
     for _ in 0..MAX_ATTEMPTS {
         let (bytes, version) = store.get_versioned(&key).await.map_err(|error| chain(&error))?.unzip();
-        let stored = bytes.and_then(|bytes| Hashes::decode(&bytes).ok()).filter(|hashes| hashes.0.len() == files);
+        let stored = objects::hashes(job.segment.manifest).decode(bytes).ok().filter(|hashes| hashes.0.len() == files);
         let mut hashes = stored.unwrap_or_else(|| Hashes::unknown(files));
         for (file, sha256) in new {
             hashes.0[file.0 as usize].get_or_insert(*sha256);

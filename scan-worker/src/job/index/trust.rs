@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fs::Metadata, os::unix::fs::MetadataExt as _};
 
 use content_index::Index;
 use corpus::Ctimes;
-use store::{Store, keys};
+use store::Store;
 use tokio::task::spawn_blocking;
 use types::{Digest, FileOrdinal};
 
@@ -36,8 +36,7 @@ pub(super) async fn untrusted_files(
         }
     }
     if !without_hash.is_empty() {
-        let stored = store.get_optional(&keys::ctimes(manifest)).await?;
-        let (ctimes, files) = (stored.and_then(|bytes| Ctimes::decode(&bytes).ok()), files.clone());
+        let (ctimes, files) = (objects::ctimes(*manifest).read(store).await?.ok(), files.clone());
         untrusted.extend(spawn_blocking(move || touched(&files, without_hash, ctimes.as_ref())).await?);
     }
     Ok(untrusted)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use corpus::{FileEntry, Hashes, Manifest};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use protocol::v1;
-use store::{Store, keys};
+use store::Store;
 use tokio::task::spawn_blocking;
 use types::{Digest, FileOrdinal};
 
@@ -84,14 +84,9 @@ async fn read_segment(store: Store, sample: v1::SegmentSample) -> Result<Vec<Sam
 
 /// Reads a manifest. Also returns the hashes of its files if an earlier scan has stored them.
 async fn read_manifest(store: &Store, digest: Digest) -> Result<(Manifest, Option<Hashes>), Failure> {
-    let (manifest_key, hashes_key) = (keys::manifest(&digest), keys::hashes(&digest));
-    let (manifest, hashes) =
-        tokio::try_join!(store.get(&manifest_key), store.get_optional(&hashes_key)).map_err(environment)?;
-    let decode = move || {
-        let manifest = Manifest::decode(&digest, &manifest).map_err(environment)?;
-        let hashes = hashes.and_then(|bytes| Hashes::decode(&bytes).ok());
-        let hashes = hashes.filter(|hashes| hashes.0.len() == manifest.files.len());
-        Ok((manifest, hashes))
-    };
-    spawn_blocking(decode).await.map_err(environment)?
+    let (manifest, hashes) = (objects::manifest(digest).read(store), objects::hashes(digest).read(store));
+    let (manifest, hashes) = tokio::try_join!(manifest, hashes).map_err(environment)?;
+    let manifest = manifest.map_err(environment)?;
+    let hashes = hashes.ok().filter(|hashes| hashes.0.len() == manifest.files.len());
+    Ok((manifest, hashes))
 }

@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-const FIRST_DELAY: Duration = Duration::from_millis(250);
-const MAX_DELAY: Duration = Duration::from_secs(5 * 60);
+use types::Backoff;
+
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(5 * 60));
 
 /// Returns the retry delay after `failures` consecutive failures.
 ///
 /// The delay doubles with each failure, up to 5 minutes. `random` provides jitter, which shortens the delay by up to
 /// 50%. The result is never less than `retry_after`.
 pub(crate) fn delay(failures: u32, retry_after: Option<Duration>, random: u64) -> Duration {
-    let ceiling = FIRST_DELAY.saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1))).min(MAX_DELAY);
     let permille = u32::try_from(500 + random % 501).expect("at most 1000");
-    (ceiling * permille / 1000).max(retry_after.unwrap_or_default())
+    (BACKOFF.after(failures) * permille / 1000).max(retry_after.unwrap_or_default())
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ use reqwest::{
 };
 use serde_json::{Value, json};
 use tokio::time::sleep;
+use types::Backoff;
 
 use crate::{
     ledger::Reply,
@@ -24,8 +25,7 @@ use crate::{
 
 const CHANNEL_HEADER: &str = "x-splunk-request-channel";
 const COLLECTOR_PATH: &str = "/services/collector";
-const FIRST_POLL_DELAY: Duration = Duration::from_millis(100);
-const MAX_POLL_DELAY: Duration = Duration::from_secs(5);
+const POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 
 pub(crate) struct Collector {
     ack_path: String,
@@ -101,10 +101,9 @@ impl Collector {
     ) -> Result<(), String> {
         let body = json!({ "acks": [id.parse::<u64>().map_or_else(|_| Value::from(id), Value::from)] }).to_string();
         let describe = |reason: String| format!("polling {COLLECTOR_PATH}/ack failed: {reason}");
-        let mut delay = FIRST_POLL_DELAY;
+        let mut backoff = POLL_BACKOFF;
         loop {
-            sleep(delay).await;
-            delay = (delay * 2).min(MAX_POLL_DELAY);
+            sleep(backoff.next_delay()).await;
             let request = client.post_to(&self.ack_path).headers(headers.clone()).body(body.clone());
             *last_failure = match Response::fetch(client, request).await {
                 Ok(response) if response.status.is_success() => {

@@ -30,7 +30,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 use tracing::info;
-use types::Digest;
+use types::{Backoff, Digest};
 
 use crate::{
     Manifest, RateLimit, Repository, VersionId,
@@ -353,7 +353,7 @@ impl FetchFile<'_> {
 
     /// Downloads and verifies a chunk, retrying with backoff.
     async fn chunk(&self, offset: u64, digest: Digest) -> Result<Bytes, FetchError> {
-        let mut backoff = self.options.backoff;
+        let mut backoff = Backoff::new(self.options.backoff, Duration::MAX);
         let mut attempts = 0;
         loop {
             attempts += 1;
@@ -362,8 +362,7 @@ impl FetchFile<'_> {
                 Err(error) if error.is_retryable() && attempts < self.options.attempts => {
                     let cause = std::error::Error::source(&error).map(ToString::to_string);
                     info!(%error, cause, tries = attempts, "failed to download a chunk; retrying");
-                    sleep(backoff).await;
-                    backoff *= 2;
+                    sleep(backoff.next_delay()).await;
                 }
                 result => return result,
             }

@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 
 use crate::Changes;
 
-const FIRST_DELAY: Duration = Duration::from_millis(250);
+pub(crate) const FIRST_DELAY: Duration = Duration::from_millis(250);
 
 /// Receives file changes and health reports from an event source (SQS or inotify).
 pub trait Sink: Send + Sync {
@@ -19,28 +19,6 @@ pub trait Sink: Send + Sync {
 
     /// Counts a message that could not be parsed.
     fn count_invalid(&self);
-}
-
-/// Exponential backoff between retries.
-#[derive(Debug)]
-pub(crate) struct Backoff {
-    next: Duration,
-    max: Duration,
-}
-
-impl Backoff {
-    pub(crate) fn up_to(max: Duration) -> Self {
-        Self { next: FIRST_DELAY, max }
-    }
-
-    pub(crate) async fn wait(&mut self) {
-        tokio::time::sleep(self.next).await;
-        self.next = (self.next * 2).min(self.max);
-    }
-
-    pub(crate) fn reset(&mut self) {
-        self.next = FIRST_DELAY;
-    }
 }
 
 /// Formats an error with its causes. Omits any cause whose text is already in the message.

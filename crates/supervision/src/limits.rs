@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use types::Backoff;
+
 /// Timeouts and backoff settings for one scanner.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
@@ -53,7 +55,7 @@ impl Limits {
     pub(crate) fn backoff_after(&self, failures: u32) -> Duration {
         match failures {
             0 | 1 => Duration::ZERO,
-            more => self.initial_backoff.saturating_mul(1 << (more - 2).min(16)).min(self.max_backoff),
+            more => Backoff::new(self.initial_backoff, self.max_backoff).after(more - 1),
         }
     }
 }

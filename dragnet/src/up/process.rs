@@ -20,6 +20,7 @@ use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
 };
+use types::Backoff;
 
 /// Size above which a log is rotated when its process next starts.
 const MAX_LOG_BYTES: u64 = 16 << 20;
@@ -59,25 +60,14 @@ pub(super) enum DesiredState {
 /// A callback that receives status lines about processes.
 pub(crate) type StatusCallback = Arc<dyn Fn(&str) + Send + Sync>;
 
-/// Restart backoff: 1 s, doubling up to 30 s. Resets after a process has run for 60 s.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-struct Backoff {
-    last: Option<Duration>,
-}
+const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
 
-impl Backoff {
-    const INITIAL: Duration = Duration::from_secs(1);
-    const MAX: Duration = Duration::from_secs(30);
-    const RESET_AFTER: Duration = Duration::from_secs(60);
-
-    fn next_delay(&mut self, uptime: Duration) -> Duration {
-        let delay = match self.last {
-            Some(last) if uptime < Self::RESET_AFTER => (last * 2).min(Self::MAX),
-            _ => Self::INITIAL,
-        };
-        self.last = Some(delay);
-        delay
+/// Returns the delay before a restart. The backoff resets after a process has run for 60 s.
+fn restart_delay(backoff: &mut Backoff, uptime: Duration) -> Duration {
+    if uptime >= Duration::from_secs(60) {
+        backoff.reset();
     }
+    backoff.next_delay()
 }
 
 /// Keeps one process running until a stop is requested.
@@ -89,7 +79,7 @@ pub(super) async fn supervise(
     pid: watch::Sender<Option<u32>>,
     on_status: StatusCallback,
 ) -> Result<()> {
-    let mut backoff = Backoff::default();
+    let mut backoff = RESTART_BACKOFF;
     loop {
         // Fails only if the sender was dropped.
         let held = desired.wait_for(|state| *state != DesiredState::Hold).await;
@@ -112,7 +102,7 @@ pub(super) async fn supervise(
         if status.code().is_some_and(|code| code == i32::from(exit::USAGE) || code == CLAP_USAGE) {
             return Err(failure(&spec, "rejected its arguments"));
         }
-        let delay = backoff.next_delay(started.elapsed());
+        let delay = restart_delay(&mut backoff, started.elapsed());
         let next = match *desired.borrow() {
             DesiredState::Hold => "as intended".to_owned(),
             DesiredState::Run | DesiredState::Stop | DesiredState::Kill => {
@@ -238,11 +228,11 @@ mod tests {
 
     #[test]
     fn backoff_doubles_and_resets_after_a_minute() {
-        let mut backoff = Backoff::default();
+        let mut backoff = RESTART_BACKOFF;
         let short = Duration::from_secs(2);
-        let delays: Vec<_> = (0..7).map(|_| backoff.next_delay(short).as_secs()).collect();
+        let delays: Vec<_> = (0..7).map(|_| restart_delay(&mut backoff, short).as_secs()).collect();
         assert_eq!(delays, [1, 2, 4, 8, 16, 30, 30]);
-        assert_eq!(backoff.next_delay(Duration::from_secs(61)).as_secs(), 1);
+        assert_eq!(restart_delay(&mut backoff, Duration::from_secs(61)).as_secs(), 1);
     }
 
     #[test]

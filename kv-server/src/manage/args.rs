@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use types::parse;
+use types::{Backoff, parse};
 
 use super::{
-    Backoff, BackoffPolicy,
+    BackoffPolicy,
     decide::{Policy, SwitchMode},
     reconciler::Config,
 };
@@ -69,7 +69,7 @@ impl VersionArgs {
             Switch::Manual => SwitchMode::Manual,
         };
         let backoff = BackoffPolicy::default();
-        let other = Backoff { initial: retry_failed, max: backoff.other.max.max(retry_failed) };
+        let other = Backoff::new(retry_failed, backoff.other.max.max(retry_failed));
         Config {
             policy: Policy { switch, keep },
             poll,

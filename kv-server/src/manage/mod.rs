@@ -42,5 +42,5 @@ pub use error::Error;
 pub use metrics::register;
 pub use open_versions::{Instruction, OpenVersions, VersionError, WarmUp};
 pub use reconciler::Config;
-pub use retry::{Backoff, BackoffPolicy};
+pub use retry::BackoffPolicy;
 pub use run::{Manager, run, start_without_manager};

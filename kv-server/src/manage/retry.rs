@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use dataset::VersionId;
 use kv_admin::{Kind, LastError, Millis};
 use serde::{Deserialize, Serialize};
+use types::Backoff;
 
 use super::decide::Failure;
 
@@ -19,19 +20,13 @@ pub struct BackoffPolicy {
     pub other: Backoff,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Backoff {
-    pub initial: Duration,
-    pub max: Duration,
-}
-
 const NO_SPACE_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 impl Default for BackoffPolicy {
     fn default() -> Self {
         Self {
-            storage: Backoff { initial: Duration::from_secs(1), max: Duration::from_secs(30) },
-            other: Backoff { initial: Duration::from_secs(60), max: Duration::from_secs(60 * 60) },
+            storage: Backoff::new(Duration::from_secs(1), Duration::from_secs(30)),
+            other: Backoff::new(Duration::from_secs(60), Duration::from_secs(60 * 60)),
         }
     }
 }
@@ -41,12 +36,10 @@ impl BackoffPolicy {
         let delay = match kind {
             Kind::Storage => self.storage,
             // Retrying is cheap, because free space is checked before downloading.
-            Kind::NoSpace => {
-                Backoff { initial: self.other.initial.min(NO_SPACE_RETRY_INTERVAL), max: NO_SPACE_RETRY_INTERVAL }
-            }
+            Kind::NoSpace => Backoff::new(self.other.initial, NO_SPACE_RETRY_INTERVAL),
             Kind::Verification | Kind::Local => self.other,
         };
-        delay.initial.saturating_mul(2_u32.saturating_pow(attempts.saturating_sub(1))).min(delay.max)
+        delay.after(attempts)
     }
 }
 

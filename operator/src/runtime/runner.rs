@@ -28,6 +28,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument as _, debug, info_span, warn};
+use types::Backoff;
 
 use super::{Context, Error, Watched, network_policies, status, watched::cleanup_stub};
 
@@ -104,7 +105,7 @@ async fn run_for_api<K, F, Fut>(
     F: Fn(Arc<K>, Arc<Context>) -> Fut + Clone + Send + Sync + 'static,
     Fut: Future<Output = Result<Outcome, Error>> + Send + 'static,
 {
-    let retries = Arc::new(Backoff::default());
+    let retries = Arc::new(Retries::default());
     let on_delete: OnDelete = {
         let (ctx, retries) = (Arc::clone(&ctx), Arc::clone(&retries));
         Arc::new(move |deleted| {
@@ -194,7 +195,7 @@ async fn reconcile_once<K, F, Fut>(
     ctx: Arc<Context>,
     kind: Kind,
     reconcile: F,
-    retries: &Backoff,
+    retries: &Retries,
 ) -> Result<Action, Error>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + Serialize + DeserializeOwned,
@@ -356,18 +357,19 @@ impl DeletionTracker {
     }
 }
 
-/// Number of consecutive failures of each resource.
+/// The backoff of each failing resource.
 #[derive(Default)]
-struct Backoff(Mutex<BTreeMap<Key, u32>>);
+struct Retries(Mutex<BTreeMap<Key, Backoff>>);
 
-impl Backoff {
+impl Retries {
     /// Records a failure and returns the backoff, which doubles from 1 s to 1 minute.
     fn failed(&self, key: &Key) -> Duration {
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let count = counts.entry(key.clone()).or_insert(0);
-        let wait = MIN_BACKOFF.saturating_mul(2_u32.saturating_pow(*count)).min(MAX_BACKOFF);
-        *count = count.saturating_add(1);
-        wait
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .entry(key.clone())
+            .or_insert(Backoff::new(MIN_BACKOFF, MAX_BACKOFF))
+            .next_delay()
     }
 
     fn succeeded(&self, key: &Key) {
@@ -446,7 +448,7 @@ mod tests {
 
     #[test]
     fn backoff_doubles_up_to_a_minute() {
-        let (retries, key) = (Backoff::default(), ("n".to_owned(), "x".to_owned()));
+        let (retries, key) = (Retries::default(), ("n".to_owned(), "x".to_owned()));
         let waits: Vec<u64> = (0..8).map(|_| retries.failed(&key).as_secs()).collect();
         assert_eq!(waits, [1, 2, 4, 8, 16, 32, 60, 60]);
         retries.succeeded(&key);

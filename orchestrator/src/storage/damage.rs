@@ -9,7 +9,7 @@ use std::{
 use protocol::v1;
 use scheduling::State;
 use tokio::time::Instant;
-use types::{CorpusId, SegmentOrdinal};
+use types::{Backoff, CorpusId, SegmentOrdinal};
 
 use super::{object::Object, repair};
 
@@ -18,10 +18,8 @@ use super::{object::Object, repair};
 const MAX_SUSPECTS: usize = 4_096;
 /// Maximum number of damaged objects listed per response. A full response takes about 3 MB.
 const MAX_LISTED: usize = 10_000;
-/// Initial delay before a repair is checked and, if necessary, repeated. The delay doubles each time, up to about an
-/// hour.
-const FIRST_RETRY: Duration = Duration::from_secs(2);
-const MAX_DOUBLINGS: u32 = 11;
+/// Delay before a repair is checked and, if necessary, repeated.
+const REPAIR_BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(4096));
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Problem {
@@ -122,7 +120,7 @@ impl Damage {
         let (now, mut inner) = (Instant::now(), self.lock());
         let due = inner.found.iter_mut().filter(|(_, found)| found.repair_at <= now).take(limit);
         due.map(|(object, found)| {
-            found.repair_at = now + FIRST_RETRY * (1 << found.repairs.min(MAX_DOUBLINGS));
+            found.repair_at = now + REPAIR_BACKOFF.after(found.repairs.saturating_add(1));
             found.repairs = found.repairs.saturating_add(1);
             *object
         })

@@ -32,11 +32,12 @@ use tokio::{
     time::Instant,
 };
 use tracing::debug;
+use types::Backoff;
 
 use self::backlog::Backlog;
 use crate::{
     Sink,
-    sink::{Backoff, describe},
+    sink::{FIRST_DELAY, describe},
 };
 
 /// Maximum number of keys per delivery.
@@ -97,7 +98,7 @@ impl Drop for StopGuard {
 }
 
 async fn supervise(locate: &Locate, backlog: &Arc<Backlog>, sink: &dyn Sink) -> Infallible {
-    let (guard, mut backoff) = (StopGuard(Arc::default()), Backoff::up_to(MAX_RESTART_BACKOFF));
+    let (guard, mut backoff) = (StopGuard(Arc::default()), Backoff::new(FIRST_DELAY, MAX_RESTART_BACKOFF));
     loop {
         let (locate, backlog, stop) = (Arc::clone(locate), Arc::clone(backlog), Arc::clone(&guard.0));
         let (started, has_started) = oneshot::channel();
@@ -114,16 +115,16 @@ async fn supervise(locate: &Locate, backlog: &Arc<Backlog>, sink: &dyn Sink) -> 
         if started_at.elapsed() > MAX_RESTART_BACKOFF {
             backoff.reset();
         }
-        backoff.wait().await;
+        tokio::time::sleep(backoff.next_delay()).await;
     }
 }
 
 async fn deliver(backlog: &Backlog, sink: &dyn Sink) -> Infallible {
     loop {
-        let (changes, mut backoff) = (backlog.take(BATCH_KEYS).await, Backoff::up_to(MAX_DELIVERY_BACKOFF));
+        let (changes, mut backoff) = (backlog.take(BATCH_KEYS).await, Backoff::new(FIRST_DELAY, MAX_DELIVERY_BACKOFF));
         while let Err(reason) = sink.deliver(changes.clone()).await {
             debug!(reason, "failed to deliver events; retrying");
-            backoff.wait().await;
+            tokio::time::sleep(backoff.next_delay()).await;
         }
     }
 }

@@ -14,11 +14,12 @@ use std::{convert::Infallible, time::Duration};
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
+use types::Backoff;
 
 pub use self::queue::Queue;
 use crate::{
     Changes, Sink, notification,
-    sink::{Backoff, describe},
+    sink::{FIRST_DELAY, describe},
 };
 
 /// The longest wait that SQS allows.
@@ -53,7 +54,7 @@ pub enum Error {
 
 /// Passes the queue's notifications to `sink` until the future is dropped. Failures are reported and retried.
 pub async fn watch(queue: &Queue, sink: &dyn Sink) -> Infallible {
-    let mut backoff = Backoff::up_to(MAX_BACKOFF);
+    let mut backoff = Backoff::new(FIRST_DELAY, MAX_BACKOFF);
     // The first poll returns at once, so that the health is known early.
     let mut polls = FuturesUnordered::from_iter([poll(queue, sink, Duration::ZERO)]);
     loop {
@@ -70,7 +71,7 @@ pub async fn watch(queue: &Queue, sink: &dyn Sink) -> Infallible {
             // expires.
             Some(Err(error)) => sink.set_problem(Some(describe(&error))),
             None => {
-                backoff.wait().await;
+                tokio::time::sleep(backoff.next_delay()).await;
                 polls.push(poll(queue, sink, Duration::ZERO));
             }
         }
